@@ -11,6 +11,7 @@ POLL = 0.01
 
 AGENT = """\
 #!/bin/sh
+[ "$*" != "-o metadata" ] || exec cat PLACE/metadata
 # Options come on standard input, one a line: FenceAgentAPI.md of fence-agents.
 while read -r line; do
     case $line in action=*) action=${line#*=} ;; plug=* | nodename=*) plug=${line#*=} ;; esac

@@ -21,7 +21,7 @@ class Seen(NamedTuple):
     has_daemon: bool
     has_address: bool
     role: str
-    """"primary", "replica", or "" if PostgreSQL does not run."""
+    """The role of PostgreSQL, or "" if it does not run. Only a synchronous "replica" can take over."""
 
 
 def check_rows(acknowledged: Iterable[int], stored: Iterable[int]) -> None:

@@ -95,8 +95,17 @@ class Cluster:
         role = ask(machine, "select case when pg_is_in_recovery() then 'replica' else 'primary' end")
         if role is None and machine.call("pgrep -x postgres")[0] == 0:
             role = "not answering"
+        if role == "replica" and self.replication().get(name) != "sync":
+            role = "asynchronous replica"
         has_daemon = machine.call("systemctl is-active corosync")[0] == 0
         return checks.Seen(has_daemon, self._has_address(name), role or "")
+
+    def replication(self) -> dict[str, str]:
+        """Return the primary's sync_state of each replica that is connected to it."""
+        query = "select application_name, sync_state from pg_stat_replication"
+        primaries = filter(self._has_address, self.servers.running())
+        answers = (ask(self.servers[name], query) for name in primaries)
+        return dict(line.split("|") for answer in answers for line in (answer or "").splitlines())
 
     def _has_address(self, name: str) -> bool:
         return f" {ADDRESS}/" in self.servers[name].host.ip("address")
@@ -164,13 +173,9 @@ class Cluster:
         """Wait until the database takes writes and can fail over, and check its rows."""
         self._check_rows()  # After a loss, the replica may never catch up.
         # This is only to ask for the status less often, which takes much more processor time.
-        self.wait(self._has_synchronous_replica, "a replica is synchronous", poll=0.5)
+        self.wait(lambda: "sync" in self.replication().values(), "a replica is synchronous", poll=0.5)
         self.wait_for_state("healthy")
         self._check_rows()
-
-    def _has_synchronous_replica(self) -> bool:
-        query = "select 1 from pg_stat_replication where sync_state = 'sync'"
-        return any(ask(self.servers[name], query) for name in self.servers.running())
 
     def _check_rows(self) -> None:
         self.wait_for_write()

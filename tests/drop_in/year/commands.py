@@ -148,7 +148,8 @@ def add_and_remove_a_node(cluster: Cluster, random: Random) -> None:
     for copy in copies:
         cluster.run(name, copy)
     cluster.run(SPARE, start)
-    cluster.wait(lambda: cluster.look_at(SPARE).role == "replica", f"{SPARE} becomes a replica")
+    known = ("sync", "potential")  # The primary's agent gives these states to the nodes that it knows.
+    cluster.wait(lambda: cluster.replication().get(SPARE) in known, f"{SPARE} becomes a replica")
     cluster.wait_until_healthy()
     cluster.run(SPARE, "systemctl disable --now corosync")
     cluster.aisctl(random.choice(PAIR), f"node remove --yes {SPARE}")
