@@ -15,6 +15,7 @@ NO_PAUSE = 5.0
 PLANNED = 30.0
 FAILURE = 45.0
 COLD_START = 60.0
+"""After all replicas have stopped, the agent compares their data in several checks before it offers one."""
 
 
 class Act(NamedTuple):
@@ -45,7 +46,7 @@ STARTED = "the daemon has started"
 ACTS = (
     Act(commands.restart, PLANNED, by_root("service restart"), ("service restart",)),
     Act(commands.move, PLANNED, by_root("service move"), ("service move",)),
-    Act(commands.stop_and_start, PLANNED, by_root("service stop"), ("service stop", "service start")),
+    Act(commands.stop_and_start, COLD_START, by_root("service stop"), ("service stop", "service start")),
     Act(commands.keep_off_a_node, PLANNED, by_root("service stop"), ("service stop", "service start")),
     Act(commands.standby, PLANNED, by_root("node standby"), ("node standby", "node unstandby")),
     Act(commands.maintenance, NO_PAUSE, "", ("maintenance",)),
