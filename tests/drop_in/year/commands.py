@@ -148,8 +148,9 @@ def add_and_remove_a_node(cluster: Cluster, random: Random) -> None:
     for copy in copies:
         cluster.run(name, copy)
     cluster.run(SPARE, start)
-    known = ("sync", "potential")  # The primary's agent gives these states to the nodes that it knows.
-    cluster.wait(lambda: cluster.replication().get(SPARE) in known, f"{SPARE} becomes a replica")
+    cluster.wait(lambda: SPARE in cluster.replication(), f"{SPARE} becomes a replica")
+    is_known = f"aisctl status | grep -q 'Attributes on {SPARE}:.*STREAMING'"
+    cluster.wait(lambda: servers[SPARE].call(is_known)[0] == 0, f"the primary's agent reports on {SPARE}")
     cluster.wait_until_healthy()
     cluster.run(SPARE, "systemctl disable --now corosync")
     cluster.aisctl(random.choice(PAIR), f"node remove --yes {SPARE}")
