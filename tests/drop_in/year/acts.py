@@ -64,7 +64,7 @@ ACTS = (
     ),
     Act(commands.use_a_lock_and_a_queue, NO_PAUSE, "", ("lock run", "queue purge", "queue remove")),
     Act(commands.renew_certificates, NO_PAUSE, "", ("gateway server-cert", "gateway client-cert")),
-    Act(events.crash_and_clear, FAILURE, "check.* failed", ("service clear", "node clear")),
+    Act(events.crash_and_clear, FAILURE, "pgsql failed", ("service clear", "node clear")),
     Act(events.reboot, PLANNED, LEFT),
     Act(events.lose_power, FAILURE, LOST),
     Act(events.lose_all_power, COLD_START, STARTED),
