@@ -173,6 +173,7 @@ def test_backup(site):
     for machine in (alpha, beta):
         see(machine, "aisctl kv get shop/currency", "EUR")
 
+    page.skip("aisctl service promote", "it needs a database; tests/drop_in/test_replica.py restores one")
     page.type("aisctl state list", "beta", see="shop.ledger")
     page.type("aisctl state show shop.ledger", "beta", see="700")
     page.type("aisctl state show kv", "beta", see="EUR")
