@@ -126,6 +126,15 @@ def test_restarted_daemons_leave_it_stopped(names):
     assert cluster.wait(lambda: STARTED in events(cluster), 3)
 
 
+def test_status_does_not_list_it_as_active_once_it_has_stopped():
+    cluster = maintained()
+    stop_by_hand(cluster)
+    cluster.pass_time(1)
+    (web,) = (one for one in cluster.health(at="beta").services if one.name == "web")
+    assert (web.state, web.active) == ("unknown", ())
+    assert "in maintenance on alpha" in web.reason
+
+
 def test_changed_definition_waits_for_the_end_of_maintenance():
     cluster = maintained()
     cluster.reload("service first {\n run = /bin/x\n enabled = no\n}\n" + CONF.replace("nginx", "httpd"))

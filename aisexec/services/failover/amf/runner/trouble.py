@@ -29,9 +29,10 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
     if unit.stop_failure and host.table.units[number].presence is not Presence.TERMINATION_FAILED:
         # The stop has failed in another partition, whose table a merge has replaced.
         return TroubleReport(number, unit.stop_failure, has_failed=True)
+    reason = failure_of(unit) or (interruption_of(unit) if _served(unit) else "")
     if unit.is_left_to_owner:  # a recorded fault may be the owner's restart
-        return TroubleReport(number)
-    if reason := failure_of(unit) or (interruption_of(unit) if _served(unit) else ""):
+        return TroubleReport(number, reason, is_unknown=bool(reason))
+    if reason:
         return TroubleReport(number, reason, has_failed=True)
     if host.unfencing_problem and not unit.running:  # a takeover would fail
         return TroubleReport(number, f"the node is not unfenced: {host.unfencing_problem}", has_failed=True)
