@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from aisexec.services.base.programs import Clean
 from aisexec.services.failover.amf.limits import PROBE_INTERVAL, PROBES_AT_ONCE_MAX
 from aisexec_ipc.health import Health
 from aisexec_ipc.layouts.amf import Operation
@@ -290,3 +291,15 @@ def test_unit_that_only_groups_others_is_never_healthy():
     cluster.reload(UNIT.replace("db.service", "db@main.service"))
     cluster.pass_time(3)
     assert health(cluster).state is Health.HEALTHY
+
+
+def test_first_probe_is_repeated_at_once_if_the_guard_has_dropped_it(monkeypatch):
+    cluster = started("service web {\n run = /bin/web\n}\n")
+    guard, dropped = cluster.node("beta").guard, []
+    with monkeypatch.context() as patch:
+        patch.setattr(guard, "run", lambda *ask: dropped.append(ask))
+        cluster.reload("service web {\n run = /bin/web\n}\n" + AGENT)
+        assert not cluster.wait(lambda: places(cluster), 2)
+    assert dropped
+    cluster.node("beta").program_event(Clean("the lease expired"), cluster.node("beta").incarnation)
+    assert cluster.wait(lambda: places(cluster), 5)

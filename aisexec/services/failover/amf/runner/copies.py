@@ -141,6 +141,13 @@ class Copies:
         self._neighbours.unprobed &= idle
         self._check(idle)
 
+    def on_guard_stopped_all(self) -> None:
+        """Repeat the first probes, which the guard may have dropped. Starts on all nodes wait for them."""
+        for target in self._targets.values():
+            if target in self._unchecked:
+                target.is_busy = False
+                self._enqueue(target)
+
     def leave_to_strays(self) -> None:
         """Leave the unchecked components to the search for strays."""
         self._unchecked.clear()

@@ -377,6 +377,7 @@ class LocalUnits:
         self._recorder.on_guard_stopped_all(self.neighbours.units.values())
         self.host.dispatcher.cancel_unit_requests()
         self._prober.on_guard_stopped_all()
+        self.copies.on_guard_stopped_all()
         self.strays.on_guard_stopped_all()
         for runner in (*self.runners.values(), *self._removed):
             runner.on_guard_stopped_all()
