@@ -17,6 +17,9 @@ PROBE_BYTES: Final = 4096
 """The size of a test write. A file system may store a smaller file in its inode, and so needs no free block.
 """
 
+_O_TMPFILE: Final = 0o20000000 | os.O_DIRECTORY
+"""Linux's value. A Python that was built for an old glibc, such as conda-forge's, lacks the name."""
+
 
 class StoredFiles:
     """Files in the current directory. Each is read from the disk only once, while the daemon starts."""
@@ -82,7 +85,7 @@ def _write(name: str, content: bytes) -> None:
 def _probe() -> None:
     """Write and sync a file without a name, which a backup of the directory cannot notice."""
     try:
-        descriptor = os.open(".", os.O_WRONLY | os.O_TMPFILE | os.O_CLOEXEC, 0o600)
+        descriptor = os.open(".", os.O_WRONLY | _O_TMPFILE | os.O_CLOEXEC, 0o600)
     except OSError as error:
         if error.errno != errno.EOPNOTSUPP:
             raise
