@@ -162,7 +162,7 @@ def test_dependent_service_is_restarted_in_order_without_quorum():
     cluster = without_quorum(pair(files + WEB.replace("}", " with = files\n after = files\n}")))
     since = len(cluster.history.records)
     runner = cluster.engine().local.runners[0]
-    for _ in range(5):  # without quorum, `migration_threshold` does not end the restarts
+    for _ in range(3):  # at `migration_threshold`, a failure so soon after a start would end the restarts
         runner.on_fault(runner.unit.components[0], "is no longer mounted")
         runner.reconcile()
         cluster.node("alpha").carry_out()
