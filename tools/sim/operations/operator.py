@@ -27,7 +27,7 @@ POLL_INTERVAL: Final = 2.0
 STEADY_POLLS: Final = 3
 """The operator acts on a status only after reading it this many times in a row."""
 
-PATIENCE: Final = 45.0
+WATCH_TIMEOUT: Final = 45.0
 """Seconds for which the operator waits for a cluster that offers no step. Leases and fences take less."""
 
 FORMED_BY: Final = 3.0
@@ -136,7 +136,7 @@ class Operator:
     def _serve_or_act(self, *, may_act: bool) -> tuple[Reading | None, str, str]:
         """Wait until the cluster serves or a step is taken. Return the status, the lack and that step."""
         reading, lack = None, ""
-        for reading, is_steady in self.watch(PATIENCE):
+        for reading, is_steady in self.watch(WATCH_TIMEOUT):
             lack = self._probes.lack(reading.node) if reading else "no daemon runs"
             if not lack:
                 break
@@ -147,7 +147,7 @@ class Operator:
     def tidy_up(self) -> None:
         """Take the steps that are left in the status of a cluster that serves."""
         for _ in range(STEPS_MAX):
-            reading = next((one for one, is_steady in self.watch(PATIENCE) if is_steady), None)
+            reading = next((one for one, is_steady in self.watch(WATCH_TIMEOUT) if is_steady), None)
             if reading is None or not self._act(reading):
                 return
 

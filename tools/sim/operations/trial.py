@@ -9,7 +9,7 @@ from aisexec.services.fencing.device_tests import TEST_DELAY, TEST_INTERVAL
 from aisexec_ipc.health import Health
 from aisexec_tools.sim.operations.logbook import Move, Outage, Trial
 from aisexec_tools.sim.operations.machines import ConfiguredNode, Site
-from aisexec_tools.sim.operations.operator import PATIENCE, Operator, Reading
+from aisexec_tools.sim.operations.operator import WATCH_TIMEOUT, Operator, Reading
 from aisexec_tools.sim.operations.probes import Probes
 from aisexec_tools.sim.operations.terminal import Terminal
 from aisexec_tools.sim.plans.plan import Plan
@@ -61,7 +61,7 @@ def put_to_the_test(site: Site, plan: Plan, operator: Operator, terminal: Termin
 
 def _steady_status(site: Site, operator: Operator) -> Reading | None:
     """Wait until the status stops changing. Prefer a server that says "healthy", as a monitor may ask any."""
-    steady = next((reading for reading, is_steady in operator.watch(PATIENCE) if is_steady), None)
+    steady = next((reading for reading, is_steady in operator.watch(WATCH_TIMEOUT) if is_steady), None)
     servers = (one for one in operator.readings() if one.node.nodeid not in site.voters)
     return steady and next((one for one in servers if one.health.state is Health.HEALTHY), steady)
 
