@@ -19,6 +19,15 @@ LOST_KEY: Final = "runtime.aisexec.durable_lost_on"
 DISK_KEY: Final = "runtime.aisexec.durable_disk_error"
 """The error that prevents this node from writing to its disk."""
 
+CATCHING_UP_KEY: Final = "runtime.aisexec.durable_catching_up"
+"""LOADING or COPYING while this node cannot serve durable data that the other nodes can. Otherwise empty."""
+
+LOADING: Final = "loading"
+"""The node is reading its journal."""
+
+COPYING: Final = "copying"
+"""The node is copying the key-value store from another node."""
+
 FORCE_RESUME_KEY: Final = "durable.go_on_without"
 """An operator sets this key to the value of AWAITED_KEY to resume without those nodes."""
 
