@@ -342,6 +342,14 @@ def may_write(request: Request) -> bool:
     return isinstance(request, _WRITES)
 
 
+def is_full(keys: int, size: int, leases: int) -> bool:
+    """Return True if a store with these contents may refuse a valid request with NO_SPACE.
+
+    A store refuses a write that would exceed a limit, so it is full as soon as the largest request would.
+    """
+    return keys + ITEMS_MAX > KEYS_MAX or size + REQUEST_BYTES_MAX > STORE_BYTES_MAX or leases >= LEASES_MAX
+
+
 def prefix_end(prefix: bytes) -> bytes:
     """Return the `end` of the range of all keys with this prefix."""
     stem = prefix.rstrip(b"\xff")
