@@ -1,117 +1,313 @@
-"""Measure the key-value store of two servers as it grows, when it is full, and when all keys are deleted.
+"""Measure restarts, a new disk and a listing on three nodes with a full key-value store.
 
-    python -m tests.bench.store_capacity
-
-Needs root, 5 GB of memory and 5 GB in /var/tmp.
+Needs root, etcdctl, 6 GB of memory and 5 GB of disk space. See docs/internals/benchmark.md.
 """
 
 from __future__ import annotations
 
+import argparse
 import os
 import re
 import shutil
+import signal
+import subprocess
+import sys
 import tempfile
+import threading
 import time
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from aisexec.host.state import JOURNAL_FOLDER
-from aisexec_ipc import kv
-from tests.bench.key_value import Caller, longest_hold
+from aisexec_ipc import kv as wire
+from aisexec_ipc.state_keys import CATCHING_UP_KEY, STORE_PAUSE_KEY
+from libais import cmap, kv
+from libais.connection.kv_pause import safe_ttl
+from libais.errors import CsException, NotExistError
+from tests.bench.ring import CLIENT_NICE
+from tests.bench.systems import ETCD_PORT, LOOPBACK, initialise
+from tests.harness import full_store
 from tests.harness.cluster import Cluster
-from tests.harness.config_file import Settings
+from tests.harness.full_store import TIMEOUT, attempt, served
+from tests.harness.inside import inside
+from tests.harness.node import ROOT
 from tests.harness.wait import wait_until
 
-SETTINGS = Settings(totem={"token": 3000, "token_coefficient": 0}, quorum={"two_node": 1})
-KEY_BYTES, BATCH, TIMEOUT = 40, 100, 300
-VALUE = bytes(kv.STORE_BYTES_MAX // kv.KEYS_MAX - KEY_BYTES)
+MEASURES = ("empty", "gateway", "restart", "join", "grown")
+CACHE = ROOT / "build" / "store-capacity"
+FILLED_MEMORY = "memory"
+"""The cached file with the MiB that a daemon used after clients had filled its store."""
+OVERWRITES = 2
+WRITE_INTERVAL = 0.01
+POLL = 0.05
+ACTIVE = ROOT / "tests" / "harness" / "active.py"
+SUBJECT = 3
+"""The node that runs the service and restarts. The other nodes have the clients."""
 
 
-def puts(prefix, first, count):
-    """Return puts of keys in no particular order."""
-    keys = (b"%b%d/" % (prefix, number * 7919 % 1_000_003) for number in range(first, first + count))
-    return [kv.Put(key.ljust(KEY_BYTES, b"x"), VALUE) for key in keys]
+def report(measure, text):
+    print(f"{measure:8}{text}", flush=True)
 
 
-def cpu_seconds(node):
-    """Return the CPU time of a node's daemon."""
-    fields = Path(f"/proc/{node.pid}/stat").read_text().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+def memory(pid, field="VmRSS"):
+    """Return the resident MiB of a process, or with VmHWM their peak."""
+    found = re.search(rf"{field}:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())
+    return int(found[1]) >> 10 if found else 0
 
 
-def describe(node):
-    """Return the memory, the disk space and the longest stalls of a node since its start."""
-    status = Path(f"/proc/{node.pid}/status").read_text()
-    now, peak = (int(re.search(rf"{name}:\s*(\d+)", status)[1]) >> 10 for name in ("VmRSS", "VmHWM"))
-    disk = sum(one.stat().st_size for one in (node.state_dir / JOURNAL_FOLDER).iterdir()) >> 20
-    garbage = int(node.run(["corosync-cmapctl", "-m", "stats", "stats.gc.longest_us"]).split()[-1]) / 1e6
-    return f"{now} MiB (peak {peak}), disk {disk} MiB, stall {longest_hold(node):.2f} s, GC {garbage:.2f} s"
+def memory_with_children(pid):
+    """Return the resident MiB of a process and its children, which may work for it."""
+    total = memory(pid)
+    with suppress(FileNotFoundError, ProcessLookupError):
+        for children in Path(f"/proc/{pid}/task").glob("*/children"):
+            total += sum(map(memory, children.read_text().split()))
+    return total
 
 
-def measure(cluster):
-    """Print the figures of each step."""
-    cluster.start()
-    call, slowest = Caller(cluster[1]), 0.0
+def journal_size(node):
+    return sum(one.stat().st_size for one in (node.state_dir / JOURNAL_FOLDER).iterdir()) >> 20
 
-    def report(what):
-        print(what, *map(describe, cluster.nodes.values()), sep="\n    ", flush=True)
 
-    def fill(prefix, first, last, *, singly=True):
-        nonlocal slowest
-        for at in range(first, last, BATCH):
-            began = time.monotonic()
-            batch = puts(prefix, at, BATCH)
-            call(*batch if singly else [kv.Txn((), tuple(batch))])
-            slowest = max(slowest, time.monotonic() - began)
+def store_of(node):
+    with inside(node):
+        return kv.Handle(retry_for=TIMEOUT)
 
-    def serves():
+
+def map_of(node, which=cmap.Map.ICMAP):
+    def connect():
+        with suppress(CsException), inside(node):
+            return cmap.Handle(which)
+        assert node.running, node.output()
+        return None
+
+    return wait_until(connect, TIMEOUT, f"{node} accepts clients", POLL)
+
+
+def longest(cluster, prefix):
+    """Describe the highest of the daemons' statistics with this prefix, which are in microseconds."""
+    found = [(0, 0, "")]
+    for node in cluster.nodes.values():
+        with map_of(node, cmap.Map.STATS) as stats:
+            keys = [entry.key for entry in stats.iteration(prefix)]
+            found += [(stats.get(key).plain, node.nodeid, key.removeprefix(prefix)) for key in keys]
+    microseconds, nodeid, cause = max(found)
+    return f"{microseconds / 1e6:.3f} s (node {nodeid}, {cause})"
+
+
+def report_holds(measure, cluster):
+    hold = longest(cluster, "stats.srp.token_hold_us_longest.")
+    gap = longest(cluster, "stats.loop.gap_us_longest.")
+    report(measure, f"longest token hold so far {hold}; sockets unread for {gap}")
+
+
+@contextmanager
+def repeating(action, interval):
+    """Call `action` in a thread until the block ends, and once more afterwards."""
+    ends, errors = threading.Event(), []
+
+    def run():
+        os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), CLIENT_NICE)
         try:
-            return call(kv.Delete(b"absent"))
-        except AssertionError:  # a call times out during a long transfer
-            return None
+            while not ends.wait(interval):
+                action()
+            action()
+        except Exception as error:
+            errors.append(error)
 
-    def restart(what, *, keeps_journal):
-        cluster[2].stop()
-        if not keeps_journal:
-            shutil.rmtree(cluster[2].state_dir / JOURNAL_FOLDER)
-        call(*puts(b"b", 100_000, 1000))
-        began = time.monotonic()
-        cluster[2].start()
+    thread = threading.Thread(target=run, daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        ends.set()
+        thread.join()
+    if errors:
+        raise errors[0]
+
+
+@contextmanager
+def clients(measure, cluster):
+    """Write and renew leases on the nodes that keep running, and then report the pause and the leases."""
+    pauses, lost = [], set()
+    with map_of(cluster[1]) as keys:
+        ttls = wire.TTL_MIN, safe_ttl(keys.get(STORE_PAUSE_KEY).plain / 1000)
+
+    def writer(store, key):
+        def write():
+            began = time.monotonic()
+            served(store, wire.Put(key))
+            pauses.append(time.monotonic() - began)
+
+        return repeating(write, WRITE_INTERVAL)
+
+    def holder(store, ttl):
+        lease = served(store, wire.Grant(ttl)).lease
+
+        def renew():
+            if not served(store, wire.Renew(lease)).ttl:
+                lost.add(ttl)
+
+        return repeating(renew, ttl / 3)
+
+    with ExitStack() as stack:
+        for nodeid in cluster.nodes.keys() - {SUBJECT}:
+            store = stack.enter_context(store_of(cluster[nodeid]))
+            stack.enter_context(writer(store, b"writer/%d" % nodeid))
+            for ttl in ttls:
+                stack.enter_context(holder(store, ttl))
+        yield
+    report(measure, f"longest pause of a writer on the other nodes {max(pauses):.2f} s")
+    fates = (f"{ttl} s {'LOST' if ttl in lost else 'kept'}" for ttl in ttls)
+    report(measure, "leases with the shortest ttl: {}; with the shortest safe ttl: {}".format(*fates))
+
+
+def wait_leased(node):
+    """Wait until a node runs its service under a lease that this daemon has renewed."""
+    names = "stats.amf.components", "stats.amf.lease_ms_left"
+    with map_of(node, cmap.Map.STATS) as stats:
+        wait_until(lambda: all(stats.get(one).plain for one in names), TIMEOUT, "a new lease", POLL)
+
+
+def wait_caught_up(node, keys):
+    """Wait until a node has the whole store, and writes to it."""
+
+    def is_catching_up():
+        with suppress(NotExistError):
+            return handle.get(CATCHING_UP_KEY).plain
+        return False
+
+    with map_of(node) as handle, store_of(node) as store:
+        put = wire.Put(b"caught-up")
+        wait_until(lambda: not is_catching_up() and attempt(store, put), TIMEOUT, f"{node} catches up", POLL)
+        assert full_store.count(store) == keys
+
+
+@contextmanager
+def running(keys, journal=None):
+    """Yield three nodes with the files of `aisctl init` and a service. Each gets a copy of `journal`."""
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as name, Cluster("aaa", Path(name)) as cluster:
+        initialise(cluster, Path(name))
+        for node in cluster.nodes.values():
+            run = f"{sys.executable} -I -S {ACTIVE} {notes(cluster)}"
+            service = f"service job {{\n    run = {run}\n    nodes = node{SUBJECT}\n}}\n"
+            (node.directory / "amf.conf").write_text(service)
+            if journal:
+                # Otherwise the kernel would write these files back during the measurement.
+                copy = shutil.copytree(journal, node.state_dir / JOURNAL_FOLDER)
+                subprocess.run(["sync", *copy.iterdir()], check=True)
+        for node in cluster.nodes.values():
+            node.launch()
         cluster.wait_formed(timeout=TIMEOUT)
-        joined = time.monotonic()
-        wait_until(serves, TIMEOUT, "the store serves")
-        report(f"{what}: in the ring after {joined - began:.1f} s, pause {time.monotonic() - joined:.1f} s")
+        for node in cluster.nodes.values():
+            wait_caught_up(node, keys)
+        wait_leased(cluster[SUBJECT])
+        wait_until(lambda: notes(cluster).exists() and notes(cluster).read_text(), TIMEOUT, "the service")
+        yield cluster
 
-    def delete(prefix):
+
+def notes(cluster):
+    """Return the file in which the service records its starts and stops."""
+    return cluster[SUBJECT].directory / "notes"
+
+
+def prepare(keys, wanted):
+    """Have clients fill a cluster, and cache a node's journal as `full`, and after overwrites as `grown`."""
+    place = CACHE / str(keys)
+    for name, passes, earlier in ("full", 1, None), ("grown", OVERWRITES, place / "full"):
+        if (place / name).exists() or (earlier and name not in wanted):
+            continue
         began = time.monotonic()
-        total = call(kv.Delete(prefix, prefix + b"z")).total
-        took = time.monotonic() - began
-        wait_until(lambda: serves() and journal_is_swept(), TIMEOUT, "the keys leave the journal", 0.5)
-        call(kv.Put(b"c"), kv.Delete(b"c"))  # drops the deleted entries from the history
-        report(f"{total} keys deleted under a watch in {took:.1f} s")
+        with running(keys if earlier else 0, earlier) as cluster:
+            with store_of(cluster[1]) as store:
+                for _ in range(passes):
+                    full_store.fill(store, keys)
+            place.mkdir(parents=True, exist_ok=True)
+            if not earlier:
+                (place / FILLED_MEMORY).write_text(str(memory(cluster[1].pid)))
+            cluster[1].stop()
+            size = journal_size(cluster[1])
+            shutil.rmtree(place / "partial", ignore_errors=True)
+            shutil.move(cluster[1].state_dir / JOURNAL_FOLDER, place / "partial").rename(place / name)
+        report("fill", f"{place / name} has {size} MiB, written in {time.monotonic() - began:.0f} s")
+    return place
 
-    def journal_is_swept():
-        size = call(kv.Status())
-        stored = re.search(r"durable\.bytes .*= (\d+)", cluster[1].run(["corosync-cmapctl", "-m", "stats"]))
-        return int(stored[1]) < size.size + 200 * (size.keys + 10)
 
-    began = cpu_seconds(cluster[1])
-    for first, last in (0, 10_000), (10_000, 100_000):
-        fill(b"a", first, last)
-        report(f"{last} puts: {cpu_seconds(cluster[1]) - began:.2f} s of CPU time")
-    call(kv.Watch(b"a", b"b"))
-    delete(b"a")
-    fill(b"b", 0, kv.KEYS_MAX, singly=False)
-    report(f"full: {call(kv.Status())}; the slowest {BATCH} puts took {slowest:.1f} s")
-    restart("restart", keeps_journal=True)
-    restart("new node", keeps_journal=False)
-    call(kv.Watch(b"b", b"c"))
-    delete(b"b")
-    assert call.events == 100_000 + kv.KEYS_MAX
+def start(measure, cluster, keys):
+    """Start the subject's daemon, and report its times and memory."""
+    node, samples = cluster[SUBJECT], []
+    began = time.monotonic()
+    node.launch()
+    with repeating(lambda: samples.append(memory_with_children(node.pid)), POLL):
+        cluster.wait_formed(timeout=TIMEOUT)
+        member = time.monotonic() - began
+        wait_leased(node)
+        report(measure, f"a member after {member:.2f} s; services after {time.monotonic() - began:.2f} s")
+        wait_caught_up(node, keys)
+        report(measure, f"caught up after {time.monotonic() - began:.2f} s")
+    peak = max(memory(node.pid, "VmHWM"), *samples)
+    text = f"peak memory {peak} MiB, {memory(node.pid)} MiB afterwards; journal {journal_size(node)} MiB"
+    if keys:
+        filled = int((CACHE / str(keys) / FILLED_MEMORY).read_text())
+        text += f"; {peak / filled:.2f} times the {filled} MiB of the daemon that clients had filled"
+    report(measure, text)
+
+
+def restart(measure, cluster, keys):
+    """Restart a daemon as `systemctl restart corosync` does."""
+    before = notes(cluster).read_text()
+    with clients(measure, cluster):
+        cluster[SUBJECT].signal(signal.SIGRTMIN)
+        cluster[SUBJECT].wait()
+        start(measure, cluster, keys)
+    report(measure, f"the service {'kept running' if notes(cluster).read_text() == before else 'STOPPED'}")
+    report_holds(measure, cluster)
+
+
+def join(measure, cluster, keys):
+    """Start a node without its journal."""
+    cluster[SUBJECT].stop()
+    shutil.rmtree(cluster[SUBJECT].state_dir / JOURNAL_FOLDER)
+    with clients(measure, cluster):
+        start(measure, cluster, keys)
+    report_holds(measure, cluster)
+
+
+def list_keys(measure, cluster, keys):
+    """Read all keys and values with etcdctl."""
+    node, url = cluster[1], f"http://{LOOPBACK}:{ETCD_PORT}"
+    gateway = node.popen([sys.executable, "-m", "aisexec_tools.gateway", "--listen", url])
+    assert gateway.stdout.readline(), "the gateway has exited"
+    idle, began, prefix = memory(gateway.pid), time.monotonic(), full_store.PREFIX.decode()
+    options = f"--endpoints={url}", f"--command-timeout={TIMEOUT}s"
+    etcdctl = node.popen(["etcdctl", *options, "get", "--prefix", prefix])
+    listed = sum(line.startswith(prefix) for line in etcdctl.stdout)
+    assert (etcdctl.wait(), listed) == (0, keys)
+    took, peak = time.monotonic() - began, memory(gateway.pid, "VmHWM")
+    report(measure, f"peak memory {peak} MiB, {idle} MiB when idle; {keys} keys listed in {took:.1f} s")
+    node.end_programs()
+    report_holds(measure, cluster)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--only", nargs="+", choices=MEASURES, default=MEASURES, help="the measures to take")
+    parser.add_argument("--keys", type=int, default=full_store.FULL, help="the number of keys of 900 bytes")
+    options = parser.parse_args()
+    wanted, keys = set(options.only), options.keys
+    if "gateway" in wanted and not shutil.which("etcdctl"):
+        parser.error("the measure gateway needs etcdctl (Debian: etcd-client)")
+    if "empty" in wanted:
+        with running(0) as cluster:
+            restart("empty", cluster, 0)
+    for journal, measures in (
+        ("full", {"gateway": list_keys, "restart": restart, "join": join}),
+        ("grown", {"grown": restart}),
+    ):
+        if wanted & measures.keys():
+            with running(keys, prepare(keys, wanted) / journal) as cluster:
+                for name in filter(wanted.__contains__, measures):
+                    measures[name](name, cluster, keys)
 
 
 if __name__ == "__main__":
-    with (
-        tempfile.TemporaryDirectory(dir="/var/tmp") as directory,
-        Cluster("aa", Path(directory), SETTINGS) as two_servers,
-    ):
-        measure(two_servers)
+    main()

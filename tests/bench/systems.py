@@ -151,14 +151,14 @@ def _peer(kind: str, directory: Path) -> Iterator[System]:
 def _aisexec(directory: Path, defaults: bool) -> Iterator[System]:
     with Cluster("a" * NODES, directory, SETTINGS) as cluster:
         if defaults:
-            _initialise(cluster, directory)
+            initialise(cluster, directory)
         for node in cluster.nodes.values():
             node.launch()
         cluster.wait_formed()
         yield System(OURS, cluster.network, [node.pid for node in cluster.nodes.values()])
 
 
-def _initialise(cluster: Cluster, directory: Path) -> None:
+def initialise(cluster: Cluster, directory: Path) -> None:
     """Give each node the file that `aisctl init` writes, with its own key path, state directory and log."""
     path, key = directory / "corosync.conf", directory / "authkey"
     places = [f"COROSYNC_MAIN_CONFIG_FILE={path}", f"COROSYNC_TOTEM_AUTHKEY_FILE={key}"]
