@@ -8,13 +8,15 @@ The answers come as events. A long answer is cut into parts, which no other answ
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator
-from typing import Any, Final
+from array import array
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, Final, TypeVar
 
 from aisexec_ipc import kv
 from aisexec_ipc._kv_reader import Reader as Reader
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.kv import Answer, Entry, Error, Event, RefusedError, Request, Result
+from aisexec_ipc.layouts.calls import BadMessageError
 from aisexec_ipc.limits import MESSAGE_SIZE
 
 CALL: Final = struct.Struct("<i4xi4xQ")
@@ -58,6 +60,7 @@ _RESULTS: Final = tuple(
 )
 _LENGTH: Final = struct.Struct("<I")
 _OK: Final = int(CsError.OK)
+_Item = TypeVar("_Item")
 
 
 def pack_request(request: Request) -> bytes:
@@ -171,19 +174,109 @@ def part_header(size: int, *, has_more: bool) -> bytes:
     return PART.pack(has_more, PART.size + size, _OK)
 
 
-class Assembler:
-    """Joins the events of one connection into answers."""
+class Packed(Sequence[_Item]):
+    """Entries, events or keys that stay in the buffer of their answer, and are decoded on each access."""
 
-    def __init__(self) -> None:
-        self._parts: list[bytes] = []
+    def __init__(
+        self, buffer: memoryview, read: Callable[[Reader], _Item], starts: Sequence[int], ends: Sequence[int]
+    ) -> None:
+        self._buffer, self._read, self._starts, self._ends = buffer, read, starts, ends
+
+    @property
+    def buffer_size(self) -> int:
+        """The bytes of the whole answer, which these items keep in memory."""
+        return len(self._buffer)
+
+    def __len__(self) -> int:
+        return len(self._starts)
+
+    def __getitem__(self, place: Any) -> Any:
+        if isinstance(place, slice):
+            return self.pick(range(len(self))[place])
+        return self._read(Reader(self._buffer[self._starts[place] : self._ends[place]].tobytes()))
+
+    def pick(self, places: Sequence[int]) -> Packed[_Item]:
+        """Return the items at these places."""
+        starts, ends = (array("Q", map(some.__getitem__, places)) for some in (self._starts, self._ends))
+        return Packed(self._buffer, self._read, starts, ends)
+
+    def batches(self, size: int) -> Iterator[list[_Item]]:
+        """Yield all items, in lists that end as soon as they have `size` bytes."""
+        buffer, read, batch, left = self._buffer, self._read, [], size
+        for start, end in zip(self._starts, self._ends, strict=True):
+            batch.append(read(Reader(buffer[start:end].tobytes())))
+            left -= end - start
+            if left <= 0:
+                yield batch
+                batch, left = [], size
+        if batch:
+            yield batch
+
+
+def _entry_end(buffer: memoryview, at: int) -> int:
+    key, value, _, _, _, _ = _ENTRY.unpack_from(buffer, at)
+    return int(at + _ENTRY.size + key + value)
+
+
+def _event_end(buffer: memoryview, at: int) -> int:
+    end = _entry_end(buffer, at + 1)
+    return _entry_end(buffer, end) if buffer[at] else end
+
+
+def _key_end(buffer: memoryview, at: int) -> int:
+    return int(at + _LENGTH.size + _LENGTH.unpack_from(buffer, at)[0])
+
+
+_PACKED: Final[dict[int, tuple[type, Callable[[memoryview, int], int], Callable[[Reader], Any]]]] = {
+    _FOUND: (kv.Found, _entry_end, Reader.entry),
+    _CHANGES: (kv.Changes, _event_end, Reader.event),
+    _LEASE: (kv.Lease, _key_end, lambda reader: reader.take(*reader.fields(_LENGTH))),
+}
+"""The results that end with a list: their type, the end of the item at an offset, and its decoder."""
+
+
+def _packed_result(buffer: memoryview, at: int) -> tuple[Any, int]:
+    """Return the result at an offset with its lists as `Packed`, and the offset behind it."""
+    tag, *fields, count = _RESULTS[buffer[at]].unpack_from(buffer, at)
+    at += _RESULTS[tag].size
+    if tag == _BRANCH:
+        results = []
+        for _ in range(count):
+            result, at = _packed_result(buffer, at)
+            results.append(result)
+        return kv.Branch(fields[0], tuple(results)), at
+    (kind, end_of, read), offsets = _PACKED[tag], array("Q", [at])
+    for _ in range(count):
+        at = end_of(buffer, at)
+        offsets.append(at)
+    if at > len(buffer):
+        raise BadMessageError(f"{at} bytes announced, {len(buffer)} present")
+    bounds = memoryview(offsets)
+    return kind(*fields, Packed(buffer, read, bounds[:-1], bounds[1:])), at
+
+
+class Assembler:
+    """Joins the events of one connection into answers.
+
+    The lists in an answer of several events and more than `packed_above` bytes are `Packed`, and not tuples.
+    """
+
+    def __init__(self, packed_above: float = float("inf")) -> None:
+        self._packed_above = packed_above
+        self._begun = bytearray()
 
     def feed(self, event: bytes) -> Answer | None:
         """Take the next event. Return the answer that it completes, if any."""
         has_more, size, _ = PART.unpack_from(event)
-        data = bytes(event[PART.size : size])
+        if not (has_more or self._begun):
+            return Reader(bytes(event[PART.size : size])).answer()
+        self._begun += event[PART.size : size]
         if has_more:
-            self._parts.append(data)
             return None
-        if self._parts:
-            data, self._parts = b"".join([*self._parts, data]), []
+        whole, self._begun = self._begun, bytearray()
+        if len(whole) > self._packed_above and whole[_ANSWER.size] in (_BRANCH, *_PACKED):
+            call, *header = _ANSWER.unpack_from(whole)
+            return Answer(call, kv.Header(*header), _packed_result(memoryview(whole), _ANSWER.size)[0])
+        data = bytes(whole)
+        del whole
         return Reader(data).answer()

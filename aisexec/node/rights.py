@@ -15,6 +15,7 @@ from aisexec_ipc.layouts.cpg import CpgRequest
 from aisexec_ipc.layouts.lck import LckRequest
 from aisexec_ipc.layouts.msg import MsgRequest
 from aisexec_ipc.layouts.votequorum import VotequorumRequest
+from aisexec_ipc.state_keys import CATCHING_UP_KEY
 
 EVERYTHING: Final = None
 
@@ -58,7 +59,8 @@ ALLOWED: Final[Mapping[Right, Mapping[str, frozenset[int] | None]]] = {
 }
 
 GATEWAY_KEYS: Final = re.compile(
-    rb"kv\.(?:listen|tls_\w+)|rights\.store|nodelist\.node\.\d+\.(?:nodeid|name|ring0_addr)"
+    rb"kv\.(?:listen|tls_\w+)|rights\.store|nodelist\.node\.\d+\.(?:nodeid|name|ring0_addr)|"
+    + re.escape(CATCHING_UP_KEY.encode())
 )
 """The only cmap keys that the right `store` shows. The etcd gateway's user may not read corosync.conf."""
 

@@ -27,13 +27,20 @@ def port_of(url):
 
 
 @contextmanager
-def gateway(node, directory, configuration=f"kv {{\nlisten: {LOOPBACK}\n}}\n", **limits):
-    """Run a gateway for a node, with some limits replaced, and yield its URL."""
+def gateway(*arguments, **options):
+    """Like `gateway_process`, but yield only the URL."""
+    with gateway_process(*arguments, **options) as (url, _):
+        yield url
+
+
+@contextmanager
+def gateway_process(node, directory, configuration=f"kv {{\nlisten: {LOOPBACK}\n}}\n", prelude="", **limits):
+    """Run a gateway for a node, with some limits replaced, and yield its URL and its process."""
     limits.setdefault("HANDSHAKE_TIMEOUT", TIMEOUT)  # a loaded machine must not make clients too slow
     path = directory / "gateway.conf"
     path.write_text(configuration)
     code = (
-        f"import sys; from aisexec_tools.gateway import limits; vars(limits).update({limits!r});"
+        f"{prelude}\nimport sys; from aisexec_tools.gateway import limits; vars(limits).update({limits!r});"
         "from aisexec_tools.gateway.command import main; sys.exit(main())"
     )
     with (directory / "gateway.log").open("w+") as log:
@@ -42,7 +49,7 @@ def gateway(node, directory, configuration=f"kv {{\nlisten: {LOOPBACK}\n}}\n", *
         try:
             line = process.stdout.readline()
             assert line, Path(log.name).read_text()
-            yield line.split()[-1]
+            yield line.split()[-1], process
         finally:
             process.terminate()
             status = process.wait(TIMEOUT)

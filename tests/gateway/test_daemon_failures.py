@@ -11,8 +11,9 @@ from gevent.queue import Queue
 
 from aisexec_ipc import kv
 from aisexec_tools.gateway.store import Store
+from libais import cmap
 from tests.gateway.clients import GrpcClient, JsonClient
-from tests.gateway.servers import TIMEOUT
+from tests.gateway.servers import TIMEOUT, gateway
 from tests.harness.wait import wait_until
 
 KEY = {"key": "YQ=="}
@@ -53,6 +54,25 @@ def test_gateway_is_absent_while_its_daemon_is_stopped(node, url):
     assert answer["kvs"][0]["value"] == "Yg=="
     assert answer["header"]["cluster_id"] == written["cluster_id"]
     assert int(answer["header"]["raft_term"]) >= int(written["raft_term"])
+
+
+def test_gateway_is_absent_while_its_daemon_catches_up(node, tmp_path, monkeypatch):
+    """Clients cannot write the daemon's own key, so the gateway reads another."""
+    monkeypatch.setenv("AISEXEC_SOCKET_DIR", str(node.directory))
+    prelude = "from aisexec_ipc import state_keys; state_keys.CATCHING_UP_KEY = 'test.catching_up'"
+    log = (tmp_path / "gateway.log").read_text
+    with gateway(node, tmp_path, prelude=prelude) as url, cmap.Handle() as keys:
+        with closing(JsonClient(url)) as client, closing(GrpcClient(url)) as grpc:
+            watches = [client.watch(WATCH), grpc.watch(WATCH)]
+            assert all(next(watch)["created"] for watch in watches)
+            keys.set_string("test.catching_up", "copying")
+            for watch in watches:
+                assert_closed(watch)
+        wait_until(lambda: "while the daemon is copying" in log(), TIMEOUT, log)
+        with pytest.raises(ConnectionRefusedError):
+            JsonClient(url)
+        keys.set_string("test.catching_up", "")
+        wait_healthy(url)
 
 
 @pytest.mark.tier("ci")

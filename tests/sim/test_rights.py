@@ -16,6 +16,7 @@ from aisexec_ipc.layouts.amf import AmfRequest, Operation
 from aisexec_ipc.layouts.cmap import GET_REQUEST, KEY_REQUEST, CmapRequest, GetRequest, KeyRequest
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
 from aisexec_ipc.layouts.sa import pack_name
+from aisexec_ipc.state_keys import CATCHING_UP_KEY, DISK_KEY
 from tests.harness.failover import Failover
 
 ANNA, BEN, CARL, DORA, EMIL = 1001, 1002, 1003, 1004, 1005
@@ -89,6 +90,8 @@ def test_admin_commands_need_the_order_right(executive, uid, gid, may_order):
         (b"totem.key", False),
         (b"totem.key\0kv.listen", False),
         (b"totem.token", False),
+        (CATCHING_UP_KEY.encode(), True),
+        (DISK_KEY.encode(), False),
     ],
 )
 def test_right_store_shows_only_the_settings_of_the_gateway(executive, key, is_shown):

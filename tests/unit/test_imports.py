@@ -89,6 +89,10 @@ MAY_IMPORT: dict[str, set[str]] = {
     },
     # Before that, it reads its settings from cmap.
     "aisexec_tools.gateway.command": {"aisexec.config", "aisexec.version", "aisexec_tools.gateway", "libais"},
+    # It also asks cmap whether the daemon is catching up.
+    "aisexec_tools.gateway.catching_up": {
+        "aisexec_ipc.kv", "aisexec_ipc.state_keys", "aisexec_ipc.waiting", "libais",
+    },
     # This command runs the simulator.
     "aisexec_tools.aisctl.rehearse": {"aisexec_tools.sim.rehearsal", "aisexec_tools.aisctl"},
     # These commands write the daemon's files, or send them to it.

@@ -9,13 +9,13 @@ from typing import Any, Final, NamedTuple
 from aisexec_ipc import kv
 from aisexec_tools.gateway import operations
 from aisexec_tools.gateway.calls import Call, Client, Exchange
-from aisexec_tools.gateway.errors import NO_AUTHENTICATION, UNIMPLEMENTED, CallError
+from aisexec_tools.gateway.errors import NO_AUTHENTICATION, CallError
+from aisexec_tools.gateway.long_answers import rows
+from aisexec_tools.gateway.maintenance import SpaceCall, alarm_response, status_response
 from aisexec_tools.gateway.messages import Fields
 from aisexec_tools.gateway.store import Store
 from aisexec_tools.gateway.watches import WatchStream
 
-ETCD_VERSION: Final = "3.5.24"
-"""Clients choose paths and features by it. kubeadm refuses an older external etcd."""
 CLUSTER_VERSION: Final = "3.5.0"
 
 
@@ -45,7 +45,7 @@ def _lease(request: Any, lease: kv.Lease) -> Fields:
 
 
 def _time_to_live(request: Any, lease: kv.Lease) -> Fields:
-    return {"ID": lease.lease, "TTL": lease.ttl, "grantedTTL": lease.granted, "keys": lease.keys}
+    return {"ID": lease.lease, "TTL": lease.ttl, "grantedTTL": lease.granted, "keys": rows(bytes, lease.keys)}
 
 
 def _leases(request: Any, result: kv.Leases) -> Fields:
@@ -56,31 +56,17 @@ def _ask_status(request: Any) -> kv.Status:
     return kv.Status()
 
 
-def _status(request: Any, answer: Any, client: Client) -> Fields:
-    size: kv.Size = answer.result
-    return {
-        "version": ETCD_VERSION, "dbSize": size.size, "leader": size.coordinator, "raftIndex": size.writes,
-        "raftTerm": answer.header.term, "raftAppliedIndex": size.writes, "dbSizeInUse": size.size,
-    }  # fmt: skip
-
-
 def _members(request: Any, answer: kv.Answer, client: Client) -> Fields:
     return {"members": client.members(answer.header.nodeid)}
-
-
-def _ask_alarms(request: Any) -> kv.Status:
-    if request.action:
-        raise CallError(UNIMPLEMENTED)
-    return kv.Status()
 
 
 def _authenticate(request: Any) -> kv.Request:
     raise CallError(NO_AUTHENTICATION)
 
 
-STATUS: Final = Method(
-    "Maintenance/Status", "maintenance/status", "Empty", "StatusResponse",
-    partial(Exchange, _ask_status, _status),
+ALARM: Final = Method(
+    "Maintenance/Alarm", "maintenance/alarm", "AlarmRequest", "AlarmResponse",
+    partial(SpaceCall, alarm_response),
 )  # fmt: skip
 WATCH: Final = Method("Watch/Watch", "watch", "WatchRequest", "WatchResponse", WatchStream, is_stream=True)
 METHODS: Final = (
@@ -129,10 +115,15 @@ METHODS: Final = (
         partial(Exchange, _ask_status, _members),
     ),
     Method(
-        "Maintenance/Alarm", "maintenance/alarm", "AlarmRequest", "HeaderResponse", _exchange(_ask_alarms),
+        "Maintenance/Status", "maintenance/status", "Empty", "StatusResponse",
+        partial(SpaceCall, status_response),
+    ),
+    # The journal reclaims its space by itself, so this only checks that the store serves.
+    Method(
+        "Maintenance/Defragment", "maintenance/defragment", "Empty", "HeaderResponse", _exchange(_ask_status),
     ),
     Method("Auth/Authenticate", "auth/authenticate", "Empty", "HeaderResponse", _exchange(_authenticate)),
-    STATUS,
+    ALARM,
     WATCH,
 )  # fmt: skip
 

@@ -6,6 +6,7 @@ import re
 import struct
 import time
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -36,8 +37,10 @@ from aisexec_tools.gateway.errors import (
     unserved,
 )
 from aisexec_tools.gateway.log import log_rarely
+from aisexec_tools.gateway.long_answers import framed, packed_bytes, protobuf_plan
 from aisexec_tools.gateway.messages import CLASSES, Fields
 from aisexec_tools.gateway.peer import NEVER, Peer
+from aisexec_tools.gateway.unsent import Unsent
 
 PREFACE: Final = b"PRI"
 WINDOW_BYTES: Final = 1024 * 1024
@@ -81,7 +84,7 @@ class GrpcCall:
         self._call: Call | None = None
         self._received = bytearray()
         self._requests = 0
-        self.unsent = bytearray()
+        self.unsent = Unsent(self._budget)
         self.send_deadline = NEVER
         """Set while the client's window keeps the call from sending."""
         self.has_sent_headers = False
@@ -148,13 +151,16 @@ class GrpcCall:
     def send(self, answer: Fields) -> None:
         if self.has_ended:
             return
-        data, held = CLASSES[self._method.response](**answer).SerializeToString(), len(self.unsent)
-        if held > limits.STREAM_BYTES_MAX or not self._budget.allows(held, len(data)):
+        if held := packed_bytes(answer):
+            chunks = framed(protobuf_plan(self._method.response, answer), partial(_PREFIX.pack, 0))
+            has_room = self.unsent.add_long(chunks, held)
+        else:
+            data = CLASSES[self._method.response](**answer).SerializeToString()
+            has_room = self.unsent.add(_PREFIX.pack(0, len(data)) + data)
+        if has_room:
+            self._owner.schedule(self)
+        else:
             self.end(BACKLOG)
-            return
-        self.unsent += _PREFIX.pack(0, len(data)) + data
-        self._budget.used += _PREFIX.size + len(data)
-        self._owner.schedule(self)
 
     def end(self, status: Status | None = None) -> None:
         if not self.has_ended:
@@ -166,14 +172,6 @@ class GrpcCall:
         # gRPC clients put all sorts of names into :authority.
         return self._owner.peer.members(nodeid, b"")
 
-    def take(self, size: int) -> bytes:
-        """Remove and return the next bytes to send."""
-        data = bytes(self.unsent[:size])
-        del self.unsent[:size]
-        self._budget.used -= len(data)
-        self.send_deadline = NEVER
-        return data
-
     def abandon(self) -> None:
         """Drop the answers that the client does not read, and fail the call. Trailers need no window."""
         self.close()
@@ -183,7 +181,6 @@ class GrpcCall:
     def close(self) -> None:
         """Release all that the call holds."""
         self._stop()
-        self._budget.used -= len(self.unsent)
         self.unsent.clear()
 
     def _stop(self) -> None:
@@ -333,12 +330,15 @@ class GrpcConnection:
             if not call.has_sent_headers:
                 call.has_sent_headers = True
                 h2.send_headers(stream, _HEADERS)
-            size = min(len(call.unsent), h2.local_flow_control_window(stream), FRAME_BYTES)
+            size = min(h2.local_flow_control_window(stream), FRAME_BYTES)
             if size <= 0:
                 self._blocked[stream] = call
                 call.send_deadline = min(call.send_deadline, time.monotonic() + limits.SEND_TIMEOUT)
                 return 0
-            h2.send_data(stream, call.take(size))
+            call.send_deadline = NEVER
+            if data := call.unsent.take(size):
+                h2.send_data(stream, data)
+            size = len(data) or FRAME_BYTES  # measuring a long answer also uses up a turn
         if call.unsent:
             self._ready[stream] = call
         elif call.has_ended:

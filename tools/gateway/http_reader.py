@@ -25,6 +25,7 @@ class Head(NamedTuple):
     headers: dict[bytes, bytes]
     is_last: bool
     """The connection ends behind the answer."""
+    query: bytes
 
 
 def _parse_head(text: bytes) -> Head:
@@ -40,7 +41,7 @@ def _parse_head(text: bytes) -> Head:
         name, value = header[1].lower(), header[2].strip()
         headers[name] = headers[name] + b", " + value if name in headers else value
     is_last = request[3] == b"0" or b"close" in headers.get(b"connection", b"").lower()
-    return Head(request[1], request[2], headers, is_last)
+    return Head(request[1], request[2], headers, is_last, first.split(b" ")[1].partition(b"?")[2])
 
 
 class Reader:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import sys
 from contextlib import suppress
+from functools import partial
 from http import HTTPStatus
 from typing import Final
 
@@ -15,9 +17,11 @@ from aisexec_tools.gateway.api import Method
 from aisexec_tools.gateway.errors import BACKLOG, CallError, Code, Status, unserved
 from aisexec_tools.gateway.http_reader import Head, Reader
 from aisexec_tools.gateway.json_codec import dumps
-from aisexec_tools.gateway.limits import STREAM_BYTES_MAX
+from aisexec_tools.gateway.long_answers import framed, json_plan, packed_bytes
+from aisexec_tools.gateway.maintenance import ETCD_VERSION
 from aisexec_tools.gateway.messages import Fields
-from aisexec_tools.gateway.peer import Peer
+from aisexec_tools.gateway.peer import SEND_BYTES, Peer
+from aisexec_tools.gateway.unsent import Unsent
 
 _HTTP_STATUS: Final = {
     Code.INVALID_ARGUMENT: HTTPStatus.BAD_REQUEST,
@@ -34,10 +38,16 @@ _HEADS: Final = {
     for one in (HTTPStatus.OK, *_HTTP_STATUS.values())
 }
 _CLOSE: Final = b"Connection: close\r\n"
+_BEFORE_RESULT, _BEHIND_RESULT = b'{"result":', b"}\n"
+"""These enclose each answer of a stream."""
+
+
+def _head(status: HTTPStatus, size: int, *, is_last: bool) -> bytes:
+    return b"%b%bContent-Length: %d\r\n\r\n" % (_HEADS[status], _CLOSE * is_last, size)
 
 
 def _response(status: HTTPStatus, body: bytes, *, is_last: bool) -> bytes:
-    return b"%b%bContent-Length: %d\r\n\r\n%b" % (_HEADS[status], _CLOSE * is_last, len(body), body)
+    return _head(status, len(body), is_last=is_last) + body
 
 
 def _error_response(status: Status, *, is_last: bool) -> bytes:
@@ -49,14 +59,20 @@ def _chunk(data: bytes) -> bytes:
     return b"%x\r\n%b\r\n" % (len(data), data)
 
 
+def _begin_result_chunk(size: int) -> bytes:
+    return b"%x\r\n%b" % (len(_BEFORE_RESULT) + size + len(_BEHIND_RESULT), _BEFORE_RESULT)
+
+
 class JsonCall:
     """Collects the answers of one call. It implements `Client`."""
 
     def __init__(self, peer: Peer, head: Head, method: Method) -> None:
         self._peer, self._head, self._method = peer, head, method
         self.needs_leader = head.headers.get(b"grpc-metadata-hasleader") == b"true"
-        self._answers: list[bytes] = []
-        self._held = 0
+        self._unsent = Unsent(peer.budget)
+        self._has_head = False
+        """True if `_unsent` begins with the head of the response."""
+        self._has_alarm = False
         self._has_news = Event()
         self._has_ended = False
         self._status: Status | None = None
@@ -64,14 +80,24 @@ class JsonCall:
     def send(self, answer: Fields) -> None:
         if self._has_ended:
             return
-        value = json_codec.to_json(self._method.response, answer)
-        data = (dumps({"result": value}) + "\n" if self._method.is_stream else dumps(value)).encode()
-        if self._held > STREAM_BYTES_MAX or not self._peer.budget.allows(self._held, len(data)):
+        method, self._has_alarm = self._method, bool(answer.get("alarms"))
+        if held := packed_bytes(answer):
+            plan = json_plan(method.response, answer)
+            if method is api.WATCH:
+                chunks = framed(plan, _begin_result_chunk, _BEHIND_RESULT + b"\r\n")
+            else:
+                assert not method.is_stream
+                chunks = framed(plan, partial(_head, HTTPStatus.OK, is_last=self._head.is_last))
+                self._has_head = True
+            has_room = self._unsent.add_long(chunks, held)
+        else:
+            data = dumps(json_codec.to_json(method.response, answer)).encode()
+            data = _BEFORE_RESULT + data + _BEHIND_RESULT if method.is_stream else data
+            has_room = self._unsent.add(_chunk(data) if method is api.WATCH else data)
+        if has_room:
+            self._has_news.set()
+        else:
             self.end(BACKLOG)
-            return
-        self._answers.append(data)
-        self._hold(len(data))
-        self._has_news.set()
 
     def end(self, status: Status | None = None) -> None:
         if not self._has_ended:
@@ -80,10 +106,6 @@ class JsonCall:
 
     def members(self, nodeid: int) -> list[Fields]:
         return self._peer.members(nodeid, self._head.headers.get(b"host", b""))
-
-    def _hold(self, size: int) -> None:
-        self._held += size
-        self._peer.budget.used += size
 
     def run(self, body: bytes) -> bool:
         """Carry out the call and answer it. Return True if the connection can take another."""
@@ -101,27 +123,38 @@ class JsonCall:
                 return self._stream()
             while not self._has_ended:
                 self._wait()
-            self._peer.send(self._whole_response())
+            if self._has_head and self._status is None:
+                self._drain()
+            else:
+                self._peer.send(self._whole_response())
             return not self._head.is_last
         finally:
             self.end()
             call.close()
-            self._hold(-self._held)
+            self._unsent.clear()
 
     def _wait(self) -> None:
         self._has_news.wait()
         self._has_news.clear()
 
+    def _drain(self) -> None:
+        while self._unsent:
+            self._peer.send(self._unsent.take(SEND_BYTES))
+            if self._unsent:
+                gevent.sleep(0)
+
     def _whole_response(self) -> bytes:
         is_last = self._head.is_last
         if self._head.path == b"/health":
-            if self._status is None:
+            is_alarmed = self._has_alarm and b"exclude=NOSPACE" not in self._head.query.split(b"&")
+            if self._status is None and not is_alarmed:
                 return _response(HTTPStatus.OK, b'{"health":"true"}', is_last=is_last)
-            health = dumps({"health": "false", "reason": self._status.text})
+            reason = "ALARM NOSPACE" if self._status is None else self._status.text
+            health = dumps({"health": "false", "reason": reason})
             return _response(HTTPStatus.SERVICE_UNAVAILABLE, health.encode(), is_last=is_last)
         if self._status is not None:
             return _error_response(self._status, is_last=is_last)
-        return _response(HTTPStatus.OK, b"".join(self._answers), is_last=is_last)
+        return _response(HTTPStatus.OK, self._unsent.take(sys.maxsize), is_last=is_last)
 
     def _stream(self) -> bool:
         """Send each answer as one chunk, which some clients rely on. Return as `run` does.
@@ -132,14 +165,12 @@ class JsonCall:
         listener, is_last = gevent.spawn(self._await_hang_up), self._head.is_last
         try:
             self._wait()
-            if not self._answers and self._status is not None:
+            if not self._unsent and self._status is not None:
                 self._peer.send(_error_response(self._status, is_last=True))
                 return False
             self._peer.send(_HEADS[HTTPStatus.OK] + _CLOSE * is_last + b"Transfer-Encoding: chunked\r\n\r\n")
-            while self._answers or not self._has_ended:
-                answers, self._answers = self._answers, []
-                self._peer.send(b"".join(map(_chunk, answers)))
-                self._hold(-sum(map(len, answers)))
+            while self._unsent or not self._has_ended:
+                self._drain()
                 if not self._has_ended:
                     self._wait()
             if self._status is not None:
@@ -177,10 +208,10 @@ def _serve_request(peer: Peer, reader: Reader) -> bool:
     if head.verb == b"POST" and head.path in api.BY_JSON_PATH:
         return JsonCall(peer, head, api.BY_JSON_PATH[head.path]).run(body)
     if (head.verb, head.path) == (b"GET", b"/health"):
-        return JsonCall(peer, head, api.STATUS).run(b"")
+        return JsonCall(peer, head, api.ALARM).run(b"")
     if (head.verb, head.path) != (b"GET", b"/version"):
         raise CallError(unserved(head.path))
-    versions = dumps({"etcdserver": api.ETCD_VERSION, "etcdcluster": api.CLUSTER_VERSION})
+    versions = dumps({"etcdserver": ETCD_VERSION, "etcdcluster": api.CLUSTER_VERSION})
     peer.send(_response(HTTPStatus.OK, versions.encode(), is_last=head.is_last))
     return not head.is_last
 

@@ -27,8 +27,13 @@ STREAM_REQUESTS_MAX: Final = 2000
 STREAM_WATCHES_MAX: Final = 2000
 STREAM_BYTES_MAX: Final = 32 * 1024 * 1024
 """A stream ends if this much still waits for its client when the next answer is due."""
-BUFFERED_BYTES_MAX: Final = 256 * 1024 * 1024
-"""The unfinished requests and unsent answers of all clients. Beyond it, only small ones pass."""
+BUFFERED_BYTES_MAX: Final = 320 * 1024 * 1024
+"""The unfinished requests and unsent answers of all clients. Beyond it, only small ones pass.
+
+The list of all keys of a full store fits, and leaves room for the other clients.
+"""
+LONG_BYTES: Final = 1024 * 1024
+"""A longer answer of the store is encoded only as fast as its client reads."""
 SMALL_BYTES: Final = 16 * 1024
 
 

@@ -19,6 +19,7 @@ ENUMS: Final = {
     "EventType": ("PUT", "DELETE"),
     "FilterType": ("NOPUT", "NODELETE"),
     "AlarmAction": ("GET", "ACTIVATE", "DEACTIVATE"),
+    "AlarmType": ("NONE", "NOSPACE", "CORRUPT"),
 }
 
 # A field is NAME:TYPE, with * behind a repeated type and ? behind a member of the message's oneof.
@@ -65,6 +66,8 @@ _DECLARED: Final = {
     "StatusResponse": """header:Header version:string dbSize:int64 leader:uint64 raftIndex:uint64
         raftTerm:uint64 raftAppliedIndex:uint64 errors:string* dbSizeInUse:int64""",
     "AlarmRequest": "action:AlarmAction",
+    "AlarmMember": "memberID:uint64 alarm:AlarmType",
+    "AlarmResponse": "header:Header alarms:AlarmMember*",
 }
 ONEOF: Final = "choice"
 _PACKAGE: Final = "etcdserverpb"

@@ -9,6 +9,7 @@ from typing import Any, Final
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Entry, Error, Header
 from aisexec_tools.gateway.errors import INVALID_SORT, OF_STORE, CallError, invalid
+from aisexec_tools.gateway.long_answers import pick, rows
 from aisexec_tools.gateway.messages import ENUMS, ONEOF, Fields
 
 _DESCEND: Final = ENUMS["SortOrder"].index("DESCEND")
@@ -32,6 +33,12 @@ def entry_fields(entry: Entry) -> Fields:
         "key": key, "create_revision": created, "mod_revision": modified, "version": version, "value": value,
         "lease": lease,
     }  # fmt: skip
+
+
+def _key_fields(entry: Entry) -> Fields:
+    fields = entry_fields(entry)
+    del fields["value"]
+    return fields
 
 
 def _has_filter(request: Any) -> bool:
@@ -65,18 +72,19 @@ def range_response(request: Any, found: kv.Found) -> Fields:
     if _has_filter(request):
         modified = request.min_mod_revision, request.max_mod_revision
         created = request.min_create_revision, request.max_create_revision
-        entries = [
-            one
-            for one in entries
+        places = [
+            place
+            for place, one in enumerate(entries)
             if _is_within(one.mod_revision, *modified) and _is_within(one.create_revision, *created)
         ]
+        entries = pick(entries, places)
     if request.sort_target or request.sort_order == _DESCEND:
-        entries = sorted(entries, key=_SORT_KEYS[request.sort_target], reverse=request.sort_order == _DESCEND)
+        keys = list(map(_SORT_KEYS[request.sort_target], entries))
+        places = sorted(range(len(keys)), key=keys.__getitem__, reverse=request.sort_order == _DESCEND)
+        entries = pick(entries, places)
     has_more = 0 < request.limit < len(entries)
-    kvs = list(map(entry_fields, entries[: request.limit] if has_more else entries))
-    if request.keys_only:
-        for one in kvs:
-            del one["value"]
+    convert = _key_fields if request.keys_only else entry_fields
+    kvs = rows(convert, entries[: request.limit] if has_more else entries)
     return {"kvs": kvs, "more": has_more, "count": found.total}
 
 
@@ -99,7 +107,7 @@ def delete_request(request: Any) -> kv.Delete:
 
 def delete_response(request: Any, found: kv.Found) -> Fields:
     """Return a DeleteRangeResponse without its header."""
-    return {"deleted": found.total, "prev_kvs": list(map(entry_fields, found.entries))}
+    return {"deleted": found.total, "prev_kvs": rows(entry_fields, found.entries)}
 
 
 def _compare(compare: Any) -> kv.Compare:

@@ -6,6 +6,7 @@ import errno
 import time
 from collections import deque
 from collections.abc import Callable
+from contextlib import closing
 from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
@@ -19,10 +20,14 @@ from aisexec_ipc.kv_codec import Assembler, pack_call, split_call
 from aisexec_ipc.limits import MESSAGE_SIZE, MESSAGE_SIZE_MIN
 from aisexec_ipc.ring_sizes import RingSizes
 from aisexec_ipc.waiting import GeventWaiter
+from aisexec_tools.gateway.catching_up import CatchingUp
 from aisexec_tools.gateway.errors import OF_STORE, TOO_MANY_REQUESTS, CallError
+from aisexec_tools.gateway.limits import LONG_BYTES
 from aisexec_tools.gateway.log import log
 
 RECONNECT_INTERVAL: Final = 0.1
+CATCH_UP_INTERVAL: Final = 0.25
+"""The daemon is asked this often whether it is loading or copying the store."""
 RING_FULL_PAUSE: Final = 0.001
 SILENCE_MAX: Final = kv.CALL_TIMEOUT + 2.0
 """The daemon answers within CALL_TIMEOUT, or sends earlier answers. After this silence it counts as hung."""
@@ -129,14 +134,17 @@ class Store:
             else:
                 logged = ""
                 log("Connected to the daemon")
-                log(f"Lost the connection to the daemon: {self._serve(connection)}")
+                with closing(CatchingUp()) as catching_up:
+                    _wait_until_caught_up(catching_up)
+                    log(f"Lost the connection to the daemon: {self._serve(connection, catching_up)}")
             gevent.sleep(RECONNECT_INTERVAL)
 
-    def _serve(self, connection: Connection) -> str:
+    def _serve(self, connection: Connection, catching_up: CatchingUp) -> str:
         """Use a connection until it fails, and return the reason."""
         self._is_connected, self._takes_parts = True, connection.has_small_response_ring
         self._connection, self._failure = connection, None
-        jobs = [gevent.spawn(_until_lost, job, connection) for job in (self._send, self._read, self._probe)]
+        work = self._send, self._read, self._probe, partial(_fail_when_catching_up, catching_up)
+        jobs = [gevent.spawn(_until_lost, job, connection) for job in work]
         self._check_service(is_first=True)
         try:
             first = gevent.joinall(jobs, count=1)[0]
@@ -186,7 +194,7 @@ class Store:
                 unsent.popleft()
 
     def _read(self, connection: Connection) -> None:
-        assembler, hub = Assembler(), gevent.get_hub()
+        assembler, hub = Assembler(LONG_BYTES), gevent.get_hub()
         readable = hub.loop.io(connection.fileno(), 1)
         try:
             while True:
@@ -196,6 +204,7 @@ class Store:
                     taken += len(event)
                     if (answer := assembler.feed(event)) is not None:
                         self._on_answer(answer)
+                        del answer  # it may be long, and the next one may be far off
                 if taken:
                     self._heard_at = time.monotonic()
                     connection.acknowledge()
@@ -229,6 +238,22 @@ class Store:
                 raise IpcError(errno.ETIME, f"it has not answered for {SILENCE_MAX:g} s")
             # Look twice: if this process was paused itself, the answer is already waiting.
             suspect = oldest if is_overdue else None
+
+
+def _wait_until_caught_up(catching_up: CatchingUp) -> None:
+    logged = ""
+    while state := catching_up.state():
+        if state != logged:
+            logged = state
+            log(f"Refusing connections while the daemon is {state} the store")
+        gevent.sleep(CATCH_UP_INTERVAL)
+
+
+def _fail_when_catching_up(catching_up: CatchingUp, connection: Connection) -> None:
+    """Treat a daemon that has fallen behind like one that has gone, so that clients use another endpoint."""
+    while not (state := catching_up.state()):
+        gevent.sleep(CATCH_UP_INTERVAL)
+    raise IpcError(errno.EAGAIN, f"it is {state} the store")
 
 
 def _send_when_there_is_room(connection: Connection, message: bytes) -> None:

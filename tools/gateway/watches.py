@@ -15,6 +15,7 @@ from aisexec_ipc.kv import Answer, Error, Failure
 from aisexec_tools.gateway.calls import Client
 from aisexec_tools.gateway.errors import OF_STORE, TOO_LARGE, TOO_MANY_REQUESTS, CallError, Status
 from aisexec_tools.gateway.limits import BODY_BYTES_MAX, STREAM_REQUESTS_MAX, STREAM_WATCHES_MAX
+from aisexec_tools.gateway.long_answers import pick, rows
 from aisexec_tools.gateway.messages import ONEOF, Fields
 from aisexec_tools.gateway.operations import entry_fields, header_fields
 from aisexec_tools.gateway.store import Store
@@ -164,10 +165,12 @@ class WatchStream:
             return
         if isinstance(result, kv.Changes):
             # The number of a filter is that of the event type which it drops.
-            dropped = set(self._watchers[watch_id].request.filters)
-            events = [_event_fields(one) for one in result.events if int(one.is_deletion) not in dropped]
+            events, dropped = result.events, set(self._watchers[watch_id].request.filters)
+            if dropped:
+                kept = [place for place, one in enumerate(events) if int(one.is_deletion) not in dropped]
+                events = pick(events, kept)
             if events:
-                self._send(answer, {"watch_id": watch_id, "events": events})
+                self._send(answer, {"watch_id": watch_id, "events": rows(_event_fields, events)})
         elif not isinstance(result, Failure):
             self._watchers[watch_id] = self._watchers[watch_id]._replace(is_created=True)
             self._finish_request(answer, {"watch_id": watch_id, "created": True})
