@@ -37,7 +37,8 @@ MEASURES = ("empty", "gateway", "restart", "join", "grown")
 CACHE = ROOT / "build" / "store-capacity"
 FILLED_MEMORY = "memory"
 """The cached file with the MiB that a daemon used after clients had filled its store."""
-OVERWRITES = 2
+HOT_SHARE, OVERWRITES = 10, 20
+"""A tenth of the keys is overwritten 20 times. The other keys keep the oldest segments in the journal."""
 WRITE_INTERVAL = 0.01
 POLL = 0.05
 ACTIVE = ROOT / "tests" / "harness" / "active.py"
@@ -65,7 +66,12 @@ def memory_with_children(pid):
 
 
 def journal_size(node):
-    return sum(one.stat().st_size for one in (node.state_dir / JOURNAL_FOLDER).iterdir()) >> 20
+    """Return the MiB of a node's journal, whose files come and go."""
+    total = 0
+    for one in (node.state_dir / JOURNAL_FOLDER).glob("*"):
+        with suppress(FileNotFoundError):
+            total += one.stat().st_size
+    return total >> 20
 
 
 def store_of(node):
@@ -213,14 +219,14 @@ def notes(cluster):
 def prepare(keys, wanted):
     """Have clients fill a cluster, and cache a node's journal as `full`, and after overwrites as `grown`."""
     place = CACHE / str(keys)
-    for name, passes, earlier in ("full", 1, None), ("grown", OVERWRITES, place / "full"):
+    for name, earlier in ("full", None), ("grown", place / "full"):
         if (place / name).exists() or (earlier and name not in wanted):
             continue
         began = time.monotonic()
         with running(keys if earlier else 0, earlier) as cluster:
             with store_of(cluster[1]) as store:
-                for _ in range(passes):
-                    full_store.fill(store, keys)
+                for some in [keys // HOT_SHARE] * OVERWRITES if earlier else [keys]:
+                    full_store.fill(store, some)
             place.mkdir(parents=True, exist_ok=True)
             if not earlier:
                 (place / FILLED_MEMORY).write_text(str(memory(cluster[1].pid)))
@@ -244,6 +250,9 @@ def start(measure, cluster, keys):
         report(measure, f"a member after {member:.2f} s; services after {time.monotonic() - began:.2f} s")
         wait_caught_up(node, keys)
         report(measure, f"caught up after {time.monotonic() - began:.2f} s")
+        # A node may serve before its own disk has the data, and writing it takes memory and time too.
+        size = keys * full_store.ENTRY_BYTES >> 20
+        wait_until(lambda: journal_size(node) >= size, TIMEOUT, "the journal has the size of the data", POLL)
     peak = max(memory(node.pid, "VmHWM"), *samples)
     text = f"peak memory {peak} MiB, {memory(node.pid)} MiB afterwards; journal {journal_size(node)} MiB"
     if keys:

@@ -52,7 +52,7 @@ def fill(store, keys):
 
     with ThreadPoolExecutor(WRITERS) as pool:
         list(pool.map(write, range(0, keys, wire.OPERATIONS_MAX)))
-    assert count(store) == keys
+    assert count(store) >= keys
 
 
 if __name__ == "__main__":
