@@ -1,0 +1,65 @@
+"""Today's daemon and aisexec-state open the journals and backups that earlier releases have written."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+
+import pytest
+
+from aisexec.host.state import JOURNAL_FOLDER
+from aisexec_ipc import kv as wire
+from libais import ckpt, kv, msg
+from tests.cluster.test_stored_state import run
+from tests.harness.full_store import served
+from tests.harness.inside import inside
+from tests.harness.node import TIMEOUT
+from tests.released.stored import BACKUP, RELEASES, archive_of
+from tests.released.stored_client import LARGE, LEASE, TTL
+
+pytestmark = pytest.mark.tier("ci")
+
+
+def check_state(node, version):
+    with (
+        inside(node),
+        ckpt.Handle(retry_for=TIMEOUT) as checkpoints,
+        msg.Handle(retry_for=TIMEOUT) as queues,
+        kv.Handle(retry_for=TIMEOUT) as store,
+    ):
+        assert dict(checkpoints.mapping("state")) == {"kept": b"first", "changed": b"second"}
+        assert [name for name, data in LARGE.items() if checkpoints.mapping(name).get("data") != data] == []
+        with queues.open("jobs") as queue:
+            assert [one.data for one in queue.get_many(timeout=TIMEOUT)] == [b"first", b"second"]
+        # The next run of the daemon must find the same messages.
+        for data in b"first", b"second":
+            queues.send("jobs", data)
+        entries = served(store, wire.Range(b"\0", wire.TO_THE_END)).entries
+        if version == "1.3.4":
+            assert entries == ()
+        else:
+            assert [(one.key, one.value, one.version, one.lease) for one in entries] == [
+                (b"changed", b"second", 2, 0),
+                (b"kept", b"first", 1, 0),
+                (b"leased", b"first", 1, LEASE),
+            ]
+            assert served(store, wire.TimeToLive(LEASE)).granted == TTL
+
+
+@pytest.mark.parametrize("source", [JOURNAL_FOLDER, BACKUP])
+@pytest.mark.parametrize("version", RELEASES)
+def test_state_of_a_release_opens_whole(new_cluster, tmp_path, version, source):
+    """The second start reads a journal that today's daemon has continued."""
+    cluster = new_cluster("a")
+    node = cluster[1]
+    subprocess.run(["tar", "-xf", archive_of(version), "-C", tmp_path, source], check=True)
+    if source == BACKUP:
+        run(node, "restore", tmp_path / BACKUP)
+    else:
+        shutil.move(tmp_path / JOURNAL_FOLDER, node.state_dir)
+    assert run(node, "show", "state", "changed") == "second"
+    for _ in range(2):
+        cluster.start()
+        check_state(node, version)
+        assert node.stop() == 0
+    assert "damaged" not in node.log.text()
