@@ -5,9 +5,11 @@ Each test continues with the cluster that the previous tests left. With -rP, eac
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
 import signal
+import sys
 import time
 from contextlib import ExitStack, closing, contextmanager
 from itertools import pairwise
@@ -20,18 +22,23 @@ from tests.drop_in.kubernetes import (
     ELECTED,
     KUBEADM_CONFIG,
     TIMEOUT,
+    VIRTUAL,
     Watcher,
     Writer,
     block,
     control_plane,
 )
 from tests.gateway.servers import need_program
+from tests.harness import full_store
 from tests.harness.kubernetes import CONFIG_MAPS, config_map, missing, program
 
 pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing()), pytest.mark.timeout(900)]
 
 SPARE = 10
 """The seconds that the page adds to the pause, and again to the renew deadline."""
+STORE_KEYS = int(os.environ.get("AISEXEC_STORE_KEYS", full_store.FULL))
+DOWNTIME = 3.0
+"""The seconds between the stop and the start of a slow restart."""
 
 
 @pytest.fixture(scope="module", params=[2, 3], ids=["two", "three"])
@@ -205,3 +212,32 @@ def test_backup_and_restore(plane):
         assert plane.accepted | {"before-backup"} <= stored
         assert "after-backup" not in stored
     plane.wait_controllers()
+
+
+def test_daemon_restart_with_a_full_store(plane):
+    """The peer begins to fence if the daemon reads its journal before it joins."""
+    if len(plane.apis) != 2:
+        pytest.skip("needs the two servers that fence each other")
+    node, fill = plane.cluster[1], [sys.executable, "-m", full_store.__name__, str(STORE_KEYS)]
+    plane.move_address(1)
+    node.machine.daemon(["ip", "-4", "monitor", "address"], "addresses")
+    node.machine.run(fill, full_store.TIMEOUT)
+
+    def fenced():
+        return [one.name for one in plane.cluster.nodes.values() if plane.outlets.switched_off(one.name)]
+
+    def has_lost_address():
+        return re.search(rf"^Deleted .* {VIRTUAL}/", plane.log(1, "addresses"), re.M)
+
+    with survives(plane):
+        node.stop(signal.SIGRTMIN)
+        time.sleep(DOWNTIME)
+        node.start()
+        # A list is consistent, so the API server answers it only if the store does.
+        plane.wait(lambda: fenced() or plane.apis[1].attempt(f"{CONFIG_MAPS}?limit=1"), "node 1 serves")
+        assert not fenced(), plane.logs()
+    assert not fenced(), plane.logs()
+    assert not has_lost_address(), plane.logs()
+    # The adopted service still moves, which also shows that the monitor reports a lost address.
+    plane.move_address(2)
+    plane.wait(has_lost_address, "node 1 gives up the virtual IP")
