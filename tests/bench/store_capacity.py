@@ -147,10 +147,14 @@ def clients(measure, cluster):
         return repeating(write, WRITE_INTERVAL)
 
     def holder(store, ttl):
+        sent = time.monotonic()
         lease = served(store, wire.Grant(ttl)).lease
 
         def renew():
-            if not served(store, wire.Renew(lease)).ttl:
+            # A holder must give up a lease when its ttl has passed, even if the store renews it later.
+            nonlocal sent
+            expires, sent = sent + ttl, time.monotonic()
+            if not served(store, wire.Renew(lease)).ttl or time.monotonic() > expires:
                 lost.add(ttl)
 
         return repeating(renew, ttl / 3)
