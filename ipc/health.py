@@ -71,6 +71,27 @@ class NodeState(StrEnum):
     """The node is absent, and this partition has no quorum."""
 
 
+class NoticeKind(StrEnum):
+    """What a notice is about, the most urgent first."""
+
+    STORE_FULL = "store_full"
+    CATCHING_UP = "catching_up"
+    STORE_NEARLY_FULL = "store_nearly_full"
+    QUEUE_NEARLY_FULL = "queue_nearly_full"
+    DISK_NEARLY_FULL = "disk_nearly_full"
+    DISK_SLOW = "disk_slow"
+
+    @property
+    def is_of_node(self) -> bool:
+        """True if such a notice is about one node, and not about the cluster."""
+        return self in (NoticeKind.CATCHING_UP, NoticeKind.DISK_NEARLY_FULL, NoticeKind.DISK_SLOW)
+
+    @property
+    def degrades(self) -> bool:
+        """True if such a notice is a problem, and not only a warning."""
+        return self in (NoticeKind.STORE_FULL, NoticeKind.CATCHING_UP)
+
+
 class Release(IntEnum):
     """What a takeover from a lost node waits for. A row of WHAT_IF carries it in `presence`."""
 
@@ -113,7 +134,7 @@ def _plain(value: object) -> object:
     return value.value if isinstance(value, StrEnum) else value
 
 
-def _fields(kind: Any, data: Mapping[str, Any], **typed: Any) -> dict[str, Any]:
+def _fields(kind: Any, data: Mapping[str, Any], /, **typed: Any) -> dict[str, Any]:
     """Return the arguments for a record, without the members that a later release has added."""
     known = {key: value for key, value in data.items() if key in kind.__dataclass_fields__}
     return known | typed | {"advice": Advice.from_json(data.get("advice"))}
@@ -227,6 +248,23 @@ class Problem(_Advised):
 
 
 @dataclass(frozen=True)
+class Notice(_Advised):
+    """A store, a queue or a disk that needs care, or a node that is catching up."""
+
+    kind: NoticeKind
+    node: str
+    """The node's name, or an empty string if the notice is about the cluster."""
+    reason: str
+    next_step: str = ""
+    may_lose_data: bool = False
+
+    @classmethod
+    def from_json(cls, data: Mapping[str, Any]) -> Self:
+        """Return the record that `as_json` has described."""
+        return cls(**_fields(cls, data, kind=NoticeKind(data["kind"])))
+
+
+@dataclass(frozen=True)
 class ClusterHealth(_Record):
     """The health of the cluster, as one node sees it."""
 
@@ -241,6 +279,8 @@ class ClusterHealth(_Record):
     warnings: tuple[str, ...] = ()
     problems: tuple[Problem, ...] = ()
     """The problems that belong to no single service or node, the most urgent first."""
+    notices: tuple[Notice, ...] = field(default=(), kw_only=True)
+    """The notices as data. Each is also among `problems` or `warnings`."""
 
     @property
     def state(self) -> Health:
@@ -293,6 +333,7 @@ class ClusterHealth(_Record):
     @classmethod
     def from_json(cls, data: Mapping[str, Any]) -> Self:
         """Return the record that `as_json` has described."""
+        notices = (one for one in data.get("notices", ()) if one["kind"] in tuple(NoticeKind))
         return cls(
             data["name"],
             data["here"],
@@ -302,6 +343,7 @@ class ClusterHealth(_Record):
             DurableHealth.from_json(data["durable"]),
             tuple(data["warnings"]),
             tuple(map(Problem.from_json, data.get("problems", ()))),
+            notices=tuple(map(Notice.from_json, notices)),
         )
 
 

@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from aisexec.host.stored_files import StoredFiles
 from aisexec.journal.steps import EMPTY, Stored
-from aisexec.services.base.machine import Memory, Watchdog, Writes
+from aisexec.services.base.machine import DiskProbe, Memory, Watchdog, Writes
 from aisexec.services.base.programs import NoPrograms, Programs
 from aisexec.totem.types import LOG_ERR, LOG_INFO
 from aisexec_guard._linux import (
@@ -160,6 +160,10 @@ class LocalMachine:
     def probe_disk(self) -> None:
         """Start a test write to the state directory."""
         self._files.probe()
+
+    def disk_probe(self) -> DiskProbe | None:
+        """Return the result of the last test write."""
+        return self._files.last_probe
 
     def journal(self) -> Stored:
         """Read the stored journal. May raise StateError.

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import errno
 import os
+import time
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final
 
 from aisexec.host.background_writer import BackgroundWriter
+from aisexec.host.state import JOURNAL_FOLDER
+from aisexec.services.base.machine import DiskProbe
 
 PROBE: Final = ".probe"
 """The name under which test writes are queued. A file has it only for a moment, and only without O_TMPFILE.
@@ -28,7 +32,9 @@ class StoredFiles:
         """`failed` gets a message for the log if a file cannot be read."""
         self._failed = failed
         self._contents: dict[str, bytes] = {}
-        self.writer = BackgroundWriter(_write)
+        self.writer = BackgroundWriter(self._write)
+        self.last_probe: DiskProbe | None = None
+        """Only the writer's thread sets this."""
         self._has_synced_directory = False
 
     def load(self, name: str) -> bytes:
@@ -74,12 +80,30 @@ class StoredFiles:
         """Wait a few seconds for the pending writes."""
         self.writer.close()
 
+    def _write(self, name: str, content: bytes) -> None:
+        if name != PROBE:
+            _replace(name, content)
+            return
+        began, serial = time.monotonic(), self.last_probe.serial + 1 if self.last_probe else 1
+        try:
+            _probe()
+        finally:
+            self.last_probe = DiskProbe(serial, time.monotonic() - began, *_space())
 
-def _write(name: str, content: bytes) -> None:
-    if name == PROBE:
-        _probe()
-    else:
-        _replace(name, content)
+
+def _space() -> tuple[int, int, int]:
+    """Return the total and the free bytes of the journal's file system, and the bytes of the journal."""
+    folder, journal = ".", 0
+    with suppress(OSError), os.scandir(JOURNAL_FOLDER) as entries:  # it is missing without durable state
+        folder = JOURNAL_FOLDER
+        for entry in entries:
+            with suppress(OSError):  # the journal may just have deleted the segment
+                journal += entry.stat().st_size
+    try:
+        found = os.statvfs(folder)
+    except OSError:
+        return 0, 0, journal
+    return found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize, journal
 
 
 def _probe() -> None:

@@ -30,6 +30,7 @@ from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.fencing.engine import FenceMonitor
 from aisexec.services.history.engine import History
 from aisexec.services.ledger.engine import Ledger
+from aisexec.services.notices.engine import Notices
 
 SERVICES: tuple[type[Service], ...] = (
     Cmap,
@@ -53,6 +54,7 @@ SERVICES: tuple[type[Service], ...] = (
     Lck,
     Msg,
     KeyValue,
+    Notices,
     Amf,
     Alerts,
     Distribution,

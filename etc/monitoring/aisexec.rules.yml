@@ -80,6 +80,56 @@ groups:
             The disk is full or failing. Run `aisctl status` on that node to see the error. Clients are unaffected
             while the other nodes store enough copies.
 
+      - alert: AisexecDiskNearlyFull
+        expr: >-
+          max by (job, cluster, name)
+          (aisexec_notice{kind="disk_nearly_full"} * on (instance, job) group_left (cluster) aisexec_cluster_info) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The state disk of {{ $labels.name }} is nearly full"
+          description: "The journal may run out of space. Free space; `aisctl status` says how much is needed."
+
+      - alert: AisexecDiskSlow
+        expr: >-
+          max by (job, cluster, name)
+          (aisexec_notice{kind="disk_slow"} * on (instance, job) group_left (cluster) aisexec_cluster_info) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The state disk of {{ $labels.name }} is slow"
+          description: "Durable writes may wait for it. Reduce the load on the disk, or replace it."
+
+      - alert: AisexecStoreFull
+        expr: >-
+          max by (job, cluster)
+          (aisexec_notice{kind="store_full"} * on (instance, job) group_left (cluster) aisexec_cluster_info) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "The key-value store of {{ $labels.cluster }} is full"
+          description: "Writes that do not fit fail. Delete keys or leases; `aisctl status` names the limit."
+
+      - alert: AisexecStoreNearlyFull
+        expr: >-
+          max by (job, cluster)
+          (aisexec_notice{kind="store_nearly_full"} * on (instance, job) group_left (cluster) aisexec_cluster_info) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The key-value store of {{ $labels.cluster }} is nearly full"
+          description: "It has reached 80 % of a limit. Delete keys or leases; `aisctl status` names the limit."
+
+      - alert: AisexecQueueNearlyFull
+        expr: >-
+          max by (job, cluster)
+          (aisexec_notice{kind="queue_nearly_full"} * on (instance, job) group_left (cluster) aisexec_cluster_info) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A queue of {{ $labels.cluster }} is nearly full"
+          description: "It has reached 80 % of a limit. Start more readers or workers; `aisctl status` names the queue."
+
       - alert: AisexecDown
         expr: aisexec_up == 0
         for: 1m

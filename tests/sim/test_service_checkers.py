@@ -24,6 +24,7 @@ from aisexec_tools.sim.checkers import (
     left_behind,
     newcomers,
     next_steps,
+    notices,
     one_moment,
     references,
     true_health,
@@ -56,6 +57,7 @@ from aisexec_tools.sim.cluster.history import (
     Violation,
 )
 from aisexec_tools.sim.cluster.ledger_snapshot import LedgerSnapshot
+from aisexec_tools.sim.cluster.notice_sample import NOTICES, Level
 from aisexec_tools.sim.cluster.programs import BREACH
 from aisexec_tools.sim.operations.logbook import Command, Outage, Refusal
 from aisexec_tools.sim.plans.plan import Votes
@@ -719,6 +721,10 @@ BAD: list[tuple[str, Checker, Corruption]] = [
     ("restarted at its threshold", amf.moved.check, restarted_at_the_threshold),
     ("an advised command fails", next_steps.check,
      noted(Refusal(Command(9.0, 9.1, 1, ("aisctl", "node", "confirm-off", "2"), 1, "", "there is no node")))),
+    ("nearly full without a notice", notices.check,
+     adding(Snapshot(9.0, A, NOTICES, "sample", PAIR, (Level("store", 0.8, False, False),)))),
+    ("a notice without a cause", notices.check,
+     adding(Snapshot(9.0, A, NOTICES, "sample", PAIR, (Level("store", 0.5, True, True),)))),
     ("a short outage stops a service", true_health.check, noted(Outage(5.0, 6.0, 1, 1.5))),
     ("a parameter is never reloaded", amf.changed.check,
      adding(Notified(9.0, A, 0, OLD_PARAMETERS, ("db",)))),

@@ -49,6 +49,7 @@ EXAMPLES: Mapping[str, Sequence[str]] = {
     "DEVICE": ("/dev/sdb1",),
     "DIRECTORY": ("/srv",),
     "[TYPE [OPTIONS]]": ("xfs noatime",),
+    "LEASE": ("1f",),
     "NUMBER": ("1",),
     "SERVICE": ("db",),
     "URL": ("https://example.org/",),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final
 
 import click
@@ -26,8 +27,15 @@ from aisexec_tools.aisctl.entities import (
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.aisctl.status import node_lines, print_lines
 from aisexec_tools.amf.admin_commands import FENCE_TIMEOUT, also_awaited
-from aisexec_tools.common.health import Release, abbreviate, read_health, takeover_delay
-from libais.amf_admin import Admin, Entity, HaState, Operation, RefusedError, Row
+from aisexec_tools.common.health import (
+    HealthUnavailable,
+    NoticeKind,
+    Release,
+    abbreviate,
+    read_health,
+    takeover_delay,
+)
+from libais.amf_admin import Admin, Entity, Handle, HaState, Operation, RefusedError, Row
 
 MAINTENANCE_NOTE: Final = "maintenance"
 """The note that the daemon puts on the cluster, a node or a service in maintenance mode."""
@@ -64,6 +72,7 @@ def standby(node: str, no_wait: bool, timeout: float) -> int:
         rows = amf.entities()
         host = find_host(rows, node)
         moving = [row for row in _assignments(rows, host) if row.role == HaState.ACTIVE]
+        _warn_of_catching_up(amf)
         request = Request(amf, host.label, no_wait, timeout)
         if host.admin != Admin.LOCKED_INSTANTIATION:
             request.send(Operation.LOCK, host.name)
@@ -79,6 +88,14 @@ def standby(node: str, no_wait: bool, timeout: float) -> int:
             output.warn(f"{label} is not running any more; see `aisctl service why {label}`")
         moved = [f"{label} runs on {', '.join(where)}." for label, where in nodes.items() if where]
         return request.finish("\n".join([f"{host.label} is on standby.", *moved]), active=nodes)
+
+
+def _warn_of_catching_up(amf: Handle) -> None:
+    """Warn an operator who may be about to stop a node. The command itself takes no copy of the data away."""
+    with suppress(HealthUnavailable):
+        for one in read_health(amf, services=False).notices:
+            if one.kind is NoticeKind.CATCHING_UP:
+                output.warn(f"{one.reason} {one.advice.caution} Wait until `aisctl status` is healthy.")
 
 
 def _assignments(rows: Sequence[Row], host: Row) -> list[Row]:
@@ -119,6 +136,7 @@ def what_if(nodes: Sequence[str]) -> None:
     nodeids = list(dict.fromkeys(find_node(name).nodeid for name in nodes))
     with connect() as amf:
         rows = amf.what_if(nodeids)
+        _warn_of_catching_up(amf)
     moves = [
         {
             "service": row.label,
@@ -254,5 +272,7 @@ def maintenance(
         request.send(Operation.MAINTENANCE_ON if switch == "on" else Operation.MAINTENANCE_OFF, name)
         if service is not None and switch == "on":
             output.warn(NOT_COVERED)
+        elif service is None:
+            _warn_of_catching_up(amf)
         where = label if node or service else "the cluster"
         return request.finish(f"Maintenance mode is {switch} for {where}.")

@@ -8,6 +8,7 @@ from aisexec_ipc.health import DurableHealth as DurableHealth
 from aisexec_ipc.health import Health as Health
 from aisexec_ipc.health import NodeHealth as NodeHealth
 from aisexec_ipc.health import NodeState as NodeState
+from aisexec_ipc.health import NoticeKind as NoticeKind
 from aisexec_ipc.health import Problem as Problem
 from aisexec_ipc.health import Release as Release
 from aisexec_ipc.health import ServiceHealth as ServiceHealth

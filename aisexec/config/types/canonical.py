@@ -131,6 +131,8 @@ ENUMS: Final[Mapping[type[Enum], tuple[str, Mapping[str | int, str]]]] = {
         _capitalised(
             "service_moved service_failed service_unknown service_degraded service_recovered service_stopped"
             " service_started node_lost node_left node_fenced node_returned quorum_lost quorum_regained"
+            " store_nearly_full store_full store_recovered queue_nearly_full queue_recovered"
+            " disk_nearly_full disk_slow disk_recovered"
             " fencing_broken fencing_recovered test"
         ),
     ),

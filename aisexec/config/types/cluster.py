@@ -179,6 +179,14 @@ class EventKind(Enum):
     QUORUM_REGAINED = "quorum_regained"
     FENCING_BROKEN = "fencing_broken"
     FENCING_RECOVERED = "fencing_recovered"
+    STORE_NEARLY_FULL = "store_nearly_full"
+    STORE_FULL = "store_full"
+    STORE_RECOVERED = "store_recovered"
+    QUEUE_NEARLY_FULL = "queue_nearly_full"
+    QUEUE_RECOVERED = "queue_recovered"
+    DISK_NEARLY_FULL = "disk_nearly_full"
+    DISK_SLOW = "disk_slow"
+    DISK_RECOVERED = "disk_recovered"
     TEST = "test"
 
     @property

@@ -39,6 +39,20 @@ class Writes(NamedTuple):
     """The error of a write that has yet to be repeated with success, as in "Input/output error (5)"."""
 
 
+class DiskProbe(NamedTuple):
+    """What a test write to the state directory has found, whether or not it has succeeded."""
+
+    serial: int
+    """Counts the test writes from 1."""
+    seconds: float
+    """How long the write and its sync have taken."""
+    total: int
+    """The bytes of the file system that holds the journal, or 0 if they are unknown."""
+    free: int
+    journal: int
+    """The bytes of the journal's files."""
+
+
 class Watchdog(Protocol):
     """An open watchdog device. It resets the machine unless keep_alive() is called within its timeout."""
 
@@ -105,6 +119,9 @@ class Machine(Protocol):
 
     def probe_disk(self) -> None:
         """Start a test write to the state directory. `writes` shows how it ends."""
+
+    def disk_probe(self) -> DiskProbe | None:
+        """Return the result of the last test write, or None if none has ended."""
 
     @property
     def has_earlier_guard(self) -> bool:
@@ -175,6 +192,9 @@ class NoMachine:
 
     def probe_disk(self) -> None:
         """Do nothing."""
+
+    def disk_probe(self) -> DiskProbe | None:
+        return None
 
     def journal(self) -> Stored:
         return EMPTY

@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from aisexec.host.stored_files import StoredFiles
+from aisexec.host.stored_files import PROBE, StoredFiles
 
 pytestmark = pytest.mark.tier("test")
 
@@ -23,6 +23,20 @@ def test_newest_content_is_kept(tmp_path, monkeypatch):
     files.close()
     assert {path.name: path.read_bytes() for path in tmp_path.iterdir()} == {"a": b"49", "b": b"other"}
     assert StoredFiles().load("a") == b"49"
+
+
+def test_probe_measures_the_file_system_and_the_journal(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    files, found = StoredFiles(), []
+    for _ in range(2):
+        files.probe()
+        assert files.writer.is_written(PROBE, TIMEOUT)
+        found.append(files.last_probe)
+        (tmp_path / "journal").mkdir(exist_ok=True)
+        (tmp_path / "journal" / "segment").write_bytes(bytes(5000))
+    files.close()
+    assert [(one.serial, one.journal) for one in found] == [(1, 0), (2, 5000)]
+    assert all(0 < one.free <= one.total and 0 < one.seconds < TIMEOUT for one in found)
 
 
 def test_failed_write_is_reported_until_it_is_repeated(tmp_path, monkeypatch):

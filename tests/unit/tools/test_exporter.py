@@ -25,6 +25,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from aisexec.services.corosync.cmap.stats_map import SERVICE_IDS
 from aisexec.services.registry import SERVICES
+from aisexec_ipc.health import Notice, NoticeKind
 from aisexec_tools.common.health import ClusterHealth, Health, NodeHealth, NodeState, ServiceHealth
 from aisexec_tools.monitoring.exporter import command as exporter
 from aisexec_tools.monitoring.exporter import document
@@ -125,6 +126,14 @@ def test_health_metrics_repeat_the_model() -> None:
     assert found["service_health", ("web", "failed")] == 0
     assert current("service_role") == {("one", "active", "web"), ("three", "standby", "web")}
     assert [found["service_state", (each.name,)] for each in HEALTH.services] == [0, 0, 1, 2, 2]
+
+
+def test_each_notice_has_a_series_that_never_disappears() -> None:
+    notices = Notice(NoticeKind.STORE_FULL, "", ""), Notice(NoticeKind.DISK_SLOW, "one", "")
+    found = samples(scraped(replace(reading(ONE, TWO), health=replace(HEALTH, notices=notices))))
+    series = {labels: value for (name, labels), value in found.items() if name == "notice"}
+    assert {labels for labels, value in series.items() if value} == {("store_full", ""), ("disk_slow", "one")}
+    assert series["disk_slow", "two"] == series["queue_nearly_full", ""] == 0
 
 
 def test_page_data_is_marked_stale_without_a_current_reading(tmp_path: Path) -> None:
@@ -262,6 +271,11 @@ ILL: dict[str, str] = {
     'msg_oldest_message_seconds{instance="b"}': "700x80",
     'durable_waits_for_nodes{instance="b"}': "1x80",
     "durable_disk_failing": "1x80",
+    'notice{instance="b",kind="store_nearly_full"}': "1x80",
+    'notice{instance="b",kind="store_full"}': "1x80",
+    'notice{instance="b",kind="queue_nearly_full"}': "1x80",
+    'notice{instance="b",kind="disk_nearly_full",name="beta"}': "1x80",
+    'notice{instance="b",kind="disk_slow",name="beta"}': "1x80",
 }
 """Metric series, sampled every 15 seconds, that trigger every alert."""
 

@@ -16,7 +16,7 @@ from prometheus_client.core import (
 )
 
 from aisexec_tools.amf.status import awaited
-from aisexec_tools.common.health import Health
+from aisexec_tools.common.health import Health, NoticeKind
 from aisexec_tools.monitoring.exporter.statistics import PREFIX, STATISTICS, Statistic
 from aisexec_tools.monitoring.top.state import Reading
 from libais.amf_admin import Entity
@@ -97,6 +97,13 @@ def _service_states(reading: Reading) -> Iterator[tuple[tuple[str, ...], float]]
 def _node_states(reading: Reading) -> Iterator[tuple[tuple[str, ...], float]]:
     for node in reading.health.nodes:
         yield from _one_of((str(node.nodeid), plain(node.name)), node.state)
+
+
+def _notices(reading: Reading) -> Iterator[tuple[tuple[str, ...], float]]:
+    raised = {(one.kind, one.node) for one in reading.health.notices}
+    for kind in NoticeKind:
+        for name in dict.fromkeys(one.name for one in reading.health.nodes) if kind.is_of_node else ("",):
+            yield (kind.value, plain(name)), (kind, name) in raised
 
 
 def _roles(reading: Reading) -> Iterator[tuple[tuple[str, ...], float]]:
@@ -191,6 +198,13 @@ FACTS: Final = (
         "1 if this node's durable storage is in the state that the `state` label names: healthy, degraded,"
         " failed, stopped or unknown",
         lambda reading: _one_of((), reading.health.durable.state),
+    ),
+    Fact(
+        "notice",
+        ("kind", "name"),
+        "1 while the status has the notice that the `kind` label names: store_full, store_nearly_full or"
+        " queue_nearly_full, or for the node `name` disk_nearly_full, disk_slow or catching_up",
+        _notices,
     ),
     Fact(
         "node_state",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from aisexec.journal.steps import Stored
-from aisexec.services.base.machine import NoMachine, Watchdog, Writes
+from aisexec.services.base.machine import DiskProbe, NoMachine, Watchdog, Writes
 from aisexec_tools.sim.cluster.disk import PROBE, Disk
 
 EPOCH = 1_700_000_000
@@ -31,6 +31,9 @@ class SimulatedMachine(NoMachine):
         self.disk: Disk
         self.ahead = 0.0
         """Seconds by which the wall clock has been stepped forward."""
+        self.space = DiskProbe(0, 0.0, 0, 0, 0)
+        """What test writes find. With these values they are fast, and the disk's size is unknown."""
+        self._probe: DiskProbe | None = None
         self.watchdog: Watchdog | None = None
 
     def open_watchdog(self, path: str) -> Watchdog:
@@ -57,6 +60,10 @@ class SimulatedMachine(NoMachine):
 
     def probe_disk(self) -> None:
         self.disk.store(PROBE, b"")
+        self._probe = self.space._replace(serial=self._probe.serial + 1 if self._probe else 1)
+
+    def disk_probe(self) -> DiskProbe | None:
+        return self._probe
 
     def wall_time(self, now: float) -> int:
         return int((EPOCH + now - self._zero + self.ahead) * 1e9)

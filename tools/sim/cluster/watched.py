@@ -15,6 +15,7 @@ from aisexec.services.configuration.reload import Reload
 from aisexec.services.corosync.quorum import Quorum
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.ledger.engine import Ledger
+from aisexec.services.notices.engine import Notices
 from aisexec.totem.settings import Settings
 from aisexec.totem.types import Configuration, RingId
 from aisexec_tools.sim.cluster.history import (
@@ -32,6 +33,7 @@ from aisexec_tools.sim.cluster.history import (
 )
 from aisexec_tools.sim.cluster.ledger_snapshot import LEDGER, snapshot_of
 from aisexec_tools.sim.cluster.machine import SimulatedMachine
+from aisexec_tools.sim.cluster.notice_sample import NOTICES, levels
 from aisexec_tools.sim.cluster.programs import SimulatedPrograms
 from aisexec_tools.sim.cluster.snapshot import take_snapshot
 from aisexec_tools.sim.cluster.world import World
@@ -136,6 +138,16 @@ class WatchedExecutive(Executive):
         for name in node.world.services:
             if name in SERVICES and SERVICES[name].sample is not None:
                 node.world.later(SAMPLE_INTERVAL, partial(self._sample, name, node.incarnation))
+        notices = self.services.get(Notices.id)
+        if isinstance(notices, Notices) and {"kv", "msg"}.intersection(node.world.services):
+            notices.check = partial(self._check_notices, notices)  # type: ignore[method-assign]
+
+    def _check_notices(self, notices: Notices) -> None:
+        """Record the levels at each check, because they can change between two checks unnoticed."""
+        Notices.check(notices)
+        if notices.has_replicas:
+            node, world, content = self.node, self.node.world, levels(notices, self.services)
+            world.record(Snapshot(world.now, node.incarnation, NOTICES, "sample", self._installed, content))
 
     def _sample(self, service: str, incarnation: Incarnation) -> None:
         """Record a service's sample directly, so that the daemon's turns stay as they are."""

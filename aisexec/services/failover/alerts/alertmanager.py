@@ -42,6 +42,17 @@ RULES: Final = (
         "QuorumLost", "critical", (), (EventKind.QUORUM_LOST,),
         (EventKind.QUORUM_REGAINED, EventKind.NODE_RETURNED),
     ),
+    Rule(
+        "StoreFull", "critical", (), (EventKind.STORE_FULL,),
+        (EventKind.STORE_NEARLY_FULL, EventKind.STORE_RECOVERED),
+    ),
+    Rule("StoreNearlyFull", "warning", (), (EventKind.STORE_NEARLY_FULL,), (EventKind.STORE_RECOVERED,)),
+    Rule("QueueNearlyFull", "warning", (), (EventKind.QUEUE_NEARLY_FULL,), (EventKind.QUEUE_RECOVERED,)),
+    Rule(
+        "DiskNearlyFull", "warning", ("node",), (EventKind.DISK_NEARLY_FULL,),
+        (EventKind.DISK_SLOW, EventKind.DISK_RECOVERED),
+    ),
+    Rule("DiskSlow", "warning", ("node",), (EventKind.DISK_SLOW,), (EventKind.DISK_RECOVERED,)),
     Rule("ServiceMoved", "info", ("service", "node"), (EventKind.SERVICE_MOVED,)),
     Rule("NodeLeft", "info", ("node",), (EventKind.NODE_LEFT,)),
     Rule("Test", "info", ("node",), (EventKind.TEST,)),

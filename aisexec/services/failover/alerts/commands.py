@@ -31,6 +31,14 @@ _OPERATIONS: Final = {
     EventKind.SERVICE_UNKNOWN: ("monitor", 1),
     EventKind.FENCING_BROKEN: ("monitor", 1),
     EventKind.FENCING_RECOVERED: ("start", 0),
+    EventKind.STORE_NEARLY_FULL: ("monitor", 190),
+    EventKind.STORE_FULL: ("monitor", 1),
+    EventKind.STORE_RECOVERED: ("start", 0),
+    EventKind.QUEUE_NEARLY_FULL: ("monitor", 190),
+    EventKind.QUEUE_RECOVERED: ("start", 0),
+    EventKind.DISK_NEARLY_FULL: ("monitor", 190),
+    EventKind.DISK_SLOW: ("monitor", 190),
+    EventKind.DISK_RECOVERED: ("start", 0),
     EventKind.TEST: ("start", 0),
 }
 """The operation and the OCF exit status by which a Pacemaker agent is told of an event of a resource."""

@@ -13,8 +13,11 @@ ALERTS_PENDING_MAX: Final = 4 * ALERTS_QUEUED_MAX
 ALERTS_FINISHED_MAX: Final = 1024
 """The number of finished deliveries that a node remembers, so that a merge does not repeat them."""
 
+DISK_RECOVERY_TIME: Final = 45.0
+"""The seconds before a disk's recovery is reported. A restarted daemon needs 30 s to find its disk slow."""
+
 ALERT_SUBJECTS_MAX: Final = 65_536
-"""The most subjects whose reported state a node remembers. Each service and each node has two."""
+"""The most subjects whose reported state a node remembers. Each service has two, and each node three."""
 
 EVENT_TEXT_MAX: Final = 600
 """The most characters in an event's text. A longer one is truncated."""

@@ -15,6 +15,7 @@ from aisexec.services.failover.alerts.commands import printable
 from aisexec.services.failover.alerts.held import Held, held_here
 from aisexec.services.failover.alerts.history import AlertHistory
 from aisexec.services.failover.alerts.limits import (
+    DISK_RECOVERY_TIME,
     EVENT_TEXT_MAX,
     MOVE_TIME,
     SERVICES_PER_STEP,
@@ -22,6 +23,7 @@ from aisexec.services.failover.alerts.limits import (
     TRANSITION_TIME,
 )
 from aisexec.services.failover.alerts.messages import Event, Reported
+from aisexec.services.failover.alerts.notices import DISK, QUEUES, STORE, WELL, verdicts
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.failover.amf.health.nodes import node_health
 from aisexec.services.failover.amf.health.progress import is_moving_as_planned
@@ -101,9 +103,9 @@ class Observer:
         """Return everything that the configuration has to report about."""
         table = self._amf.table
         nodeids = {*self._context.options.addresses, *table.nodes}
-        nodes = {f"{kind}{nodeid}" for nodeid in nodeids for kind in (NODE, FENCING)}
+        nodes = {f"{kind}{nodeid}" for nodeid in nodeids for kind in (NODE, FENCING, DISK)}
         services = {kind + one.label for one in table.cluster.instances for kind in (HEALTH, PLACE)}
-        return {QUORUM, *nodes, *services}
+        return {QUORUM, STORE, QUEUES, *nodes, *services}
 
     def changes(self) -> Iterator[Change]:
         """Yield the changes of quorum, of the nodes and of the next services."""
@@ -125,6 +127,8 @@ class Observer:
         for nodeid in sorted({*self._context.options.addresses, *view.table.nodes}) if not first else ():
             yield from self._of_node(view, nodeid)
             yield from self._of_fencing(view, nodeid)
+        if not first and not self._context.previous_release:
+            yield from self._of_notices(view)
         instances, end = view.table.cluster.instances, first + SERVICES_PER_STEP
         for instance in instances[first:end]:
             health = service_health(view, instance)
@@ -268,6 +272,23 @@ class Observer:
                 kind = EventKind.FENCING_BROKEN
                 text = f"The fencing of {name} is broken. {health.reason} {health.next_step}"
             yield self._event(subject, state, kind, text, "", nodeid)
+
+    def _of_notices(self, view: View) -> Iterator[Change]:
+        members = {one: name for one, name in sorted(view.names.items()) if one not in view.absences}
+        unjudged = {STORE, QUEUES, *(f"{DISK}{one}" for one in view.names)}
+        notices = self._amf.health.notices.notices(members)
+        for subject, state, kind, text, nodeid in verdicts(notices, members):
+            unjudged.discard(subject)
+            may_be_unmeasured = kind is EventKind.DISK_RECOVERED
+            if self._state(subject) is None and state == WELL:
+                yield self._baseline(subject, state, kind, text, "", nodeid)
+            elif self._state(subject) is None:
+                yield self._silent(subject, WELL)
+            elif self._is_due(subject, state, in_transition=may_be_unmeasured, timeout=DISK_RECOVERY_TIME):
+                yield self._event(subject, state, kind, text, "", nodeid)
+        for subject in unjudged:
+            self._differs_since.pop(subject, None)
+            self._settled_since.pop(subject, None)
 
     def _of_place(self, view: View, instance: Instance, health: ServiceHealth) -> Iterator[Change]:
         subject, state = PLACE + health.name, ", ".join(sorted(health.active))

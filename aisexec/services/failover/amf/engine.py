@@ -93,6 +93,7 @@ from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.history.engine import History
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import Ledger
+from aisexec.services.notices.engine import Notices
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING, Configuration, RingId
 from aisexec_ipc.layouts.amf import CALLS, SERVICE_NAME, AmfRequest, Operation
 
@@ -114,7 +115,8 @@ class Amf(Service):
         ledger, watchdog = cast("Ledger", others[Ledger.id]), cast("Wd", others[Wd.id])
         quorum, durable = cast("Quorum", others[Quorum.id]), cast("Durable | None", others.get(Durable.id))
         disks, history = cast("DiskMonitor", others[DiskMonitor.id]), cast("History", others[History.id])
-        return cls(context, cast("Evt", others[Evt.id]), ledger, watchdog, quorum, durable, disks, history)
+        events, notices = cast("Evt", others[Evt.id]), cast("Notices", others[Notices.id])
+        return cls(context, events, ledger, watchdog, quorum, durable, disks, history, notices)
 
     def __init__(
         self,
@@ -126,6 +128,7 @@ class Amf(Service):
         durable: Durable | None,
         disks: DiskMonitor,
         history: History,
+        notices: Notices,
     ) -> None:
         super().__init__(context)
         send = self._send
@@ -169,7 +172,7 @@ class Amf(Service):
         self._requests = Requests(context, local, self._tracking, send)
         self._old_guards = OldGuards(status, send, local)
         self.health = Observer(
-            context, status, takeover, quorum, durable, local, self._old_guards, disks, history
+            context, status, takeover, quorum, durable, local, self._old_guards, disks, history, notices
         )
         """The health model, for status, metrics and alerts."""
         self._dlm_fencing = DlmFencing(context, status, takeover)

@@ -14,11 +14,22 @@ from aisexec.services.data.msg.requests import Requests
 from aisexec.services.data.msg.table import Table
 from aisexec.services.data.msg.work.holds import Holds
 from aisexec.services.data.msg.work.messages import Settle
+from aisexec.services.notices import latches
 from aisexec_ipc.layouts.msg_work import WorkOutcome
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
 
 MUTATIONS = Mutations("msg")
 mutation = MUTATIONS.add
+
+
+@mutation("notice-only-when-full", "a notice is raised only at the limit itself", "timely notices")
+def _notice_only_when_full() -> Patches:
+    return [(latches, "RAISE_PERCENT", 100)]
+
+
+@mutation("notice-flaps", "a notice clears just below the share that raises it", "timely notices")
+def _notice_flaps() -> Patches:
+    return [(latches, "CLEAR_PERCENT", latches.RAISE_PERCENT)]
 
 
 @mutation("msg-read-again", "messages read just before a membership change are redelivered", "messages once")

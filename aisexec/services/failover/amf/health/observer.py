@@ -19,6 +19,7 @@ from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.agent_attributes import AgentAttributes
 from aisexec.services.failover.amf.health.nodes import node_health
+from aisexec.services.failover.amf.health.notices import notice_problems, notice_warnings
 from aisexec.services.failover.amf.health.problems import problems, stuck_members
 from aisexec.services.failover.amf.health.service import service_health
 from aisexec.services.failover.amf.health.state_disks import disk_problems
@@ -28,6 +29,7 @@ from aisexec.services.failover.amf.runner.trouble import NO_REPORT, failure_of, 
 from aisexec.services.fencing.policy_warning import POLICY_WARNING_KEY
 from aisexec.services.history.engine import History
 from aisexec.services.ledger.charter import Use
+from aisexec.services.notices.engine import Notices
 from aisexec_ipc.health import ClusterHealth, DurableHealth, Health, Release, durable_health
 from aisexec_ipc.state_keys import DISK_KEY
 from aisexec_ipc.steps import WAIT, Act, Advice, act
@@ -49,6 +51,7 @@ class Observer:
         old_guards: OldGuards,
         disks: DiskMonitor,
         history: History,
+        notices: Notices,
     ) -> None:
         self._context = context
         self._status = status
@@ -59,6 +62,7 @@ class Observer:
         self._old_guards = old_guards
         self._disks = disks
         self._history = history
+        self.notices = notices
         self.is_ring_lost = False
         """True from the start of a membership change until the next configuration."""
 
@@ -71,6 +75,7 @@ class Observer:
         view, name = self.view(), self._context.map.text("totem.cluster_name") or "cluster"
         instances = view.table.cluster.instances if instances is None else instances
         attributes = AgentAttributes(view.table)
+        notices, disks = self.notices.notices(view.names), disk_problems(self._disks.faults, view.names)
         return ClusterHealth(
             name,
             view.names[view.nodeid],
@@ -78,8 +83,9 @@ class Observer:
             tuple(node_health(view, nodeid) for nodeid in sorted(view.names)),
             tuple(replace(service_health(view, one), attributes=attributes.of(one)) for one in instances),
             self._durable_health(view),
-            tuple(self._warnings(view)),
-            (*problems(view, self._ledger), *disk_problems(self._disks.faults, view.names)),
+            (*self._warnings(view), *notice_warnings(notices)),
+            (*problems(view, self._ledger), *disks, *notice_problems(notices)),
+            notices=tuple(notices),
         )
 
     def view(self) -> View:

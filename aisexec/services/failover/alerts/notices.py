@@ -1,0 +1,62 @@
+"""Turns the notices of the health model into the states and events that alerts report."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final, NamedTuple
+
+from aisexec.config.types.cluster import EventKind
+from aisexec_ipc.health import Notice, NoticeKind
+
+STORE, QUEUES, DISK = "store", "queues", "disk "
+"""The subjects. A node's id follows DISK."""
+
+WELL: Final = "well"
+"""The state of a subject without a notice. Any other state is the kind of its most urgent notice."""
+
+_EVENTS: Final = {
+    NoticeKind.STORE_FULL: (STORE, EventKind.STORE_FULL),
+    NoticeKind.STORE_NEARLY_FULL: (STORE, EventKind.STORE_NEARLY_FULL),
+    NoticeKind.QUEUE_NEARLY_FULL: (QUEUES, EventKind.QUEUE_NEARLY_FULL),
+    NoticeKind.DISK_NEARLY_FULL: (DISK, EventKind.DISK_NEARLY_FULL),
+    NoticeKind.DISK_SLOW: (DISK, EventKind.DISK_SLOW),
+}
+
+NOTICE_EVENTS: Final = frozenset(
+    {EventKind.STORE_RECOVERED, EventKind.QUEUE_RECOVERED, EventKind.DISK_RECOVERED}
+    | {event for _, event in _EVENTS.values()}
+)
+"""The events of notices. Release 1.5.0 cannot decode them."""
+
+
+class Verdict(NamedTuple):
+    """The present state of a subject, and the event that would report it."""
+
+    subject: str
+    state: str
+    event: EventKind
+    text: str
+    nodeid: int = 0
+
+
+def verdicts(notices: Sequence[Notice], members: Mapping[int, str]) -> Iterator[Verdict]:
+    """Yield a verdict on each subject that can be judged now. `notices` has the most urgent first."""
+
+    def judge(topic: str, recovered: EventKind, text: str, nodeid: int = 0) -> Verdict:
+        subject, node = (f"{topic}{nodeid}", members[nodeid]) if nodeid else (topic, "")
+        for one in notices:
+            if one.node == node and one.kind in _EVENTS and _EVENTS[one.kind][0] == topic:
+                text = f"{one.reason} {one.next_step}"
+                return Verdict(subject, one.kind.value, _EVENTS[one.kind][1], text, nodeid)
+        return Verdict(subject, WELL, recovered, text, nodeid)
+
+    # A node that catches up knows neither what the cluster holds nor how much space it will need.
+    behind = {one.node for one in notices if one.kind is NoticeKind.CATCHING_UP}
+    if not behind.issuperset(members.values()):
+        yield judge(STORE, EventKind.STORE_RECOVERED, "The key-value store has room.")
+        yield judge(QUEUES, EventKind.QUEUE_RECOVERED, "All queues have room.")
+    for nodeid, name in members.items():
+        text = f"The state disk of {name} is neither nearly full nor slow."
+        disk = judge(DISK, EventKind.DISK_RECOVERED, text, nodeid)
+        if name not in behind or disk.state != WELL:
+            yield disk

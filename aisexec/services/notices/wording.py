@@ -1,0 +1,67 @@
+"""The reason and the next step of each notice. The log, the status and the alerts all use these."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aisexec.services.notices.latches import Finding
+from aisexec_ipc.health import Notice, NoticeKind
+from aisexec_ipc.state_keys import LOADING
+from aisexec_ipc.steps import Act, Advice, Step, act, aisctl
+
+CLEARED: Final = {
+    NoticeKind.STORE_FULL: "The key-value store is no longer full",
+    NoticeKind.STORE_NEARLY_FULL: "The key-value store has room again",
+    NoticeKind.QUEUE_NEARLY_FULL: "All queues have room again",
+    NoticeKind.DISK_NEARLY_FULL: "The state directory has enough free space again",
+    NoticeKind.DISK_SLOW: "The disk of the state directory is no longer slow",
+}
+"""The log line for the end of each notice that has a threshold."""
+
+
+def describe(finding: Finding, node: str = "") -> Notice:
+    """Return the notice for a finding of the named node. A node goes unnamed in its own log."""
+    kind, subject, detail = finding
+    nodes = (node,) if node else ()
+    place = f"{subject} on {node}" if node else subject
+    match kind:
+        case NoticeKind.STORE_FULL:
+            reason = f"The key-value store is full and refuses writes that do not fit: it is at {detail}."
+            advice = _shrink_store(subject)
+        case NoticeKind.STORE_NEARLY_FULL:
+            reason, advice = f"The key-value store is nearly full: it is at {detail}.", _shrink_store(subject)
+        case NoticeKind.QUEUE_NEARLY_FULL if subject:
+            reason, advice = f"Queue {subject!r} is at {detail}.", _drain_queue(subject)
+        case NoticeKind.QUEUE_NEARLY_FULL:
+            reason, advice = f"All queues together are at {detail} (msg.bytes).", _drain_queue("")
+        case NoticeKind.DISK_NEARLY_FULL:
+            reason = f"The disk of {place} is nearly full: {detail}."
+            advice = Advice.of(act(Act.REMOVE_CAUSE, *nodes, subject=f"free space in {subject}"))
+        case NoticeKind.DISK_SLOW:
+            reason = f"The disk of {place} is slow: {detail}."
+            how = f"reduce the load on the disk of {subject}, or replace that disk"
+            advice = Advice.of(act(Act.REMOVE_CAUSE, *nodes, subject=how))
+        case NoticeKind.CATCHING_UP:
+            work = "reading its journal" if subject == LOADING else "copying the store from another node"
+            reason = f"{node or 'This node'} is {work}, and does not yet count for durability."
+            advice = Advice(((Step(Act.WAIT),),), "Do not stop or restart another node yet.")
+    return Notice(kind, node if kind.is_of_node else "", reason, advice=advice)
+
+
+def _shrink_store(limit: str) -> Advice:
+    if limit == "leases":
+        how = "stop the clients that create too many leases, and let those expire"
+        purpose = "to delete a lease and its keys"
+        revoke = aisctl("kv", "lease", "revoke", "LEASE", risky=True, purpose=purpose)
+        return Advice.of(act(Act.REMOVE_CAUSE, subject=how)) | Advice.of(revoke)
+    how = "delete data through the application that owns it"
+    delete = aisctl("kv", "del", "--prefix", "PREFIX", risky=True, purpose="to delete keys directly")
+    return Advice.of(act(Act.REMOVE_CAUSE, subject=how)) | Advice.of(delete)
+
+
+def _drain_queue(name: str) -> Advice:
+    read = Advice.of(act(Act.REMOVE_CAUSE, subject="start more readers or workers"))
+    # A name that could not be shown as it is might be that of another queue.
+    is_exact = name and not name.startswith("-") and not {"?", "\ufffd"} & set(name)
+    purge = aisctl("queue", "purge", name if is_exact else "NAME", risky=True, purpose="to discard messages")
+    return read | Advice.of(purge)
