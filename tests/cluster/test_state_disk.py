@@ -96,6 +96,7 @@ def test_hanging_disk_is_named_and_holds_up_no_membership_change(cluster, device
 
 def test_full_disk_is_named_until_space_is_freed(cluster):
     node = cluster[1]
+    node.log.wait_for("The disk of .* is nearly full", TIMEOUT)  # it is too small for two segments
     ballast = node.state_dir / "ballast"
     with ballast.open("wb", buffering=0) as file:
         for size in 1 << 20, 1024, 1024:  # a sync returns the blocks that the file system had only reserved
@@ -107,6 +108,8 @@ def test_full_disk_is_named_until_space_is_freed(cluster):
     wait_for_summary(cluster, "node1: disk full")
     (problem,) = status(cluster[2])["problems"]
     assert problem["next_step"].startswith(f"Free space in {node.state_dir} on node1")
+    notices = [(one["kind"], one["node"]) for one in status(cluster[2])["notices"]]
+    assert ("disk_nearly_full", "node1") in notices
     ballast.unlink()
     wait_for_summary(cluster, "healthy")
     assert node.log.text(0).count("Cannot write to") == 1
