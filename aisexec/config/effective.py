@@ -9,7 +9,7 @@ from aisexec.config.amf.dlm import check_dlm
 from aisexec.config.amf.fence import check_fence
 from aisexec.config.amf.load import build_cluster, check_quorum
 from aisexec.config.amf.protection import check_self_fence
-from aisexec.config.gateway import check_gateway_user
+from aisexec.config.gateway import check_certificates, check_gateway_user
 from aisexec.config.links import derive_knet
 from aisexec.config.load import Loaded
 from aisexec.config.logging_section import derive_logging
@@ -87,6 +87,7 @@ def _derive(loaded: Loaded, machine: Machine) -> tuple[Effective | None, list[Pr
     check_self_fence(root, quorum, problems)
     allowed = rights(root, problems)
     check_gateway_user(root, allowed[Right.STORE], loaded.admitted, machine, problems)
+    check_certificates(root, machine, problems)
     found = _in_order(loaded.problems.found + problems.found, loaded.path)
     if network is None:
         return None, found

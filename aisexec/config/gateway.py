@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import ipaddress
+import time
 from collections.abc import Callable
 from itertools import count
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
+from aisexec.config.certificates import Role
 from aisexec.config.files import read_file
 from aisexec.config.grammar import Item, Section, parse
 from aisexec.config.machine import Machine
@@ -121,6 +123,16 @@ def check_gateway_user(
         if reason := machine.read_problem(section.value(key), USER):
             write = f"create or copy the file, and let the group {USER} read it"
             problems.warning(section.where_of(key), f"the gateway cannot start: {reason}", write)
+
+
+def check_certificates(root: Values, machine: Machine, problems: Problems) -> None:
+    """Warn of each certificate on this machine that has expired or expires soon."""
+    section, now = root.one("kv"), time.time()
+    certificate, _, client_ca = map(section.value, TLS_KEYS)
+    for one in machine.expiries(certificate, client_ca) if certificate else ():
+        if one.is_due(now):
+            where = section.where_of("tls_certificate" if one.role is Role.SERVER else "tls_client_ca")
+            problems.warning(where, f"the certificate {one.path} {one.when(now)}", one.renewal)
 
 
 def read_gateway(path: str | None, urls: str, problems: Problems) -> Gateway:

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
+from aisexec.config.certificates import Expiry, read_expiries
 from aisexec.config.keyfile import KeyFileError, exposure, read_key
 from aisexec.config.limits import KEY_SIZE_MIN
 from aisexec.config.resolver import IPAddress, Resolver
@@ -172,6 +173,8 @@ class Machine:
     """Returns the user id and the group id of a user, or None if it does not exist."""
     read_problem: Callable[[str, str], str] = lambda path, user: ""
     """Returns why a user cannot read a file, or "" if it can or if that is unknown."""
+    expiries: Callable[[str, str], Sequence[Expiry]] = lambda certificate, client_ca: ()
+    """Returns when the gateway's certificates and those of its clients expire."""
 
 
 def is_public(path: str) -> bool:
@@ -257,6 +260,7 @@ def this_machine(addresses: Sequence[LocalAddress], environ: Mapping[str, str] =
         has_network_device=lambda name: interface_index(name) is not None,
         user_ids=user_ids,
         read_problem=read_problem,
+        expiries=read_expiries,
     )
 
 

@@ -94,6 +94,14 @@ def wait_fenced(plane, nodeid):
         assert not plane.outlets.switched_off(f"node{3 - nodeid}")
 
 
+def test_pod_of_the_api_server_gets_only_its_own_files(plane):
+    machine = plane.cluster[1].machine
+    manifest = machine.path("/etc/kubernetes/manifests/kube-apiserver.yaml").read_text()
+    (mounted,) = {line.split()[-1] for line in manifest.splitlines() if "path: /etc/corosync" in line}
+    names = {one.name for one in machine.path(mounted).iterdir()}
+    assert names == {"ca.crt", "client-apiserver.crt", "client-apiserver.key"}
+
+
 def test_kubeadm_accepts_the_gateway_as_external_etcd(plane):
     """Other checks fail without a kubelet, so a second run with a closed port shows that etcd is checked."""
     machine = plane.cluster[1].machine

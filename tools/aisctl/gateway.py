@@ -6,6 +6,7 @@ import grp
 import os
 import re
 import tempfile
+import time
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -13,6 +14,7 @@ from typing import Final
 
 import click
 
+from aisexec.config.certificates import RELOAD, Role, read_expiries
 from aisexec.config.gateway import USER, read_gateway
 from aisexec.config.paths import config_path
 from aisexec.config.problems import Problems
@@ -77,6 +79,23 @@ def _hosts_of_nodes() -> list[str]:
     return [host for one in members for host in (one.name, one.address) if _HOST.fullmatch(host)]
 
 
+def _previous_hosts(directory: Path) -> list[str]:
+    with suppress(OSError, ValueError):
+        return certificates.hosts_of((directory / "server.crt").read_bytes())
+    return []
+
+
+def _renew_authority_if_due(directory: Path) -> None:
+    path = directory / "ca.crt"
+    if any(one.role is Role.AUTHORITY and one.is_due(time.time()) for one in read_expiries("", str(path))):
+        try:
+            _write(path, certificates.renewed_authority(_authority(directory)), 0o644)
+        except ValueError as error:
+            output.warn(f"{path} expires soon or has expired, but {error}.")
+        else:
+            output.warn(f"Renewed {path}. Give it to all nodes and clients; their certificates stay valid.")
+
+
 def _gateway_gid() -> int:
     with suppress(KeyError):
         if os.geteuid() == 0:
@@ -96,10 +115,14 @@ def server_cert(hosts: Sequence[str], directory: Path, days: int) -> None:
 
     It is valid for loopback, for the names and ring0 addresses of the nodelist, and for each HOST. Copy
     ca.crt, server.crt and server.key to all nodes. Keep ca.key secret: it can admit any client.
+
+    Run it again to renew the certificate. Without a HOST, the new one keeps the old one's names. An authority
+    that expires within 30 days is renewed, too.
     """
     if wrong := [host for host in hosts if not _HOST.fullmatch(host)]:
         raise CommandError(f"{wrong[0]!r} is not a host name or an address", output.USAGE)
-    names = list(dict.fromkeys([*hosts, *_hosts_of_nodes(), *LOOPBACK]))
+    is_renewal = (directory / "server.crt").exists()
+    names = list(dict.fromkeys([*(hosts or _previous_hosts(directory)), *_hosts_of_nodes(), *LOOPBACK]))
     if not directory.exists():
         directory.mkdir(parents=True)
         directory.chmod(0o755)
@@ -110,12 +133,15 @@ def server_cert(hosts: Sequence[str], directory: Path, days: int) -> None:
     except (ValueError, TypeError) as error:
         raise CommandError(f"cannot sign with the authority in {directory}: {error}") from None
     files = _store(directory.absolute(), "server", pair, _gateway_gid())
+    _renew_authority_if_due(directory)
     text = (
         f"Created a certificate for {', '.join(names)}. Add to section kv of corosync.conf:\n"
         f"    tls_certificate: {files['certificate']}\n"
         f"    tls_key: {files['key']}\n"
         f"    tls_client_ca: {files['ca']}"
     )
+    if is_renewal:
+        text = f"Renewed the certificate for {', '.join(names)}. Copy it to all nodes, and run: {RELOAD}"
     output.result({**files, "hosts": names}, text)
 
 

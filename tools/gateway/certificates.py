@@ -13,6 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 AUTHORITY_DAYS: Final = 20 * 365
+AUTHORITY_NAME: Final = "aisexec gateway authority"
 CLOCK_SKEW: Final = timedelta(days=1)
 
 
@@ -27,19 +28,28 @@ def _name(text: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text)])
 
 
-def _issue(authority: Pair | None, name: str, days: int, extensions: Sequence[x509.ExtensionType]) -> Pair:
-    """Create a key and a certificate. Without an `authority`, the result is one."""
-    key, now, is_authority = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC), authority is None
+def _load(authority: Pair) -> tuple[ec.EllipticCurvePrivateKey, x509.Certificate]:
+    key = serialization.load_pem_private_key(authority.key, None)
+    certificate = x509.load_pem_x509_certificate(authority.certificate)
+    if not isinstance(key, ec.EllipticCurvePrivateKey) or key.public_key() != certificate.public_key():
+        raise ValueError("the authority's key is not the elliptic-curve key of its certificate")
+    return key, certificate
+
+
+def _issue(
+    authority: Pair | None,
+    name: str,
+    days: int,
+    extensions: Sequence[x509.ExtensionType],
+    key: ec.EllipticCurvePrivateKey | None = None,
+) -> Pair:
+    """Create a certificate, and a key unless one is given. Without an `authority`, the result is one."""
+    key = key or ec.generate_private_key(ec.SECP256R1())
+    now, is_authority = datetime.now(UTC), authority is None
     signer, issuer = key, _name(name)
     if authority is not None:
-        loaded = serialization.load_pem_private_key(authority.key, None)
-        signed_by = x509.load_pem_x509_certificate(authority.certificate)
-        if (
-            not isinstance(loaded, ec.EllipticCurvePrivateKey)
-            or loaded.public_key() != signed_by.public_key()
-        ):
-            raise ValueError("the authority's key is not the elliptic-curve key of its certificate")
-        signer, issuer = loaded, signed_by.subject
+        signer, signed_by = _load(authority)
+        issuer = signed_by.subject
     usage = x509.KeyUsage(
         digital_signature=True, key_cert_sign=is_authority, crl_sign=is_authority, content_commitment=False,
         key_encipherment=False, data_encipherment=False, key_agreement=False, encipher_only=False,
@@ -69,7 +79,25 @@ def _issue(authority: Pair | None, name: str, days: int, extensions: Sequence[x5
 
 def new_authority() -> Pair:
     """Create a self-signed authority."""
-    return _issue(None, "aisexec gateway authority", AUTHORITY_DAYS, [])
+    return _issue(None, AUTHORITY_NAME, AUTHORITY_DAYS, [])
+
+
+def renewed_authority(authority: Pair) -> bytes:
+    """Return a new certificate for the same key, so that all that it has signed stays valid.
+
+    Raises ValueError for an authority that `new_authority` has not created.
+    """
+    key, certificate = _load(authority)
+    if not certificate.subject == certificate.issuer == _name(AUTHORITY_NAME):
+        raise ValueError("it is not aisexec's own, so renew it with the tool that has created it")
+    return _issue(None, AUTHORITY_NAME, AUTHORITY_DAYS, [], key).certificate
+
+
+def hosts_of(certificate: bytes) -> list[str]:
+    """Return the names and addresses of a server's certificate. Raises ValueError."""
+    extensions = x509.load_pem_x509_certificate(certificate).extensions
+    lists = (one.value for one in extensions if isinstance(one.value, x509.SubjectAlternativeName))
+    return [str(one.value) for some in lists for one in some if type(one) in (x509.DNSName, x509.IPAddress)]
 
 
 def _host(name: str) -> x509.GeneralName:

@@ -29,11 +29,12 @@ from aisexec.config.gateway import Gateway, gateway_from_cmap, read_gateway
 from aisexec.config.paths import DEFAULT_PATH, config_path
 from aisexec.config.problems import Problems
 from aisexec.version import VERSION
-from aisexec_tools.gateway.access import tls_context, tls_problem
+from aisexec_tools.gateway.access import tls_problem
 from aisexec_tools.gateway.limits import CONNECTIONS_MAX, HANDSHAKES_MAX
 from aisexec_tools.gateway.log import PROGRAM, log
 from aisexec_tools.gateway.port import Port, PortError
 from aisexec_tools.gateway.store import NOT_ADMITTED, Store
+from aisexec_tools.gateway.tls import Tls
 from libais import cmap
 from libais.errors import AccessError, CsException, NotExistError
 
@@ -68,6 +69,7 @@ def _ask_daemon(urls: str) -> tuple[Gateway, Problems]:
 
     for number in (signal.SIGTERM, signal.SIGINT):  # until `_serve` takes over
         signal.signal(number, lambda *_: sys.exit(0))
+    signal.signal(signal.SIGHUP, lambda *_: None)  # no certificate is loaded yet
     logged = ""
     while True:
         problems = Problems()
@@ -107,17 +109,19 @@ def _serve(settings: Gateway) -> int:
     from aisexec_tools.gateway.server import Server
 
     try:
-        context = tls_context(settings) if any(one.has_tls for one in settings.listeners) else None
+        tls = Tls(settings) if any(one.has_tls for one in settings.listeners) else None
     except OSError as error:
         raise StartError(tls_problem(settings, error)) from None
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(FILES_NEEDED, hard)), hard))
     store = Store()
-    server = Server(settings, context, store)
+    server = Server(settings, tls, store)
     ports = [Port(listener) for listener in settings.listeners]
     jobs = [gevent.spawn(store.run), gevent.spawn(server.run)]
     for number in (signal.SIGTERM, signal.SIGINT):
         gevent.signal_handler(number, jobs[0].kill)
+    gevent.signal_handler(signal.SIGHUP, tls.reload if tls else lambda: log("No certificates to reload"))
+    jobs += [gevent.spawn(tls.run)] if tls else []
     jobs.append(gevent.spawn(wrap_errors((PortError,), lambda: server.accept(ports))))
     gc.freeze()
     ended = gevent.joinall(jobs, count=1)[0]

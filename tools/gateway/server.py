@@ -23,6 +23,7 @@ from aisexec_tools.gateway.log import PROGRAM, log_rarely
 from aisexec_tools.gateway.peer import Peer
 from aisexec_tools.gateway.port import Port
 from aisexec_tools.gateway.store import Store
+from aisexec_tools.gateway.tls import Tls
 
 TICK: Final = 0.5
 _TCP_OPTIONS: Final = (
@@ -37,8 +38,8 @@ _TCP_OPTIONS: Final = (
 class Server:
     """Clients that are not admitted have places of their own, so they cannot displace admitted ones."""
 
-    def __init__(self, settings: Gateway, context: ssl.SSLContext | None, store: Store) -> None:
-        self._settings, self._context, self._store = settings, context, store
+    def __init__(self, settings: Gateway, tls: Tls | None, store: Store) -> None:
+        self._settings, self._tls, self._store = settings, tls, store
         self._budget = Budget()
         self._unadmitted: dict[Peer, Any] = {}
         """The greenlet of each connection, oldest first."""
@@ -118,8 +119,8 @@ class Server:
             serve_json(peer, received)
 
     def _shake_hands(self, peer: Peer, address: str) -> None:
-        assert self._context is not None
-        peer.sock = self._context.wrap_socket(peer.sock, server_side=True, do_handshake_on_connect=False)
+        assert self._tls is not None
+        peer.sock = self._tls.context.wrap_socket(peer.sock, server_side=True, do_handshake_on_connect=False)
         try:
             peer.sock.do_handshake()
         except ssl.SSLEOFError:

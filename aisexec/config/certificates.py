@@ -1,0 +1,110 @@
+"""When the etcd gateway's certificates expire. The check, the gateway and the status all use this wording."""
+
+from __future__ import annotations
+
+import binascii
+import calendar
+import os
+import re
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from enum import Enum, auto
+from typing import Final, NamedTuple
+
+from aisexec.config.files import read_file
+
+WARNING_DAYS: Final = 30
+DAY: Final = 24 * 3600
+CLIENT_FILES_MAX: Final = 1000
+"""The most client certificates that are checked."""
+RELOAD: Final = "systemctl reload aisexec-gateway"
+
+_PEM: Final = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]*)-----END CERTIFICATE-----")
+_VERSION_TAG: Final = 0xA0
+_UTC_TIME_TAG: Final = 0x17
+
+
+class Role(Enum):
+    """What a certificate file is for."""
+
+    SERVER = auto()
+    AUTHORITY = auto()
+    CLIENT = auto()
+
+
+class Expiry(NamedTuple):
+    """The Unix time at which the first certificate of a file expires."""
+
+    time: int
+    path: str
+    role: Role
+
+    def is_due(self, now: float) -> bool:
+        """Return True if an operator should renew the certificate."""
+        return self.time - now <= WARNING_DAYS * DAY
+
+    def when(self, now: float) -> str:
+        """Return a phrase that follows the name of the file."""
+        date = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(self.time))
+        return f"expires on {date}" if now <= self.time else f"has expired on {date}"
+
+    @property
+    def renewal(self) -> str:
+        """How to renew it, as a clause that begins with a verb."""
+        if self.role is Role.CLIENT:
+            name = os.path.basename(self.path).removeprefix("client-").removesuffix(".crt")
+            return (
+                f"run `aisctl gateway client-cert {name}` on the node that has ca.key, and replace all copies"
+                " of the two files; if that client no longer exists, delete them"
+            )
+        clients = " and ca.crt to all clients" * (self.role is Role.AUTHORITY)
+        return (
+            "run `aisctl gateway server-cert` on the node that has ca.key (or ask your own authority), copy"
+            f" the new files to all nodes{clients}, and run `{RELOAD}` on each node"
+        )
+
+
+def _elements(data: bytes) -> Iterator[tuple[int, bytes]]:
+    """Yield the tag and the content of each DER element."""
+    at = 0
+    while at < len(data):
+        tag, size, at = data[at], data[at + 1], at + 2
+        if size & 0x80:
+            size, at = int.from_bytes(data[at : at + size - 0x80]), at + size - 0x80
+        yield tag, data[at : at + size]
+        at += size
+
+
+def not_after(der: bytes) -> int:
+    """Return a certificate's end of validity (RFC 5280, 4.1). Raise ValueError or IndexError if malformed.
+
+    The daemon does not depend on the package cryptography, and `ssl` decodes only what a peer has sent.
+    """
+    ((_, certificate),) = _elements(der)
+    (_, signed), _, _ = _elements(certificate)
+    _, _, _, validity, *_ = (content for tag, content in _elements(signed) if tag != _VERSION_TAG)
+    _, (tag, text) = _elements(validity)
+    if tag == _UTC_TIME_TAG:
+        text = (b"20" if text < b"50" else b"19") + text
+    month, day, hour, minute, second = (int(text[at : at + 2]) for at in range(4, 14, 2))
+    return calendar.timegm((int(text[:4]), month, day, hour, minute, second))
+
+
+def read_expiries(certificate: str, client_ca: str) -> list[Expiry]:
+    """Return the expiries for kv.tls_certificate and kv.tls_client_ca, the earliest first.
+
+    The clients' certificates are those that `aisctl gateway client-cert` has left beside the authority, and
+    their copies in subdirectories. Files that cannot be read or decoded are left out: other checks name them.
+    """
+    from glob import escape, glob  # most nodes have no certificates
+
+    folder = escape(os.path.dirname(client_ca))
+    clients = [*glob(f"{folder}/client-*.crt"), *glob(f"{folder}/*/client-*.crt")] if folder else []
+    files = [(certificate, Role.SERVER), (client_ca, Role.AUTHORITY)]
+    found = []
+    for path, role in files + [(one, Role.CLIENT) for one in sorted(clients)[:CLIENT_FILES_MAX]]:
+        with suppress(OSError, ValueError, IndexError):
+            ends = (not_after(binascii.a2b_base64(text)) for text in _PEM.findall(read_file(path)))
+            found.append(Expiry(min(ends), path, role))
+    return sorted(found, key=lambda one: one.time)
