@@ -76,20 +76,22 @@ class NoticeKind(StrEnum):
 
     STORE_FULL = "store_full"
     CATCHING_UP = "catching_up"
+    CERTIFICATE_EXPIRED = "certificate_expired"
     STORE_NEARLY_FULL = "store_nearly_full"
     QUEUE_NEARLY_FULL = "queue_nearly_full"
     DISK_NEARLY_FULL = "disk_nearly_full"
     DISK_SLOW = "disk_slow"
+    CERTIFICATE_EXPIRING = "certificate_expiring"
 
     @property
     def is_of_node(self) -> bool:
         """True if such a notice is about one node, and not about the cluster."""
-        return self in (NoticeKind.CATCHING_UP, NoticeKind.DISK_NEARLY_FULL, NoticeKind.DISK_SLOW)
+        return self not in (NoticeKind.STORE_FULL, NoticeKind.STORE_NEARLY_FULL, NoticeKind.QUEUE_NEARLY_FULL)
 
     @property
     def degrades(self) -> bool:
         """True if such a notice is a problem, and not only a warning."""
-        return self in (NoticeKind.STORE_FULL, NoticeKind.CATCHING_UP)
+        return self in (NoticeKind.STORE_FULL, NoticeKind.CATCHING_UP, NoticeKind.CERTIFICATE_EXPIRED)
 
 
 class Release(IntEnum):
@@ -249,7 +251,7 @@ class Problem(_Advised):
 
 @dataclass(frozen=True)
 class Notice(_Advised):
-    """A store, a queue or a disk that needs care, or a node that is catching up."""
+    """A store, a queue, a disk or a certificate that needs care, or a node that is catching up."""
 
     kind: NoticeKind
     node: str

@@ -1,68 +1,23 @@
-"""When the etcd gateway's certificates expire. The check, the gateway and the status all use this wording."""
+"""Reads when the certificates of the etcd gateway and of its clients expire."""
 
 from __future__ import annotations
 
-import binascii
-import calendar
 import os
 import re
 import time
 from collections.abc import Iterator
 from contextlib import suppress
-from enum import Enum, auto
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.files import read_file
+from aisexec.config.types.expiry import Expiry, Role
 
-WARNING_DAYS: Final = 30
-DAY: Final = 24 * 3600
 CLIENT_FILES_MAX: Final = 1000
 """The most client certificates that are checked."""
-RELOAD: Final = "systemctl reload aisexec-gateway"
 
 _PEM: Final = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]*)-----END CERTIFICATE-----")
 _VERSION_TAG: Final = 0xA0
 _UTC_TIME_TAG: Final = 0x17
-
-
-class Role(Enum):
-    """What a certificate file is for."""
-
-    SERVER = auto()
-    AUTHORITY = auto()
-    CLIENT = auto()
-
-
-class Expiry(NamedTuple):
-    """The Unix time at which the first certificate of a file expires."""
-
-    time: int
-    path: str
-    role: Role
-
-    def is_due(self, now: float) -> bool:
-        """Return True if an operator should renew the certificate."""
-        return self.time - now <= WARNING_DAYS * DAY
-
-    def when(self, now: float) -> str:
-        """Return a phrase that follows the name of the file."""
-        date = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(self.time))
-        return f"expires on {date}" if now <= self.time else f"has expired on {date}"
-
-    @property
-    def renewal(self) -> str:
-        """How to renew it, as a clause that begins with a verb."""
-        if self.role is Role.CLIENT:
-            name = os.path.basename(self.path).removeprefix("client-").removesuffix(".crt")
-            return (
-                f"run `aisctl gateway client-cert {name}` on the node that has ca.key, and replace all copies"
-                " of the two files; if that client no longer exists, delete them"
-            )
-        clients = " and ca.crt to all clients" * (self.role is Role.AUTHORITY)
-        return (
-            "run `aisctl gateway server-cert` on the node that has ca.key (or ask your own authority), copy"
-            f" the new files to all nodes{clients}, and run `{RELOAD}` on each node"
-        )
 
 
 def _elements(data: bytes) -> Iterator[tuple[int, bytes]]:
@@ -81,6 +36,8 @@ def not_after(der: bytes) -> int:
 
     The daemon does not depend on the package cryptography, and `ssl` decodes only what a peer has sent.
     """
+    import calendar  # most nodes have no certificates
+
     ((_, certificate),) = _elements(der)
     (_, signed), _, _ = _elements(certificate)
     _, _, _, validity, *_ = (content for tag, content in _elements(signed) if tag != _VERSION_TAG)
@@ -97,6 +54,7 @@ def read_expiries(certificate: str, client_ca: str) -> list[Expiry]:
     The clients' certificates are those that `aisctl gateway client-cert` has left beside the authority, and
     their copies in subdirectories. Files that cannot be read or decoded are left out: other checks name them.
     """
+    import binascii
     from glob import escape, glob  # most nodes have no certificates
 
     folder = escape(os.path.dirname(client_ca))
@@ -105,6 +63,6 @@ def read_expiries(certificate: str, client_ca: str) -> list[Expiry]:
     found = []
     for path, role in files + [(one, Role.CLIENT) for one in sorted(clients)[:CLIENT_FILES_MAX]]:
         with suppress(OSError, ValueError, IndexError):
-            ends = (not_after(binascii.a2b_base64(text)) for text in _PEM.findall(read_file(path)))
-            found.append(Expiry(min(ends), path, role))
+            end = min(not_after(binascii.a2b_base64(text)) for text in _PEM.findall(read_file(path)))
+            found.append(Expiry(end, time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(end)), path, role))
     return sorted(found, key=lambda one: one.time)

@@ -9,13 +9,13 @@ from itertools import count
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
-from aisexec.config.certificates import Role
 from aisexec.config.files import read_file
 from aisexec.config.grammar import Item, Section, parse
 from aisexec.config.machine import Machine
 from aisexec.config.problems import Problems, Where
 from aisexec.config.rights import rights
 from aisexec.config.schema import Values, validate
+from aisexec.config.types.expiry import Role, renewal
 from aisexec.config.types.options import Principals, Right
 from aisexec.config.uidgid import UidGid
 
@@ -132,7 +132,7 @@ def check_certificates(root: Values, machine: Machine, problems: Problems) -> No
     for one in machine.expiries(certificate, client_ca) if certificate else ():
         if one.is_due(now):
             where = section.where_of("tls_certificate" if one.role is Role.SERVER else "tls_client_ca")
-            problems.warning(where, f"the certificate {one.path} {one.when(now)}", one.renewal)
+            problems.warning(where, f"the certificate {one.path} {one.when(now)}", renewal(one.path))
 
 
 def read_gateway(path: str | None, urls: str, problems: Problems) -> Gateway:

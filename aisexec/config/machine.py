@@ -12,11 +12,12 @@ from dataclasses import dataclass
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
-from aisexec.config.certificates import Expiry, read_expiries
+from aisexec.config.certificates import read_expiries
 from aisexec.config.keyfile import KeyFileError, exposure, read_key
 from aisexec.config.limits import KEY_SIZE_MIN
 from aisexec.config.resolver import IPAddress, Resolver
 from aisexec.config.types.cluster import OCF_ROOT
+from aisexec.config.types.expiry import Expiry
 from aisexec.config.types.unit_properties import SHOW_UNIT_TYPE, is_service, parse_unit_types
 from aisexec.net import _libcrypto
 from aisexec.net.knet.settings import COMPRESSIONS

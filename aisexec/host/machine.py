@@ -10,11 +10,13 @@ import struct
 import sys
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
+from aisexec.config.types.expiry import Expiry
+from aisexec.host.certificate_reader import CertificateReader
 from aisexec.host.stored_files import StoredFiles
 from aisexec.journal.steps import EMPTY, Stored
 from aisexec.services.base.machine import DiskProbe, Memory, Watchdog, Writes
@@ -119,6 +121,7 @@ class LocalMachine:
 
     def __init__(self, proc: str = "/proc", files: StoredFiles | None = None) -> None:
         self._proc = proc
+        self._certificates = CertificateReader()
         self._files = files or StoredFiles()
         self._watchdog: WatchdogDevice | None = None
         self._empty_journal: Stored | None = None
@@ -160,6 +163,10 @@ class LocalMachine:
     def probe_disk(self) -> None:
         """Start a test write to the state directory."""
         self._files.probe()
+
+    def expiries(self, certificate: str, client_ca: str) -> Sequence[Expiry] | None:
+        """Return when the gateway's certificates expire, as last read."""
+        return self._certificates.expiries(certificate, client_ca)
 
     def disk_probe(self) -> DiskProbe | None:
         """Return the result of the last test write."""

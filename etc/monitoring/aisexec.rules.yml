@@ -130,6 +130,26 @@ groups:
           summary: "A queue of {{ $labels.cluster }} is nearly full"
           description: "It has reached 80 % of a limit. Start more readers or workers; `aisctl status` names the queue."
 
+      - alert: AisexecCertificateExpired
+        expr: >-
+          max by (job, cluster, name)
+          (aisexec_notice{kind="certificate_expired"} * on (instance, job) group_left (cluster) aisexec_cluster_info) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A gateway certificate on {{ $labels.name }} has expired"
+          description: "New connections that need it fail. `aisctl status` names the file, and says how to renew it."
+
+      - alert: AisexecCertificateExpiring
+        expr: >-
+          max by (job, cluster, name)
+          (aisexec_notice{kind="certificate_expiring"} * on (instance, job) group_left (cluster) aisexec_cluster_info) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A gateway certificate on {{ $labels.name }} expires within 30 days"
+          description: "Renew it before etcd clients fail. `aisctl status` names the file, and says how to renew it."
+
       - alert: AisexecDown
         expr: aisexec_up == 0
         for: 1m

@@ -116,6 +116,19 @@ def test_gateway(site):
         machine.shell("systemctl restart aisexec-gateway")
     members = page.command("etcdctl --endpoints").replace("node1", beta.address)
     see(alpha, f"cd /etc/corosync/gateway; {members}", f"alpha, https://{alpha.address}:2379")
+
+    # A certificate that expires soon is in the status of all nodes, until the page's steps have renewed it.
+    alpha.shell("aisctl gateway server-cert --yes --days 29")
+    assert "server.crt expires on" in alpha.shell("aisctl config check")
+    see(beta, "aisctl status", "server.crt on alpha expires on")
+    alpha.shell("aisctl gateway server-cert --yes")
+    page.type("tar -c", "alpha")
+    gateway = beta.shell("cat /run/units/aisexec-gateway.service")
+    page.type("systemctl reload aisexec-gateway", BOTH)
+    served = f"openssl s_client -connect {beta.address}:2379 </dev/null 2>&1 || true"
+    see(alpha, served, alpha.path("/etc/corosync/gateway/server.crt").read_text().splitlines()[1])
+    assert beta.shell("cat /run/units/aisexec-gateway.service") == gateway
+    wait_until(lambda: "expires" not in beta.call("aisctl status")[1], 60, "the end of the notice")
     assert_secrets_are_private(site)
     page.end()
 

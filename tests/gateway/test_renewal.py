@@ -10,7 +10,8 @@ from datetime import timedelta
 
 import pytest
 
-from aisexec.config.certificates import DAY, not_after, read_expiries
+from aisexec.config.certificates import not_after, read_expiries
+from aisexec.config.types.expiry import DAY
 from aisexec_tools.aisctl.main import main as aisctl
 from aisexec_tools.gateway import certificates
 from tests.gateway.clients import GrpcClient, JsonClient
@@ -81,7 +82,7 @@ def test_check_names_what_expires_within_30_days_until_it_is_renewed(tmp_path, m
     write_expired_server(tmp_path, monkeypatch)
     found = warnings(tmp_path)
     assert len(found) == 4
-    for words in ("server.crt has expired", "ca.crt expires", "pod/client-app.crt", "client-cert app`"):
+    for words in ("server.crt expired", "ca.crt expires", "pod/client-app.crt", "client-cert app`"):
         assert words in str(found)
     run(tmp_path, "server-cert")
     run(tmp_path, "client-cert", "app")
@@ -112,11 +113,11 @@ def test_reload_keeps_connections_and_survives_bad_files(node, tmp_path, monkeyp
         reload(f"Keeping the old certificates: {files}/server.key is not the key of")
         shutil.copy(files / "server.crt", tmp_path)
         write_expired_server(files, monkeypatch)
-        reload(f"Keeping the old certificates: {files}/server.crt has expired")
+        reload(f"Keeping the old certificates: {files}/server.crt expired")
         assert served(url, files) == old
 
         shutil.copy(tmp_path / "server.crt", files)
-        monkeypatch.setattr("aisexec.config.certificates.WARNING_DAYS", 32)
+        monkeypatch.setattr("aisexec.config.types.expiry.WARNING_DAYS", 32)
         authority = (files / "ca.crt").read_bytes()
         run(files, "server-cert")
         assert (files / "ca.crt").read_bytes() != authority

@@ -2,6 +2,7 @@
 
 import pytest
 
+from aisexec.config.types.expiry import DAY, Expiry, Role
 from aisexec.icmap import text
 from aisexec.services.base.machine import DiskProbe
 from aisexec.services.base.service import AnomalyError
@@ -113,6 +114,28 @@ def test_disk_is_named_on_all_members_until_the_advised_space_is_free():
     cluster.pass_time(20 + CLEARED + DISK_RECOVERY_TIME)
     assert shown(cluster) == []
     kinds = "disk_nearly_full", "disk_slow", "disk_recovered"
+    assert sent(cluster) == [("alpha", kind, "gamma") for kind in kinds]
+
+
+def test_certificate_warns_30_days_ahead_and_degrades_when_it_has_expired():
+    cluster = started()
+    node = cluster.node("gamma")
+    node.executive.map.set("kv.tls_certificate", text("/tls/server.crt"))
+    now = node.executive.services[Notices.id].context.wall_time // 10**9
+    expiries = [Expiry(now + 31 * DAY, "a date", "/tls/server.crt", Role.SERVER)]
+    node.machine.expiries = lambda certificate, client_ca: expiries
+    for days, kinds, state in (
+        (0, [], Health.HEALTHY),
+        (2, ["certificate_expiring"], Health.HEALTHY),
+        (30, ["certificate_expired"], Health.DEGRADED),
+        (-365, [], Health.HEALTHY),
+    ):
+        expiries[0] = expiries[0]._replace(time=expiries[0].time - days * DAY)
+        cluster.pass_time(CLEARED)
+        assert (shown(cluster), cluster.health().state) == ([(kind, "gamma") for kind in kinds], state)
+        assert all("aisctl gateway server-cert" in one.next_step for one in cluster.health().notices)
+    cluster.pass_time(DISK_RECOVERY_TIME)
+    kinds = "certificate_expiring", "certificate_expired", "certificate_renewed"
     assert sent(cluster) == [("alpha", kind, "gamma") for kind in kinds]
 
 

@@ -195,6 +195,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     "aisexec.host": {
         "aisexec_ipc.shared_memory",
         "aisexec.config.secrets",
+        "aisexec.config.certificates",
         "aisexec_guard._linux",
         "aisexec_guard.kernel.handles",
         "aisexec.config.types",

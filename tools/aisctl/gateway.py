@@ -14,10 +14,11 @@ from typing import Final
 
 import click
 
-from aisexec.config.certificates import RELOAD, Role, read_expiries
+from aisexec.config.certificates import read_expiries
 from aisexec.config.gateway import USER, read_gateway
 from aisexec.config.paths import config_path
 from aisexec.config.problems import Problems
+from aisexec.config.types.expiry import RELOAD, Role
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.gateway import certificates

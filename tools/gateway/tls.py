@@ -7,8 +7,9 @@ from typing import Final
 
 import gevent
 
-from aisexec.config.certificates import DAY, Expiry, Role, read_expiries
+from aisexec.config.certificates import read_expiries
 from aisexec.config.gateway import Gateway
+from aisexec.config.types.expiry import DAY, Expiry, Role, renewal
 from aisexec_tools.gateway.access import tls_context, tls_problem
 from aisexec_tools.gateway.log import log
 
@@ -33,7 +34,7 @@ class Tls:
         now = self._warned_at = time.time()
         for one in self._loaded + [one for one in self._files() if one.role is Role.CLIENT]:
             if one.is_due(now):
-                log(f"The certificate {one.path} {one.when(now)}: {one.renewal}")
+                log(f"The certificate {one.path} {one.when(now)}: {renewal(one.path)}")
 
     def reload(self) -> None:
         """Read the files again. If they are unusable, keep the old certificates."""

@@ -133,6 +133,7 @@ ENUMS: Final[Mapping[type[Enum], tuple[str, Mapping[str | int, str]]]] = {
             " service_started node_lost node_left node_fenced node_returned quorum_lost quorum_regained"
             " store_nearly_full store_full store_recovered queue_nearly_full queue_recovered"
             " disk_nearly_full disk_slow disk_recovered"
+            " certificate_expiring certificate_expired certificate_renewed"
             " fencing_broken fencing_recovered test"
         ),
     ),

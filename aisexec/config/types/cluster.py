@@ -187,6 +187,9 @@ class EventKind(Enum):
     DISK_NEARLY_FULL = "disk_nearly_full"
     DISK_SLOW = "disk_slow"
     DISK_RECOVERED = "disk_recovered"
+    CERTIFICATE_EXPIRING = "certificate_expiring"
+    CERTIFICATE_EXPIRED = "certificate_expired"
+    CERTIFICATE_RENEWED = "certificate_renewed"
     TEST = "test"
 
     @property

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
+from aisexec.config.types.expiry import Expiry
 from aisexec.journal.steps import EMPTY, Stored
 from aisexec.services.base.programs import NoPrograms, Programs
 
@@ -123,6 +124,9 @@ class Machine(Protocol):
     def disk_probe(self) -> DiskProbe | None:
         """Return the result of the last test write, or None if none has ended."""
 
+    def expiries(self, certificate: str, client_ca: str) -> Sequence[Expiry] | None:
+        """Return what `read_expiries` has found a few seconds ago, or None at first. This never blocks."""
+
     @property
     def has_earlier_guard(self) -> bool:
         """True if the guard of an earlier daemon may have kept something running until this one started."""
@@ -195,6 +199,9 @@ class NoMachine:
 
     def disk_probe(self) -> DiskProbe | None:
         return None
+
+    def expiries(self, certificate: str, client_ca: str) -> Sequence[Expiry] | None:
+        return ()
 
     def journal(self) -> Stored:
         return EMPTY

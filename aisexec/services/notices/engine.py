@@ -16,6 +16,7 @@ from aisexec.services.data.msg.engine import Msg
 from aisexec.services.disk.faults import CHECK_INTERVAL, printable
 from aisexec.services.durable.engine import Durable
 from aisexec.services.notices import messages
+from aisexec.services.notices.certificates import certificate_readings
 from aisexec.services.notices.gauges import DiskGauge, QueueGauge, store_readings
 from aisexec.services.notices.latches import Finding, Latches, Reading
 from aisexec.services.notices.wording import CLEARED, describe
@@ -97,6 +98,7 @@ class Notices(Service):
         machine = self.context.machine
         live_bytes = 0 if self._durable is None else self._durable.counters()["bytes"]
         yield from self._disk_gauge.readings(machine.state_dir, machine.disk_probe(), live_bytes)
+        yield from certificate_readings(self.context)
         if self.has_replicas:
             yield from self._queue_gauge.readings(self._queues.table, self._queues.calls.limits)
             if self._durable is not None:

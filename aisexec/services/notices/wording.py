@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from aisexec.config.types.expiry import renewal
 from aisexec.services.notices.latches import Finding
 from aisexec_ipc.health import Notice, NoticeKind
 from aisexec_ipc.state_keys import LOADING
@@ -15,6 +16,8 @@ CLEARED: Final = {
     NoticeKind.QUEUE_NEARLY_FULL: "All queues have room again",
     NoticeKind.DISK_NEARLY_FULL: "The state directory has enough free space again",
     NoticeKind.DISK_SLOW: "The disk of the state directory is no longer slow",
+    NoticeKind.CERTIFICATE_EXPIRED: "The expired certificates have been replaced or removed",
+    NoticeKind.CERTIFICATE_EXPIRING: "No further certificate is about to expire",
 }
 """The log line for the end of each notice that has a threshold."""
 
@@ -41,6 +44,9 @@ def describe(finding: Finding, node: str = "") -> Notice:
             reason = f"The disk of {place} is slow: {detail}."
             how = f"reduce the load on the disk of {subject}, or replace that disk"
             advice = Advice.of(act(Act.REMOVE_CAUSE, *nodes, subject=how))
+        case NoticeKind.CERTIFICATE_EXPIRED | NoticeKind.CERTIFICATE_EXPIRING:
+            reason = f"The certificate {place} {detail}."
+            advice = Advice.of(act(Act.REMOVE_CAUSE, subject=renewal(subject)))
         case NoticeKind.CATCHING_UP:
             work = "reading its journal" if subject == LOADING else "copying the store from another node"
             reason = f"{node or 'This node'} is {work}, and does not yet count for durability."

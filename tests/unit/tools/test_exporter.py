@@ -276,6 +276,8 @@ ILL: dict[str, str] = {
     'notice{instance="b",kind="queue_nearly_full"}': "1x80",
     'notice{instance="b",kind="disk_nearly_full",name="beta"}': "1x80",
     'notice{instance="b",kind="disk_slow",name="beta"}': "1x80",
+    'notice{instance="b",kind="certificate_expiring",name="beta"}': "1x80",
+    'notice{instance="b",kind="certificate_expired",name="beta"}': "1x80",
 }
 """Metric series, sampled every 15 seconds, that trigger every alert."""
 

@@ -53,6 +53,14 @@ RULES: Final = (
         (EventKind.DISK_SLOW, EventKind.DISK_RECOVERED),
     ),
     Rule("DiskSlow", "warning", ("node",), (EventKind.DISK_SLOW,), (EventKind.DISK_RECOVERED,)),
+    Rule(
+        "CertificateExpired", "critical", ("node",), (EventKind.CERTIFICATE_EXPIRED,),
+        (EventKind.CERTIFICATE_EXPIRING, EventKind.CERTIFICATE_RENEWED),
+    ),
+    Rule(
+        "CertificateExpiring", "warning", ("node",), (EventKind.CERTIFICATE_EXPIRING,),
+        (EventKind.CERTIFICATE_RENEWED,),
+    ),
     Rule("ServiceMoved", "info", ("service", "node"), (EventKind.SERVICE_MOVED,)),
     Rule("NodeLeft", "info", ("node",), (EventKind.NODE_LEFT,)),
     Rule("Test", "info", ("node",), (EventKind.TEST,)),

@@ -12,7 +12,7 @@ _SUPPRESS_EMBEDS: Final = 4
 
 _URGENT: Final = frozenset(
     {EventKind.SERVICE_FAILED, EventKind.SERVICE_UNKNOWN, EventKind.NODE_LOST, EventKind.QUORUM_LOST}
-    | {EventKind.STORE_FULL}
+    | {EventKind.STORE_FULL, EventKind.CERTIFICATE_EXPIRED}
 )
 
 

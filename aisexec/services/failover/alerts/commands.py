@@ -39,6 +39,9 @@ _OPERATIONS: Final = {
     EventKind.DISK_NEARLY_FULL: ("monitor", 190),
     EventKind.DISK_SLOW: ("monitor", 190),
     EventKind.DISK_RECOVERED: ("start", 0),
+    EventKind.CERTIFICATE_EXPIRING: ("monitor", 190),
+    EventKind.CERTIFICATE_EXPIRED: ("monitor", 1),
+    EventKind.CERTIFICATE_RENEWED: ("start", 0),
     EventKind.TEST: ("start", 0),
 }
 """The operation and the OCF exit status by which a Pacemaker agent is told of an event of a resource."""

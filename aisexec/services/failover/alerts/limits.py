@@ -17,7 +17,7 @@ DISK_RECOVERY_TIME: Final = 45.0
 """The seconds before a disk's recovery is reported. A restarted daemon needs 30 s to find its disk slow."""
 
 ALERT_SUBJECTS_MAX: Final = 65_536
-"""The most subjects whose reported state a node remembers. Each service has two, and each node three."""
+"""The most subjects whose reported state a node remembers. Each service has two, and each node four."""
 
 EVENT_TEXT_MAX: Final = 600
 """The most characters in an event's text. A longer one is truncated."""

@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 from aisexec.config.types.cluster import EventKind
 from aisexec_ipc.health import Notice, NoticeKind
 
-STORE, QUEUES, DISK = "store", "queues", "disk "
-"""The subjects. A node's id follows DISK."""
+STORE, QUEUES, DISK, CERTIFICATES = "store", "queues", "disk ", "certificates "
+"""The subjects. A node's id follows DISK and CERTIFICATES."""
 
 WELL: Final = "well"
 """The state of a subject without a notice. Any other state is the kind of its most urgent notice."""
@@ -20,10 +20,13 @@ _EVENTS: Final = {
     NoticeKind.QUEUE_NEARLY_FULL: (QUEUES, EventKind.QUEUE_NEARLY_FULL),
     NoticeKind.DISK_NEARLY_FULL: (DISK, EventKind.DISK_NEARLY_FULL),
     NoticeKind.DISK_SLOW: (DISK, EventKind.DISK_SLOW),
+    NoticeKind.CERTIFICATE_EXPIRED: (CERTIFICATES, EventKind.CERTIFICATE_EXPIRED),
+    NoticeKind.CERTIFICATE_EXPIRING: (CERTIFICATES, EventKind.CERTIFICATE_EXPIRING),
 }
 
 NOTICE_EVENTS: Final = frozenset(
     {EventKind.STORE_RECOVERED, EventKind.QUEUE_RECOVERED, EventKind.DISK_RECOVERED}
+    | {EventKind.CERTIFICATE_RENEWED}
     | {event for _, event in _EVENTS.values()}
 )
 """The events of notices. Release 1.5.0 cannot decode them."""
@@ -60,3 +63,5 @@ def verdicts(notices: Sequence[Notice], members: Mapping[int, str]) -> Iterator[
         disk = judge(DISK, EventKind.DISK_RECOVERED, text, nodeid)
         if name not in behind or disk.state != WELL:
             yield disk
+        text = f"No certificate on {name} is about to expire."
+        yield judge(CERTIFICATES, EventKind.CERTIFICATE_RENEWED, text, nodeid)

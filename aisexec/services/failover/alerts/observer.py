@@ -23,7 +23,7 @@ from aisexec.services.failover.alerts.limits import (
     TRANSITION_TIME,
 )
 from aisexec.services.failover.alerts.messages import Event, Reported
-from aisexec.services.failover.alerts.notices import DISK, QUEUES, STORE, WELL, verdicts
+from aisexec.services.failover.alerts.notices import CERTIFICATES, DISK, QUEUES, STORE, WELL, verdicts
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.failover.amf.health.nodes import node_health
 from aisexec.services.failover.amf.health.progress import is_moving_as_planned
@@ -103,7 +103,7 @@ class Observer:
         """Return everything that the configuration has to report about."""
         table = self._amf.table
         nodeids = {*self._context.options.addresses, *table.nodes}
-        nodes = {f"{kind}{nodeid}" for nodeid in nodeids for kind in (NODE, FENCING, DISK)}
+        nodes = {f"{kind}{nodeid}" for nodeid in nodeids for kind in (NODE, FENCING, DISK, CERTIFICATES)}
         services = {kind + one.label for one in table.cluster.instances for kind in (HEALTH, PLACE)}
         return {QUORUM, STORE, QUEUES, *nodes, *services}
 
@@ -275,11 +275,11 @@ class Observer:
 
     def _of_notices(self, view: View) -> Iterator[Change]:
         members = {one: name for one, name in sorted(view.names.items()) if one not in view.absences}
-        unjudged = {STORE, QUEUES, *(f"{DISK}{one}" for one in view.names)}
+        unjudged = {STORE, QUEUES, *(f"{kind}{one}" for one in view.names for kind in (DISK, CERTIFICATES))}
         notices = self._amf.health.notices.notices(members)
         for subject, state, kind, text, nodeid in verdicts(notices, members):
             unjudged.discard(subject)
-            may_be_unmeasured = kind is EventKind.DISK_RECOVERED
+            may_be_unmeasured = kind in (EventKind.DISK_RECOVERED, EventKind.CERTIFICATE_RENEWED)
             if self._state(subject) is None and state == WELL:
                 yield self._baseline(subject, state, kind, text, "", nodeid)
             elif self._state(subject) is None:
