@@ -199,7 +199,8 @@ def _refusal_text(service: str, code: int) -> str:
             " with the key on its own line, or run as root"
         )
     if code == errno.EAGAIN:
-        return f"service {service!r} is not ready, the daemon is forming its first membership: try again"
+        cause = "the daemon is forming its first membership or loading durable state"
+        return f"service {service!r} is not ready, {cause}: try again"
     if code == errno.ENOSYS:
         return f"the daemon has no service {service!r}"
     if code == errno.EMFILE:

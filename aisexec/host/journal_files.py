@@ -5,13 +5,13 @@ from __future__ import annotations
 import errno
 import os
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import Final
 
 from aisexec.exit_codes import ExitCode
 from aisexec.host.state import JOURNAL_FOLDER, StateError
-from aisexec.journal.records import FormatError, segment_header
-from aisexec.journal.steps import DropSegments, NewSegment, Stored
+from aisexec.journal.records import SECTOR, FormatError, segment_header
+from aisexec.journal.steps import DropSegments, NewSegment, ReadSegment, Stored
 
 SPARE: Final = "spare"
 """File name of an obsolete segment kept for reuse: overwriting it is faster than allocating a new file."""
@@ -39,39 +39,38 @@ class JournalFiles:
     def __init__(self, state_dir: str) -> None:
         self.path = os.path.join(state_dir, JOURNAL_FOLDER)
         self._open: tuple[int, int] | None = None
+        self.sizes: dict[int, int] = {}
+        self.salt = 0
+        """With `sizes` and `fill`, this implements `aisexec.journal.steps.Files` after `open`."""
+
+    def open(self) -> JournalFiles:
+        """List the segments and check that this release may read them. Raises StateError."""
+        self.sizes, self.salt = {}, int.from_bytes(os.urandom(8), "little")
+        with _refusing(self.path, self.path):
+            names = os.listdir(self.path) if os.path.isdir(self.path) else ()
+        for number in map(int, filter(str.isdecimal, names)):
+            with _refusing(self._name(number), self.path):
+                self.sizes[number] = os.lstat(self._name(number)).st_size
+                segment_header(_read_until_error(self._name(number), 0, SECTOR, syncs=False)[0])
+        return self
+
+    def read_part(self, step: ReadSegment) -> None:
+        """Read a part of a segment. The DAMAGE_ERRORS are left to recovery."""
+        path = self._name(step.segment)
+        step.data, step.error = _read_until_error(path, step.offset, step.size, syncs=not step.offset)
+
+    def fill(self, step: ReadSegment) -> None:
+        """Like `read_part`, but raise StateError."""
+        with _refusing(self._name(step.segment), self.path):
+            self.read_part(step)
 
     def read(self) -> Stored:
-        """Return all segments, or none if the folder does not exist.
-
-        Raises StateError, except for the DAMAGE_ERRORS of a segment, which are left to recovery.
-        """
-        segments: dict[int, bytes] = {}
-        errors: dict[int, str] = {}
-        salt = int.from_bytes(os.urandom(8), "little")
-        path = self.path
-        try:
-            if not os.path.isdir(path):
-                return Stored(segments, salt)
-            for name in os.listdir(path):
-                if name.isdecimal():
-                    path = os.path.join(self.path, name)
-                    segments[int(name)], problem = _read_until_error(path)
-                    if problem:
-                        errors[int(name)] = problem
-                    segment_header(segments[int(name)])
-        except OSError as error:
-            raise StateError(
-                f"Cannot read {path}: {error.strerror} ({error.errno}). It holds this node's durable state"
-                " and must be readable by the user that the daemon runs as.",
-                ExitCode.DIR_NOT_PRESENT,
-            ) from None
-        except FormatError as error:
-            raise StateError(
-                f"{path} was written by a newer version of aisexec ({error}). Reinstall that version, or move"
-                f" {self.path} aside so that this node fetches the durable state from the other nodes.",
-                ExitCode.DIR_NOT_PRESENT,
-            ) from None
-        return Stored(segments, salt, errors)
+        """Return all segments at once, for a reader beside a running daemon. Raises StateError."""
+        steps = [ReadSegment(number, 0, size) for number, size in self.open().sizes.items()]
+        for step in steps:
+            self.fill(step)
+        errors = {step.segment: step.error for step in steps if step.error}
+        return Stored({step.segment: step.data for step in steps}, self.salt, errors)
 
     def new_segment(self, step: NewSegment) -> None:
         """Create a segment atomically: write it in full, sync it, and only then give it its name."""
@@ -127,11 +126,30 @@ class JournalFiles:
             _sync_folder(os.path.dirname(self.path))
 
 
-def _read_until_error(path: str) -> tuple[bytes, str]:
-    """Return the content of a file up to the first of the DAMAGE_ERRORS, and that error's text or ""."""
+@contextmanager
+def _refusing(path: str, folder: str) -> Iterator[None]:
+    """Turn a failure to read `path` into a StateError."""
+    try:
+        yield
+    except OSError as error:
+        raise StateError(
+            f"Cannot read {path}: {error.strerror} ({error.errno}). It holds this node's durable state"
+            " and must be readable by the user that the daemon runs as.",
+            ExitCode.DIR_NOT_PRESENT,
+        ) from None
+    except FormatError as error:
+        raise StateError(
+            f"{path} was written by a newer version of aisexec ({error}). Reinstall that version, or move"
+            f" {folder} aside so that this node fetches the durable state from the other nodes.",
+            ExitCode.DIR_NOT_PRESENT,
+        ) from None
+
+
+def _read_until_error(path: str, offset: int, size: int, *, syncs: bool) -> tuple[bytes, str]:
+    """Return a part of a file up to the first of the DAMAGE_ERRORS, and that error's text or ""."""
     parts: list[bytes] = []
     try:
-        for part in _read_synced(path):
+        for part in _read(path, offset, offset + size, syncs=syncs):
             parts.append(part)
     except OSError as error:
         if error.errno not in DAMAGE_ERRORS:
@@ -140,15 +158,18 @@ def _read_until_error(path: str) -> tuple[bytes, str]:
     return b"".join(parts), ""
 
 
-def _read_synced(path: str) -> Iterator[bytes]:
-    """Sync a file, then read it. Data that a crashed process left in the page cache could be lost otherwise.
-    """
+def _read(path: str, offset: int, end: int, *, syncs: bool) -> Iterator[bytes]:
     file = os.open(path, os.O_RDONLY | _FLAGS)
     try:
-        os.fsync(file)
+        if syncs:
+            os.fsync(file)
+        part = b""
         with suppress(OSError):  # the small reads below get as far as possible, and then raise it again
-            yield os.read(file, os.fstat(file).st_size)  # joining several parts would need twice the memory
-        while part := os.read(file, BLOCK_BYTES):
+            part = os.pread(file, end - offset, offset)
+        yield part
+        while (offset := offset + len(part)) < end:
+            if not (part := os.pread(file, min(BLOCK_BYTES - offset % BLOCK_BYTES, end - offset), offset)):
+                return
             yield part
     finally:
         os.close(file)

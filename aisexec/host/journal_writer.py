@@ -10,7 +10,7 @@ from typing import Protocol
 
 from aisexec.host._sync_thread import SyncThread
 from aisexec.host.journal_files import JournalFiles
-from aisexec.journal.steps import Commit, DropSegments, NewSegment, Step, Stored
+from aisexec.journal.steps import Commit, DropSegments, Files, NewSegment, ReadSegment, Step
 from aisexec.turn._environment import Environment
 
 
@@ -41,9 +41,9 @@ class JournalWriter:
         self._loop: Loop
         self._environment: Environment
 
-    def read(self) -> Stored:
-        """Return the contents of the journal's files. Raises StateError."""
-        return self._files.read()
+    def read(self) -> Files:
+        """Return the journal's files. Raises StateError."""
+        return self._files.open()
 
     def connect(self, loop: Loop, environment: Environment, on_done: Callable[[str | None], object]) -> None:
         """Attach the writer to the loop, which calls `on_done` after each step with an error text or None."""
@@ -57,7 +57,7 @@ class JournalWriter:
                 file = self._files.segment(step.segment)
                 thread.start(file, step.offset, step.data, step.confirmation)
             else:
-                # Creating and deleting files is rare, but would block the loop for too long.
+                # Reading, creating and deleting files is rare, but would block the loop for too long.
                 threading.Thread(target=self._file_step, args=(step,), name="journal", daemon=True).start()
         except OSError as error:
             self._finish(error)
@@ -70,13 +70,15 @@ class JournalWriter:
             self._thread = SyncThread(self._done, self._environment)
         return self._thread
 
-    def _file_step(self, step: NewSegment | DropSegments) -> None:
+    def _file_step(self, step: NewSegment | DropSegments | ReadSegment) -> None:
         with suppress(PermissionError):  # without root, a daemon that was started with nice cannot undo it
             os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), 0)
         try:
             if isinstance(step, NewSegment):
                 self._files.new_segment(step)
                 self._files.segment(step.number)  # opening it and closing the last one can block, too
+            elif isinstance(step, ReadSegment):
+                self._files.read_part(step)
             else:
                 self._files.drop(step)
         except OSError as error:

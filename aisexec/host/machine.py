@@ -18,8 +18,8 @@ from typing import Any, Final
 from aisexec.config.types.expiry import Expiry
 from aisexec.host.certificate_reader import CertificateReader
 from aisexec.host.stored_files import StoredFiles
-from aisexec.journal.steps import EMPTY, Stored
-from aisexec.services.base.machine import DiskProbe, Memory, Watchdog, Writes
+from aisexec.journal.steps import EMPTY, Files
+from aisexec.services.base.machine import DiskProbe, Memory, Pace, Watchdog, Writes
 from aisexec.services.base.programs import NoPrograms, Programs
 from aisexec.totem.types import LOG_ERR, LOG_INFO
 from aisexec_guard._linux import (
@@ -124,12 +124,12 @@ class LocalMachine:
         self._certificates = CertificateReader()
         self._files = files or StoredFiles()
         self._watchdog: WatchdogDevice | None = None
-        self._empty_journal: Stored | None = None
+        self.pace = Pace()
         self.state_dir = ""
         self.writers = [self._files.writer]
         """The writers of all files in the state directory except the journal."""
         self.programs: Programs = NoPrograms()
-        self.read_journal: Callable[[], Stored] = lambda: EMPTY
+        self.read_journal: Callable[[], Files] = lambda: EMPTY
         self.agent_environment = {
             "PATH": f"{AGENTS_COMMANDS}:{os.environ.get('PATH', os.defpath)}",
             "HA_SBIN_DIR": str(AGENTS_COMMANDS),
@@ -172,14 +172,9 @@ class LocalMachine:
         """Return the result of the last test write."""
         return self._files.last_probe
 
-    def journal(self) -> Stored:
-        """Read the stored journal. May raise StateError.
-
-        An empty result is remembered, because the first durable change asks again, in the event loop.
-        """
-        stored = self._empty_journal or self.read_journal()
-        self._empty_journal = None if stored.segments else stored
-        return stored
+    def journal(self) -> Files:
+        """Return the journal's files. May raise StateError."""
+        return self.read_journal()
 
     def nanoseconds(self) -> int:
         """Return CLOCK_MONOTONIC in nanoseconds, the unit that corosync and libsam use."""

@@ -20,8 +20,9 @@ from aisexec.journal.records import (
     pack_segment_header,
     segment_salt,
 )
-from aisexec.journal.recovery import DamageError, Segment, Value, recover
-from aisexec.journal.steps import Stored
+from aisexec.journal.recovery import Value, recover
+from aisexec.journal.segment_reader import DamageError, SegmentReader
+from aisexec.journal.steps import ReadSegment, Stored
 
 NUMBER: Final = 1
 """The segment number of every backup."""
@@ -56,8 +57,16 @@ def _batches(records: Iterable[Record]) -> Iterator[list[Record]]:
 def unpack_backup(content: bytes) -> dict[bytes, Value]:
     """Return the entries of a backup. Raises DamageError, or FormatError for the format of a newer version.
     """
-    segment = Segment(NUMBER, content)
+    files, segment = Stored({NUMBER: content}), SegmentReader(NUMBER, len(content))
+    for step in _read_to_the_end(segment):
+        files.fill(step)
     end = commit_header(content, segment.end, segment.header.salt)
     if end is None or not end.confirms or len(content) != segment.end + SECTOR:
         raise DamageError(f"it is damaged or truncated at byte {segment.end} of {len(content)}")
-    return recover(Stored({NUMBER: content})).entries
+    return recover(files).entries
+
+
+def _read_to_the_end(segment: SegmentReader) -> Iterator[ReadSegment]:
+    yield from segment.open()
+    while (yield from segment.next_commit()) is not None:
+        pass

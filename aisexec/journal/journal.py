@@ -49,7 +49,7 @@ from aisexec.journal.records import (
     padded,
     segment_salt,
 )
-from aisexec.journal.steps import Commit, DropSegments, NewSegment, Step
+from aisexec.journal.steps import Commit, DropSegments, NewSegment, Write
 from aisexec_ipc.layout import Buffer
 
 _PUT: Final = Kind.PUT
@@ -99,7 +99,7 @@ class Journal:
         self._salt = start.salt
         self._index = start.live_index or LiveIndex()
         self._backlog = Backlog()
-        self._in_flight: Step | None = None
+        self._in_flight: Write | None = None
         self._pending_result = NO_SEGMENT, start.lsn, NO_SEGMENT
         """The segment, LSN and oldest needed segment that will be on disk when the step in flight completes.
         """
@@ -168,7 +168,7 @@ class Journal:
         """Size of the changes that have not been handed to the disk yet."""
         return self._backlog.bytes
 
-    def take(self) -> Step | None:
+    def take(self) -> Write | None:
         """Return the next disk step, or None if there is none now. Call done() when it has completed."""
         if self._in_flight is not None or self.failure:
             return None
@@ -221,7 +221,7 @@ class Journal:
         self._end = self._size = 0
         self._copying = None
 
-    def _next(self) -> Step | None:
+    def _next(self) -> Write | None:
         if self._segments != [self._current] and (unneeded := self._unneeded()):
             return DropSegments(unneeded)
         copies = self._to_copy() is not None

@@ -22,5 +22,11 @@ COPY_BYTES_MAX: Final = 64 * 1024
 BACKLOG_BYTES_MAX: Final = 32 * 1024 * 1024
 """Maximum backlog while the disk hangs. Beyond it the backlog is dropped and all live data is rewritten."""
 
+READ_BYTES: Final = 1024 * 1024
+"""Recovery reads a segment in pieces of this size, unless one commit is longer."""
+
+RECORDS_PER_SLICE: Final = 2000
+"""Recovery handles this many records at a time, which takes a few milliseconds."""
+
 KEY_BYTES_MAX: Final = 65535
 VALUE_BYTES_MAX: Final = 2**32 - 1

@@ -30,6 +30,12 @@ class LiveIndex:
     def __iter__(self) -> Iterator[bytes]:
         return iter(self._sizes)
 
+    def add(self, key: bytes, size: int, segment: int) -> None:
+        """Add a recovered key, whose value begins in `segment`."""
+        self._sizes[key], self._segment_of[key] = size, segment
+        self._keys[segment][key] = None
+        self.bytes += RECORD_OVERHEAD + len(key) + size
+
     def on_change(self, record: Record) -> None:
         """Update the sizes for a change that is not written yet."""
         kind, key, offset, data = record

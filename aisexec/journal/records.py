@@ -96,6 +96,8 @@ _TRAILER = Struct("<II")  # CRC-32 of the segment header, revision
 _SALT = Struct("<QQ")
 _BLANK = Struct("<4sI")  # "FREE", salt
 
+_KINDS: Final = {int(kind): kind for kind in Kind}  # calling the enum is slow
+
 COMMIT_OVERHEAD: Final = _CHECKED.size + _COMMIT.size
 RECORD_OVERHEAD: Final = _RECORD.size
 
@@ -157,6 +159,13 @@ def pack_commit(
     return b"".join((checked, head, body, padding))
 
 
+def claimed_size(content: bytes, offset: int, salt: int) -> int:
+    """Return the unchecked size of the commit that seems to start at `offset`, or 0 if none does."""
+    if offset + COMMIT_OVERHEAD > len(content) or _CHECKED.unpack_from(content, offset)[0] != salt:
+        return 0
+    return COMMIT_OVERHEAD + int(_COMMIT.unpack_from(content, offset + _CHECKED.size)[0])
+
+
 def commit_header(content: bytes, offset: int, salt: int) -> CommitHeader | None:
     """Return the header of the commit at `offset`, or None if no intact commit starts there."""
     if offset + COMMIT_OVERHEAD > len(content):
@@ -195,12 +204,4 @@ def records(content: bytes, offset: int, header: CommitHeader) -> Iterator[Recor
         at += _RECORD.size
         key, at = content[at : at + key_size], at + key_size
         data, at = content[at : at + size], at + size
-        yield Record(Kind(kind), key, where, data)
-
-
-def later_commit(content: bytes, offset: int, salt: int) -> CommitHeader | None:
-    """Return the header of the first intact commit at or after `offset`."""
-    for at in range(padded(offset), len(content), SECTOR):
-        if (header := commit_header(content, at, salt)) is not None:
-            return header
-    return None
+        yield tuple.__new__(Record, (_KINDS[kind], key, where, data))

@@ -2,27 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Generator, Iterator
 from typing import NamedTuple
 
 from aisexec.journal.journal import Start
+from aisexec.journal.limits import RECORDS_PER_SLICE
 from aisexec.journal.live_index import LiveIndex
-from aisexec.journal.records import (
-    COMMIT_OVERHEAD,
-    NO_SEGMENT,
-    SECTOR,
-    CommitHeader,
-    Kind,
-    Record,
-    commit_header,
-    is_unfinished,
-    later_commit,
-    padded,
-    records,
-    segment_header,
-)
-from aisexec.journal.steps import Stored
+from aisexec.journal.records import NO_SEGMENT, Kind, Record
+from aisexec.journal.segment_reader import DamageError as DamageError
+from aisexec.journal.segment_reader import SegmentReader
+from aisexec.journal.steps import Files, ReadSegment
 
 Value = bytes | bytearray
+
+_PUT, _DELETE = Kind.PUT, Kind.DELETE  # a global is faster than an enum attribute
 
 
 class Recovered(NamedTuple):
@@ -39,140 +32,123 @@ class Recovered(NamedTuple):
     """
 
 
-class DamageError(Exception):
-    """Synced data is corrupt or missing. The message says where."""
+class Recovery:
+    """Replays the newest complete chain of segments. It needs little more memory than the live values."""
 
+    def __init__(self, files: Files) -> None:
+        self._sizes, self._salt = files.sizes, files.salt
+        self._entries: dict[bytes, Value] = {}
+        self._segment_of: dict[bytes, int] = {}
+        """The segment in which each value begins."""
+        self._unwanted: tuple[bytes, ...] = ()
+        self._work = 0
 
-class Segment:
-    """The intact commits of one segment file."""
+    def drop_values(self, prefixes: tuple[bytes, ...]) -> Iterator[None]:
+        """Keep only the keys with these prefixes, and give them empty values. Run this between two steps."""
+        self._unwanted = prefixes
+        for count, key in enumerate(self._entries, 1):
+            if key.startswith(prefixes):
+                self._entries[key] = b""
+            if count % (4 * RECORDS_PER_SLICE) == 0:
+                yield
 
-    def __init__(self, number: int, content: bytes, read_error: str = "") -> None:
-        """`read_error` is the I/O error at which `content` ends, if there was one."""
-        self._unreadable = read_error and f"cannot read segment {number} at byte {len(content)}: {read_error}"
-        header = segment_header(content)
-        if header is None or header.number != number:
-            raise DamageError(self._unreadable or f"the header of segment {number} is damaged")
-        self.header = header
-        self.content = content
-        self.commits: list[tuple[int, CommitHeader]] = []
-        """The offset and header of each commit."""
-        self.serial = header.serial
-        """Serial number of the last intact commit."""
-        self.lsn, self.oldest = header.lsn, header.oldest
-        """These fields of the last intact commit, or of the header if there is no commit."""
-        self.end = SECTOR
-        self._read()
+    def steps(self) -> Generator[ReadSegment | None, None, Recovered]:
+        """Yield each read, and None after each slice of work. Raises FormatError for a newer format."""
+        numbers = tuple(sorted(self._sizes))
+        try:
+            chain = yield from self._newest_chain()
+            if not chain:
+                return Recovered({}, "", Start(self._salt, numbers))
+            following = yield from self._open(chain[0])
+            for number in (*chain[1:], None):
+                last = following
+                yield from self._read(last, replays=True)
+                if number is not None:
+                    following = yield from self._open(number)
+                yield from last.check_end(None if number is None else following.header.serial)
+        except DamageError as error:
+            return Recovered(self._entries, str(error), Start(self._salt, numbers, (numbers[0], numbers[-1])))
+        index = LiveIndex()
+        for count, (key, value) in enumerate(self._entries.items(), 1):
+            index.add(key, len(value), self._segment_of[key])
+            if count % RECORDS_PER_SLICE == 0:
+                yield None
+        self._segment_of = {}
+        start = Start(self._salt, numbers, (chain[0], chain[-1]), True, last.serial, last.lsn, index)
+        return Recovered(self._entries, "", start)
 
-    def _read(self) -> None:
-        while (found := commit_header(self.content, self.end, self.header.salt)) is not None:
-            if found.confirms or found.serial != self.serial + 1:
-                return
-            self.commits.append((self.end, found))
-            self.end += padded(COMMIT_OVERHEAD + found.size)
-            _, _, self.serial, self.lsn, self.oldest = found
+    def _open(self, number: int) -> Generator[ReadSegment, None, SegmentReader]:
+        if number not in self._sizes:
+            raise DamageError(f"segment {number} is missing")
+        segment = SegmentReader(number, self._sizes[number])
+        yield from segment.open()
+        return segment
 
-    def check_end(self, serial: int | None) -> None:
-        """Raise DamageError if a synced commit may be missing at the end of this segment.
-
-        `serial` is the last commit according to the next segment's header, or None if there is no next
-        segment.
-        """
-        if not (self._ends_cleanly() if serial is None else self.serial >= serial):
-            number = self.header.number
-            raise DamageError(self._unreadable or f"segment {number} is damaged at byte {self.end}")
-
-    def _ends_cleanly(self) -> bool:
-        """Return True if the intact commits are followed by nothing, or by a torn write."""
-        content, salt = self.content, self.header.salt
-        later = later_commit(content, self.end, salt)
-        if later is not None and later.serial > self.serial + 1:
-            return False
-        if commit_header(content, self.end, salt) is not None or is_unfinished(content, self.end, salt):
-            return True
-        # The unused sectors of revision 0 have arbitrary content, which looks the same as a lost commit.
-        return self.header.revision == 0 and not self._unreadable
-
-
-class Segments:
-    """All segments by number. Each is parsed once, on first use."""
-
-    def __init__(self, stored: Stored) -> None:
-        self._contents, self._errors = stored.segments, stored.read_errors
-        self._read: dict[int, Segment] = {}
-
-    def __getitem__(self, number: int) -> Segment:
-        if number not in self._read:
-            if number not in self._contents:
-                raise DamageError(f"segment {number} is missing")
-            self._read[number] = Segment(number, self._contents[number], self._errors.get(number, ""))
-        return self._read[number]
-
-    def newest_chain(self) -> list[int]:
+    def _newest_chain(self) -> Generator[ReadSegment | None, None, list[int]]:
         """Return the segment numbers of the newest complete chain, in order. The list is empty if none is."""
-        last = max(self._contents)
-        while last != NO_SEGMENT:
-            chain, oldest = [last], self[last].oldest
-            while chain[0] != oldest and (previous := self[chain[0]].header.previous) != NO_SEGMENT:
-                chain.insert(0, previous)
-            if chain[0] == oldest:
+        number = max(self._sizes, default=NO_SEGMENT)
+        while number != NO_SEGMENT:
+            first = last = yield from self._open(number)
+            yield from self._read(last, replays=False)
+            chain = [number]
+            while chain[0] != last.oldest and first.header.previous != NO_SEGMENT:
+                chain.insert(0, first.header.previous)
+                first = yield from self._open(chain[0])
+            if chain[0] == last.oldest:
                 return chain
-            if oldest != NO_SEGMENT:
-                raise DamageError(f"segment {oldest} is missing")
-            self[last].check_end(None)  # the commit that completed this chain may have been lost
-            last = self[chain[0]].header.fallback
+            if last.oldest != NO_SEGMENT:
+                raise DamageError(f"segment {last.oldest} is missing")
+            yield from last.check_end(None)  # the commit that completed this chain may have been lost
+            number = first.header.fallback
         return []
 
+    def _read(self, segment: SegmentReader, *, replays: bool) -> Iterator[ReadSegment | None]:
+        """Move behind the last intact commit of a segment."""
+        number = segment.header.number
+        while (found := (yield from segment.next_commit())) is not None:
+            self._work += 1
+            for record in found if replays else ():
+                self._apply(record, number)
+                self._work += 1
+                if self._work >= RECORDS_PER_SLICE:
+                    self._work = 0
+                    yield None
+            if self._work >= RECORDS_PER_SLICE:
+                self._work = 0
+                yield None
 
-class Contents:
-    """The entries that result from replaying a chain of segments."""
-
-    def __init__(self) -> None:
-        self.entries: dict[bytes, Value] = {}
-        self.live_index = LiveIndex()
-
-    def add(self, segment: Segment) -> None:
-        """Replay the next segment of the chain."""
-        for offset, header in segment.commits:
-            found = list(records(segment.content, offset, header))
-            for record in found:
-                self._apply(record)
-                self.live_index.on_change(record)
-            self.live_index.on_written(found, segment.header.number)
-
-    def _apply(self, record: Record) -> None:
+    def _apply(self, record: Record, segment: int) -> None:
         kind, key, offset, data = record
-        if kind is Kind.PUT:
-            self.entries[key] = data
-        elif kind is Kind.DELETE:
-            self.entries.pop(key, None)
-        else:
-            value = self.entries.get(key, b"")
-            if not isinstance(value, bytearray):
-                self.entries[key] = value = bytearray(value)
-            if len(value) < offset:
-                value.extend(bytes(offset - len(value)))
-            value[offset : offset + len(data)] = data
+        entries = self._entries
+        if kind is _DELETE:
+            entries.pop(key, None)
+            self._segment_of.pop(key, None)
+            return
+        if self._unwanted and key.startswith(self._unwanted):
+            offset, data = 0, b""
+        if kind is _PUT or (not offset and key not in entries):
+            entries[key], self._segment_of[key] = data, segment
+            return
+        self._segment_of.setdefault(key, segment)
+        value = entries.get(key, b"")
+        if not offset and len(data) >= len(value):
+            entries[key] = data
+            return
+        if not isinstance(value, bytearray):
+            entries[key] = value = bytearray(value)
+        if len(value) < offset:
+            value.extend(bytes(offset - len(value)))
+        value[offset : offset + len(data)] = data
 
 
-def recover(stored: Stored) -> Recovered:
-    """Replay the newest complete chain. Raises FormatError for the format of a newer version."""
-    contents = Contents()
-    numbers = tuple(sorted(stored.segments))
-    if not numbers:
-        return Recovered({}, "", Start(stored.salt))
-    segments = Segments(stored)
-    try:
-        chain = segments.newest_chain()
-        for place, number in enumerate(chain, 1):
-            contents.add(segments[number])
-            following = segments[chain[place]].header.serial if place < len(chain) else None
-            segments[number].check_end(following)
-    except DamageError as error:
-        start = Start(stored.salt, numbers, (numbers[0], numbers[-1]))
-        return Recovered(contents.entries, str(error), start)
-    if not chain:
-        return Recovered({}, "", Start(stored.salt, numbers))
-    last = segments[chain[-1]]
-    valid = chain[0], chain[-1]
-    start = Start(stored.salt, numbers, valid, True, last.serial, last.lsn, contents.live_index)
-    return Recovered(contents.entries, "", start)
+def recover(files: Files) -> Recovered:
+    """Run a whole `Recovery` at once. Raises FormatError for the format of a newer version."""
+    steps = Recovery(files).steps()
+    while True:
+        try:
+            step = next(steps)
+        except StopIteration as end:
+            found: Recovered = end.value
+            return found
+        if step is not None:
+            files.fill(step)

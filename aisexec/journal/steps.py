@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from types import MappingProxyType
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from aisexec.journal.records import SECTOR
 
@@ -39,18 +40,57 @@ class DropSegments(NamedTuple):
     numbers: tuple[int, ...]
 
 
-Step = NewSegment | Commit | DropSegments
+@dataclass(slots=True)
+class ReadSegment:
+    """Read a part of a segment into `data`. A read from the start syncs the file first, because data that a
+    crashed process has left in the page cache could still be lost.
+    """
+
+    segment: int
+    offset: int
+    size: int
+    data: bytes = b""
+    error: str = ""
+    """The I/O error at which `data` ends, if the disk has lost the rest."""
+
+
+Write = NewSegment | Commit | DropSegments
+Step = Write | ReadSegment
+
+
+class Files(Protocol):
+    """The journal's files as found at start-up."""
+
+    @property
+    def sizes(self) -> Mapping[int, int]:
+        """The size of each segment, by number."""
+
+    @property
+    def salt(self) -> int:
+        """A random seed for the salts of new segments, so that user data cannot be mistaken for a commit."""
+
+    def fill(self, step: ReadSegment) -> None:
+        """Perform a read at once."""
 
 
 class Stored(NamedTuple):
-    """The journal's files as found at start-up. Their contents were synced before they were read."""
+    """`Files` that are in memory."""
 
     segments: Mapping[int, bytes]
     """The contents of each segment, by number."""
     salt: int = 0
-    """A random seed for the salts of new segments, so that user data cannot be mistaken for a commit."""
     read_errors: Mapping[int, str] = MappingProxyType({})
     """The I/O error of each segment that could not be read to its end. `segments` has the part before it."""
+
+    @property
+    def sizes(self) -> Mapping[int, int]:
+        # A file that cannot be read to its end is longer than its content here.
+        return {n: len(content) + (n in self.read_errors) for n, content in self.segments.items()}
+
+    def fill(self, step: ReadSegment) -> None:
+        step.data = self.segments[step.segment][step.offset : step.offset + step.size]
+        if len(step.data) < step.size:
+            step.error = self.read_errors.get(step.segment, "")
 
 
 EMPTY = Stored({})

@@ -34,15 +34,16 @@ class Dispatch(Sink):
         executive: Node,
         multicasts: Sink,
         requests: dict[int, Mapping[int, Request]],
-        messages: dict[int, Mapping[int, Message]],
         received: dict[int, int],
         admission: MulticastAdmission,
     ) -> None:
         """Each message is offered to `multicasts` first.
 
-        `requests` and `messages` hold the handlers by service id and function number. `received` counts the
-        messages by the id in their header.
+        `requests` holds the handlers by service id and function number. `received` counts the messages by the
+        id in their header.
         """
+    def route(self, messages: dict[int, Mapping[int, Message]]) -> None:
+        """Replace the handlers of executive messages, by service id and function number."""
     def request(self, known: tuple[Client, Service], message: bytes) -> bool:
         """Dispatch a client's request. Return False, having done nothing, if it needs the slow path."""
     def take_loopback(self) -> None:

@@ -34,19 +34,22 @@ cdef Py_ssize_t REQUEST_MAX = EXECUTIVE_MESSAGE_MAX
 
 
 cdef class Dispatch(Sink):
-    def __init__(self, executive, Multicasts multicasts not None, requests, messages, received,
+    def __init__(self, executive, Multicasts multicasts not None, requests, received,
                  MulticastAdmission admission not None):
         self.executive = executive
         self.totem = executive.totem
         self.multicasts = multicasts
         self.requests = requests
+        self.messages = {}
+        self.received = received
+        self.admission = admission
+
+    def route(self, messages):
         self.messages = {
             service << 16 | function: tuple(entry)
             for service, entries in messages.items()
             for function, entry in entries.items()
         }
-        self.received = received
-        self.admission = admission
 
     def __deepcopy__(self, memo):
         cdef Dispatch copied = Dispatch.__new__(Dispatch)

@@ -255,6 +255,9 @@ class ServiceContext:
     def stop_awaiting(self, off: Set[int]) -> None:
         self._executive.totem.stop_awaiting(off, self._executive.now)
 
+    def form_new_ring(self) -> None:
+        self._executive.totem.form_new_ring(self._executive.now)
+
     def expect_exit(self, nodeid: int, by: str) -> None:
         self._executive.totem.expect_exit(nodeid, by)
 

@@ -144,9 +144,10 @@ class Executive(NodeState):
         self.map.track("totem.", self._totem_key_changed, prefix=True)
         self.map.track("logging.", self._logging_key_changed, prefix=True)
         self._traffic = runtime_keys.Traffic()
-        self.dispatch = Dispatch(
-            self, self.multicasts, self._requests, self._messages, self._traffic.received, self.admission
-        )
+        received = self._traffic.received
+        self.dispatch = Dispatch(self, self.multicasts, self._requests, received, self.admission)
+        self._absent: set[int] | None = None
+        self._route_messages()
         self.totem.set_sink(self.dispatch)
         self.core.take_loopback = self.dispatch.take_loopback
         self.totem.core.on_ring_lost = self._on_ring_lost
@@ -190,8 +191,16 @@ class Executive(NodeState):
             self._is_loaded, self.now = True, now
             for service in self.services.values():
                 service.restore()
+            self._route_messages()
             if text := self.machine.handed_over:
                 self._take_over(text)
+
+    def _route_messages(self) -> None:
+        """Deliver messages to all services that are not absent."""
+        absent = {number for number, service in self.services.items() if service.is_absent}
+        if absent != self._absent:
+            self._absent = absent
+            self.dispatch.route({n: table for n, table in self._messages.items() if n not in absent})
 
     def _take_over(self, text: str) -> None:
         if problem := handover.take_over(self.services.values(), self._first_ring_seq, text):
@@ -444,6 +453,8 @@ class Executive(NodeState):
             return errno.EAGAIN
         if service not in self._by_socket:
             return errno.ENOSYS
+        if self._by_socket[service].is_absent:
+            return errno.EAGAIN
         rights = self._rights(uid, gid)
         if may_connect(rights, service):
             return 0
@@ -614,6 +625,7 @@ class Executive(NodeState):
         self._offers.on_configuration(change.ring_id.seq)
         for service in self.services.values():
             service.on_configuration(change)
+        self._route_messages()
         self.sync.configuration(change)
 
     def _on_join_from(self, nodeid: int, address: str) -> None:
@@ -650,7 +662,7 @@ class Executive(NodeState):
             return
         ident = EXEC_HEADER.unpack(message).id
         service, function = ident >> 16, ident & 0xFFFF
-        if service in self.services:
+        if service in self.services and not self.services[service].is_absent:
             self.anomaly(nodeid, f"message {function} of service {service} with {len(message)} bytes")
 
     def multicast(self, parts: Sequence[bytes], *, safe: bool, tentative: bool = False) -> bool:
@@ -709,7 +721,8 @@ class Executive(NodeState):
         if not self.ready and self._has_arrived():
             self._arrive()
         for service in self.services.values():
-            service.on_synchronised()
+            if not service.is_absent:
+                service.on_synchronised()
         self._release_events()
         self._exempt(frozenset())
         self._ask_for_token()

@@ -94,8 +94,10 @@ class Sync(SyncState):
 
     def __init__(self, host: SyncHost, services: Sequence[Service]) -> None:
         self._host = host
-        self._own = {service.id: service for service in sorted(services, key=lambda s: s.id) if service.syncs}
-        assert all(0 <= number < SERVICES_COUNT_MAX for number in self._own)
+        self._all = {service.id: service for service in sorted(services, key=lambda s: s.id) if service.syncs}
+        assert all(0 <= number < SERVICES_COUNT_MAX for number in self._all)
+        self._own = self._all
+        """The services that take part in the current ring."""
         self.running = True
         self.last_barrier_sent = False
         """True from sending the barrier of the last round until synchronisation completes."""
@@ -157,6 +159,7 @@ class Sync(SyncState):
 
     def _begin(self, change: Configuration) -> None:
         self.running = True
+        self._own = {number: service for number, service in self._all.items() if not service.is_absent}
         self._ring_id = change.ring_id
         self._barrier = BARRIER.pack(Barrier(ExecHeader(SyncMessage.BARRIER, BARRIER.size), change.ring_id))
         self._members = change.members

@@ -24,6 +24,7 @@ class Trigger(Enum):
     NOT_RECEIVING = "this node failed to receive"
     INTERFACE = "the network interface came up"
     FORCED = "an operator asked for a new ring"
+    LOADED = "this node asked for a new ring to catch up with durable state"
 
 
 class Reason(Enum):
@@ -64,7 +65,7 @@ class MembershipReport:
         self._began = self._last_token = self._agreed = self._installed = now
         self._attempts = 0
         self._paused = 0.0
-        self._forced = False
+        self._forced: Trigger | None = None
         self._departures: dict[int, Departure] = {}
         self._missed: set[int] = set()
 
@@ -82,18 +83,16 @@ class MembershipReport:
         """
         if trigger is Trigger.JOIN and self._suspect_leaves:
             trigger = Trigger.LEAVE
-        if self._forced:
-            trigger = Trigger.FORCED
-        self._forced = False
+        trigger, self._forced = self._forced or trigger, None
         if self._trigger is None:
             self._trigger, self._trigger_node = trigger, self._suspect
             self._began = now
             self._last_token = last_token if now - last_token > threshold and self._before else now
         self._suspect, self._suspect_leaves = 0, False
 
-    def on_forced(self) -> None:
-        """Record that an operator has requested a new ring."""
-        self._forced = True
+    def on_forced(self, trigger: Trigger) -> None:
+        """Record why this node is about to leave a working ring."""
+        self._forced = trigger
 
     def on_pause(self, seconds: float) -> None:
         """Record that this process was not scheduled for `seconds`."""

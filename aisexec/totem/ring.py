@@ -25,6 +25,7 @@ from aisexec.totem.limits import (
     RING_SEQ_JUMP_MAX,
     SAFE_FRAME_SIZE,
 )
+from aisexec.totem.membership_report import Trigger
 from aisexec.totem.probe_round import may_accept
 from aisexec.totem.recovery import enter_recovery, first_token
 from aisexec.totem.sequence import lt
@@ -159,13 +160,26 @@ class Ring:
     def force_gather(self, now: float) -> None:
         """Act as if the token had been lost, at an operator's request."""
         self.core.now = now
-        self.core.change_report.on_forced()
+        self.core.change_report.on_forced(Trigger.FORCED)
         self.core.busy = True
         try:
             _on_token_timeout(self.core)
             self._handle_own_frames()
         finally:
             self.core.busy = False
+
+    def form_new_ring(self, now: float) -> None:
+        """Leave an operational ring, although nothing has failed."""
+        core = self.core
+        if core.state is not State.OPERATIONAL:
+            return
+        core.now, core.busy = now, True
+        core.change_report.on_forced(Trigger.LOADED)
+        try:
+            enter_gather(core, GatherReason.TOKEN_LOST_OPERATIONAL)
+            self._handle_own_frames()
+        finally:
+            core.busy = False
 
     def stop_awaiting(self, off: Set[int], now: float) -> None:
         """See `consensus.stop_awaiting`."""

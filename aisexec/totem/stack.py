@@ -80,6 +80,10 @@ class Totem:
         """Form a new membership, as if the token had been lost."""
         self.ring.force_gather(now)
 
+    def form_new_ring(self, now: float) -> None:
+        """Form a new ring with the same members, unless one is being formed already."""
+        self.ring.form_new_ring(now)
+
     def stop_awaiting(self, off: Set[int], now: float) -> None:
         """Form the next ring without waiting for consensus, if only these powered-off nodes are missing."""
         self.ring.stop_awaiting(off, now)

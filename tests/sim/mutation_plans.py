@@ -640,6 +640,24 @@ heal 20.0
 5.0 kv.work 1 5001 12 0.3
 """
 
+KV_SLOW_COPY = """
+seed 1
+nodes 1 2 3
+quorum provider=1
+heal 9.0
+0.0 start 1
+0.0 start 2
+0.0 start 3
+0.0 slow-data 1 0.05
+1.0 use 1 5001 kv
+1.0 kv.put 1 5001 y 20000
+2.0 lose 3
+2.1 start 3
+3.5 kv.put 1 5001 z 0
+8.0 use 3 5002 kv
+8.0 kv.read 3 5002
+"""
+
 SHOWS: dict[str, Plan] = {
     name: parse(HEAD + text)
     for name, text in (("evs", EVS), ("clm", CLM), ("ckpt", CKPT), ("evt", EVT), ("quorum", QUORUM))
@@ -673,6 +691,7 @@ SHOWS: dict[str, Plan] = {
     "amf-disk-stays-free": parse(AMF_DISK_AFTER_RETURN),
     "amf-mount-forgotten": parse(AMF_UNMOUNT_FAILS),
     "amf-after-ignored": parse(AMF_ROLES),
+    "kv-copy-misses-writes": parse(KV_SLOW_COPY),
     "kv-reader-forgotten": parse(KV_SLOW_READER),
     "kv-reader-cut-off": parse(KV_SLOW_READER),
     "lck": parse(LCK_CUT_OFF),

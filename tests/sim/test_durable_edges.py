@@ -63,7 +63,7 @@ def test_journal_of_an_old_release_with_a_half_deleted_checkpoint_opens():
 
 def test_node_whose_journal_lacks_a_section_fetches_the_state(monkeypatch):
     lacking = without_its_section(THREE)
-    monkeypatch.setattr(persistence, "load_checkpoints", lambda entries, now: load_checkpoints(lacking, now))
+    monkeypatch.setattr(persistence, "take_checkpoints", lambda entries, now: load_checkpoints(lacking, now))
     simulation = Simulation(parse(THREE + "3 crash 2\n8 start 2\n"), trace=False)
     assert not at(simulation, 8.002, lambda: engine(simulation, 2)._writer.complete)
     assert engine(simulation, 2)._writer.complete

@@ -3,7 +3,8 @@
 import pytest
 
 from aisexec.icmap import text
-from aisexec.services.data.kv.engine import KeyValue, Phase
+from aisexec.services.data.kv.engine import KeyValue
+from aisexec.services.data.kv.store import Store
 from aisexec_ipc import kv
 from aisexec_ipc.state_keys import AWAITED_KEY, FORCE_RESUME_KEY
 from aisexec_tools.sim.checkers.registry import ALL
@@ -62,7 +63,8 @@ def when_receiving(simulation, nodeid, since, *faults):
     def look():
         node = network.nodes[nodeid]
         service = node.executive.services[KeyValue.id]
-        if service._phase is Phase.TRANSFERRING and service._receiver and service._receiver.store.size:
+        receiver = (service._catch_up or service)._receiver
+        if receiver and receiver.store.size:
             times.append(network.now)
             for verb, *arguments in map(str.split, faults):
                 simulation.conductor.do(Step(network.now, verb, tuple(arguments)))
@@ -90,7 +92,7 @@ def when_receiving(simulation, nodeid, since, *faults):
 @pytest.mark.parametrize("sent", ["keys", variant("history")])
 def test_ring_breaks_during_a_transfer_with_calls_waiting(faults, sent, monkeypatch):
     if sent == "keys":
-        monkeypatch.setattr(KeyValue, "_needs_only_history", lambda self, nodeid: False)
+        monkeypatch.setattr(Store, "follows_from", lambda self, stamp, revision: False)
     keys = [f"p{n}" for n in range(5)]
     plan = THREE + "heal 12\n" + client(1, 1, "put p0 0", "watch") + "2 leave 3\n"
     plan += client(3, 2, *(f"put {key} 50000" for key in keys)) + "4 start 3\n"
@@ -114,11 +116,11 @@ def test_journals_are_compacted_while_a_node_catches_up(monkeypatch):
     simulation, sent, segments = simulate(plan), [], []
     nodes = simulation.network.nodes.values()
     simulation.network.later(7.5, lambda: segments.extend(min(one.disk.read().segments) for one in nodes))
-    senders = (one.executive.services[KeyValue.id]._source for one in nodes)
+    senders = (len(set(one.executive.services[KeyValue.id]._haves.values())) for one in nodes)
     simulation.network.later(11, lambda: sent.extend(senders))
     shown = reads(checked(simulation), 11)
     assert min(segments) > 1, "no journal has dropped a segment"
-    assert sent == [0] * 3, "a node did not serve from its own journal"
+    assert sent == [1] * 3, "a node did not serve from its own journal"
     assert [sum(key.startswith(b"p") for key in one) for one in shown] == [20] * 3
 
 

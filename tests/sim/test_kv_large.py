@@ -47,7 +47,7 @@ def test_deletion_outlasts_a_power_cut_however_many_of_its_keys_are_still_on_dis
 
 
 def test_checkers_notice_an_ignored_tombstone(monkeypatch):
-    monkeypatch.setattr(persistence, "_deletions", lambda entries, keys: ({}, {}))
+    monkeypatch.setattr(records.Tombstones, "covers", lambda self, entry: False)
     with pytest.raises(Violation):
         checked(with_tombstones(monkeypatch, 9, 0.2)[0])
 

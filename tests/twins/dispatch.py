@@ -14,6 +14,10 @@ class Dispatch:
 
     def __init__(self, executive: Executive) -> None:
         self._executive = executive
+        self._messages = executive._messages
+
+    def route(self, messages) -> None:
+        self._messages = messages
 
     def request(self, known: object, message: bytes) -> bool:
         return False
@@ -23,7 +27,7 @@ class Dispatch:
             return False
         ident = EXEC_HEADER.unpack(message).id
         service, function = ident >> 16, ident & 0xFFFF
-        entry = self._executive._messages.get(service, {}).get(function)
+        entry = self._messages.get(service, {}).get(function)
         if entry is None or len(message) < entry.size:
             return False
         try:

@@ -111,6 +111,7 @@ class DaemonStatus(NamedTuple):
     """The journal's write error, or empty if there is none."""
     stale_because: str = ""
     """Why other nodes may have newer state, as a phrase such as "has no quorum"; empty if they cannot."""
+    is_catching_up: bool = False
 
 
 @contextmanager
@@ -301,6 +302,8 @@ def backup(path: str, query_daemon: Callable[[], DaemonStatus], warn: Callable[[
     if status.disk_failure:
         text = f"This node's state may be stale, because it cannot write its journal: {status.disk_failure}."
         raise Failure(f"{text} Run the backup on another node.")
+    if status.is_catching_up:
+        raise Failure("This node is still catching up. Wait for that, or run the backup on another node.")
     entries = read_node(JournalFiles(state_dir)).entries
     if status.stale_because and VIEW not in entries:
         raise Failure(f"This node has no durable state and {status.stale_because}. Back up another node.")

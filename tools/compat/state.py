@@ -17,7 +17,14 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from aisexec_ipc.health import durable_health
-from aisexec_ipc.state_keys import AWAITED_KEY, DISK_KEY, FORCE_RESUME_KEY, LOST_KEY, format_given_up
+from aisexec_ipc.state_keys import (
+    AWAITED_KEY,
+    CATCHING_UP_KEY,
+    DISK_KEY,
+    FORCE_RESUME_KEY,
+    LOST_KEY,
+    format_given_up,
+)
 from aisexec_tools.common import stored
 from aisexec_tools.common.health import DurableHealth, Health, HealthUnavailable, read_health
 from libais import cmap, quorum
@@ -68,6 +75,8 @@ def query_daemon() -> stored.DaemonStatus:
     """Return the status of the running daemon. Raises CsException if there is none."""
     with cmap.Handle() as keys:
         failure, nodes = _text(keys, DISK_KEY), _text(keys, AWAITED_KEY)
+        if _text(keys, CATCHING_UP_KEY):
+            return stored.DaemonStatus(failure, is_catching_up=True)
         if nodes:
             return stored.DaemonStatus(failure, f"is waiting for {given_up(keys, nodes)}")
     with suppress(CsException), quorum.Handle() as votes:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 from aisexec.config.types.expiry import Expiry
-from aisexec.journal.steps import EMPTY, Stored
+from aisexec.journal.steps import EMPTY, Files
 from aisexec.services.base.programs import NoPrograms, Programs
 
 
@@ -77,6 +77,21 @@ class Watchdog(Protocol):
         """Feed the watchdog. This never blocks."""
 
 
+class Pace(NamedTuple):
+    """The speed of bulk work on durable data. The simulator lowers it, so that a few keys take seconds."""
+
+    slices_at_start: int = 48
+    """The reads and slices of loading that precede the first ring. They take about a quarter of a second."""
+    load_pause: float = 0.001
+    """The seconds between two later slices."""
+    part_bytes: int = 64 * 1024
+    """The size of the messages in which the key-value store is copied."""
+    part_pause: float = 0.001
+    """The seconds between two such messages, while the store serves."""
+    replay_work: int = 40_000
+    """The work (aisexec.services.data.kv.work) that a node repeats at a time after it has got the copy."""
+
+
 class Machine(Protocol):
     """The host's clocks, state directory, process supervisor and watchdog."""
 
@@ -139,8 +154,12 @@ class Machine(Protocol):
     def is_first_start(self) -> bool:
         """True if no daemon has run with this state directory, not even one whose writes all failed."""
 
-    def journal(self) -> Stored:
-        """Return the contents of the journal files at daemon start; empty if there are none."""
+    def journal(self) -> Files:
+        """Return the journal's files at daemon start. There may be none."""
+
+    @property
+    def pace(self) -> Pace:
+        """How quickly this machine loads and copies durable data."""
 
     def nanoseconds(self) -> int:
         """Return CLOCK_MONOTONIC in nanoseconds, the clock of the resources' `last_updated` keys."""
@@ -177,6 +196,7 @@ class NoMachine:
         self.handed_over = ""
         self.state_dir = "/var/lib/corosync"
         self.stored: dict[str, bytes] = {}
+        self.pace = Pace()
 
     def load(self, name: str) -> bytes:
         return self.stored.get(name, b"")
@@ -203,7 +223,7 @@ class NoMachine:
     def expiries(self, certificate: str, client_ca: str) -> Sequence[Expiry] | None:
         return ()
 
-    def journal(self) -> Stored:
+    def journal(self) -> Files:
         return EMPTY
 
     def nanoseconds(self) -> int:

@@ -222,7 +222,7 @@ class Context(Protocol):
 
         `next_step` is called after all received messages have been delivered, so that they share one commit.
         If it returns None, `done` is not called. Only one step is in flight at a time. `machine.journal()`
-        returns what the files held at startup.
+        returns the files that existed at startup.
         """
 
     @property
@@ -231,6 +231,12 @@ class Context(Protocol):
 
     def stop_awaiting(self, off: Set[int]) -> None:
         """Let Totem form the next ring at once if all `awaited_nodes` are among these powered-off nodes.
+
+        Do not call this from a method that Totem calls, such as a message handler.
+        """
+
+    def form_new_ring(self) -> None:
+        """Form a new ring with the same members, in which all services synchronise again.
 
         Do not call this from a method that Totem calls, such as a message handler.
         """
@@ -330,7 +336,16 @@ class Service:
         return {}
 
     def restore(self) -> None:
-        """Read stored state. This may take seconds, and precedes `start` of all services."""
+        """Read stored state. This may wait for the disk, and precedes `start` of all services."""
+
+    @property
+    def is_absent(self) -> bool:
+        """True while the service is loading stored state that it needs for synchronising.
+
+        To clients and to other nodes, this node then lacks the service. The value is True only from the
+        start, and becomes False with `on_configuration` of a regular configuration.
+        """
+        return False
 
     def start(self) -> None:
         """Handle startup. A message that is multicast here precedes all others of this node."""

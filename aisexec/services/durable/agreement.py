@@ -45,6 +45,10 @@ class Agreement:
     unconfigured: frozenset[int] = NO_NODES
     """Members that run aisexec without a quorum provider, and so without this service. They block any view.
     """
+    loading: frozenset[int] = NO_NODES
+    """Members that were still loading their journals when the ring began. They are not `present`."""
+    has_previous_release: bool = False
+    """True if a member runs release 1.5.0, which takes a loading member for an unconfigured one."""
     sources: frozenset[int] = NO_NODES
     awaited: frozenset[int] = NO_NODES
     """The nodes that durable state is waiting for. They are absent, or have lost their state."""
@@ -62,7 +66,8 @@ class Agreement:
     @property
     def wanted(self) -> bool:
         """True if any node has durable state or is configured to have some."""
-        return any(one.wanted or one.replica.view is not None for one in self.statuses.values())
+        statuses = self.statuses.values()
+        return bool(self.loading) or any(one.wanted or one.replica.view is not None for one in statuses)
 
     @property
     def quorate(self) -> bool:
@@ -72,7 +77,7 @@ class Agreement:
     @property
     def waits(self) -> bool:
         """True if durable state is blocked only by absent nodes that may have newer state."""
-        return self.wanted and self.quorate and self.view is None and not self.unconfigured
+        return self.wanted and self.quorate and self.view is None and not (self.unconfigured or self.loading)
 
     @property
     def lost(self) -> frozenset[int]:
@@ -124,6 +129,8 @@ class Agreement:
         self.awaited = decision.awaited
         if not (self.quorate and self.wanted and decision.may_resume) or self.unconfigured:
             return
+        if self.loading and (self.has_previous_release or not self._needs_no_loading_votes):
+            return
         replicas = {nodeid: one.replica for nodeid, one in self.statuses.items()}
         decision = decision._replace(sources=self.sources & decision.sources or decision.sources)
         self.position += 1
@@ -132,6 +139,16 @@ class Agreement:
             view = view._replace(previous=view.previous & self.present)
             self.statuses = {nodeid: one._replace(forced=False) for nodeid, one in self.statuses.items()}
         self._begin(view)
+
+    @property
+    def _needs_no_loading_votes(self) -> bool:
+        """Rule LOADING: true if these nodes could go on without the members that are loading.
+
+        Otherwise a node that an operator has given up could resume with the vote of the one that went on.
+        """
+        nodes = self.statuses.keys()
+        is_majority = all(2 * one.of(nodes) > one.total for one in self._configured)
+        return is_majority or any(one.was_writable for one in self.statuses.values())
 
     def _next_number(self) -> ViewNumber:
         statuses = self.statuses.values()

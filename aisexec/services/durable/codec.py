@@ -15,6 +15,9 @@ from aisexec_ipc.layouts.calls import BadMessageError
 VERSION_MARKER: Final = 0
 """A node id that no node has. The format of a STATUS requires that it is listed as off."""
 
+WAS_WRITABLE: Final = 2
+"""The value of the field `wanted` for `Status.was_writable`, which implies it. Release 1.5.0 reads True."""
+
 VOTER_SETS_MAX: Final = 64
 """Maximum number of voter sets that are decoded for one view."""
 
@@ -57,9 +60,9 @@ def unpack_saved(message: bytes) -> tuple[int, DiskProgress]:
 
 def pack_status(ring_seq: int, status: Status) -> bytes:
     """Encode a STATUS message: a header followed by 64-bit numbers."""
-    replica = status.replica
+    replica, wanted = status.replica, WAS_WRITABLE if status.was_writable else status.wanted
     numbers = [
-        status.time, status.quorate, status.wanted, status.forced, status.failing,
+        status.time, status.quorate, wanted, status.forced, status.failing,
         replica.complete, replica.position, replica.kept_quorum,
         *_listed(sorted(replica.off | {VERSION_MARKER})),
         *_voter_numbers(status.voters),
@@ -79,7 +82,8 @@ def unpack_status(message: bytes) -> tuple[int, Status]:
     voters = _read_voters(read)
     view = _read_view(read) if read.more else None
     replica = ReplicaStatus(view, bool(complete), position, bool(kept_quorum), off - {VERSION_MARKER})
-    return ring_seq, Status(replica, voters, time, *map(bool, (quorate, wanted, forced, failing)))
+    flags = quorate, wanted, forced, failing, wanted == WAS_WRITABLE
+    return ring_seq, Status(replica, voters, time, *map(bool, flags))
 
 
 def pack_record(view: View, position: int, *, complete: bool) -> bytes:

@@ -7,7 +7,7 @@ partition can resume without it. See docs/protocol/services.md.
 
     view_change             the rules: which nodes may resume, and when a change is committed
     agreement               the replicated state of one ring
-    writer                  this node's journal
+    loader, writer          this node's journal
     owner                   the interface of a service with durable state
     messages, codec         the messages and their encodings
 """
@@ -25,6 +25,7 @@ from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.corosync.votequorum.view import KEYS as VOTER_KEYS
 from aisexec.services.durable import codec
 from aisexec.services.durable.agreement import Agreement
+from aisexec.services.durable.loader import Loader
 from aisexec.services.durable.messages import SERVICE, DiskProgress, Function, Status
 from aisexec.services.durable.owner import Owner
 from aisexec.services.durable.view_change import NO_NODES, ReplicaStatus, View, ViewNumber
@@ -36,8 +37,11 @@ from aisexec.services.ledger.facts import UNLISTED
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING, Configuration, RingId
 from aisexec_ipc.state_keys import (
     AWAITED_KEY,
+    CATCHING_UP_KEY,
+    COPYING,
     DISK_KEY,
     FORCE_RESUME_KEY,
+    LOADING,
     LOST_KEY,
     OTHERS,
     format_given_up,
@@ -59,6 +63,13 @@ class Durable(Service):
         ledger.subscribe(self._on_ledger_changed)
         self._owners: list[Owner] = []
         self._writer = Writer(context, self._owners, self._on_disk_progress, self._on_disk_changed)
+        self._loader = Loader(context, self._owners, self._writer, self._rejoin_later)
+        self._is_loading = self.are_merging_owners_absent = False
+        """Whether the journal was still loading when this ring began, and whether `Owner.merges` had to wait.
+        """
+        self._was_writable = False
+        self.behind = NO_NODES
+        """The nodes that this node has seen loading or copying, and not as members of a view since."""
         self._agreement = Agreement(0, NO_NODES, {}, 0, self._on_view)
         self._statuses: dict[int, Status] = {}
         self._ring_seq = 0
@@ -103,10 +114,14 @@ class Durable(Service):
         """True if durable state may change. All nodes agree on this at each point in the total order."""
         return self._agreement.view is not None
 
+    @property
+    def _present_owners(self) -> list[Owner]:
+        return [one for one in self._owners if not (one.merges and self.are_merging_owners_absent)]
+
     def _pause_retention(self) -> None:
         """Extend retention timers by the time durable state was unavailable. Runs before sync and on resume.
         """
-        for owner in self._owners:
+        for owner in self._present_owners:
             owner.pause_retention(self._writable_until)
         self._writable_until = self.context.now
 
@@ -133,6 +148,29 @@ class Durable(Service):
     def sources(self) -> frozenset[int]:
         """The nodes whose state is authoritative. If the set is empty, every node's state is."""
         return self._agreement.sources
+
+    @property
+    def nodes(self) -> frozenset[int]:
+        """The members that take part in durable state in this ring. A loading node only follows it."""
+        return frozenset(self._agreement.statuses)
+
+    @property
+    def needed_nodes(self) -> frozenset[int]:
+        """The `nodes` that must have all data before it changes. Durable state must be writable.
+
+        The others copy it in the background. After a power cut one node may be ahead of the other members,
+        and these must not give up their copies while only that node has the data.
+        """
+        view = self._agreement.view
+        assert view is not None
+        if self._agreement.has_previous_release:
+            return self.nodes
+        return view.members if len(view.members) > 1 else view.members | view.previous & self.nodes
+
+    @property
+    def has_loading_members(self) -> bool:
+        """True if a member of the ring is not among `nodes`, because it is loading its journal."""
+        return bool(self._agreement.loading)
 
     @property
     def view_number(self) -> ViewNumber:
@@ -166,7 +204,8 @@ class Durable(Service):
         """Count a durable change that the owner has applied and written to the journal. Return its position.
         """
         position = self._agreement.position = self._agreement.position + 1
-        self._writer.changed(position)
+        if not self._is_loading:
+            self._writer.changed(position)
         return position
 
     @property
@@ -183,21 +222,47 @@ class Durable(Service):
     def progress(self) -> None:
         """Report that an owner has received state that this node was missing."""
         self._writer.advance()
+        self._publish_catching_up()
 
     # ------------------------------------------------------------- local events
 
     def restore(self) -> None:
         self._writable_until = self.context.now
-        self._writer.load()
+        self._loader.begin()
+        self._is_loading = self.are_merging_owners_absent = self._loader.is_loading
 
     def start(self) -> None:
-        """Publish the status keys."""
+        """Publish the status keys, and load the rest of a large journal."""
+        self._publish(CATCHING_UP_KEY, LOADING if self._is_loading else "")
+        if self._is_loading:
+            self.context.log(LOG_NOTICE, "Loading durable state in the background")
+            self._loader.continue_later()
         self._publish(AWAITED_KEY, "")
         self._publish(LOST_KEY, "")
         self._publish(DISK_KEY, "")
         self.context.map.track(FORCE_RESUME_KEY, self._on_go_on_key)
         for key in VOTER_KEYS:  # votes can change without a reload, and the journals have to record them
             self.context.map.track(key, self._on_voters_changed, prefix=True)
+
+    def _rejoin_later(self) -> None:
+        self.context.call_later(0.0, self._rejoin)
+
+    def _rejoin(self) -> None:
+        """Ask for a new ring if this node can take part in more than it does in this one."""
+        loader = self._loader
+        can_merge = self.are_merging_owners_absent and loader.outdated_by is not None
+        if self._synchronised and (can_merge or (self._is_loading and not loader.is_loading)):
+            self.context.form_new_ring()
+
+    def _publish_catching_up(self) -> None:
+        view = self._agreement.view
+        is_behind = view is not None and self.context.nodeid not in view.members
+        # A node whose disk fails never becomes a member, but serves its clients from memory.
+        is_copying = is_behind and not (self._writer.failure and all(one.is_complete for one in self._owners))
+        state = LOADING if self._is_loading else COPYING if is_copying else ""
+        if self.context.map.text(CATCHING_UP_KEY) == LOADING != state:
+            self.context.log(LOG_NOTICE, "Durable state has been loaded")
+        self._publish(CATCHING_UP_KEY, state)
 
     def _on_voters_changed(self, change: Change) -> None:
         self.context.call_later(0.0, self._send_status)  # votequorum has yet to count the votes again
@@ -270,11 +335,12 @@ class Durable(Service):
             self._wanted or any(owner.needs_journal for owner in self._owners),
             self._forced,
             bool(writer.failure),
+            self._was_writable,
         )
 
     def _send_status(self) -> None:
         """Multicast this node's status if it has changed. During a sync, `sync_process` sends it instead."""
-        if not self._synchronised:
+        if not self._synchronised or self._is_loading:
             return
         own = self._own_status()
         self._status_pending = self._sent_status is None or _comparable(own) != _comparable(self._sent_status)
@@ -291,6 +357,8 @@ class Durable(Service):
     def _on_disk_changed(self) -> None:
         """Publish that the disk has started or stopped failing."""
         self._publish(DISK_KEY, self._writer.failure)
+        if self._synchronised:
+            self._publish_catching_up()
         self._send_status()
 
     def _send_progress(self) -> None:
@@ -354,7 +422,7 @@ class Durable(Service):
                 owner.on_committed()
 
     def _check_members_recorded(self) -> None:
-        if not self._writer.members_recorded and self._agreement.members_recorded:
+        if not (self._writer.members_recorded or self._is_loading) and self._agreement.members_recorded:
             self._writer.on_members_recorded()
 
     def _on_view_committed(self) -> None:
@@ -363,16 +431,23 @@ class Durable(Service):
         decision = self._ledger.decision
         if view is not None and is_committed and self.context.nodeid in view.members and decision.term:
             self._lineage = decision.lineage
+        is_outdated = view is not None and is_committed and self.are_merging_owners_absent
+        if view is not None and is_outdated and self._loader.skip_merged_owners(view.number):
+            self._rejoin_later()
 
     def _on_view(self, view: View, resumes: bool) -> None:
         """Start writing for a new view. `resumes` is True if durable state was unavailable before it."""
         self._forced = False
         if self.context.nodeid not in view.members:
             self._lineage = None  # the members would not wait for this node
-        self._writer.begin(view, self._agreement.position)
+        self.behind = (self.behind | self.nodes) - view.members
+        if not self._is_loading:
+            self._loader.on_view(view.number, has_previous_release=self._agreement.has_previous_release)
+            self._writer.begin(view, self._agreement.position)
+        self._publish_catching_up()
         if resumes:
             self._pause_retention()
-            for owner in self._owners:
+            for owner in self._present_owners:
                 owner.on_resumed()
 
     @property
@@ -386,6 +461,7 @@ class Durable(Service):
         """Publish and log why durable state is unavailable, or that it is available again."""
         if self._ledger.decision.is_deciding or self._status_in_flight:
             return  # the ledger's decision may make the wait unnecessary
+        self._publish_catching_up()
         agreement, nodes = self._agreement, self._awaited
         lost = _listed(agreement.lost) if nodes else ""
         self._publish(LOST_KEY, lost)
@@ -397,6 +473,9 @@ class Durable(Service):
         elif agreement.unconfigured and agreement.wanted:
             nodes = format_nodes(_listed(agreement.unconfigured))
             warning = f"Durable state is unavailable until a quorum provider is configured on {nodes}"
+        elif agreement.loading and agreement.quorate and agreement.view is None:
+            nodes = format_nodes(_listed(agreement.loading))
+            warning = f"Durable state is unavailable until it has been loaded on {nodes}"
         else:
             warning = ""
         if warning and warning != self._last_warning:
@@ -411,8 +490,13 @@ class Durable(Service):
     def on_configuration(self, change: Configuration) -> None:
         """Stop writing: from the transitional configuration on, members may deliver different messages."""
         self._note_writable()
+        if self._synchronised:
+            self._was_writable = self.is_writable
         self._synchronised = self._forced = False
         self._writer.stop()
+        if not change.transitional:
+            self._is_loading = self._loader.is_loading
+            self.are_merging_owners_absent = self._is_loading and self._loader.outdated_by is None
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
         self._ring_seq = ring_id.seq
@@ -421,7 +505,9 @@ class Durable(Service):
         self._pause_retention()
 
     def sync_process(self) -> bool:
-        """Multicast this node's status once."""
+        """Multicast this node's status once. A loading node sends none, and so counts as absent."""
+        if self._is_loading:
+            return True
         own = self._own_status()
         if not self._sync_sent and self.context.multicast([codec.pack_status(self._ring_seq, own)]):
             self._sync_sent, self._sent_status = True, own
@@ -430,14 +516,16 @@ class Durable(Service):
     def sync_activate(self) -> None:
         """Decide whose state is authoritative. The services that synchronise after this one depend on it."""
         position = max((status.replica.position for status in self._statuses.values()), default=0)
-        present = frozenset(self.context.members)
-        unconfigured = self.context.aisexec_members - self._statuses.keys()
+        context, with_service = self.context, self.context.members_with(SERVICE)
+        unconfigured, loading = context.aisexec_members - with_service, with_service - self._statuses.keys()
         self._agreement = Agreement(
-            self._ring_seq, present, self._statuses, position, self._on_view, unconfigured
-        )
+            self._ring_seq, frozenset(context.members) - loading, self._statuses, position, self._on_view,
+            unconfigured, loading, bool(context.previous_release),
+        )  # fmt: skip
+        self.behind |= loading
         decision = self._agreement.decide()
         self._agreement.sources, self._agreement.awaited = decision.sources, decision.awaited
-        if not self.is_source:
+        if not (self.is_source or self._is_loading):
             self._writer.replaced(position)
 
     def on_synchronised(self) -> None:
@@ -446,6 +534,8 @@ class Durable(Service):
         self._agreement.evaluate()
         self._report()
         self._send_status()
+        if self._is_loading:
+            self._rejoin_later()
         if self._is_leaving:
             self.on_leaving()  # rejoining the ring cancelled the earlier LEAVE
 

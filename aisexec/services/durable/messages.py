@@ -36,6 +36,8 @@ class Status(NamedTuple):
     """True if an operator has run `aisctl state go-on` on the sender."""
     failing: bool = False
     """True if the sender cannot write its journal."""
+    was_writable: bool = False
+    """True if the sender's last synchronised ring ended with a view."""
 
 
 class DiskProgress(NamedTuple):

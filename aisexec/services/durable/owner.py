@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import ClassVar, Protocol
+from collections.abc import Iterator
+from typing import ClassVar, Final, Protocol
 
+from aisexec.journal.limits import RECORDS_PER_SLICE
+from aisexec.journal.recovery import Value
 from aisexec_ipc.layout import Buffer
+
+SLICE_BYTES: Final = 4 * 1024 * 1024
 
 
 class IncompleteError(Exception):
@@ -15,10 +19,27 @@ class IncompleteError(Exception):
     """
 
 
+class Slices:
+    """Divides the loading of entries into slices of a few milliseconds."""
+
+    def __init__(self) -> None:
+        self._bytes = 0
+
+    def is_over(self, size: int) -> bool:
+        """Count an entry of this size. Return True if it ends a slice."""
+        self._bytes += size + SLICE_BYTES // RECORDS_PER_SLICE
+        if self._bytes < SLICE_BYTES:
+            return False
+        self._bytes = 0
+        return True
+
+
 class Owner(Protocol):
     """A service with durable state. It owns all journal keys that start with its prefix."""
 
     prefix: ClassVar[bytes]
+    merges: ClassVar[bool]
+    """True if the service merges its durable state with volatile state when it synchronises."""
 
     @property
     def needs_journal(self) -> bool:
@@ -28,8 +49,11 @@ class Owner(Protocol):
     def is_complete(self) -> bool:
         """True if no durable state of the service is still being transferred to this node."""
 
-    def load(self, entries: Mapping[bytes, Buffer]) -> None:
-        """Restore the service's state from its journal entries at start-up."""
+    def load(self, entries: dict[bytes, Value]) -> Iterator[None]:
+        """Restore the service's state at start-up, yielding between short steps. Raises IncompleteError.
+
+        The owner removes each entry that it has converted, so that no value is in memory twice.
+        """
 
     def value_of(self, key: bytes) -> Buffer | None:
         """Return the current value of a journal key, or None if the key does not exist."""

@@ -15,12 +15,18 @@ UNDECIDED: Final = 2**63
 class BasePersistence:
     """Connects a service to the durable-state service. A subclass adds the records and implements `Owner`."""
 
+    merges: ClassVar[bool] = True
     setting: ClassVar[str]
     """The configuration key that lists the name patterns of durable objects."""
 
     def __init__(self, context: Context, service: Durable) -> None:
         self._context = context
         self._service = service
+
+    @property
+    def is_absent(self) -> bool:
+        """Implements `Service.is_absent`."""
+        return self._service.are_merging_owners_absent
 
     @property
     def is_configured(self) -> bool:

@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 from aisexec.journal.journal import Journal
-from aisexec.journal.recovery import recover
 from aisexec.journal.steps import DropSegments, Step
 from aisexec.services.base.machine import Writes
 from aisexec.services.base.service import Context
-from aisexec.services.durable.codec import pack_record, unpack_record
+from aisexec.services.durable.codec import pack_record
 from aisexec.services.durable.messages import DiskProgress
-from aisexec.services.durable.owner import IncompleteError, Owner
+from aisexec.services.durable.owner import Owner
 from aisexec.services.durable.view_change import View
-from aisexec.totem.types import LOG_ERR
 from aisexec_ipc.layout import Buffer
 
 VIEW: Final = b"durable/view"
@@ -44,6 +42,7 @@ class Writer:
         self._on_progress = on_progress
         self._on_disk_changed = on_disk_changed
         self._journal: Journal | None = None
+        """None until the journal has been loaded."""
         self.view: View | None = None
         """The newest view that this node has recorded."""
         self.complete = False
@@ -74,39 +73,21 @@ class Writer:
         self._latest = 0
         """The ring's position, which is ahead of `position` while this node catches up."""
 
-    def load(self) -> None:
-        """Recover the journal and pass its entries to their owners."""
-        stored = self._context.machine.journal()
-        if not stored.segments:
-            return
-        found = recover(stored)
-        self._journal = Journal(self._value_of, found.start)
-        record = found.entries.get(VIEW)
-        if found.damage:
-            text = f"The journal is damaged: {found.damage}. Fetching durable state from the other nodes"
-            self._context.log(LOG_ERR, text)
-        elif record is not None:
-            self.view, self.position, self.complete = unpack_record(record)
-            self.position = max(self.position, int.from_bytes(found.entries.get(POSITION, b""), "little"))
-            self._own_entries = {k: bytes(v) for k, v in found.entries.items() if k in (VIEW, POSITION)}
-        self._load_owners(found.entries if self.complete else {})
-        # Rule MEMBER: until a view has a node as a member, changes are committed without it.
-        self.complete &= self.view is not None and self._context.nodeid in self.view.members
-        if not found.damage:
-            for key in found.entries:
-                if self._value_of(key) is None:
-                    self._journal.delete(key)
+    def take_over(
+        self, journal: Journal, own: dict[bytes, bytes], view: View | None, position: int, *, complete: bool
+    ) -> None:
+        """Continue a journal that has been loaded. `own` has its VIEW and POSITION."""
+        self._journal, self._own_entries = journal, own
+        self.view, self.position, self.complete = view, position, complete
 
-    def _load_owners(self, entries: Mapping[bytes, Buffer]) -> None:
-        for owner in self._owners:
-            try:
-                owner.load({key: value for key, value in entries.items() if key.startswith(owner.prefix)})
-            except IncompleteError as error:
-                self.complete = False
-                text = f"The journal lacks {error}. Fetching durable state from the other nodes"
-                self._context.log(LOG_ERR, text)
+    def set_failure(self, failure: str) -> None:
+        """Note the disk's current error, which is empty if the disk works."""
+        if failure != self.failure:
+            self.failure = failure
+            self._on_disk_changed()
 
-    def _value_of(self, key: bytes) -> Buffer | None:
+    def value_of(self, key: bytes) -> Buffer | None:
+        """Return what was last written under a key."""
         if key in self._own_entries:
             return self._own_entries[key]
         for owner in self._owners:
@@ -142,9 +123,8 @@ class Writer:
     # Writes of the owners.
 
     def put(self, key: bytes, value: Buffer) -> None:
-        """Write a whole value. The first write creates the journal."""
-        if self._journal is None:
-            self._journal = Journal(self._value_of, recover(self._context.machine.journal()).start)
+        """Write a whole value."""
+        assert self._journal is not None
         self._journal.put(key, value)
 
     def patch(self, key: bytes, offset: int, data: Buffer) -> None:
@@ -284,9 +264,8 @@ class Writer:
         journal.done(error)
         self._busy = False
         self._steps_ended += 1
-        if self.failure != journal.failure and not self._only_drops:
-            self.failure = journal.failure
-            self._on_disk_changed()
+        if not self._only_drops:
+            self.set_failure(journal.failure)
         if journal.failure:
             self._context.call_later(RETRY_AFTER, self._retry)
             return

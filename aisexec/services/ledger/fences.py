@@ -55,7 +55,7 @@ class Fences:
         self.unfencing = Unfencing(monitor.tasks, monitor.metadata)
         self.power_status = PowerStatus(context, self.fencing, self._power_status_candidates, update)
         self._member_fences = MemberFences(context, self.fencing, update)
-        self.is_leader: Callable[[str], bool] = lambda name: False
+        self.store_rank: Callable[[int, str], int] = lambda nodeid, name: 0
         """Returns True if the key-value store has the named node as its leader, which wins a fence race."""
         self.is_two_node = self.is_leaving = False
         self.known_off: set[int] = set()
@@ -306,12 +306,13 @@ class Fences:
         wins = self._rank(fencer) > self._rank(target)
         return self.fencing.config.delay if self.is_two_node and not wins else 0.0
 
-    def _rank(self, nodeid: int) -> tuple[bool, int, int]:
+    def _rank(self, nodeid: int) -> tuple[int, int, int]:
         """Return a node's priority in a fence race, where the higher value wins.
 
         The store's leader comes first, then the node with more active services, then the lower node id.
         """
-        return self.is_leader(self.name_of(nodeid)), self._facts.services.workload.get(nodeid, 0), -nodeid
+        in_store = self.store_rank(nodeid, self.name_of(nodeid))
+        return in_store, self._facts.services.workload.get(nodeid, 0), -nodeid
 
     def _power_status_candidates(self) -> dict[int, str]:
         """Return the members whose fence devices may be asked for their power status if the ring breaks.

@@ -163,14 +163,14 @@ def test_finished_commit_interrupts_the_wait_for_the_token(start):
 
 def fail_reads(monkeypatch, offset):
     """Make every read fail that includes the byte at `offset`."""
-    read = os.read
+    read = os.pread
 
-    def failing(file, size):
-        if stat.S_ISREG(os.fstat(file).st_mode) and 0 <= offset - os.lseek(file, 0, os.SEEK_CUR) < size:
+    def failing(file, size, at):
+        if stat.S_ISREG(os.fstat(file).st_mode) and 0 <= offset - at < size:
             raise OSError(errno.EIO, os.strerror(errno.EIO))
-        return read(file, size)
+        return read(file, size, at)
 
-    monkeypatch.setattr(os, "read", failing)
+    monkeypatch.setattr(os, "pread", failing)
 
 
 @pytest.mark.parametrize("offset", [0, 8192])

@@ -152,6 +152,9 @@ class StageContext:
     def store_expected_votes(self, votes: int) -> None:
         self.stored_votes.append(votes)
 
+    def form_new_ring(self) -> None:
+        raise NotImplementedError
+
     def stop_awaiting(self, off) -> None:
         if self.awaited_nodes <= off:
             self.awaited_nodes = frozenset()

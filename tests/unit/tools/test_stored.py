@@ -84,6 +84,10 @@ def test_stale_node_warns_and_never_overwrites_a_backup_with_an_empty_one(tmp_pa
     assert state.main(["backup", str(backup)]) == 0
     assert "may be stale: this node has no quorum" in capsys.readouterr().err
 
+    monkeypatch.setattr(state, "query_daemon", lambda: stored.DaemonStatus(is_catching_up=True))
+    assert state.main(["backup", str(backup)]) == 1
+    assert "still catching up" in capsys.readouterr().err
+
 
 def backup_with_a_store(path, head=None):
     store = Store()

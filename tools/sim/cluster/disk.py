@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from aisexec.journal.records import SECTOR
-from aisexec.journal.steps import Commit, DropSegments, NewSegment, Step, Stored
+from aisexec.journal.steps import Commit, DropSegments, NewSegment, ReadSegment, Step, Stored
 from aisexec.services.base.machine import Writes
 
 SYNC_TIME = 0.002
@@ -224,6 +224,9 @@ class Disk:
                 self._sync(segment)
                 self._used[segment] = offset + len(data)
                 self._cached.setdefault(segment, []).append((offset + len(data), confirmation))
+            case ReadSegment(segment=number):
+                content = bytes(self._synced[number][: self._unreadable.get(number)])
+                Stored({number: content}, 0, dict.fromkeys(self._unreadable, UNREADABLE)).fill(step)
             case DropSegments(numbers):
                 for number in numbers:
                     for table in self._synced, self._cached, self._blank, self._used, self._unreadable:

@@ -16,7 +16,7 @@ from aisexec.icmap import u32
 from aisexec.node.effects import NodesLearned, ReadConfiguration, Shutdown, WriteJournal
 from aisexec.node.executive import ExecutiveOptions
 from aisexec.services.base.links import Links
-from aisexec.services.base.machine import DiskAge
+from aisexec.services.base.machine import DiskAge, Pace
 from aisexec.services.base.programs import ProgramEvent
 from aisexec.services.configuration.reload import Reload
 from aisexec.services.corosync.watchdog.engine import SELF_FENCE_KEY
@@ -29,6 +29,7 @@ from aisexec.totem.types import Log, StoreRingId
 from aisexec.turn.runner import Runner
 from aisexec_ipc.server.connection import Connection
 from aisexec_ipc.server.server import Handler, Server
+from aisexec_ipc.state_keys import CATCHING_UP_KEY
 from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.sim.cluster._process import Process
 from aisexec_tools.sim.cluster._virtual import Virtual, VirtualTransport
@@ -507,6 +508,7 @@ class Node:
     def heal(self) -> None:
         """Remove the injected faults of the node and its clients."""
         self.disk.heal()
+        self.machine.pace = Pace()
         self.turn = 0.0
         self.clients.heal()
         self.resume()
@@ -572,6 +574,8 @@ class Node:
     def is_synchronised(self, members: tuple[int, ...]) -> bool:
         """Return True if the node is synchronised in a ring of `members`, with nothing to send or missing."""
         if not self.serving or self.leaving or self.executive.is_config_comparison_pending:
+            return False
+        if self.executive.map.text(CATCHING_UP_KEY):
             return False
         core = self.executive.totem.core
         return (

@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from aisexec_tools.sim.plans import restarts
+from aisexec_tools.sim.plans import restarts, slow_data
 from aisexec_tools.sim.plans.callback_faults import draw_callback_fault
 from aisexec_tools.sim.plans.disks import with_disk
 from aisexec_tools.sim.plans.leases import draw_short_outages
@@ -157,6 +157,7 @@ def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") ->
         return draw_operations(seed, nodes)
     plan = with_drawn_early_token(_draw_plan(seed, nodes, profile))
     plan = with_disk(plan) if profile in ("amf", "world") else plan
+    plan = slow_data.with_slow_data(plan) if profile in slow_data.PROFILES else plan
     return restarts.with_restarts(plan) if profile in restarts.PROFILES else plan
 
 
@@ -172,7 +173,9 @@ def _draw_plan(seed: int, nodes: int | None, profile: str) -> Plan:
     if profile == "unlisted":
         return without_nodelist(make_plan(seed, nodes=nodes, profile=profile_to_unlist(seed)))
     if profile == "kv":
-        return with_store_work(make_plan(seed, nodes=nodes, profile=faults_for_store(seed)))
+        return with_store_work(
+            slow_data.with_slow_data(make_plan(seed, nodes=nodes, profile=faults_for_store(seed)))
+        )
     if profile == "snapshots":
         return with_snapshot(make_plan(seed, nodes=nodes, profile="amf"))
     draw = random.Random(seed * 2 + 1)

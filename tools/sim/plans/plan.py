@@ -69,6 +69,7 @@ VERBS: dict[str, tuple[int, str]] = {
     "rewind": (2, "NODE COUNT: cut the power, which also takes back the last COUNT writes of the ring id"),
     "stall": (2, "NODE SECONDS: block all disk syncs"),
     "full": (2, "NODE SECONDS: fill the disk, so that no file can be created"),
+    "slow-data": (2, "NODE DELAY: load and copy durable data in small steps, each of which takes DELAY"),
     "rot": (1, "NODE: corrupt data that was already synced"),
     "start": (1, "NODE: start or restart the node"),
     "leave": (1, "NODE: shut the daemon down cleanly"),

@@ -7,6 +7,7 @@ from dataclasses import replace
 from math import inf
 from typing import Any
 
+from aisexec.services.base.machine import Pace
 from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.sim.cluster.history import NetworkFault
 from aisexec_tools.sim.cluster.knet import KnetNetwork
@@ -30,6 +31,9 @@ FACTOR_MIN = 0.2
 
 TOKEN_FACTOR_MAX = 10.0
 """The largest factor of the `token` step."""
+
+SLOW_PART_BYTES = 512
+"""The size of the parts in which a node with `slow-data` sends the store."""
 
 
 class StepRunner:
@@ -126,6 +130,8 @@ class StepRunner:
             match step.verb:
                 case "stall":
                     node.disk.stall(seconds)
+                case "slow-data":
+                    node.machine.pace = Pace(0, seconds, SLOW_PART_BYTES, seconds, 1)
                 case "full":
                     node.disk.fill(seconds)
                 case "rot":
@@ -363,6 +369,7 @@ _ACTIONS: dict[str, Callable[[StepRunner, Step], Callable[[], None]]] = {
     "unplug": StepRunner._unplug,
     "rewind": StepRunner._rewind,
     "stall": StepRunner._disk,
+    "slow-data": StepRunner._disk,
     "full": StepRunner._disk,
     "rot": StepRunner._disk,
     "leave": StepRunner._leave,

@@ -108,6 +108,10 @@ class Ckpt(Service):
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
         return cls(context, cast("Durable | None", others.get(Durable.id)))
 
+    @property
+    def is_absent(self) -> bool:
+        return self._persistence is not None and self._persistence.is_absent
+
     def counters(self) -> Mapping[str, int]:
         return {
             "checkpoints": len(self.registry.table),

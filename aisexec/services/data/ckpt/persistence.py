@@ -3,26 +3,28 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from typing import ClassVar, Final, NamedTuple
 
+from aisexec.journal.recovery import Value
 from aisexec.services.base.service import Context
 from aisexec.services.data.ckpt.messages import CheckpointId
 from aisexec.services.data.ckpt.outbox import Outbox, Undecided
 from aisexec.services.data.ckpt.records import (
     PREFIX,
     head_key,
-    load_checkpoints,
     pack_section,
     pack_stored_head,
     parse_key,
     patches,
     section_key,
+    take_checkpoints,
     touched,
 )
 from aisexec.services.data.ckpt.registry import Registry
 from aisexec.services.data.ckpt.state import Checkpoint
 from aisexec.services.durable.engine import Durable
+from aisexec.services.durable.owner import Slices
 from aisexec.services.durable.persistence import UNDECIDED, BasePersistence
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer
@@ -223,8 +225,13 @@ class Persistence(BasePersistence):
     def is_complete(self) -> bool:
         return all(one.incoming is None for one in self._registry.table if one.durable)
 
-    def load(self, entries: Mapping[bytes, Buffer]) -> None:
-        for checkpoint in load_checkpoints(entries, self._context.now):
+    def load(self, entries: dict[bytes, Value]) -> Iterator[None]:
+        slices = Slices()
+        for checkpoint in take_checkpoints(entries, self._context.now):
+            if checkpoint is None or slices.is_over(256 * len(checkpoint.sections)):
+                yield
+            if checkpoint is None:
+                continue
             self._registry.table.add(checkpoint)
             self._heads[checkpoint.id] = pack_stored_head(checkpoint)
             self._written[checkpoint.id] = {

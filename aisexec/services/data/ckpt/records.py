@@ -6,6 +6,7 @@ import struct
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
+from aisexec.journal.recovery import Value
 from aisexec.services.data.ckpt._state import SectionState
 from aisexec.services.data.ckpt.codec import (
     AT,
@@ -17,7 +18,7 @@ from aisexec.services.data.ckpt.codec import (
 from aisexec.services.data.ckpt.heads import flags_of
 from aisexec.services.data.ckpt.messages import NO_CHECKPOINT, CheckpointId, Function
 from aisexec.services.data.ckpt.state import Checkpoint, Section
-from aisexec.services.durable.owner import IncompleteError
+from aisexec.services.durable.owner import IncompleteError, Slices
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.calls import BadMessageError, payload
 from aisexec_ipc.layouts.ckpt import (
@@ -74,18 +75,27 @@ def pack_section(section: SectionState) -> bytes:
     return _SECTION.pack(section.expiration, section.last_update, section.revision) + section.data
 
 
-def load_checkpoints(entries: Mapping[bytes, Buffer], now: float) -> Iterator[Checkpoint]:
-    """Yield the checkpoints in a journal, marked as idle since `now`.
+def load_checkpoints(entries: Mapping[bytes, Value], now: float) -> Iterator[Checkpoint]:
+    """Yield the checkpoints of `take_checkpoints`, and leave the entries unchanged."""
+    return filter(None, take_checkpoints(dict(entries), now))
+
+
+def take_checkpoints(entries: dict[bytes, Value], now: float) -> Iterator[Checkpoint | None]:
+    """Empty the entries, and yield their checkpoints, marked as idle since `now`. None ends a slice of work.
 
     Raise BadMessageError if an entry is malformed, and IncompleteError if a section's data is missing.
     """
     found: dict[CheckpointId, Checkpoint] = {}
-    for key, value in entries.items():
-        ident, section = parse_key(key)
-        if section is None:
-            found[ident] = _load_head(bytes(value), now)
-    for key, value in entries.items():
-        ident, section = parse_key(key)
+    keys, slices = list(entries), Slices()
+    for key in keys:
+        if key[_KEY_AT:] == _HEAD:
+            found[parse_key(key)[0]] = _load_head(bytes(entries[key]), now)
+        if slices.is_over(0):
+            yield None
+    for key in keys:
+        (ident, section), value = parse_key(key), entries.pop(key)
+        if slices.is_over(len(value)):
+            yield None
         if section is None or ident not in found:
             continue
         if len(value):

@@ -10,7 +10,7 @@ store serves only while durable state may change, and has no rule of its own for
     replica, lease_timers           applies calls in order
     sender, work                    multicasts calls, within a budget
     persistence, records            the journal
-    transfer                        gives a new ring one store
+    transfer, catch_up              give a new ring one store
     clients, calls, pipelines, watches, answers    this node's clients
 """
 
@@ -22,11 +22,13 @@ from enum import Enum, auto
 from functools import partial
 from typing import ClassVar, Final, cast
 
+from aisexec.journal.recovery import Value
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.part_sender import PartSender
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Pipeline, Request, Service
 from aisexec.services.data.kv import messages, records
 from aisexec.services.data.kv.calls import Call
+from aisexec.services.data.kv.catch_up import CatchUp, Copy, Expiry, Resumed
 from aisexec.services.data.kv.clients import Clients, Uncommitted
 from aisexec.services.data.kv.long_requests import LongRequests
 from aisexec.services.data.kv.messages import EXPIRE, HAVE, HEAD, REVISION, SERIAL, SERVICE, Function
@@ -37,6 +39,7 @@ from aisexec.services.data.kv.transfer import Have, Receiver, choose_sender, par
 from aisexec.services.data.kv.validation import validate
 from aisexec.services.data.kv.watches import Caller
 from aisexec.services.durable.engine import Durable
+from aisexec.services.durable.view_change import NO_NODES, ViewNumber
 from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.types import Configuration
 from aisexec_ipc import kv
@@ -46,6 +49,7 @@ from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.calls import BadMessageError
 
 _WORK: Final = frozenset({Function.WRITE, Function.READ, Function.RENEW, Function.EXPIRE})
+_WRITING: Final = frozenset({Function.WRITE, Function.EXPIRE})
 
 
 class Phase(Enum):
@@ -56,7 +60,7 @@ class Phase(Enum):
     COMPARING = auto()
     TRANSFERRING = auto()
     EQUAL = auto()
-    """All members have the same store. It serves while durable state is writable."""
+    """All `Durable.needed_nodes` have the same store. It serves while durable state is writable."""
 
 
 class KeyValueSocket(Service):
@@ -78,7 +82,7 @@ class KeyValueSocket(Service):
         if Durable.id not in others:
             return KeyValueSocket(context)
         service = KeyValue(context, cast("Durable", others[Durable.id]))
-        cast("Ledger", others[Ledger.id]).fences.is_leader = service.is_leader
+        cast("Ledger", others[Ledger.id]).fences.store_rank = service.fence_rank
         return service
 
     def requests(self) -> Mapping[int, Request]:
@@ -131,6 +135,7 @@ class KeyValue(KeyValueSocket):
     """The key-value store of one node. It implements `aisexec.services.durable.owner.Owner`."""
 
     prefix: ClassVar[bytes] = records.PREFIX
+    merges: ClassVar[bool] = False
 
     def __init__(self, context: Context, durable: Durable) -> None:
         super().__init__(context)
@@ -143,33 +148,46 @@ class KeyValue(KeyValueSocket):
         self._parts = PartSender(context)
         self._beginnings: dict[int, tuple[int, bytes]] = {}
         """The serial number and the bytes of each member's BEGINNING, until its next call or ring."""
-        self._sources = frozenset[int]()
+        self._sources = self._needed = NO_NODES
+        self._view = ViewNumber(0, 0)
+        """The view with which durable state has last resumed."""
         self._haves: dict[int, Have] = {}
         self._revisions: dict[int, int] = {}
         self._source = 0
         """The node that sends its store in a transfer."""
         self._receiver: Receiver | None = None
+        self._late = NO_NODES
+        """The nodes that get the store in the background."""
+        self._copy: Copy | None = None
+        self._catch_up: CatchUp | None = None
+        self._has_followers = False
+        """True if some member counts the positions of this ring without having the store."""
+        self._is_unprepared = False
+        """True from the time when the store begins to serve until its first call or expiry."""
+        self._has_store = False
+        """True if this node applies the calls of this ring as they are delivered."""
+        self._served_stamp = Stamp()
+        """The stamp of the store from which this node has last served its clients."""
         durable.join(self)
 
     def _new_outbox(self) -> Outbox:
         return Outbox(self.context, 1, HEAD.size + HAVE.size + REVISION.size)  # it only ever holds HAVE
 
     @property
-    def _nodes(self) -> frozenset[int]:
-        return self.context.members_with(Durable.id)
-
-    @property
     def _is_serving(self) -> bool:
         return self._phase is Phase.EQUAL and self._durable.is_writable
 
-    def is_leader(self, name: str) -> bool:
-        """Return True if the value of `kv.leader_key` is this node name.
+    def fence_rank(self, nodeid: int, name: str) -> int:
+        """Return 1 for the node that the value of `kv.leader_key` names, and -1 for one that lacks the store.
 
         The store changes neither by calls nor by leases while a node waits for a fence. So both halves of a
-        split give the same answer, unless the key was being written at that moment.
+        split rank the nodes alike, unless the key was being written at that moment.
         """
-        entry = self.replica.store.entries.get(self.context.map.text("kv.leader_key").encode())
-        return entry is not None and entry.value == name.encode()
+        key = self.context.map.text("kv.leader_key").encode()
+        if key and nodeid in self._durable.behind:
+            return -1
+        entry = self.replica.store.entries.get(key)
+        return int(entry is not None and entry.value == name.encode())
 
     def counters(self) -> Mapping[str, int]:
         store = self.replica.store
@@ -192,7 +210,9 @@ class KeyValue(KeyValueSocket):
 
     @property
     def _may_send(self) -> bool:
-        return self._is_serving and self._durable.accepts_changes and not self._clients.is_backlogged
+        if not self._has_store or (self._copy is not None and self._copy.holds_calls):
+            return False
+        return self._durable.accepts_changes and not self._clients.is_backlogged
 
     def _send_calls(self) -> None:
         if self._sender.has_calls and self._may_send:
@@ -209,12 +229,14 @@ class KeyValue(KeyValueSocket):
 
     @property
     def wants_token(self) -> bool:
+        if self._copy is not None and self._copy.parts.waits_for_room:
+            return True
         return self._has_unsent or self._outbox.waits_for_room or self._parts.waits_for_room
 
     def on_token_passed(self) -> None:
         if self.wants_token:
             self._outbox.flush()
-            self._parts.send_next()
+            (self._parts if self._copy is None else self._copy.parts).send_next()
             self._sender.send_expiries(self.replica.store)
             self._send_calls()
 
@@ -229,7 +251,9 @@ class KeyValue(KeyValueSocket):
             return
         reader = Reader(bytes(data[:size]), HEAD.size)
         try:
-            if function in _WORK:
+            if function in _WORK and self._has_followers and self._is_serving:
+                self._on_followed_work(function, sender, reader, size)
+            elif function in _WORK:
                 self._on_work(function, sender, reader)
             elif function is Function.HAVE:
                 *stamp, compacted = reader.fields(HAVE)
@@ -241,6 +265,26 @@ class KeyValue(KeyValueSocket):
                 self._beginnings[sender] = reader.fields(SERIAL)[0], reader.take(kv.MESSAGE_BYTES_MAX)
         except (RefusedError, ValueError, struct.error) as error:
             raise AnomalyError(f"invalid {function.name} of the key-value store: {error}") from None
+
+    def _on_followed_work(self, function: Function, sender: int, reader: Reader, size: int) -> None:
+        """Handle work whose positions follow from the messages, which nodes without the store also get.
+
+        The first message takes one position for `Replica.prepare`, and each that may write takes another.
+        """
+        durable, is_first, self._is_unprepared = self._durable, self._is_unprepared, False
+        due = durable.position + is_first + (function in _WRITING)
+        if self._copy is not None and function is not Function.READ:
+            self._copy.on_call(size)
+        try:
+            if is_first and self._has_store:
+                self._prepare()
+            elif is_first and self._catch_up is not None:
+                self._catch_up.keep(None, durable.view_number)
+            self._on_work(function, sender, reader)
+        finally:
+            while durable.position < due:
+                durable.changed()
+        assert durable.position == due
 
     def _on_work(self, function: Function, sender: int, reader: Reader) -> None:
         if function is Function.EXPIRE:
@@ -262,6 +306,10 @@ class KeyValue(KeyValueSocket):
             if call is not None:
                 self._clients.calls.give_up(call)  # sent again, it would fall behind later calls
             return
+        if not self._has_store:
+            if self._catch_up is not None and function is not Function.READ:
+                self._catch_up.keep(reader.request(), self._durable.view_number)
+            return
         self._prepare()
         if function is Function.READ:
             if call is not None:
@@ -275,7 +323,9 @@ class KeyValue(KeyValueSocket):
             self._hold(self.replica.write(request, has_client=call is not None), call, size)
 
     def _on_expire(self, lease: int, renewal: int) -> None:
-        if self._is_serving and self.replica.timers.is_last_renewal(lease, renewal):
+        if self._is_serving and self._catch_up is not None:
+            self._catch_up.keep(Expiry(lease, renewal), self._durable.view_number)
+        elif self._is_serving and self._has_store and self.replica.timers.is_last_renewal(lease, renewal):
             self._prepare()
             self._hold(self.replica.write(kv.Revoke(lease), has_client=False), None, 0)
 
@@ -300,6 +350,13 @@ class KeyValue(KeyValueSocket):
         self._sender = Sender(self.context, self._clients, self._ring_seq)
         self._beginnings.clear()
         self._parts.stop()
+        if self._copy is not None:
+            self._copy.parts.stop()
+        if self._catch_up is not None:
+            self._catch_up.stop()
+        if self._has_store:
+            self._served_stamp = self.replica.store.stamp
+        self._copy, self._catch_up, self._has_store, self._has_followers = None, None, False, False
         self.replica.timers.stop()
         self._clients.on_paused()
 
@@ -311,48 +368,78 @@ class KeyValue(KeyValueSocket):
             self._clients.end_watches(Error.NO_QUORUM)
 
     def _on_have(self, sender: int, have: Have, revision: int) -> None:
-        if self._phase is not Phase.COMPARING or sender not in self._nodes:
+        if self._phase is not Phase.COMPARING or sender not in self._durable.nodes:
             return
         haves = self._haves
         haves[sender], self._revisions[sender] = have, revision
-        if haves.keys() != self._nodes:
+        if haves.keys() != self._durable.nodes:
             return
-        if len(set(haves.values())) == 1:
-            self._on_equal(is_replaced=False)
+        self._source = choose_sender(haves, self._sources)
+        receivers = frozenset(nodeid for nodeid in haves if haves[nodeid] != haves[self._source])
+        self._late = receivers - self._needed
+        if receivers == self._late:
+            self._on_equal()
             return
-        self._phase, self._source = Phase.TRANSFERRING, choose_sender(haves, self._sources)
-        if haves[self.context.nodeid] != haves[self._source]:
+        self._phase = Phase.TRANSFERRING
+        if self.context.nodeid in receivers - self._late:
             self._receiver = Receiver(self.replica.store)
-        elif self.context.nodeid == self._source:
-            receivers = [nodeid for nodeid in haves if haves[nodeid] != haves[self._source]]
-            parts = parts_of(self.replica.store, has_keys=not all(map(self._needs_only_history, receivers)))
-            self._parts.enqueue(messages.pack(Function.PART, self._ring_seq, part) for part in parts)
+        self._send_store(self._parts, receivers - self._late)
 
-    def _needs_only_history(self, nodeid: int) -> bool:
-        return self.replica.store.follows_from(self._haves[nodeid].stamp, self._revisions[nodeid])
+    def _send_store(self, sender: PartSender, receivers: frozenset[int]) -> None:
+        if self.context.nodeid == self._source:
+            store, haves = self.replica.store, self._haves
+            has_keys = not all(store.follows_from(haves[n].stamp, self._revisions[n]) for n in receivers)
+            parts = parts_of(store, has_keys=has_keys, size=self.context.machine.pace.part_bytes)
+            sender.enqueue(messages.pack(Function.PART, self._ring_seq, part) for part in parts)
 
     def _on_part(self, sender: int, is_last: bool, data: bytes) -> None:
-        if self._phase is not Phase.TRANSFERRING or sender != self._source:
+        if sender != self._source:
             return
-        receiver, before = self._receiver, self.replica.store.stamp
-        if receiver is not None:
-            receiver.feed(data)
-        if not is_last:
-            self._parts.on_delivered()
-            return
-        self._parts.stop()
-        if receiver is not None:
-            self.replica.persistence.replace(receiver.store)
-        self._receiver = None
-        self._on_equal(is_replaced=self.replica.store.stamp != before)
+        if self._copy is not None:
+            self._on_background_part(self._copy, is_last, data)
+        elif self._phase is Phase.TRANSFERRING:
+            if self._receiver is not None:
+                self._receiver.feed(data)
+            if not is_last:
+                self._parts.on_delivered()
+                return
+            self._parts.stop()
+            if self._receiver is not None:
+                self.replica.persistence.replace(self._receiver.store)
+            self._receiver = None
+            self._on_equal()
 
-    def _on_equal(self, *, is_replaced: bool) -> None:
-        self._phase, self.replica.coordinator = Phase.EQUAL, min(self._nodes)
-        self.replica.timers.restart(self.replica.store.leases)
-        self._clients.on_serving(self._durable.position, is_replaced=is_replaced)
+    def _on_background_part(self, copy: Copy, is_last: bool, data: bytes) -> None:
+        copy.on_part(len(data))
+        if is_last:
+            copy.parts.stop()
+            self._copy = None
+        elif self.context.nodeid == self._source:
+            self.context.call_later(self.context.machine.pace.part_pause, copy.parts.on_delivered)
+        if self._catch_up is not None:
+            self._catch_up.on_part(data, is_last=is_last)
+        self._send_calls()
+
+    def _on_equal(self) -> None:
+        durable, here = self._durable, self.context.nodeid
+        self._phase, self.replica.coordinator = Phase.EQUAL, min(durable.nodes - self._late)
+        self._has_followers, self._is_unprepared = bool(self._late) or durable.has_loading_members, True
+        if self._late:
+            self._copy = Copy(self.context)
+            self._send_store(self._copy.parts, self._late)
+        if here in self._late:
+            self._catch_up = CatchUp(self.context, self.replica, self._serve_clients)
+            self._catch_up.keep(Resumed(), self._view)
+        elif here in durable.nodes:
+            self.replica.timers.restart(self.replica.store.leases)
+            self._serve_clients()
+
+    def _serve_clients(self) -> None:
+        store, position = self.replica.store, self._durable.position
+        self._has_store, self._catch_up, is_replaced = True, None, store.stamp != self._served_stamp
+        self._clients.on_serving(position, is_replaced=is_replaced)
         if is_replaced:
-            term = self._durable.view_number.ring_seq
-            self._clients.catch_up(self.replica.store, self._durable.position, term)
+            self._clients.catch_up(store, position, self._view.ring_seq)
         self._durable.progress()
         self.on_committed()
 
@@ -364,10 +451,10 @@ class KeyValue(KeyValueSocket):
 
     @property
     def is_complete(self) -> bool:
-        return self._phase is Phase.EQUAL
+        return self._has_store
 
-    def load(self, entries: Mapping[bytes, Buffer]) -> None:
-        self.replica.persistence.load(entries)
+    def load(self, entries: dict[bytes, Value]) -> Iterator[None]:
+        return self.replica.persistence.load(entries)
 
     def value_of(self, key: bytes) -> Buffer | None:
         return self.replica.persistence.value_of(key)
@@ -382,16 +469,21 @@ class KeyValue(KeyValueSocket):
         """Do nothing, because every lease gets its full time when the store resumes."""
 
     def on_resumed(self) -> None:
-        if self._phase is Phase.EQUAL:
+        self._view, self._is_unprepared = self._durable.view_number, True
+        if self._catch_up is not None:
+            self._catch_up.keep(Resumed(), self._view)
+        elif self._has_store:
             self.replica.timers.restart(self.replica.store.leases)
             self._send_calls()
         elif self._phase is Phase.WAITING:
             self._phase, self._sources = Phase.COMPARING, self._durable.view_members
-            store, self._outbox.closed = self.replica.store, False
-            have = HAVE.pack(*store.stamp, store.history.compacted) + REVISION.pack(store.revision)
-            self._outbox.submit(messages.pack(Function.HAVE, self._ring_seq, have))
+            self._needed = self._durable.needed_nodes
+            if self.context.nodeid in self._durable.nodes:
+                store, self._outbox.closed = self.replica.store, False
+                have = HAVE.pack(*store.stamp, store.history.compacted) + REVISION.pack(store.revision)
+                self._outbox.submit(messages.pack(Function.HAVE, self._ring_seq, have))
 
     def on_committed(self) -> None:
-        if self._phase is Phase.EQUAL:
+        if self._has_store:
             self._clients.release(self._durable.stored)
             self._send_calls()

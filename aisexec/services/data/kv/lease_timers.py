@@ -18,6 +18,8 @@ class LeaseTimers:
         self._renewals: dict[int, tuple[int, float]] = {}
         """The number of each lease's last renewal, and the time at which that runs out."""
         self._count = 0
+        self.lag = 0.0
+        """The seconds since the delivery of the renewal that this node is applying."""
 
     def stop(self) -> None:
         """Stop counting at the end of a ring. The next ring numbers its renewals from the start."""
@@ -33,7 +35,7 @@ class LeaseTimers:
     def renew(self, lease: int, ttl: int) -> None:
         """Count from now, which is after the client has asked."""
         self._count += 1
-        self._renewals[lease] = self._count, self._context.now + ttl
+        self._renewals[lease] = self._count, self._context.now - self.lag + ttl
         self._deadlines.set(ttl, lease)
 
     def forget(self, lease: int) -> None:

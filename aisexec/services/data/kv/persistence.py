@@ -7,21 +7,21 @@ journal over many turns of the loop, and the tombstone follows them.
 from __future__ import annotations
 
 import struct
-from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import chain, compress, filterfalse, islice
+from itertools import compress, filterfalse, islice
 from operator import is_not
 from typing import Final
 
+from aisexec.journal.recovery import Value
 from aisexec.services.base.service import Context
 from aisexec.services.data.kv import records
 from aisexec.services.data.kv.bulk_events import BulkEvents
 from aisexec.services.data.kv.records import HEAD_KEY, KEY_PREFIX, LEASE, LEASE_PREFIX, TOMBSTONE_PREFIX
 from aisexec.services.data.kv.store import Lease, Selection, Store
 from aisexec.services.durable.engine import Durable
-from aisexec.services.durable.owner import IncompleteError
-from aisexec_ipc.kv import TO_THE_END, Entry, Event
+from aisexec.services.durable.owner import IncompleteError, Slices
+from aisexec_ipc.kv import Entry, Event
 from aisexec_ipc.kv_codec import Reader, pack_entry
 from aisexec_ipc.layout import Buffer
 
@@ -51,17 +51,18 @@ class Persistence:
         """The journal key of each, and the events whose keys the journal may still have."""
         self._is_sweeping = False
 
-    def load(self, entries: Mapping[bytes, Buffer]) -> None:
-        """Restore the store from the journal. Raises IncompleteError if that is not possible."""
+    def load(self, entries: dict[bytes, Value]) -> Iterator[None]:
+        """Restore the store from the journal, in slices. Raises IncompleteError if that is not possible."""
         if not entries:
             return
         try:
-            store = load_store(entries)
+            store = records.empty_store(bytes(entries[HEAD_KEY]))
+            yield from _fill(store, entries)
         except (KeyError, ValueError, struct.error) as error:
             raise IncompleteError(f"a readable key-value store ({error})") from None
         store.history.compact(store.revision + 1)
         self.store, self._entries = store, store.entries.as_dict()
-        # The writer deletes what `value_of` does not know, in one commit: tombstones and their keys.
+        # The loader deletes what `value_of` does not know, in one commit: tombstones and their keys.
         kept = HEAD_KEY, LEASE_PREFIX
         self._others = {key: bytes(value) for key, value in entries.items() if key.startswith(kept)}
 
@@ -164,29 +165,31 @@ class Persistence:
             journal.put(key, value)
 
 
-def load_store(entries: Mapping[bytes, Buffer]) -> Store:
+def load_store(entries: Mapping[bytes, Value]) -> Store:
     """Return the store in these journal entries. May raise KeyError, ValueError or struct.error."""
     store = records.empty_store(bytes(entries[HEAD_KEY]))
-    leases = (LEASE.unpack(value) for key, value in entries.items() if key.startswith(LEASE_PREFIX))
-    store.leases = {lease: Lease(ttl) for lease, ttl in leases}
-    keys = sorted(key for key in entries if key.startswith(KEY_PREFIX))
-    of_keys, of_leases = _deletions(entries, keys)
-    for key in keys:
-        entry = Reader(bytes(entries[key])).entry()
-        if entry.mod_revision >= max(of_keys.get(key, 0), of_leases.get(entry.lease, 0)):
-            store.append(entry)
+    deque(_fill(store, dict(entries)), maxlen=0)
     return store
 
 
-def _deletions(entries: Mapping[bytes, Buffer], keys: list[bytes]) -> tuple[dict[bytes, int], dict[int, int]]:
-    """Return the revision of the last tombstone for each of these journal keys, and for each lease."""
-    tombstones = (bytes(value) for key, value in entries.items() if key.startswith(TOMBSTONE_PREFIX))
-    of_keys: dict[bytes, int] = {}
-    of_leases: dict[int, int] = {}
-    for revision, (key, end, lease) in sorted(chain.from_iterable(map(records.unpack_tombstone, tombstones))):
-        if lease:
-            of_leases[lease] = revision
-        else:
-            last = None if end == TO_THE_END else bisect_left(keys, KEY_PREFIX + (end or key + b"\0"))
-            of_keys |= dict.fromkeys(keys[bisect_left(keys, KEY_PREFIX + key) : last], revision)
-    return of_keys, of_leases
+def _fill(store: Store, entries: dict[bytes, Value]) -> Iterator[None]:
+    """Give an empty store its leases and keys, in slices. The keys leave `entries`."""
+    keys, tombstones, slices = [], [], Slices()
+    for key, value in entries.items():
+        if key.startswith(KEY_PREFIX):
+            keys.append(key)
+        elif key.startswith(LEASE_PREFIX):
+            lease, ttl = LEASE.unpack(value)
+            store.leases[lease] = Lease(ttl)
+        elif key.startswith(TOMBSTONE_PREFIX):
+            tombstones.append(bytes(value))
+        if slices.is_over(0):
+            yield
+    deleted = records.Tombstones(tombstones)
+    for key in keys:
+        value = entries.pop(key)
+        entry = Reader(bytes(value)).entry()
+        if not (tombstones and deleted.covers(entry)):
+            store.append(entry)
+        if slices.is_over(len(value)):
+            yield

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import struct
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
+from itertools import chain
 from typing import Final
 
 from aisexec.services.data.kv.store import Selection, Stamp, Store
+from aisexec_ipc.kv import TO_THE_END, Entry
 from aisexec_ipc.kv_codec import Reader
 
 FORMAT: Final = 1
@@ -52,6 +55,28 @@ def unpack_tombstone(data: bytes) -> Iterator[tuple[int, Selection]]:
     while reader.at < len(data):
         revision, lease, key, end = reader.fields(_SELECTION)
         yield revision, Selection(reader.take(key), reader.take(end), lease)
+
+
+class Tombstones:
+    """Finds the entries that the tombstones of a journal have deleted."""
+
+    def __init__(self, values: Iterable[bytes]) -> None:
+        """Raises ValueError or struct.error if a value cannot be read."""
+        found = sorted(chain.from_iterable(map(unpack_tombstone, values)))
+        self._of_leases = {one.lease: revision for revision, one in found if one.lease}
+        ranges = [(revision, key, end or key + b"\0") for revision, (key, end, lease) in found if not lease]
+        self._bounds = sorted({b"", *(bound for _, *bounds in ranges for bound in bounds)})
+        self._revisions = [0] * len(self._bounds)
+        """The revision of the last tombstone for the keys from each bound to the next."""
+        for revision, key, end in ranges:
+            last = len(self._bounds) if end == TO_THE_END else bisect_left(self._bounds, end)
+            for place in range(bisect_left(self._bounds, key), last):
+                self._revisions[place] = revision
+
+    def covers(self, entry: Entry) -> bool:
+        """Return True if the entry is older than a tombstone for its key or its lease."""
+        of_key = self._revisions[bisect_right(self._bounds, entry.key) - 1]
+        return entry.mod_revision < max(of_key, self._of_leases.get(entry.lease, 0))
 
 
 def pack_head(store: Store, version: int = FORMAT) -> bytes:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import zlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Final, NamedTuple
 
 from aisexec.services.base.service import Context
@@ -13,7 +14,7 @@ from aisexec.services.data.kv.persistence import Persistence
 from aisexec.services.data.kv.store import Lease, Selection, Store
 from aisexec.services.data.kv.transactions import Transaction
 from aisexec.services.durable.engine import Durable
-from aisexec.services.durable.view_change import EPOCH_RINGS
+from aisexec.services.durable.view_change import EPOCH_RINGS, ViewNumber
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Error, Event, Failure, RefusedError, Request, Result
 
@@ -40,6 +41,20 @@ class Replica:
         self.persistence = Persistence(context, durable)
         self.timers = LeaseTimers(context, on_lease_due)
         self.coordinator = 0
+        self._past_view: ViewNumber | None = None
+
+    @contextmanager
+    def repeating(self, view: ViewNumber, age: float) -> Iterator[None]:
+        """Apply a call that was delivered `age` seconds ago in `view`. Its position has been counted."""
+        self._past_view, self.timers.lag = view, age
+        try:
+            yield
+        finally:
+            self._past_view, self.timers.lag = None, 0.0
+
+    @property
+    def _view(self) -> ViewNumber:
+        return self._past_view or self._durable.view_number
 
     @property
     def store(self) -> Store:
@@ -48,7 +63,7 @@ class Replica:
 
     def prepare(self) -> Outcome | None:
         """Make the change, if any, that has to precede the next call."""
-        store, number = self.persistence.store, self._durable.view_number
+        store, number = self.persistence.store, self._view
         if not store.stamp.calls:
             store.cluster = zlib.crc32(repr(tuple(number)).encode()) << 31 | number.time & 0x7FFFFFFF
             return self._finish(store, Outcome(kv.Done()), ())
@@ -84,9 +99,10 @@ class Replica:
     def _finish(
         self, store: Store, outcome: Outcome, leases: Sequence[int], deleted: Sequence[Selection] = ()
     ) -> Outcome:
-        store.count_call(self._durable.view_number)
+        store.count_call(self._view)
         self.persistence.write(outcome.events, deleted, leases)
-        self._durable.changed()
+        if self._past_view is None:
+            self._durable.changed()
         return outcome
 
     def _change(self, request: Request, leases: list[int]) -> Result:
@@ -122,7 +138,7 @@ class Replica:
             raise RefusedError(Error.NO_SPACE)
         if not lease:
             # The view makes the id differ from those that a lost or restored store has given out.
-            view = zlib.crc32(repr(tuple(self._durable.view_number)).encode()) >> 2 | 1
+            view = zlib.crc32(repr(tuple(self._view)).encode()) >> 2 | 1
             lease = view << 32 | store.stamp.calls & 0xFFFFFFFF
             while lease in store.leases:
                 lease += 1

@@ -1,23 +1,25 @@
 """Gives all nodes of a ring the same key-value store once durable state has resumed.
 
 There is no merge. Durable state names the nodes that have every committed change, and the newest of their
-stores replaces all that differ from it. The store is paused meanwhile, and other services are not.
+stores replaces all that differ from it. The store is paused while one of `Durable.needed_nodes` gets its
+copy. All other nodes get theirs in the background (`catch_up`).
 Nodes that have only missed the end of its history get that history, and keep their other keys.
 """
 
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator, Set
+from collections.abc import Iterable, Iterator, Set
+from itertools import chain
 from typing import Final, NamedTuple
 
+from aisexec.services.base.machine import Pace
 from aisexec.services.data.kv import records
 from aisexec.services.data.kv.history import size_of
 from aisexec.services.data.kv.records import LEASE
 from aisexec.services.data.kv.store import Lease, Stamp, Store
+from aisexec_ipc.kv import TO_THE_END
 from aisexec_ipc.kv_codec import Reader, pack_entry, pack_event
-
-PART_BYTES: Final = 64 * 1024
 
 _RECORD: Final = struct.Struct("<cI")
 """The kind of a record, and its length."""
@@ -36,25 +38,28 @@ def choose_sender(haves: dict[int, Have], sources: Set[int]) -> int:
     return max(sources, key=lambda nodeid: (haves[nodeid].stamp, -haves[nodeid].compacted, -nodeid))
 
 
-def _records(store: Store, has_keys: bool) -> Iterator[tuple[bytes, bytes]]:
-    yield b"h", records.pack_head(store)
-    yield b"c", _COMPACTED.pack(store.history.compacted)
-    yield from ((b"l", LEASE.pack(number, lease.ttl)) for number, lease in store.leases.items())
-    if has_keys:
-        yield from ((b"k", pack_entry(store.entries[key])) for key in store.entries)
-    else:
-        yield b"o", b""
-    yield from ((b"e", pack_event(event)) for event in store.history)
+def parts_of(store: Store, *, has_keys: bool = True, size: int = Pace().part_bytes) -> Iterator[bytes]:
+    """Return the bodies of the PART messages for the store as it is now. It may change while they are taken.
+    """
+    leases = [(number, lease.ttl) for number, lease in store.leases.items()]
+    entries = store.entries.read(b"", TO_THE_END) if has_keys else ()
+    events = chain.from_iterable([events for _, events in store.history.revisions_since(0)])
+    found = chain(
+        [(b"h", records.pack_head(store)), (b"c", _COMPACTED.pack(store.history.compacted))],
+        ((b"l", LEASE.pack(*lease)) for lease in leases),
+        ((b"k", pack_entry(entry)) for entry in entries) if has_keys else [(b"o", b"")],
+        ((b"e", pack_event(event)) for event in events),
+    )
+    return _parts(found, size)
 
 
-def parts_of(store: Store, *, has_keys: bool = True) -> Iterator[bytes]:
-    """Yield the bodies of the PART messages. The store must not change until the last has been taken."""
+def _parts(found: Iterable[tuple[bytes, bytes]], size: int) -> Iterator[bytes]:
     unsent = bytearray()
-    for kind, data in _records(store, has_keys):
+    for kind, data in found:
         unsent += _RECORD.pack(kind, len(data)) + data
-        while len(unsent) > PART_BYTES:
-            yield b"\0" + unsent[:PART_BYTES]
-            del unsent[:PART_BYTES]
+        while len(unsent) > size:
+            yield b"\0" + unsent[:size]
+            del unsent[:size]
     yield b"\1" + unsent
 
 

@@ -105,6 +105,10 @@ class Msg(Service):
         self.work.dispatch_all()
         self._work_calls.workers.resume()
 
+    @property
+    def is_absent(self) -> bool:
+        return self._persistence is not None and self._persistence.is_absent
+
     def counters(self) -> Mapping[str, int]:
         table, calls, workers = self.table, self.calls, self._work_calls.workers
         return {

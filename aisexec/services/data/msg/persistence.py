@@ -6,11 +6,12 @@ Replication and commit of the journal are the job of aisexec.services.durable.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import islice
 from typing import ClassVar, Final, NamedTuple
 
+from aisexec.journal.recovery import Value
 from aisexec.services.base.serials import Key
 from aisexec.services.base.service import Context
 from aisexec.services.data.msg.items import IDENT_SIZE, STORED_IDENT_AT, content_of
@@ -19,10 +20,10 @@ from aisexec.services.data.msg.records import (
     PREFIX,
     MessageKey,
     head_key,
-    load_queues,
     message_key,
     pack_head,
     parse_key,
+    take_queues,
 )
 from aisexec.services.data.msg.table import Table
 from aisexec.services.durable.engine import Durable
@@ -194,9 +195,13 @@ class Persistence(BasePersistence):
             content_of(item) for queue in self._durable() for area in queue.areas for item in area.messages
         )
 
-    def load(self, entries: Mapping[bytes, Buffer]) -> None:
+    def load(self, entries: dict[bytes, Value]) -> Iterator[None]:
         """Restore the queues from the journal at start-up."""
-        for queue, firsts in load_queues(entries):
+        for found in take_queues(entries):
+            if found is None:
+                yield
+                continue
+            queue, firsts = found
             areas = [
                 WrittenArea(first, area.messages) for first, area in zip(firsts, queue.areas, strict=True)
             ]

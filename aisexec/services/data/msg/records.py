@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import struct
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
+from aisexec.journal.recovery import Value
 from aisexec.services.base.serials import Key
 from aisexec.services.data.msg.codec import pack_queue, unpack_queue
 from aisexec.services.data.msg.items import size_of
 from aisexec.services.data.msg.queue import Queue
 from aisexec.services.data.msg.snapshot import stored_entry
-from aisexec_ipc.layout import Buffer
+from aisexec.services.durable.owner import Slices
 
 PREFIX: Final = b"msg/"
 
@@ -51,27 +53,38 @@ def pack_head(queue: Queue) -> bytes:
     return pack_queue(stored_entry(queue))
 
 
-def load_queues(entries: Mapping[bytes, Buffer]) -> Iterator[tuple[Queue, list[int]]]:
-    """Yield each queue in a journal, with the record number of the first message of each priority."""
+def load_queues(entries: Mapping[bytes, Value]) -> Iterator[tuple[Queue, list[int]]]:
+    """Yield the queues of `take_queues`, and leave the entries unchanged."""
+    return filter(None, take_queues(dict(entries)))
+
+
+def take_queues(entries: dict[bytes, Value]) -> Iterator[tuple[Queue, list[int]] | None]:
+    """Empty the entries, and yield each queue with the record number of the first message of each priority.
+
+    None ends a slice of work.
+    """
     queues: dict[Key, Queue] = {}
-    messages: list[tuple[MessageKey, bytes]] = []
-    for key, value in entries.items():
-        parsed = parse_key(key)
+    messages: defaultdict[tuple[Key, int], dict[int, bytes]] = defaultdict(dict)
+    slices = Slices()
+    for key in list(entries):
+        parsed, value = parse_key(key), bytes(entries.pop(key))
         if isinstance(parsed, MessageKey):
-            messages.append((parsed, bytes(value)))
+            messages[parsed.queue, parsed.priority][parsed.number] = value
         else:
-            queues[parsed] = _load_head(parsed, bytes(value))
-    firsts = {key: [0] * len(queue.areas) for key, queue in queues.items()}
-    for record, item in sorted(messages, key=lambda one: one[0]):
-        queue = queues.get(record.queue)
-        if queue is not None:
-            area = queue.areas[record.priority]
-            if not area.messages:
-                firsts[record.queue][record.priority] = record.number
-            area.messages.append(item)
-            area.used += size_of(item)
+            queues[parsed] = _load_head(parsed, value)
+        if slices.is_over(0):
+            yield None
     for queue in queues.values():
-        yield queue, firsts[queue.key]
+        firsts = []
+        for priority, area in enumerate(queue.areas):
+            items = messages.pop((queue.key, priority), {})
+            firsts.append(min(items, default=0))
+            for number in sorted(items):
+                area.messages.append(items[number])
+                area.used += size_of(items[number])
+                if slices.is_over(0):
+                    yield None
+        yield queue, firsts
 
 
 def _load_head(key: Key, value: bytes) -> Queue:

@@ -7,10 +7,12 @@ from typing import Any
 
 from aisexec.services.data.kv import answers, engine
 from aisexec.services.data.kv.calls import Calls
+from aisexec.services.data.kv.catch_up import CatchUp, Input
 from aisexec.services.data.kv.clients import Clients
 from aisexec.services.data.kv.lease_timers import LeaseTimers
 from aisexec.services.data.kv.persistence import Persistence
 from aisexec.services.data.kv.watches import Caller, Watches
+from aisexec.services.durable.view_change import ViewNumber
 from aisexec_ipc import kv
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
 
@@ -50,6 +52,22 @@ def _answers_early() -> Patches:
 def _keys_unwritten() -> Patches:
     write = Persistence.write
     return [(Persistence, "write", lambda self, events, selections, leases: write(self, (), (), leases))]
+
+
+@MUTATIONS.add(
+    "kv-copy-misses-writes",
+    "a node that copies the store ignores the keys that are written meanwhile",
+    "store linearizable",
+    "store durability",
+    "store numbers",
+)
+def _copy_misses_writes() -> Patches:
+    keep = CatchUp.keep
+
+    def keep_others(self: CatchUp, one: Input, view: ViewNumber) -> None:
+        keep(self, None if isinstance(one, kv.Put) else one, view)
+
+    return [(CatchUp, "keep", keep_others)]
 
 
 @MUTATIONS.add("kv-refused-but-done", "a write in doubt is reported as refused", "store linearizable")

@@ -146,7 +146,7 @@ FORMAT_1 = {
 
 def test_journal_entries_of_format_1_open():
     persistence = Persistence(Mock(), Mock())
-    persistence.load(FORMAT_1)
+    list(persistence.load(dict(FORMAT_1)))
     store = persistence.store
     assert (store.cluster, store.revision, store.stamp) == (5, 9, (12, 100, 10))
     assert store.read(b"leader", b"") == [Entry(b"leader", b"alpha", 2, 9, 3, 7)]
@@ -157,4 +157,4 @@ def test_journal_entries_of_format_1_open():
 @pytest.mark.parametrize("key", FORMAT_1)
 def test_damaged_journal_entry_makes_the_copy_incomplete(key):
     with pytest.raises(IncompleteError):
-        Persistence(Mock(), Mock()).load({**FORMAT_1, key: FORMAT_1[key][:-1]})
+        list(Persistence(Mock(), Mock()).load({**FORMAT_1, key: FORMAT_1[key][:-1]}))

@@ -7,6 +7,7 @@ import time
 
 import pytest
 
+from aisexec.services.base.machine import Pace
 from aisexec.services.data.kv import entries, history, transfer
 from aisexec.services.data.kv.bulk_events import within
 from aisexec.services.data.kv.store import Lease, Stamp, Store
@@ -170,7 +171,7 @@ def test_transfer_carries_keys_leases_and_history_in_bounded_parts():
     store.history.compact(3)
     parts, receiver = list(transfer.parts_of(store)), transfer.Receiver(Store())
     for part in parts:
-        assert len(part) <= transfer.PART_BYTES + 1
+        assert len(part) <= Pace().part_bytes + 1
         receiver.feed(part[1:])
     assert [part[0] for part in parts] == [0] * (len(parts) - 1) + [1]
     assert contents(receiver.store) == contents(store)

@@ -1,0 +1,122 @@
+"""Copies the store to the nodes that lack it, while the other nodes go on serving.
+
+The source sends the store as it was when it began to serve. A receiver keeps the calls that are delivered
+meanwhile, and then applies them to that copy until it has reached the present.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from typing import Final, NamedTuple, TypeAlias
+
+from aisexec.services.base.part_sender import PartSender
+from aisexec.services.base.service import Context
+from aisexec.services.base.timers import Alarm
+from aisexec.services.data.kv.replica import Replica
+from aisexec.services.data.kv.transfer import Receiver
+from aisexec.services.data.kv.work import CHANGE_WORK, work_of
+from aisexec.services.durable.view_change import ViewNumber
+from aisexec_ipc import kv
+
+KEPT_BYTES_FREE: Final = 16 * 1024 * 1024
+"""The calls that a receiver keeps before the copy begins to slow the clients down."""
+COPIED_PER_KEPT_BYTE: Final = 4
+"""Beyond that, the nodes send one byte of calls for this many bytes of the copy. They never stop."""
+KEPT_OVERHEAD: Final = 256
+"""The bytes that each kept call counts in addition to its size."""
+
+
+class Expiry(NamedTuple):
+    """The content of an EXPIRE message."""
+
+    lease: int
+    renewal: int
+
+
+class Resumed(NamedTuple):
+    """The store has begun to serve, so every lease gets its full time."""
+
+
+Input: TypeAlias = "kv.Request | Expiry | Resumed | None"
+"""What a receiver repeats. None stands for a read, which matters only through `Replica.prepare`."""
+
+
+class Copy:
+    """The progress of a copy, which all nodes follow in order to limit what the receivers must keep."""
+
+    def __init__(self, context: Context) -> None:
+        self.parts = PartSender(context)
+        self._allowance = KEPT_BYTES_FREE
+
+    def on_part(self, size: int) -> None:
+        """Count a delivered part."""
+        self._allowance += size // COPIED_PER_KEPT_BYTE
+
+    def on_call(self, size: int) -> None:
+        """Count a delivered call."""
+        self._allowance -= size + KEPT_OVERHEAD
+
+    @property
+    def holds_calls(self) -> bool:
+        """True if calls have to wait for the next part."""
+        return self._allowance <= 0
+
+
+class CatchUp:
+    """A receiver's side of a copy. If the ring breaks, the node has its old store or a newer whole one."""
+
+    def __init__(self, context: Context, replica: Replica, on_done: Callable[[], None]) -> None:
+        self._context = context
+        self._replica = replica
+        self._on_done = on_done
+        self._receiver: Receiver | None = Receiver(replica.store)
+        self._kept: deque[tuple[Input, ViewNumber, float]] = deque()
+        """What was delivered behind the copy, each with its view and the time of its delivery."""
+        self._alarm: Alarm | None = None
+
+    def keep(self, one: Input, view: ViewNumber) -> None:
+        """Queue what the serving nodes have just applied."""
+        self._kept.append((one, view, self._context.now))
+        if self._receiver is None:
+            self._apply_oldest()  # so the queue cannot grow any more, whatever the load
+
+    def on_part(self, data: bytes, *, is_last: bool) -> None:
+        """Take the next part of the copy. Raises ValueError or struct.error if it is malformed."""
+        assert self._receiver is not None
+        self._receiver.feed(data)
+        if is_last:
+            self._replica.persistence.replace(self._receiver.store)
+            self._receiver = None
+            self._apply_some()
+
+    def stop(self) -> None:
+        """End with the ring."""
+        if self._alarm is not None:
+            self._alarm.cancel()
+
+    def _apply_some(self) -> None:
+        pace, work = self._context.machine.pace, 0
+        while self._kept and work < pace.replay_work:
+            work += self._apply_oldest()
+        if self._kept:
+            self._alarm = self._context.call_later(pace.part_pause, self._apply_some)
+        else:
+            self._on_done()
+
+    def _apply_oldest(self) -> int:
+        """Repeat one input as the serving nodes have applied it, and return its work."""
+        (one, view, delivered_at), replica, work = self._kept.popleft(), self._replica, CHANGE_WORK
+        with replica.repeating(view, self._context.now - delivered_at):
+            if isinstance(one, Resumed):
+                replica.timers.restart(replica.store.leases)
+                return work
+            replica.prepare()
+            if isinstance(one, Expiry):
+                one = kv.Revoke(one.lease) if replica.timers.is_last_renewal(*one) else None
+            if isinstance(one, kv.Renew):
+                replica.renew(one.lease)
+            elif one is not None:
+                work = work_of(replica.store, one)
+                replica.write(one, has_client=False)
+        return work
