@@ -37,6 +37,7 @@ pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing()), pytest.mark
 SPARE = 10
 """The seconds that the page adds to the pause, and again to the renew deadline."""
 STORE_KEYS = int(os.environ.get("AISEXEC_STORE_KEYS", full_store.FULL))
+COMPACTED = "etcdserver: mvcc: required revision has been compacted"
 DOWNTIME = 3.0
 """The seconds between the stop and the start of a slow restart."""
 
@@ -49,8 +50,11 @@ def plane(request, tmp_path_factory):
 
 
 @contextmanager
-def survives(plane, lost=None):
-    """Check a fault under writes to all nodes, and then bring the node `lost` back."""
+def survives(plane, lost=None, relists=None):
+    """Check a fault under writes to all nodes, and then bring the node `lost` back.
+
+    The API server on the node `relists` may find that the history no longer reaches back to its watches.
+    """
     survivors = [nodeid for nodeid in plane.apis if nodeid != lost]
     logged = {nodeid: len(plane.log(nodeid, API_SERVER)) for nodeid in survivors}
     with ExitStack() as stack:
@@ -77,7 +81,8 @@ def survives(plane, lost=None):
             assert not watcher.errors
             assert len(watcher.names) == len(set(watcher.names))
     for nodeid, start in logged.items():
-        assert "watch chan error" not in plane.log(nodeid, API_SERVER)[start:]
+        errors = set(re.findall("watch chan error: (.*)", plane.log(nodeid, API_SERVER)[start:]))
+        assert errors <= ({COMPACTED} if nodeid == relists else set())
     plane.accepted |= accepted
     if lost:
         plane.switch_on(lost)
@@ -237,7 +242,7 @@ def test_daemon_restart_with_a_full_store(plane):
     def has_lost_address():
         return re.search(rf"^Deleted .* {VIRTUAL}/", plane.log(1, "addresses"), re.M)
 
-    with survives(plane):
+    with survives(plane, relists=1):  # filling the store has pushed all earlier changes out of the history
         node.stop(signal.SIGRTMIN)
         time.sleep(DOWNTIME)
         node.start()
