@@ -36,6 +36,8 @@ LINK_BITS = 100_000_000
 """Bits per second of the rate-limited link, per node and direction."""
 HALF = 0.5
 """The share of corosync's throughput that the `half load` runs offer to both daemons."""
+CHECK_LOADS = ("m", "l")
+"""The loads of `etcdctl check perf`: up to 1,000 writes per second from 200 clients, and 8,000 from 500."""
 
 IDLE = "processor of an idle node, token 3000 ms"
 MEMORY = "resident memory"
