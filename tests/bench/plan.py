@@ -13,6 +13,8 @@ from aisexec_tools.bench.wire import Mode, Senders
 STOCK, OURS, BEFORE = "corosync", "aisexec", "before"
 """Names of the daemons under test. BEFORE is the aisexec of another checkout."""
 ETCD, REDIS, NATS = "etcd", "redis", "nats"
+FLOOR = "floor"
+"""The name of the loop in tests.bench.floor."""
 SEALED = {BEFORE: "before-secauth", OURS: "aisexec-secauth"}
 """Names of the aisexec variants with `secauth: on`."""
 
@@ -49,6 +51,7 @@ PAUSE = "pause after a power loss"
 class Part(StrEnum):
     """A part of the benchmark that --only can select. KNET uses aes256 and sha256, as most clusters do."""
 
+    CHECK = "check"
     KNET = "knet"
     ONE = "one"
     ALL = "all"
@@ -67,7 +70,7 @@ class Part(StrEnum):
     PAUSE = "pause"
 
 
-PYTHON_PARTS = (Part.DURABLE, Part.STORE, Part.OTHERS, Part.PAUSE)
+PYTHON_PARTS = (Part.CHECK, Part.DURABLE, Part.STORE, Part.OTHERS, Part.PAUSE)
 """The parts whose runs are in tests.bench.workloads."""
 
 
@@ -184,7 +187,9 @@ class Effort:
         return bool(self.points(part)) if points(part) else self.selects(part, part.value)
 
 
-QUICK = Effort(seconds=0.8, warmup=0.2, rounds=1, curve=(2, 4), curve_rounds=1)
+QUICK = Effort(
+    seconds=0.8, warmup=0.2, rounds=1, curve=(2, 4), curve_rounds=1, parts=frozenset(Part) - {Part.CHECK}
+)
 """A two-minute smoke test. Its figures are too noisy to use."""
 
 
@@ -261,6 +266,14 @@ class Target(NamedTuple):
     """The peer's figure, if it has another name."""
 
 
+CHECKS = {load: f"etcdctl check perf --load {load}" for load in CHECK_LOADS}
+"""The names of the whole checks. Each takes a minute on each system, so they are not in SUMMARY."""
+
+STREAMS = tuple(
+    flood(part, size) for part, sizes in ((Part.KNET, (1600, 8000)), (Part.ONE, (64, 320))) for size in sizes
+)
+"""The CPG runs of the summary, which are also compared with FLOOR."""
+
 SUMMARY = (
     *(
         Target(Part.PAUSE, PAUSE, ETCD, Goal(1.0, at_least=False), client, "s", f", {client}", "store")
@@ -274,8 +287,7 @@ SUMMARY = (
     Target(Part.OTHERS, "a queue, 1 sender", REDIS, Goal(0.8)),
     Target(Part.OTHERS, "a lock each, 16 programs", REDIS, Goal(1.2)),
     *(
-        Target(part, flood(part, size).name, STOCK, Goal(5.0), detail=detail)
-        for part, sizes, detail in ((Part.KNET, (1600, 8000), ", encrypted knet"), (Part.ONE, (64, 320), ""))
-        for size in sizes
+        Target(one.part, one.name, STOCK, Goal(5.0), detail=", encrypted knet" * (one.part is Part.KNET))
+        for one in STREAMS
     ),
 )

@@ -15,9 +15,18 @@ from aisexec_tools.bench.figures import Spread
 from tests.bench import others
 from tests.bench.charts import picture
 from tests.bench.counts import GROUPS
-from tests.bench.plan import BEFORE, ETCD, NODES, OURS, STOCK, Effort, Part, points
+from tests.bench.plan import BEFORE, ETCD, FLOOR, NODES, OURS, STOCK, Effort, Part, points
 from tests.bench.rounds import Measured
-from tests.bench.rows import Row, durable_rows, knet_rows, rows, sealed_rows, summary_rows
+from tests.bench.rows import (
+    Row,
+    check_rows,
+    durable_rows,
+    floor_rows,
+    knet_rows,
+    rows,
+    sealed_rows,
+    summary_rows,
+)
 
 COUNTS = {
     "rotations": ["rotations"],
@@ -51,8 +60,16 @@ def markdown(measured: Measured, machine: Mapping[str, object], *, brief: bool =
         "Medians of all rounds, in brackets the extremes.",
         "",
     ]
+    if verdicts := list(_verdicts(measured)):
+        lines += ["## etcd's performance check", "", *verdicts, ""]
+    if found := list(check_rows(measured)):
+        lines += [*table(ETCD, OURS, found), ""]
     if summary := list(_summary(measured)):
         lines += ["## Summary", "", COUNTS_LEGEND, "", *summary, ""]
+    if found := [row for _, row in summary_rows(measured) if row.before]:
+        lines += [*table("peer", OURS, found), ""]
+    if found := list(floor_rows(measured)):
+        lines += ["## CPG compared with the floor", "", *table(FLOOR, OURS, found), ""]
     if not (brief and summary):
         lines += _details(measured, machine)
     lines += ["## Problems", "", *(f"* {problem}" for problem in measured.problems or ["none"])]
@@ -75,6 +92,22 @@ def _details(measured: Measured, machine: Mapping[str, object]) -> list[str]:
     if found := list(_all_counts(measured)):
         lines += ["## The work for each operation", "", COUNTS_LEGEND, "", *found, ""]
     return lines
+
+
+def _verdicts(measured: Measured) -> Iterator[str]:
+    """Yield the table of etcdctl's results. A system passes if it has passed in most rounds."""
+    runs = dict.fromkeys((one.point, one.ring) for one in measured.records if one.part is Part.CHECK)
+    if runs:
+        yield "| | system | verdict | writes/s | slowest write (s) | standard deviation (s) | failed writes |"
+        yield "|---|---|---|--:|--:|--:|--:|"
+    for name, kind in sorted(runs, key=lambda run: run[0], reverse=True):
+        passed, *spreads = (
+            measured.spread(kind, NODES, Part.CHECK, name, figure)
+            for figure in ("passed", "rate", "slowest", "stddev", "errors")
+        )
+        count, rounds = int(sum(passed.values)), len(passed.values)
+        verdict = f"{'PASS' if 2 * count > rounds else 'FAIL'} ({count} of {rounds} passed)"
+        yield f"| {' | '.join([name, kind, verdict, *map(cell, spreads)])} |"
 
 
 def _summary(measured: Measured) -> Iterator[str]:
@@ -215,6 +248,8 @@ def write(directory: Path, measured: Measured, effort: Effort, described: Mappin
     everything = {
         "machine": dict(described),
         "effort": {**asdict(effort), "parts": sorted(effort.parts)},
+        "check": [stored(ETCD, OURS, row) for row in check_rows(measured)],
+        "floor": [stored(FLOOR, OURS, row) for row in floor_rows(measured)],
         "summary": [stored(target.peer, OURS, row) for target, row in summary_rows(measured)],
         "knet": [stored(STOCK, OURS, row) for row in knet_rows(measured)],
         "table": [stored(STOCK, OURS, row) for row in rows(measured)],

@@ -12,12 +12,13 @@ from pathlib import Path
 
 from aisexec_tools.bench.figures import BenchError, Spread
 from aisexec_tools.bench.wire import Mode
-from tests.bench import systems, workloads
+from tests.bench import floor, systems, workloads
 from tests.bench.counts import Figures
 from tests.bench.plan import (
     BEFORE,
     BUSY_PROGRAMS,
     FAILOVER,
+    FLOOR,
     HALF,
     IDLE,
     LOST_PERCENT,
@@ -26,6 +27,7 @@ from tests.bench.plan import (
     PYTHON_PARTS,
     SEALED,
     STOCK,
+    STREAMS,
     Effort,
     Part,
     Point,
@@ -101,6 +103,7 @@ class Bench:
                 self._with_ring(body, {Part.KNET}, kind, transport="knet", encrypted=True)
             for kind in self._effort.kinds:
                 self._with_ring(self._three_nodes, {*THREE_NODES}, kind)
+            self._floors()
             for kind in self._effort.kinds:
                 self._with_ring(self._idle, {Part.IDLE}, kind, token=DEFAULT_TOKEN)
             for kind in self._effort.kinds:
@@ -176,17 +179,32 @@ class Bench:
             if lacking := systems.missing(kind):
                 progress(f"{kind} is left out: install {lacking}")
                 continue
+            checkout = self._effort.beside if kind == BEFORE else None
+            defaults = part is Part.PAUSE
             try:
                 with (
                     # /tmp may be in memory.
                     tempfile.TemporaryDirectory(prefix="aisexec-bench-", dir="/var/tmp") as directory,
-                    systems.start(kind, Path(directory), defaults=part is Part.PAUSE) as system,
+                    systems.start(kind, Path(directory), defaults=defaults, checkout=checkout) as system,
                 ):
                     for workload in selected:
                         figures = workload.measure(system, self._effort.seconds)
                         self._note(kind, NODES, part, workload.name, 0, figures)
             except (AssertionError, BenchError) as error:
                 self._problem(f"{kind}, {part}: {error}")
+
+    def _floors(self) -> None:
+        for point in STREAMS:
+            if self._effort.alone or point not in self._effort.points(point.part):
+                continue
+            if lacking := systems.missing(FLOOR):
+                progress(f"{FLOOR} is left out: install {lacking}")
+                return
+            try:
+                figures = floor.measure(point, self._effort.seconds)
+                self._note(FLOOR, NODES, point.part, point.name, point.size, figures)
+            except BenchError as error:
+                self._problem(f"{FLOOR}, {point.name}: {error}")
 
     def _idle(self, ring: Ring) -> None:
         self._keep(ring, Part.IDLE, IDLE, 0, {"percent": ring.idle(IDLE_SECONDS)})

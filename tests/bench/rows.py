@@ -10,12 +10,14 @@ from aisexec_tools.bench.wire import Mode
 from tests.bench.plan import (
     BEFORE,
     BUSY_PROGRAMS,
+    CHECKS,
     CPU_GOAL,
     CURVE_GOAL,
     DURABLE_LATENCY_GOAL,
     DURABLE_RATE_GOAL,
     ETCD,
     FAILOVER,
+    FLOOR,
     IDLE,
     IDLE_GOAL,
     LINK_BITS,
@@ -30,6 +32,7 @@ from tests.bench.plan import (
     SEALED_GOAL,
     SEALED_LATENCY_GOAL,
     STOCK,
+    STREAMS,
     SUMMARY,
     Goal,
     Part,
@@ -183,7 +186,29 @@ def durable_rows(measured: Measured) -> Iterator[Row]:
         ):
             base, ours = (measured.spread(kind, NODES, part, name, figure) for kind in (ETCD, OURS))
             if part in (Part.DURABLE, Part.STORE) and base is not None and ours is not None:
-                yield Row(name + detail, unit, base, ours, goal if part is Part.DURABLE else None)
+                before = measured.spread(BEFORE, NODES, part, name, figure)
+                yield Row(name + detail, unit, base, ours, goal if part is Part.DURABLE else None, before)
+
+
+def check_rows(measured: Measured) -> Iterator[Row]:
+    """Yield the write rates of `etcdctl check perf`, compared with etcd."""
+    for name in CHECKS.values():
+        base, ours, before = (
+            measured.spread(kind, NODES, Part.CHECK, name, "rate") for kind in (ETCD, OURS, BEFORE)
+        )
+        if base is not None and ours is not None:
+            yield Row(name, "writes/s", base, ours, before=before)
+
+
+def floor_rows(measured: Measured) -> Iterator[Row]:
+    """Yield the rows that compare the rate of CPG streams, and the daemons' CPU time, with the floor."""
+    for point in STREAMS:
+        name = point.name + (", encrypted knet" if point.part is Part.KNET else "")
+        for figure, unit in (("rate", "msg/s"), ("daemons_cpu", "CPU µs/msg")):
+            run = NODES, point.part, point.name, figure
+            base, ours = measured.spread(FLOOR, *run), measured.spread(OURS, *run)
+            if base is not None and ours is not None:
+                yield Row(name, unit, base, ours)
 
 
 def summary_rows(measured: Measured) -> Iterator[tuple[Target, Row]]:
@@ -193,7 +218,8 @@ def summary_rows(measured: Measured) -> Iterator[tuple[Target, Row]]:
         base = measured.spread(target.peer, *run, target.peer_figure or target.figure)
         ours = measured.spread(OURS, *run, target.figure)
         if base is not None and ours is not None:
-            yield target, Row(target.run + target.detail, target.unit, base, ours, target.goal)
+            before = measured.spread(BEFORE, *run, target.figure)
+            yield target, Row(target.run + target.detail, target.unit, base, ours, target.goal, before)
 
 
 def _cpu(measured: Measured) -> Iterator[Row]:

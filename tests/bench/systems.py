@@ -20,11 +20,12 @@ from typing import NamedTuple
 
 from aisexec_tools.bench.figures import BenchError
 from aisexec_tools.lab import Host, Network, command
-from tests.bench.plan import ETCD, NATS, NODES, OURS, REDIS
+from tests.bench.plan import BEFORE, ETCD, FLOOR, NATS, NODES, OURS, REDIS
 from tests.bench.ring import CLIENT_NICE, SUBNET
 from tests.harness.cluster import Cluster, prefix
 from tests.harness.config_file import Settings
 from tests.harness.forking import AISCTL
+from tests.harness.node import python_of
 from tests.harness.wait import wait_until
 
 ETCD_PORT, ETCD_PEER_PORT = 2379, 2380
@@ -40,12 +41,16 @@ SETTINGS = Settings(totem={"token": 1000, "token_coefficient": 0}, extra="ckpt {
 
 @dataclasses.dataclass(frozen=True)
 class System:
-    """A running cluster. `daemons` and `gateways` are process ids, in the order of the nodes."""
+    """A running cluster. `daemons` and `gateways` are process ids, in the order of the nodes.
+
+    `checkout` provides aisexec's daemons and gateways, if this one does not. The clients are always ours.
+    """
 
     kind: str
     network: Network
     daemons: Sequence[int]
     gateways: Sequence[int] = ()
+    checkout: Path | None = None
 
     def address(self, node: int) -> str:
         """Return the address to which a client on a node connects."""
@@ -107,16 +112,20 @@ PEERS = {
 
 def missing(kind: str) -> str:
     """Return what must be installed to measure a system, or "" if nothing is missing."""
-    if kind == OURS:
+    if kind in (OURS, BEFORE):
         return ""
+    if kind == FLOOR:
+        return "" if Path("/usr/include/intel-ipsec-mb.h").exists() else "libipsec-mb-dev"
     if PEERS[kind].path() is None:
         return f"the program {PEERS[kind].program}"
     return "" if importlib.util.find_spec(PEERS[kind].module) else f"the Python module {PEERS[kind].module}"
 
 
-def start(kind: str, directory: Path, *, defaults: bool = False) -> contextlib.AbstractContextManager[System]:
+def start(
+    kind: str, directory: Path, *, defaults: bool = False, checkout: Path | None = None
+) -> contextlib.AbstractContextManager[System]:
     """Run a cluster. With `defaults`, aisexec has the files of `aisctl init` instead of SETTINGS."""
-    return _aisexec(directory, defaults) if kind == OURS else _peer(kind, directory)
+    return _peer(kind, directory) if kind in PEERS else _aisexec(directory, defaults, checkout)
 
 
 @contextlib.contextmanager
@@ -148,14 +157,14 @@ def _peer(kind: str, directory: Path) -> Iterator[System]:
 
 
 @contextlib.contextmanager
-def _aisexec(directory: Path, defaults: bool) -> Iterator[System]:
-    with Cluster("a" * NODES, directory, SETTINGS) as cluster:
+def _aisexec(directory: Path, defaults: bool, checkout: Path | None) -> Iterator[System]:
+    with Cluster("a" * NODES, directory, dataclasses.replace(SETTINGS, checkout=checkout)) as cluster:
         if defaults:
             initialise(cluster, directory)
         for node in cluster.nodes.values():
             node.launch()
         cluster.wait_formed()
-        yield System(OURS, cluster.network, [node.pid for node in cluster.nodes.values()])
+        yield System(OURS, cluster.network, [node.pid for node in cluster.nodes.values()], checkout=checkout)
 
 
 def initialise(cluster: Cluster, directory: Path) -> None:
@@ -174,11 +183,13 @@ def initialise(cluster: Cluster, directory: Path) -> None:
 @contextlib.contextmanager
 def with_gateways(system: System) -> Iterator[System]:
     """Run a gateway on each node of aisexec. etcd has its own."""
-    words = [*NICE, sys.executable, "-m", "aisexec_tools.gateway", "--listen", f"http://{LOOPBACK}:{ETCD_PORT}"]
+    python = str(python_of(system.checkout)) if system.checkout else sys.executable
+    words = [*NICE, python, "-m", "aisexec_tools.gateway", "--listen", f"http://{LOOPBACK}:{ETCD_PORT}"]
     with contextlib.ExitStack() as stack:
         processes = []
         for host in system.network.hosts.values() if system.kind == OURS else ():
-            processes.append(stack.enter_context(subprocess.Popen(host.enter(words), stdout=subprocess.PIPE)))
+            process = subprocess.Popen(host.enter(words), stdout=subprocess.PIPE, cwd=system.checkout)
+            processes.append(stack.enter_context(process))
             stack.callback(processes[-1].kill)
         if not all(process.stdout.readline() for process in processes):
             raise BenchError("a gateway has ended")

@@ -1,4 +1,4 @@
-"""The runs with Python clients, which compare aisexec with etcd, Redis and NATS."""
+"""The runs with Python clients or etcdctl, which compare aisexec with etcd, Redis and NATS."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
-from tests.bench import durable, others, pause
+from tests.bench import check_perf, durable, others, pause
 from tests.bench.counts import Figures
-from tests.bench.plan import ETCD, NATS, OURS, PAUSE, REDIS, Effort, Part
+from tests.bench.plan import CHECKS, ETCD, NATS, PAUSE, REDIS, Effort, Part
 from tests.bench.systems import System
 
 
@@ -42,6 +42,7 @@ def _jobs(workers: int, batch: int) -> Workload:
 
 
 WORKLOADS = (
+    *(Workload(Part.CHECK, name, (ETCD,), partial(check_perf.measure, one)) for one, name in CHECKS.items()),
     *(
         Workload(part, f"{name}, {_many(clients, 'client')}", (ETCD,), partial(measure, clients))
         for part, name, measure in (
@@ -64,6 +65,6 @@ def selected(effort: Effort, part: Part) -> dict[str, list[Workload]]:
     found: dict[str, list[Workload]] = {}
     for workload in WORKLOADS:
         if workload.part is part and effort.selects(part, workload.name):
-            for kind in (*workload.peers[:most], OURS):
+            for kind in (*workload.peers[:most], *effort.versions):
                 found.setdefault(kind, []).append(workload)
     return found

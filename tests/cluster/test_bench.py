@@ -13,8 +13,8 @@ from aisexec_tools.bench.build import client_command
 from aisexec_tools.bench.figures import BenchError
 from aisexec_tools.bench.member import Member
 from aisexec_tools.bench.wire import Mode, Senders
-from tests.bench import report, ring
-from tests.bench.plan import OURS, QUICK, STOCK, Effort, Part
+from tests.bench import floor, report, ring, systems
+from tests.bench.plan import FLOOR, OURS, QUICK, STOCK, STREAMS, Effort, Part
 from tests.bench.ring import CLIENTS
 from tests.bench.rounds import Bench
 from tests.conftest import need, variant
@@ -180,3 +180,12 @@ def test_the_work_of_a_write_through_the_gateway_is_counted() -> None:
         assert all(record.figures[name] > 0 for name in columns), record
     # Each of the three nodes passes the token on. A few rotations fall between the two kinds of readings.
     assert record.figures["datagrams"] > 2 * record.figures["rotations"]
+
+
+@pytest.mark.tier("all")
+def test_the_floor_moves_plain_and_encrypted_datagrams() -> None:
+    need("aaa")
+    if lacking := systems.missing(FLOOR):
+        pytest.skip(f"install {lacking}")
+    for point in (STREAMS[0], STREAMS[-1]):
+        assert all(value > 0 for value in floor.measure(point, 0.2).values())

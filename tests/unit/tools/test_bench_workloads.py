@@ -9,11 +9,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from aisexec_tools.bench.figures import BenchError
 from libais.errors import TryAgainError
-from tests.bench import pause, report, systems, workloads
+from tests.bench import check_perf, pause, report, systems, workloads
 from tests.bench.__main__ import parse
-from tests.bench.plan import ETCD, NATS, OURS, PYTHON_PARTS, REDIS, SUMMARY
-from tests.bench.rounds import Bench
+from tests.bench.plan import BEFORE, CHECKS, ETCD, NATS, OURS, PYTHON_PARTS, REDIS, SUMMARY, Effort, Part
+from tests.bench.rounds import Bench, Measured, Record
 
 pytestmark = pytest.mark.tier("test")
 
@@ -24,7 +25,7 @@ def started(monkeypatch):
     kinds = []
     rates = itertools.cycle((100.0, 900.0, 200.0))
 
-    def start(kind, directory, defaults):
+    def start(kind, directory, defaults, checkout):
         kinds.append(kind)
         return contextlib.nullcontext(kind)
 
@@ -67,6 +68,48 @@ def test_the_summary_selects_exactly_the_runs_of_its_targets():
 def test_only_the_clusters_of_the_selected_runs_start(started, words, kinds, records):
     measured, _ = run(*words)
     assert (started, len(measured.records), measured.problems) == (kinds, records, [])
+
+
+def test_another_checkout_runs_the_workloads_too(started, tmp_path):
+    measured = Bench(Effort(rounds=1, named=("store, 16",), beside=tmp_path), make_ring=None).run()
+    assert started == [ETCD, BEFORE, OURS]
+    assert "aisexec/before" in report.markdown(measured, {}, brief=True)
+
+
+def test_the_whole_check_runs_by_default_but_not_in_a_quick_run():
+    def names(*words):
+        return [one.name for one in workloads.selected(parse(words)[0], Part.CHECK).get(ETCD, ())]
+
+    assert names() == names("--quick", "--only", "check") == list(CHECKS.values())
+    assert names("--named", "load l") == [CHECKS["l"]]
+    assert names("--quick") == names("--summary") == []
+
+
+PASSED = "PASS: Throughput is 957 writes/s\nPASS: Slowest request took 0.25s\nPASS: Stddev is 0.01s\nPASS\n"
+FAILED = (
+    "FAIL: too many errors\nFAIL: ERROR(timed out) -> 3\nFAIL: ERROR(no space (1)) -> 4\n"
+    "FAIL: Throughput too low: 606 writes/s\nSlowest request took too long: 1.5s\n"
+    "Stddev too high: 0.2s\nFAIL\n"
+)
+
+
+def test_the_report_begins_with_the_verdict_of_most_rounds():
+    outputs = {ETCD: (PASSED, FAILED, PASSED), OURS: (FAILED, FAILED, PASSED)}
+    records = [
+        Record(number, kind, 3, Part.CHECK, "m", 0, check_perf.results(output))
+        for kind in outputs
+        for number, output in enumerate(outputs[kind])
+    ]
+    rows = [line for line in report.markdown(Measured(records), {}).splitlines() if line.startswith("|")]
+    assert rows[2:4] == [
+        "| m | etcd | PASS (2 of 3 passed) | 957 (606-957) | 0.25 (0.25-1.5) | 0.01 (0.01-0.2) | 0 (0-7) |",
+        "| m | aisexec | FAIL (1 of 3 passed) | 606 (606-957) | 1.5 (0.25-1.5) | 0.2 (0.01-0.2) | 7 (0-7) |",
+    ]
+
+
+def test_a_check_without_a_verdict_is_an_error():
+    with pytest.raises(BenchError, match="deadline exceeded"):
+        check_perf.results("Error: context deadline exceeded\n")
 
 
 def test_a_name_that_selects_nothing_is_a_problem(started):
