@@ -24,7 +24,7 @@ ExclusiveArch: x86_64 aarch64 ppc64le riscv64 loongarch64
 BuildRequires: gcc
 BuildRequires: python3-devel >= 3.11
 Requires: python(abi) = %{python}
-Recommends: logrotate
+Recommends: logrotate libnghttp2.so.14()(64bit)
 Suggests: pacemaker corosync-qdevice libibverbs librdmacm
 Provides: corosync = 3.1.7
 Conflicts: corosync

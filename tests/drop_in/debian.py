@@ -21,7 +21,7 @@ WITH_PACEMAKER = "corosync pacemaker pacemaker-cli-utils pacemaker-resource-agen
 OF_KIND = {
     "corosync": WITH_PACEMAKER,
     "pcs": f"{WITH_PACEMAKER} pcs",
-    "patroni": "postgresql patroni python3-etcd",
+    "patroni": "postgresql patroni python3-etcd libnghttp2-14",
     "postgresql": "postgresql resource-agents openssh-server python3 logrotate",
     "nginx": "openssh-server nginx curl python3 logrotate",
     "fresh": "openssh-server iputils-ping",
@@ -30,7 +30,7 @@ OF_KIND = {
 
 MIRROR = (
     "corosync corosync-qdevice corosync-qnetd pacemaker pacemaker-cli-utils pcs logrotate liblz4-1 liblzo2-2"
-    " libzstd1 libipsec-mb1 libipsec-mb2 tcpdump psmisc gcc libc6-dev pkg-config"
+    " libzstd1 libnghttp2-14 libipsec-mb1 libipsec-mb2 tcpdump psmisc gcc libc6-dev pkg-config"
 )
 """These packages are in every machine's apt cache, because the machines have no internet access."""
 

@@ -101,7 +101,7 @@ def test_content(package: Path) -> None:
     owners = {line.split()[1] for line in lines}
     assert owners == {"root/root"}
     libraries = {line.partition("/site-packages/")[2].partition("/")[0] for line in lines}
-    assert libraries & {"h2", "sphinx", "pytest", "atheris"} == {"h2"}, "only the extras that a node needs"
+    assert libraries & {"google", "h2", "sphinx", "pytest", "atheris"} == {"google"}, "only a node's extras"
     files = {line.split()[5].removeprefix("."): line for line in lines}
     for command in scripts():
         place = "/usr/bin" if command == "corosync-blackbox" else "/usr/sbin"

@@ -66,11 +66,17 @@ def test_files_saved_on_windows_are_read(configuration):
     assert access.tls_context(settings).cert_store_stats()["x509_ca"] == 1
 
 
-@pytest.mark.parametrize("missing", ["h2", "google", "google.protobuf"])
+@pytest.mark.parametrize("missing", ["google", "google.protobuf"])
 def test_missing_extra_is_named(configuration, capsys, monkeypatch, missing):
     monkeypatch.setitem(sys.modules, missing, None)
     assert command.main(["-c", str(configuration)]) == os.EX_CONFIG
     assert "pip install 'aisexec[gateway]'" in capsys.readouterr().err
+
+
+def test_missing_nghttp2_is_named(configuration):
+    ended = run_gateway(configuration, "http://127.0.0.1:0", "command._http2.NAME = 'libnone.so.1'")
+    assert ended.returncode == os.EX_CONFIG
+    assert "cannot load libnone.so.1: install nghttp2's library" in ended.stderr
 
 
 def test_file_that_is_named_must_be_readable(tmp_path, capsys):

@@ -29,6 +29,7 @@ from aisexec.config.gateway import Gateway, gateway_from_cmap, read_gateway
 from aisexec.config.paths import DEFAULT_PATH, config_path
 from aisexec.config.problems import Problems
 from aisexec.version import VERSION
+from aisexec_tools.gateway import _http2
 from aisexec_tools.gateway.access import tls_problem
 from aisexec_tools.gateway.limits import CONNECTIONS_MAX, HANDSHAKES_MAX
 from aisexec_tools.gateway.log import PROGRAM, log
@@ -104,8 +105,12 @@ def _settings(option: str | None, urls: list[str]) -> Gateway:
 
 
 def _serve(settings: Gateway) -> int:
-    if not all(map(find_spec, ("h2", "google"))) or not find_spec("google.protobuf"):
-        raise StartError("the packages h2 and protobuf are missing: pip install 'aisexec[gateway]'")
+    if not find_spec("google") or not find_spec("google.protobuf"):
+        raise StartError("the package protobuf is missing: pip install 'aisexec[gateway]'")
+    try:
+        _http2.load()
+    except _http2.Http2Error as error:
+        raise StartError(f"{error}: install nghttp2's library (Debian: libnghttp2-14)") from None
     from aisexec_tools.gateway.server import Server
 
     try:

@@ -5,23 +5,15 @@ from __future__ import annotations
 import re
 import struct
 import time
-from contextlib import suppress
+from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 from urllib.parse import quote
 
-import gevent
-from gevent.event import Event
-from gevent.lock import Semaphore
 from google.protobuf.message import DecodeError
-from h2 import events
-from h2.config import H2Configuration
-from h2.connection import H2Connection
-from h2.errors import ErrorCodes
-from h2.exceptions import ProtocolError, StreamClosedError
-from h2.settings import SettingCodes, Settings
 
 from aisexec_tools.gateway import limits
+from aisexec_tools.gateway._http2 import DATA, END, REQUEST, RESET, Http2Error, Session
 from aisexec_tools.gateway.api import BY_GRPC_PATH, Method
 from aisexec_tools.gateway.calls import Call
 from aisexec_tools.gateway.errors import (
@@ -40,6 +32,7 @@ from aisexec_tools.gateway.log import log_rarely
 from aisexec_tools.gateway.long_answers import framed, packed_bytes, protobuf_plan
 from aisexec_tools.gateway.messages import CLASSES, Fields
 from aisexec_tools.gateway.peer import NEVER, Peer
+from aisexec_tools.gateway.pump import Pump
 from aisexec_tools.gateway.unsent import Unsent
 
 PREFACE: Final = b"PRI"
@@ -54,28 +47,14 @@ _OK: Final = ((b"grpc-status", b"0"),)
 _TIMEOUT: Final = re.compile(rb"([0-9]{1,8})([HMSmun])")
 _SECONDS: Final = {b"H": 3600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
 _COMPRESSED: Final = Status(Code.UNIMPLEMENTED, "aisexec-gateway does not take compressed messages")
-# The gateway reads only a few headers and forwards none, and its own are constant.
-_CONFIGURATION: Final = H2Configuration(
-    client_side=False,
-    validate_inbound_headers=False,
-    normalize_inbound_headers=False,
-    validate_outbound_headers=False,
-    normalize_outbound_headers=False,
-)
-
-
-class _Connection(H2Connection):
-    """h2 refuses to send after any GOAWAY, but open streams may finish after a graceful one (RFC 9113)."""
-
-    def _receive_goaway_frame(self, frame: Any) -> tuple[list[Any], list[events.Event]]:
-        return super()._receive_goaway_frame(frame) if frame.error_code else ([], [])
+_ENHANCE_YOUR_CALM: Final = 11
 
 
 class GrpcCall:
     """One stream. It implements `Client`."""
 
     def __init__(self, owner: GrpcConnection, stream: int, headers: dict[bytes, bytes]) -> None:
-        self._owner, self._budget, self._headers = owner, owner.peer.budget, headers
+        self._owner, self._budget = owner, owner.peer.budget
         self.stream = stream
         self.needs_leader = headers.get(b"hasleader") == b"true"
         timeout = _TIMEOUT.fullmatch(headers.get(b"grpc-timeout", b""))
@@ -88,17 +67,16 @@ class GrpcCall:
         self.send_deadline = NEVER
         """Set while the client's window keeps the call from sending."""
         self.has_sent_headers = False
-        self.has_all_requests = False
         self.has_ended = False
         self.status: Status | None = None
 
-    def begin(self) -> None:
+    def begin(self, headers: dict[bytes, bytes]) -> None:
         """Start the call, or refuse it."""
-        peer, path = self._owner.peer, self._headers.get(b":path", b"")
+        peer, path = self._owner.peer, headers.get(b":path", b"")
         method = BY_GRPC_PATH.get(path)
         if peer.refusal is not None or method is None:
             self.end(peer.refusal or unserved(path))
-        elif not self._headers.get(b"content-type", b"").startswith(b"application/grpc"):
+        elif not headers.get(b"content-type", b"").startswith(b"application/grpc"):
             self.end(UNIMPLEMENTED)
         else:
             self._method, self._call = method, method.begin(peer.store, self)
@@ -140,7 +118,6 @@ class GrpcCall:
 
     def on_last_data(self) -> None:
         """Learn that the client has closed its half of the stream."""
-        self.has_all_requests = True
         if self._call is None:
             return
         if self._received or not (self._requests or self._method.is_stream):
@@ -192,90 +169,77 @@ class GrpcCall:
 
 
 class GrpcConnection:
-    """One greenlet reads, and another writes the answers that have gathered in a turn of the loop."""
+    """The calls of one connection. It implements `Endpoint`."""
 
     def __init__(self, peer: Peer) -> None:
         self.peer = peer
-        self._h2 = _Connection(_CONFIGURATION)
+        self._session = Session(limits.STREAMS_MAX, limits.HEADER_BYTES_MAX, WINDOW_BYTES)
         self._calls: dict[int, GrpcCall] = {}
         self._ready: dict[int, GrpcCall] = {}
         """The calls that have something to send, in the order of their turns."""
         self._blocked: dict[int, GrpcCall] = {}
         """The calls that wait for a window of the client."""
-        self._has_work = Event()
-        self._sending = Semaphore()
+        self._wake: Callable[[], None] = lambda: None
         self._resets = 0
         self._resets_since = 0.0
 
     def serve(self, data: bytes) -> None:
         """Serve a connection that has begun with these bytes. Raises OSError when it breaks."""
-        self._greet()
+        pump = Pump(self.peer, self)
+        self._wake = pump.wake
         self.peer.allow(NEVER)
         self.peer.on_tick = self._on_tick
-        writer = gevent.spawn(self._write, gevent.getcurrent())
         try:
-            while self._on_received(data):
-                self._flush()  # this stops reading from a client that does not read
-                data = self.peer.receive()
-            writer.kill()
-            self._flush()
+            pump.run(data)
         finally:
             self.peer.on_tick = None
-            for call in self._calls.values():
-                call.close()
-            writer.kill()
+            self.close()
 
-    def _greet(self) -> None:
-        values = {
-            SettingCodes.MAX_CONCURRENT_STREAMS: limits.STREAMS_MAX,
-            SettingCodes.MAX_HEADER_LIST_SIZE: limits.HEADER_BYTES_MAX,
-            SettingCodes.INITIAL_WINDOW_SIZE: WINDOW_BYTES,
-        }
-        self._h2.local_settings = Settings(client=False, initial_values=values)
-        self._h2.decoder.max_header_list_size = limits.HEADER_BYTES_MAX
-        self._h2.initiate_connection()
-        self._h2.increment_flow_control_window(WINDOW_BYTES)
+    def close(self) -> None:
+        """Release all calls."""
+        for stream in list(self._calls):
+            self._forget(stream)
 
     def schedule(self, call: GrpcCall) -> None:
         """Let a call send."""
         self._ready[call.stream] = call
-        self._has_work.set()
+        self._wake()
 
-    def _on_received(self, data: bytes) -> bool:
-        """Handle what has arrived. Return False if the connection has to end."""
+    def is_finished(self) -> bool:
+        return not self._session.is_open
+
+    def has_output(self) -> bool:
+        return bool(self._ready) or self._session.has_output
+
+    def on_received(self, data: bytes) -> None:
         try:
-            happened = self._h2.receive_data(data)
-        except (ProtocolError, ValueError) as error:
-            log_rarely("Closing a gRPC connection", f"protocol error {type(error).__name__}")
-            return False
-        if any(type(event) is events.ConnectionTerminated for event in happened):
-            return False
-        for event in happened:
-            self._on_event(event)
+            events = self._session.receive(data)
+        except Http2Error as error:
+            self._fail(str(error))
+            return
+        calls = self._calls
+        for kind, stream, value in events:
+            if kind == REQUEST:
+                new = calls[stream] = GrpcCall(self, stream, value)
+                new.begin(value)
+            elif kind == DATA:
+                if call := calls.get(stream):
+                    call.on_data(value)
+            elif kind == END:
+                if call := calls.get(stream):
+                    call.on_last_data()
+            elif kind == RESET:
+                self._on_reset(stream)
+            elif self._blocked:  # a window has grown
+                self._ready |= self._blocked
+                self._blocked.clear()
         if self._resets > limits.RESETS_MAX:
-            log_rarely("Closing a gRPC connection", f"more than {limits.RESETS_MAX} resets in a second")
-            self._h2.close_connection(ErrorCodes.ENHANCE_YOUR_CALM)
-            return False
-        return True
+            self._session.close(_ENHANCE_YOUR_CALM)
+            self._fail(f"more than {limits.RESETS_MAX} resets in a second")
 
-    def _on_event(self, event: Any) -> None:
-        kind = type(event)
-        if kind is events.RequestReceived:
-            new = self._calls[event.stream_id] = GrpcCall(self, event.stream_id, dict(event.headers))
-            new.begin()
-        elif kind is events.DataReceived:
-            self._h2.acknowledge_received_data(event.flow_controlled_length, event.stream_id)
-            if call := self._calls.get(event.stream_id):
-                call.on_data(event.data)
-        elif kind is events.StreamEnded:
-            if call := self._calls.get(event.stream_id):
-                call.on_last_data()
-        elif kind is events.StreamReset:
-            self._on_reset(event.stream_id)
-        elif self._blocked and kind in (events.WindowUpdated, events.RemoteSettingsChanged):
-            self._ready |= self._blocked
-            self._blocked.clear()
-            self._has_work.set()
+    def _fail(self, reason: str) -> None:
+        log_rarely("Closing a gRPC connection", reason)
+        self.close()
 
     def _on_reset(self, stream: int) -> None:
         now = time.monotonic()
@@ -297,58 +261,41 @@ class GrpcConnection:
             elif now > call.deadline:
                 call.end(DEADLINE_EXCEEDED)
 
-    def _flush(self) -> None:
-        with self._sending:
-            self.peer.send(self._h2.data_to_send())
-
-    def _write(self, reader: Any) -> None:
-        try:
-            while True:
-                self._has_work.wait()
-                self._has_work.clear()
-                self._fill()
-                self._flush()
-                if self._ready:
-                    self._has_work.set()
-                    gevent.sleep(0)
-        except (OSError, ProtocolError):
-            reader.kill(block=False)
-
-    def _fill(self) -> None:
+    def take_output(self) -> bytes:
         """Give the calls their turns, until enough has gathered for one write."""
-        size = 0
-        while self._ready and size < FLUSH_BYTES:
-            call = self._ready.pop(next(iter(self._ready)))
-            try:
-                size += self._take_turn(call)
-            except StreamClosedError:
-                self._forget(call.stream)
+        ready, size = self._ready, 0
+        try:
+            while ready and size < FLUSH_BYTES:
+                size += self._take_turn(ready.pop(next(iter(ready))))
+        except Http2Error as error:
+            self._fail(str(error))
+        return self._session.take_output()
 
     def _take_turn(self, call: GrpcCall) -> int:
-        h2, stream, size = self._h2, call.stream, 0
-        if call.unsent:
-            if not call.has_sent_headers:
-                call.has_sent_headers = True
-                h2.send_headers(stream, _HEADERS)
-            size = min(h2.local_flow_control_window(stream), FRAME_BYTES)
-            if size <= 0:
+        stream, unsent, data, size = call.stream, call.unsent, b"", 0
+        headers = () if call.has_sent_headers else _HEADERS
+        if unsent:
+            call.has_sent_headers = True
+            window = self._session.window(stream)
+            if not window:
+                self._session.send(stream, headers, b"", ())
                 self._blocked[stream] = call
                 call.send_deadline = min(call.send_deadline, time.monotonic() + limits.SEND_TIMEOUT)
                 return 0
             call.send_deadline = NEVER
-            if data := call.unsent.take(size):
-                h2.send_data(stream, data)
+            data = unsent.take(min(window, FRAME_BYTES))
             size = len(data) or FRAME_BYTES  # measuring a long answer also uses up a turn
-        if call.unsent:
+        if unsent:
             self._ready[stream] = call
         elif call.has_ended:
             trailers = _OK if call.status is None else _trailers(call.status)
-            headers = trailers if call.has_sent_headers else _HEADERS + trailers
-            h2.send_headers(stream, headers, end_stream=True)
-            if not call.has_all_requests:
-                with suppress(StreamClosedError):
-                    h2.reset_stream(stream)
+            if not call.has_sent_headers:  # gRPC sends a failure without an answer as one block
+                headers, trailers = (), headers + trailers
+            self._session.send(stream, headers, data, trailers)
             self._forget(stream)
+            return size
+        if size:
+            self._session.send(stream, headers, data, ())
         return size
 
 

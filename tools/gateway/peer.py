@@ -60,8 +60,16 @@ class Peer:
         """Wait until all is sent. Raises OSError."""
         view = memoryview(data)
         while view:
-            self._send_deadline = time.monotonic() + SEND_TIMEOUT
+            self.begin_send()
             view = view[self.sock.send(view[:SEND_BYTES]) :]
+        self.end_send()
+
+    def begin_send(self) -> None:
+        """Give the client SEND_TIMEOUT from now to make room in its socket."""
+        self._send_deadline = time.monotonic() + SEND_TIMEOUT
+
+    def end_send(self) -> None:
+        """Note that the socket has taken everything."""
         self._send_deadline = NEVER
 
     def linger(self) -> None:
