@@ -56,6 +56,12 @@ class Channel:
         If `wait` is False and the socket is full, raise EAGAIN instead of blocking.
         """
 
+    def send_some(self, messages: list[bytes]) -> int:
+        """Like `send`, for as many of these requests as the ring takes.  Return their number.
+
+        One system call announces them all, so the daemon wakes up only once.
+        """
+
     def _post(self, parts: Sequence[Buffer] | Buffer, limit: int, answered: bool, wait: bool) -> None:
         """Write a request and announce it.  The caller has entered."""
 

@@ -105,17 +105,37 @@ cdef class Channel:
         finally:
             self._leave()
 
+    def send_some(self, list messages not None):
+        cdef Py_ssize_t count = 0
+        self._enter()
+        try:
+            with self._send_lock:
+                try:
+                    self.check_accepting(LIMIT_NORMAL)
+                    while count < len(messages) and self.requests.write(messages[count]):
+                        count += 1
+                except RingError as error:
+                    raise self._ring_failed(error) from None
+                self.unannounced += count
+                self._announce()
+        finally:
+            self._leave()
+        return count
+
+    cdef check_accepting(self, long limit):
+        if self.requests.ref_count != 2:
+            raise self._gone()
+        level = self.requests.flow_level
+        if 0 < level <= limit:
+            raise self._try_again(
+                f"is not accepting requests (flow level {level}): "
+                "its send queue is full or the membership is changing"
+            )
+
     cpdef _post(self, parts, long limit, bint answered, bint wait):
         with self._send_lock:
             try:
-                if self.requests.ref_count != 2:
-                    raise self._gone()
-                level = self.requests.flow_level
-                if 0 < level <= limit:
-                    raise self._try_again(
-                        f"is not accepting requests (flow level {level}): "
-                        "its send queue is full or the membership is changing"
-                    )
+                self.check_accepting(limit)
                 if not wait and not poll_now(self.fd, POLLOUT) & POLLOUT:
                     raise self._try_again("does not keep up with requests")
                 if not self.requests.write(parts):

@@ -8,6 +8,7 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import closing
 from functools import partial
+from itertools import islice, takewhile
 from typing import Final, NamedTuple, TypeAlias
 
 import gevent
@@ -29,6 +30,8 @@ RECONNECT_INTERVAL: Final = 0.1
 CATCH_UP_INTERVAL: Final = 0.25
 """The daemon is asked this often whether it is loading or copying the store."""
 RING_FULL_PAUSE: Final = 0.001
+BATCH_CALLS: Final = 256
+"""The daemon is woken once for up to this many calls."""
 SILENCE_MAX: Final = kv.CALL_TIMEOUT + 2.0
 """The daemon answers within CALL_TIMEOUT, or sends earlier answers. After this silence it counts as hung."""
 PROBE_INTERVAL: Final = 2.0
@@ -67,9 +70,6 @@ class Store:
         self._unsent: deque[bytes] = deque()
         """The messages that wait for room in the ring. The first may be partly sent."""
         self._has_unsent = Event()
-        self._connection: Connection | None = None
-        self._failure: IpcError | None = None
-        """The error of a message that was sent at once, which `_send` has to raise."""
 
     def call(self, request: kv.Request, callback: Callback) -> int:
         """Start a call and return its number, without blocking. Raises CallError."""
@@ -98,24 +98,10 @@ class Store:
         fields = callback, time.monotonic(), len(message), type(request) is kv.Watch
         self._pending[number] = tuple.__new__(Pending, fields)
         self._pending_bytes += len(message)
-        if self._unsent or not self._send_at_once(message):
-            self._unsent.append(message)
+        if not self._unsent:
             self._has_unsent.set()
+        self._unsent.append(message)
         return number
-
-    def _send_at_once(self, message: bytes) -> bool:
-        """Send a message without a turn of the loop. Return False if it has to wait for `_send`."""
-        connection = self._connection
-        if connection is None or len(message) > min(connection.max_msg_size, MESSAGE_SIZE):
-            return False
-        try:
-            connection.send(message, wait=False)
-        except IpcError as error:
-            if error.errno == errno.EAGAIN:
-                return False
-            self._connection, self._failure = None, error  # the message may be in the ring
-            self._has_unsent.set()
-        return True
 
     def run(self) -> None:
         """Stay connected to the daemon, for ever."""
@@ -142,14 +128,13 @@ class Store:
     def _serve(self, connection: Connection, catching_up: CatchingUp) -> str:
         """Use a connection until it fails, and return the reason."""
         self._is_connected, self._takes_parts = True, connection.has_small_response_ring
-        self._connection, self._failure = connection, None
         work = self._send, self._read, self._probe, partial(_fail_when_catching_up, catching_up)
         jobs = [gevent.spawn(_until_lost, job, connection) for job in work]
         self._check_service(is_first=True)
         try:
             first = gevent.joinall(jobs, count=1)[0]
         finally:
-            self._is_connected, self._connection = False, None
+            self._is_connected = False
             self.serves.clear()
             self.is_lost.set()
             gevent.killall(jobs)
@@ -182,16 +167,19 @@ class Store:
         self._unsent.clear()
 
     def _send(self, connection: Connection) -> None:
-        unsent = self._unsent
+        """Send in batches. This greenlet runs once all ready clients have been read."""
+        unsent, size_max = self._unsent, min(connection.max_msg_size, MESSAGE_SIZE)
         while True:
-            self._has_unsent.wait()
             self._has_unsent.clear()
-            if self._failure is not None:
-                raise self._failure
             while unsent:
-                for part in split_call(unsent[0], connection.max_msg_size):
-                    _send_when_there_is_room(connection, part)
-                unsent.popleft()
+                if batch := list(takewhile(lambda one: len(one) <= size_max, islice(unsent, BATCH_CALLS))):
+                    for _ in range(_send_when_there_is_room(connection, batch)):
+                        unsent.popleft()
+                else:
+                    for part in split_call(unsent[0], size_max):
+                        _send_when_there_is_room(connection, [part])
+                    unsent.popleft()
+            self._has_unsent.wait()
 
     def _read(self, connection: Connection) -> None:
         assembler, hub = Assembler(LONG_BYTES), gevent.get_hub()
@@ -256,10 +244,12 @@ def _fail_when_catching_up(catching_up: CatchingUp, connection: Connection) -> N
     raise IpcError(errno.EAGAIN, f"it is {state} the store")
 
 
-def _send_when_there_is_room(connection: Connection, message: bytes) -> None:
+def _send_when_there_is_room(connection: Connection, messages: list[bytes]) -> int:
+    """Send at least the first message, and return how many were sent."""
     while True:
         try:
-            return connection.send(message)
+            if count := connection.send_some(messages):
+                return count
         except IpcError as error:
             if error.errno != errno.EAGAIN:
                 raise
