@@ -22,6 +22,8 @@ RESET: Final[int]
 """A stream has ended before its trailers were sent."""
 WINDOW: Final[int]
 """A window for sending may have grown."""
+PING: Final[int]
+"""The value is for `answer_ping`."""
 
 class Http2Error(Exception):
     """The library is missing, or a connection cannot continue. The text says why."""
@@ -53,6 +55,9 @@ class Session:
 
         Trailers end the stream, even if the client has not closed its half.
         """
+
+    def answer_ping(self, data: bytes) -> None:
+        """Acknowledge a ping."""
 
     def close(self, code: int) -> None:
         """Send GOAWAY with an error code of HTTP/2."""

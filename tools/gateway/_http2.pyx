@@ -19,9 +19,11 @@ cdef enum:
     FRAME_DATA = 0
     FRAME_HEADERS = 1
     FRAME_SETTINGS = 4
+    FRAME_PING = 6
     FRAME_GOAWAY = 7
     FRAME_WINDOW_UPDATE = 8
     FLAG_END_STREAM = 1
+    FLAG_ACK = 1
     DATA_FLAG_EOF = 1
     SETTINGS_MAX_CONCURRENT_STREAMS = 3
     SETTINGS_INITIAL_WINDOW_SIZE = 4
@@ -31,6 +33,7 @@ cdef enum:
     ERR_CALLBACK_FAILURE = -902
     # RFC 9113 adds this to the size of each header.
     HEADER_OVERHEAD = 32
+    PING_BYTES = 8
     SENT_HEADERS_MAX = 8
 
 cdef struct FrameHead:
@@ -43,6 +46,10 @@ cdef struct Goaway:
     FrameHead hd
     int32_t last_stream_id
     uint32_t error_code
+
+cdef struct Ping:
+    FrameHead hd
+    char opaque_data[PING_BYTES]
 
 cdef struct Header:
     char *name
@@ -60,6 +67,7 @@ cdef struct Provider:
     void *read_callback
 
 cdef Goaway _goaway
+cdef Ping _ping
 cdef Header _header
 
 NAME = "libnghttp2.so.14"
@@ -69,6 +77,7 @@ LAYOUT = {
     "offsetof(nghttp2_frame, hd.type)": <char *>&_goaway.hd.type - <char *>&_goaway,
     "offsetof(nghttp2_frame, hd.flags)": <char *>&_goaway.hd.flags - <char *>&_goaway,
     "offsetof(nghttp2_frame, goaway.error_code)": <char *>&_goaway.error_code - <char *>&_goaway,
+    "offsetof(nghttp2_frame, ping.opaque_data)": <char *>_ping.opaque_data - <char *>&_ping,
     "sizeof(nghttp2_nv)": sizeof(Header),
     "offsetof(nghttp2_nv, valuelen)": <char *>&_header.valuelen - <char *>&_header,
     "sizeof(nghttp2_settings_entry)": sizeof(Setting),
@@ -76,7 +85,7 @@ LAYOUT = {
     "NGHTTP2_DATA_FLAG_EOF": DATA_FLAG_EOF,
     "NGHTTP2_ERR_CALLBACK_FAILURE": ERR_CALLBACK_FAILURE,
 }
-REQUEST, DATA, END, RESET, WINDOW = range(5)
+REQUEST, DATA, END, RESET, WINDOW, PING = range(6)
 
 ctypedef int (*New)(void **made) noexcept
 ctypedef void (*SetCallback)(void *callbacks, void *callback) noexcept
@@ -100,6 +109,7 @@ cdef struct Functions:
     int32_t (*submit_headers)(void *session, uint8_t flags, int32_t stream, void *priority,
                               const Header *headers, size_t count, void *stream_owner) noexcept
     int (*submit_data)(void *session, uint8_t flags, int32_t stream, const Provider *provider) noexcept
+    int (*submit_ping)(void *session, uint8_t flags, const char *data) noexcept
     int (*submit_rst_stream)(void *session, uint8_t flags, int32_t stream, uint32_t code) noexcept
 
 cdef Functions lib
@@ -150,6 +160,7 @@ def load():
     bind(library, "submit_settings", &lib.submit_settings)
     bind(library, "submit_headers", &lib.submit_headers)
     bind(library, "submit_data", &lib.submit_data)
+    bind(library, "submit_ping", &lib.submit_ping)
     bind(library, "submit_rst_stream", &lib.submit_rst_stream)
     if (<New>find(library, "session_callbacks_new"))(&callbacks) or (<New>find(library, "option_new"))(&options):
         raise MemoryError
@@ -162,6 +173,7 @@ def load():
     # The gateway reads only a few headers and forwards none, and etcd's clients send an invalid :authority.
     (<SetOption>find(library, "option_set_no_http_messaging"))(options, 1)
     (<SetOption>find(library, "option_set_no_closed_streams"))(options, 1)
+    (<SetOption>find(library, "option_set_no_auto_ping_ack"))(options, 1)
     # The gateway limits resets itself. Where the library does so too, its 33 a second are too few.
     cdef void *set_reset_rate = dlsym(library, b"nghttp2_option_set_stream_reset_rate_limit")
     if set_reset_rate is not NULL:
@@ -275,6 +287,13 @@ cdef class Session:
         self.check(lib.submit_headers(self.session, flags, stream, NULL, headers, count, NULL))
         return self.serialize()
 
+    def answer_ping(self, bytes data not None):
+        self.check_usable()
+        if len(data) != PING_BYTES:
+            raise ValueError(f"a ping has {PING_BYTES} bytes")
+        self.check(lib.submit_ping(self.session, FLAG_ACK, data))
+        self.serialize()
+
     def close(self, uint32_t code):
         self.check_usable()
         self.check(lib.session_terminate_session(self.session, code))
@@ -329,6 +348,8 @@ cdef int on_frame(void *session, const FrameHead *frame, void *owner) except -90
             self.events.append((END, frame.stream_id, None))
     elif frame.type == FRAME_WINDOW_UPDATE or frame.type == FRAME_SETTINGS:
         self.events.append((WINDOW, frame.stream_id, None))
+    elif frame.type == FRAME_PING and not frame.flags & FLAG_ACK:
+        self.events.append((PING, 0, (<const Ping *>frame).opaque_data[:PING_BYTES]))
     elif frame.type == FRAME_GOAWAY:
         self.has_goaway = True
         if (<const Goaway *>frame).error_code != NO_ERROR:

@@ -13,7 +13,7 @@ from urllib.parse import quote
 from google.protobuf.message import DecodeError
 
 from aisexec_tools.gateway import limits
-from aisexec_tools.gateway._http2 import DATA, END, REQUEST, RESET, Http2Error, Session
+from aisexec_tools.gateway._http2 import DATA, END, PING, REQUEST, RESET, Http2Error, Session
 from aisexec_tools.gateway.api import BY_GRPC_PATH, Method
 from aisexec_tools.gateway.calls import Call
 from aisexec_tools.gateway.errors import (
@@ -180,6 +180,10 @@ class GrpcConnection:
         self._blocked: dict[int, GrpcCall] = {}
         """The calls that wait for a window of the client."""
         self._wake: Callable[[], None] = lambda: None
+        self._has_answered = False
+        """True if a call has sent something since the last tick."""
+        self._ping: bytes | None = None
+        """The ping whose acknowledgement waits for the next answer or tick."""
         self._resets = 0
         self._resets_since = 0.0
 
@@ -228,6 +232,8 @@ class GrpcConnection:
             elif kind == END:
                 if call := calls.get(stream):
                     call.on_last_data()
+            elif kind == PING:
+                self._on_ping(value)
             elif kind == RESET:
                 self._on_reset(stream)
             elif self._blocked:  # a window has grown
@@ -240,6 +246,21 @@ class GrpcConnection:
     def _fail(self, reason: str) -> None:
         log_rarely("Closing a gRPC connection", reason)
         self.close()
+
+    def _on_ping(self, data: bytes) -> None:
+        """Go's client pings after every answer, to size its window. That must not double the writes.
+
+        A keep-alive ping comes on an idle connection, and is acknowledged at once.
+        """
+        self._answer_ping()
+        self._ping = data
+        if not self._has_answered:
+            self._answer_ping()
+
+    def _answer_ping(self) -> None:
+        if self._ping is not None and self._session.is_open:
+            self._session.answer_ping(self._ping)
+        self._ping = None
 
     def _on_reset(self, stream: int) -> None:
         now = time.monotonic()
@@ -255,6 +276,10 @@ class GrpcConnection:
             call.close()
 
     def _on_tick(self, now: float) -> None:
+        self._has_answered = False
+        if self._ping is not None:
+            self._answer_ping()
+            self._wake()
         for call in self._calls.values():
             if now > call.send_deadline:
                 call.abandon()
@@ -267,6 +292,9 @@ class GrpcConnection:
         try:
             while ready and size < FLUSH_BYTES:
                 size += self._take_turn(ready.pop(next(iter(ready))))
+            if size:
+                self._has_answered = True
+                self._answer_ping()
         except Http2Error as error:
             self._fail(str(error))
         return self._session.take_output()
