@@ -35,17 +35,19 @@ class Endpoint(Protocol):
 
 
 class Pump:
-    """Reads once and writes once in a turn of the loop, so that no client starves the others."""
+    """Handles one read and one batch of output in a turn of the loop, so that no client starves others."""
 
     def __init__(self, peer: Peer, endpoint: Endpoint) -> None:
         self._peer, self._sock, self._endpoint = peer, peer.sock, endpoint
         self._loop = gevent.get_hub().loop
         self._reader: Any = self._loop.io(self._sock.fileno(), _READABLE)
-        self._writer: Any = self._loop.io(self._sock.fileno(), _WRITABLE)
+        self._writer = self._loop.io(self._sock.fileno(), _WRITABLE)
         self._rest: bytes | memoryview = b""
         """The output that the socket has not taken. No more is produced until it has."""
         self._will_write = False
         """True while a callback or `_writer` is going to call `_write`."""
+        self._is_waiting = False
+        """True while `_writer` waits for room in the socket, which the client has SEND_TIMEOUT to make."""
         self._has_ended = False
         self._result: AsyncResult[None] = AsyncResult()
 
@@ -93,7 +95,7 @@ class Pump:
     def _on_received(self, data: bytes) -> None:
         endpoint = self._endpoint
         endpoint.on_received(data)
-        if self._rest or endpoint.is_finished():
+        if self._is_waiting or endpoint.is_finished():
             self._reader.stop()  # a client that does not read must not cause more output
             self.wake()
         elif endpoint.has_output():
@@ -101,26 +103,25 @@ class Pump:
 
     def _write(self) -> None:
         endpoint = self._endpoint
-        if data := self._rest or endpoint.take_output():
-            try:
-                sent = self._sock.send(data)
-            except (BlockingIOError, ssl.SSLWantWriteError):
-                sent = 0
-            if sent < len(data):
-                if sent or not self._rest:
-                    self._peer.begin_send()
-                self._rest = memoryview(data)[sent:]
-            elif self._rest:
-                self._rest = b""
-                self._peer.end_send()
-                if not (self._reader.active or endpoint.is_finished()):
-                    self._reader.start(self._guarded, self._read)
-        self._will_write = bool(self._rest) or endpoint.has_output()
+        rest = self._rest or endpoint.take_output()
+        try:
+            while rest and (sent := self._sock.send(rest)):  # TLS takes one record at a time
+                rest = memoryview(rest)[sent:] if sent < len(rest) else b""
+        except (BlockingIOError, ssl.SSLWantWriteError):
+            pass
+        self._rest = rest
+        if self._is_waiting and not (rest or self._reader.active or endpoint.is_finished()):
+            self._reader.start(self._guarded, self._read)
+        self._will_write = bool(rest) or endpoint.has_output()
         if self._will_write:
-            if not self._writer.active:
-                self._writer.start(self._guarded, self._write)
-        elif endpoint.is_finished():
+            self._peer.begin_send()
+            self._is_waiting = True
+            self._writer.start(self._guarded, self._write)
+            return
+        if self._is_waiting:
+            self._peer.end_send()
+            self._is_waiting = False
+            self._writer.stop()
+        if endpoint.is_finished():
             self._stop()
             self._result.set(None)
-        else:
-            self._writer.stop()
