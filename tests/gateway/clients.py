@@ -68,6 +68,14 @@ def encode(path, request):
     )
 
 
+def request_headers(path):
+    name = METHODS[path].grpc_path if path in METHODS else path
+    return [
+        (":method", "POST"), (":scheme", "http"), (":path", f"/etcdserverpb.{name}"),
+        (":authority", "localhost"), ("content-type", "application/grpc"), ("te", "trailers"),
+    ]  # fmt: skip
+
+
 class GrpcClient:
     def __init__(self, url, context=None):
         host = urlsplit(url).hostname
@@ -102,13 +110,8 @@ class GrpcClient:
 
     def open(self, path, *headers):
         """Begin a call by its JSON or gRPC path, and return its stream."""
-        name = METHODS[path].grpc_path if path in METHODS else path
         stream = self.h2.get_next_available_stream_id()
-        fixed = [
-            (":method", "POST"), (":scheme", "http"), (":path", f"/etcdserverpb.{name}"),
-            (":authority", "localhost"), ("content-type", "application/grpc"), ("te", "trailers"),
-        ]  # fmt: skip
-        self.h2.send_headers(stream, [*fixed, *headers])
+        self.h2.send_headers(stream, [*request_headers(path), *headers])
         return stream
 
     def write(self, stream, data, *, is_last=False):
