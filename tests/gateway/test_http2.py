@@ -95,6 +95,19 @@ def test_refused_call_is_reset_behind_its_status():
     assert pair.put() == ANSWER
 
 
+def test_answers_that_the_socket_has_not_taken_count_in_the_budget():
+    """Only the first may skip its queue."""
+    pair = Pair()
+    for _ in range(3):
+        pair.client.send_data(pair.open(), encode("kv/put", KEY), end_stream=True)
+    pair.connection.on_received(pair.client.data_to_send())
+    pair.answer()
+    held = pair.budget.used
+    events = pair.client.receive_data(pair.output())
+    sizes = [len(event.data) for event in events if hasattr(event, "data")]
+    assert (len(sizes), held, pair.budget.used) == (3, sum(sizes[1:]), 0)
+
+
 def test_burst_of_calls_is_executed_once_and_in_order(url):
     with closing(GrpcClient(url)) as client:
         streams = [client.open("kv/put") for _ in range(600)]

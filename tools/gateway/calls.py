@@ -19,8 +19,8 @@ class Client(Protocol):
     needs_leader: bool
     """The client has asked to be told `no leader`, with the header hasleader."""
 
-    def send(self, answer: Fields) -> None:
-        """Queue an answer."""
+    def send(self, answer: Fields, *, is_last: bool = False) -> None:
+        """Queue an answer. The last one also ends the call."""
 
     def end(self, status: Status | None = None) -> None:
         """End the call behind its answers. A `status` makes it fail."""
@@ -79,6 +79,5 @@ class Exchange:
             self._client.end(OF_STORE[answer.result.error])
             return
         fields = self._respond(request, answer, self._client)
-        self._client.send({"header": header_fields(answer.header), **fields})
-        if self._has_all_requests and not self._unanswered:
-            self._client.end()
+        is_last = self._has_all_requests and not self._unanswered
+        self._client.send({"header": header_fields(answer.header), **fields}, is_last=is_last)

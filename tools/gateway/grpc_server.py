@@ -125,7 +125,7 @@ class GrpcCall:
         else:
             self._call.on_last_request()
 
-    def send(self, answer: Fields) -> None:
+    def send(self, answer: Fields, *, is_last: bool = False) -> None:
         if self.has_ended:
             return
         if held := packed_bytes(answer):
@@ -133,11 +133,17 @@ class GrpcCall:
             has_room = self.unsent.add_long(chunks, held)
         else:
             data = CLASSES[self._method.response](**answer).SerializeToString()
-            has_room = self.unsent.add(_PREFIX.pack(0, len(data)) + data)
-        if has_room:
-            self._owner.schedule(self)
-        else:
+            data = _PREFIX.pack(0, len(data)) + data
+            if is_last and not self._method.is_stream and self._owner.finish_at_once(self.stream, data):
+                self._stop()
+                return
+            has_room = self.unsent.add(data)
+        if not has_room:
             self.end(BACKLOG)
+        elif is_last:
+            self.end()
+        else:
+            self._owner.schedule(self)
 
     def end(self, status: Status | None = None) -> None:
         if not self.has_ended:
@@ -209,6 +215,25 @@ class GrpcConnection:
         self._ready[call.stream] = call
         self._wake()
 
+    def finish_at_once(self, stream: int, answer: bytes) -> bool:
+        """End a call with its only answer, without queueing it. Return False if it has to take turns.
+
+        The session's output is not counted in the budget, so it takes only one small answer in this way.
+        """
+        session = self._session
+        if session.has_output or not session.is_open:
+            return False
+        if len(answer) > min(limits.SMALL_BYTES, session.window(stream)):
+            return False
+        del self._calls[stream]
+        try:
+            session.send(stream, _HEADERS, answer, _OK)
+            self._on_answered()
+        except Http2Error as error:
+            self._fail(str(error))
+        self._wake()
+        return True
+
     def is_finished(self) -> bool:
         return not self._session.is_open
 
@@ -257,6 +282,10 @@ class GrpcConnection:
         if not self._has_answered:
             self._answer_ping()
 
+    def _on_answered(self) -> None:
+        self._has_answered = True
+        self._answer_ping()
+
     def _answer_ping(self) -> None:
         if self._ping is not None and self._session.is_open:
             self._session.answer_ping(self._ping)
@@ -293,8 +322,7 @@ class GrpcConnection:
             while ready and size < FLUSH_BYTES:
                 size += self._take_turn(ready.pop(next(iter(ready))))
             if size:
-                self._has_answered = True
-                self._answer_ping()
+                self._on_answered()
         except Http2Error as error:
             self._fail(str(error))
         return self._session.take_output()

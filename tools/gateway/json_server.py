@@ -77,7 +77,7 @@ class JsonCall:
         self._has_ended = False
         self._status: Status | None = None
 
-    def send(self, answer: Fields) -> None:
+    def send(self, answer: Fields, *, is_last: bool = False) -> None:
         if self._has_ended:
             return
         method, self._has_alarm = self._method, bool(answer.get("alarms"))
@@ -98,6 +98,8 @@ class JsonCall:
             self._has_news.set()
         else:
             self.end(BACKLOG)
+        if is_last:
+            self.end()
 
     def end(self, status: Status | None = None) -> None:
         if not self._has_ended:
