@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 
-from aisexec.journal.records import Record
+from aisexec.journal.records import Fields
 
 
 class Backlog:
@@ -13,14 +13,14 @@ class Backlog:
     __slots__ = ("_closed", "_open", "bytes", "count", "filled")
 
     def __init__(self) -> None:
-        self._closed: deque[tuple[list[Record], int]] = deque()
-        self._open: list[Record] = []
+        self._closed: deque[tuple[list[Fields], int]] = deque()
+        self._open: list[Fields] = []
         self.filled = 0
         """Size of the open batch in bytes."""
         self.count = self.bytes = 0
         """Number of records, and their size, in all batches."""
 
-    def add(self, record: Record, size: int) -> None:
+    def add(self, record: Fields, size: int) -> None:
         """Append a record of `size` bytes to the open batch."""
         self._open.append(record)
         self.filled += size
@@ -38,7 +38,7 @@ class Backlog:
         """Size of the batch that `take` would return."""
         return self._closed[0][1] if self._closed else self.filled
 
-    def take(self) -> list[Record]:
+    def take(self) -> list[Fields]:
         """Remove and return the oldest batch, which is empty if nothing is queued."""
         if self._closed:
             records, size = self._closed.popleft()

@@ -17,6 +17,7 @@ from aisexec.journal.records import (
     SegmentHeader,
     commit_header,
     pack_commit,
+    pack_confirmation,
     pack_segment_header,
     segment_salt,
 )
@@ -37,8 +38,8 @@ def pack_backup(entries: Mapping[bytes, Value], salt: int) -> Iterator[bytes]:
     serial = lsn = 0
     for batch in _batches(Record(Kind.PUT, key, 0, bytes(value)) for key, value in entries.items()):
         serial, lsn = serial + 1, lsn + len(batch)
-        yield pack_commit(salt, False, serial, lsn, NUMBER, batch)
-    yield pack_commit(salt, True, serial + 1, lsn, NUMBER, [])
+        yield pack_commit(salt, serial, lsn, NUMBER, batch)
+    yield pack_confirmation(salt, serial + 1, lsn, NUMBER)
 
 
 def _batches(records: Iterable[Record]) -> Iterator[list[Record]]:

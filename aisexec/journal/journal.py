@@ -40,11 +40,12 @@ from aisexec.journal.records import (
     RECORD_OVERHEAD,
     SECTOR,
     VERSION_BITS,
+    Fields,
     Kind,
-    Record,
     SegmentHeader,
     blank_sector,
     pack_commit,
+    pack_confirmation,
     pack_segment_header,
     padded,
     segment_salt,
@@ -138,7 +139,7 @@ class Journal:
     def _add(self, kind: Kind, key: bytes, offset: int, data: bytes) -> None:
         if len(key) > KEY_BYTES_MAX or offset + len(data) > VALUE_BYTES_MAX:
             raise ValueError(f"key ({len(key)} bytes) or value exceeds KEY_BYTES_MAX or VALUE_BYTES_MAX")
-        record, backlog = _new(Record, (kind, key, offset, data)), self._backlog
+        record, backlog = (kind, key, offset, data), self._backlog
         self.lsn += 1
         self._index.on_change(record)
         backlog.add(record, RECORD_OVERHEAD + len(key) + len(data))
@@ -222,7 +223,9 @@ class Journal:
         self._copying = None
 
     def _next(self) -> Write | None:
-        if self._segments != [self._current] and (unneeded := self._unneeded()):
+        segments, (first, last) = self._segments, self._valid_chain
+        has_others = segments and (segments[0] < first or segments[-1] > last)  # they are in ascending order
+        if has_others and (unneeded := self._unneeded()):
             return DropSegments(unneeded)
         copies = self._to_copy() is not None
         if self.lsn == self.synced and not copies:
@@ -238,6 +241,8 @@ class Journal:
     def _to_copy(self) -> bytes | None:
         """Return a key from the oldest segment, unless the live data is large enough to keep that segment."""
         oldest = self._index.oldest(self._current)
+        if oldest == self._current:
+            return None
         kept = SEGMENT_ROOM * self._index.bytes // SEGMENT_BYTES_MAX
         if oldest != NO_SEGMENT and self._current - oldest <= kept:
             return None
@@ -272,7 +277,7 @@ class Journal:
         records = backlog.take()
         self.batch_is_full = backlog.filled >= COMMIT_BYTES_MAX
         self._index.on_written(records, current)
-        if (copying := self._copying) and any(r.key == copying.key and r.kind != Kind.PATCH for r in records):
+        if self._copying is not None and _is_replaced(self._copying.key, records):
             self._copying = None
         # with a backlog, copied values would be ahead of the written changes
         if copy_bytes and not backlog.count:
@@ -280,11 +285,11 @@ class Journal:
         self._serial += 1
         lsn, oldest = self.lsn - backlog.count, self._index.oldest(current)
         self._pending_result = current, lsn, oldest
-        data = pack_commit(salt, False, self._serial, lsn, oldest, records)
-        confirmation = pack_commit(salt, True, self._serial + 1, lsn, oldest, ())
+        data = pack_commit(salt, self._serial, lsn, oldest, records)
+        confirmation = pack_confirmation(salt, self._serial + 1, lsn, oldest)
         return _new(Commit, (current, self._end, data, confirmation))
 
-    def _copies(self, room: int) -> Iterator[Record]:
+    def _copies(self, room: int) -> Iterator[Fields]:
         """Yield COPY records for the live values of the oldest segment, so that it can be deleted."""
         while room > 0 and (key := self._to_copy()) is not None:
             value = self._value_of(key)
@@ -295,7 +300,7 @@ class Journal:
                 _, offset, segment = self._copying
             is_whole = not offset and len(value) <= room
             data = bytes(value if is_whole else memoryview(value)[offset : offset + room])
-            record = _new(Record, (_COPY, key, offset, data))
+            record = _COPY, key, offset, data
             room -= RECORD_OVERHEAD + len(key) + len(data)
             offset += len(data)
             if offset < len(value):
@@ -304,6 +309,10 @@ class Journal:
                 self._copying = None
                 self._index.move(key, segment)
             yield record
+
+
+def _is_replaced(key: bytes, records: list[Fields]) -> bool:
+    return any(changed == key and kind != Kind.PATCH for kind, changed, _, _ in records)
 
 
 def _copy_bytes(changes: int) -> int:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import OrderedDict, defaultdict
 from collections.abc import Iterable, Iterator
 
-from aisexec.journal.records import NO_SEGMENT, RECORD_OVERHEAD, Kind, Record
+from aisexec.journal.records import NO_SEGMENT, RECORD_OVERHEAD, Fields, Kind
 
 _PUT, _DELETE = Kind.PUT, Kind.DELETE  # a global is faster than an enum attribute
 
@@ -36,7 +36,7 @@ class LiveIndex:
         self._keys[segment][key] = None
         self.bytes += RECORD_OVERHEAD + len(key) + size
 
-    def on_change(self, record: Record) -> None:
+    def on_change(self, record: Fields) -> None:
         """Update the sizes for a change that is not written yet."""
         kind, key, offset, data = record
         before = self._sizes.get(key)
@@ -53,7 +53,7 @@ class LiveIndex:
         self._sizes[key] = size
         self.bytes += RECORD_OVERHEAD + len(key) + size
 
-    def on_written(self, records: Iterable[Record], segment: int) -> None:
+    def on_written(self, records: Iterable[Fields], segment: int) -> None:
         """Update the keys' segments for records that are being written to `segment`."""
         places = self._segment_of
         for kind, key, _, _ in records:
@@ -62,7 +62,9 @@ class LiveIndex:
                 if place is not None:
                     del places[key]
                     self._leave(place, key)
-            elif place != segment and (kind is _PUT or place is None):
+            elif place is None:
+                places[key], self._keys[segment][key] = segment, None
+            elif place != segment and kind is _PUT:
                 self.move(key, segment)
 
     def move(self, key: bytes, segment: int) -> None:
@@ -89,7 +91,7 @@ class LiveIndex:
 
     def oldest(self, current: int) -> int:
         """Return the oldest segment that holds a live value, or `current` if there is no live value."""
-        return min(self._keys, default=current)
+        return min(self._keys) if self._keys else current
 
     def to_copy(self, current: int) -> bytes | None:
         """Return a key from the oldest segment, or None if that is the current segment."""

@@ -87,6 +87,9 @@ class Record(NamedTuple):
         return _RECORD.size + len(self.key) + len(self.data)
 
 
+Fields = tuple[Kind, bytes, int, bytes]
+"""A `Record` as a plain tuple, which is several times faster to build and to unpack."""
+
 _SEGMENT = Struct("<8sHHIQQQQQQ")
 _CHECKED = Struct("<II")  # salt, CRC-32 of what follows
 _COMMIT = Struct("<I?3xQQQ")
@@ -143,20 +146,25 @@ def _size_checksum(size: int) -> int:
     return zlib.crc32(size.to_bytes(4, "little")) & 0xFFFF
 
 
-def pack_commit(
-    salt: int, confirms: bool, serial: int, lsn: int, oldest: int, records: Iterable[Record]
-) -> bytes:
+def pack_commit(salt: int, serial: int, lsn: int, oldest: int, records: Iterable[Fields]) -> bytes:
     """Return a commit, padded to whole sectors. The arguments are the fields of CommitHeader."""
     parts: list[bytes] = []
     for kind, key, offset, data in records:
         parts += _RECORD.pack(kind, len(key), len(data), offset), key, data
     body = b"".join(parts)
-    head = _SIZED_COMMIT.pack(len(body), confirms, _size_checksum(len(body)), serial, lsn, oldest)
+    head = _SIZED_COMMIT.pack(len(body), False, _size_checksum(len(body)), serial, lsn, oldest)
     checked = _CHECKED.pack(salt, zlib.crc32(body, zlib.crc32(head)))
-    # A confirmation leaves its sector blank at the end, because the next commit is still to be written there.
-    size = COMMIT_OVERHEAD + len(body)
-    padding = blank_sector(salt)[size:] if confirms else bytes(-size % SECTOR)
-    return b"".join((checked, head, body, padding))
+    return b"".join((checked, head, body, bytes(-(COMMIT_OVERHEAD + len(body)) % SECTOR)))
+
+
+_EMPTY_CHECKSUM: Final = _size_checksum(0)
+_BLANKS_AFTER_HEADER: Final = (SECTOR - COMMIT_OVERHEAD) // _BLANK.size
+
+
+def pack_confirmation(salt: int, serial: int, lsn: int, oldest: int) -> bytes:
+    """Return a confirmation. Its sector stays blank at the end, as the next commit is still to come there."""
+    head = _SIZED_COMMIT.pack(0, True, _EMPTY_CHECKSUM, serial, lsn, oldest)
+    return _CHECKED.pack(salt, zlib.crc32(head)) + head + _BLANK.pack(b"FREE", salt) * _BLANKS_AFTER_HEADER
 
 
 def claimed_size(content: bytes, offset: int, salt: int) -> int:

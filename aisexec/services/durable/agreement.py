@@ -215,8 +215,14 @@ class Agreement:
         assert self.view is not None
         assert self.view_committed
         stored, having = self.stored, NO_NODES
-        ahead = [(at, nodeid) for nodeid, (_, at, complete) in self.saved.items() if complete and at > stored]
-        for position, nodeid in sorted(ahead, reverse=True):
+        ahead = []
+        for nodeid, one in self.saved.items():
+            if one.position > stored and one.complete:
+                ahead.append((one.position, nodeid))
+        if len(ahead) == 1 and len(self.view.members) > 1:
+            return  # the first disk of each round, which is never enough
+        ahead.sort()
+        for position, nodeid in reversed(ahead):
             having |= {nodeid}
             if is_change_committed(self.view, having):
                 self.stored = position
