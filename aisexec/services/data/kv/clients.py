@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.base.service import Client, Context
 from aisexec.services.base.timers import Alarm
@@ -23,15 +23,8 @@ EVENT_OVERHEAD: Final = 256
 HELD_KEYS_MAX: Final = 1_000_000
 """The keys in the answers that wait for a commit or for their encoding."""
 
-
-class Uncommitted(NamedTuple):
-    """An applied call that waits until `position` is committed. `call` is None for another node's."""
-
-    position: int
-    header: Header
-    outcome: Outcome
-    call: Call | None
-    size: int
+_Uncommitted = tuple[int, Header, Outcome, Call | None, int, int, int]
+"""The arguments of `hold`, and what the call counts towards UNCOMMITTED_BYTES_MAX and HELD_KEYS_MAX."""
 
 
 class Clients:
@@ -44,8 +37,7 @@ class Clients:
         self.watches = Watches(self._answer)
         self._header = Header(0, context.nodeid, 0, 0)
         """The newest state that is known to be committed."""
-        self._uncommitted: deque[tuple[Uncommitted, int, int]] = deque()
-        """Each call, and what it counts towards UNCOMMITTED_BYTES_MAX and HELD_KEYS_MAX."""
+        self._uncommitted: deque[_Uncommitted] = deque()
         self._uncommitted_bytes = self._uncommitted_keys = 0
         self._pause: Alarm | None = None
 
@@ -85,20 +77,19 @@ class Clients:
         self.watches.forget(client)
         self._answers.forget(client)
 
-    def hold(self, one: Uncommitted) -> None:
-        """Queue an applied call behind the earlier ones."""
-        _, _, outcome, call, size = one
+    def hold(self, position: int, header: Header, outcome: Outcome, call: Call | None, size: int) -> None:
+        """Queue an applied call until `position` is committed. `call` is None for another node's."""
         weight, keys = size + CALL_OVERHEAD + EVENT_OVERHEAD * len(outcome.events), 0
         if call is not None:
             call.is_applied, keys = True, keys_in(outcome.result)
-        self._uncommitted.append((one, weight, keys))
+        self._uncommitted.append((position, header, outcome, call, size, weight, keys))
         self._uncommitted_bytes += weight
         self._uncommitted_keys += keys
 
     def release(self, stored: int) -> None:
         """Tell clients of the calls up to the committed position."""
-        while self._uncommitted and self._uncommitted[0][0].position <= stored:
-            (_, self._header, outcome, call, size), weight, keys = self._uncommitted.popleft()
+        while self._uncommitted and self._uncommitted[0][0] <= stored:
+            _, self._header, outcome, call, size, weight, keys = self._uncommitted.popleft()
             self._answers.written += size
             self._uncommitted_bytes -= weight
             self._uncommitted_keys -= keys
@@ -138,8 +129,7 @@ class Clients:
             self._uncommitted.clear()
             self._uncommitted_bytes = self._uncommitted_keys = 0
             self.calls.on_store_replaced()
-        held = self._uncommitted
-        self._uncommitted = deque((one[0]._replace(position=position), one[1], one[2]) for one in held)
+        self._uncommitted = deque((position, *one[1:]) for one in self._uncommitted)
         self.calls.send_again()
 
     def catch_up(self, store: Store, position: int, term: int) -> None:
@@ -152,7 +142,7 @@ class Clients:
             return
         for events in batches(history.since(header.revision + 1)):
             outcome, revision = Outcome(kv.Done(), events), events[-1].entry.mod_revision
-            self.hold(Uncommitted(position, header._replace(revision=revision), outcome, None, 0))
+            self.hold(position, header._replace(revision=revision), outcome, None, 0)
 
     def end_watches(self, error: Error) -> None:
         """End all watches. Their clients can begin new ones behind the last revision that they have seen."""

@@ -29,7 +29,7 @@ from aisexec.services.base.service import AnomalyError, Client, Context, Message
 from aisexec.services.data.kv import messages, records
 from aisexec.services.data.kv.calls import Call
 from aisexec.services.data.kv.catch_up import CatchUp, Copy, Expiry, Resumed
-from aisexec.services.data.kv.clients import Clients, Uncommitted
+from aisexec.services.data.kv.clients import Clients
 from aisexec.services.data.kv.long_requests import LongRequests
 from aisexec.services.data.kv.messages import EXPIRE, HAVE, HEAD, REVISION, SERIAL, SERVICE, Function
 from aisexec.services.data.kv.replica import Outcome, Replica
@@ -50,6 +50,7 @@ from aisexec_ipc.layouts.calls import BadMessageError
 
 _WORK: Final = frozenset({Function.WRITE, Function.READ, Function.RENEW, Function.EXPIRE})
 _WRITING: Final = frozenset({Function.WRITE, Function.EXPIRE})
+_WRITE, _READ, _EXPIRE = Function.WRITE, Function.READ, Function.EXPIRE  # faster than an enum's attributes
 
 
 class Phase(Enum):
@@ -200,7 +201,7 @@ class KeyValue(KeyValueSocket):
         if not self.context.quorate:
             raise RefusedError(Error.NO_QUORUM)
         if kv.may_write(request):
-            function = Function.WRITE
+            function = _WRITE
         else:
             function = Function.RENEW if isinstance(request, kv.Renew) else Function.READ
         self._clients.calls.add(caller, request, function, body)
@@ -287,7 +288,7 @@ class KeyValue(KeyValueSocket):
         assert durable.position == due
 
     def _on_work(self, function: Function, sender: int, reader: Reader) -> None:
-        if function is Function.EXPIRE:
+        if function is _EXPIRE:
             self._on_expire(*reader.fields(EXPIRE))
         else:
             self._on_call(function, sender, reader)
@@ -311,7 +312,7 @@ class KeyValue(KeyValueSocket):
                 self._catch_up.keep(reader.request(), self._durable.view_number)
             return
         self._prepare()
-        if function is Function.READ:
+        if function is _READ:
             if call is not None:
                 self._hold(self.replica.read(call.request), call, 0)
             return
@@ -336,9 +337,9 @@ class KeyValue(KeyValueSocket):
 
     def _hold(self, outcome: Outcome, call: Call | None, size: int) -> None:
         store, durable = self.replica.persistence.store, self._durable
-        position, term = durable.position, durable.view_number.ring_seq
+        term = durable.view_number.ring_seq
         header = tuple.__new__(Header, (store.cluster, self.context.nodeid, store.revision, term))
-        self._clients.hold(tuple.__new__(Uncommitted, (position, header, outcome, call, size)))
+        self._clients.hold(durable.position, header, outcome, call, size)
         self._clients.release(durable.stored)
 
     # ------------------------------------------------------------- ring changes

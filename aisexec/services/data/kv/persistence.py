@@ -79,11 +79,17 @@ class Persistence:
 
     def write(self, events: Sequence[Event], selections: Sequence[Selection], leases: Iterable[int]) -> None:
         """Write what a call has changed. The head follows at the end of the batch."""
-        if self._durable.journal is None:
+        journal = self._durable.journal
+        if journal is None:
             self._may_differ = True
             return
         for lease in leases:
             self._write_lease(lease)
+        if not selections:  # all events are puts, so nothing has to be looked up
+            for event in events:
+                entry = self._entries[event.entry.key] = event.entry
+                journal.put(KEY_PREFIX + entry.key, pack_entry(entry))
+            return
         if isinstance(events, BulkEvents):
             key = records.tombstone_key(self.store.revision)
             self._write_other(key, records.pack_tombstone(self.store.revision, selections))

@@ -12,7 +12,7 @@ from aisexec.services.data.kv.bulk_events import within
 from aisexec.services.data.kv.lease_timers import LeaseTimers
 from aisexec.services.data.kv.persistence import Persistence
 from aisexec.services.data.kv.store import Lease, Selection, Store
-from aisexec.services.data.kv.transactions import Transaction
+from aisexec.services.data.kv.transactions import Transaction, put_plainly
 from aisexec.services.durable.engine import Durable
 from aisexec.services.durable.view_change import EPOCH_RINGS, ViewNumber
 from aisexec_ipc import kv
@@ -82,6 +82,8 @@ class Replica:
         The commit of that position shows that no other partition had resumed when the call was applied.
         """
         store = self.persistence.store
+        if type(request) is kv.Put and (found := put_plainly(store, request)) is not None:
+            return self._finish(store, tuple.__new__(Outcome, (found, store.commit(), False)), ())
         leases: list[int] = []
         result: Result
         try:

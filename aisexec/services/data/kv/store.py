@@ -82,7 +82,7 @@ class Store:
             self._past[ring_seq, time] = calls
             if len(self._past) > PAST_VIEWS_MAX:
                 del self._past[next(iter(self._past))]
-        self.stamp = tuple.__new__(Stamp, (*view, calls + 1))
+        self.stamp = tuple.__new__(Stamp, (view[0], view[1], calls + 1))
 
     def follows_from(self, stamp: Stamp, revision: int) -> bool:
         """Return True if the history leads to this store from the one with that stamp and revision."""

@@ -181,6 +181,21 @@ class Transaction:
         return total, entries
 
 
+def put_plainly(store: Store, put: kv.Put, limits: Limits = LIMITS) -> Found | None:
+    """Carry out a put without options that fits even if its key is new. Return None for any other.
+
+    Such a put cannot be refused, so it needs no `Transaction`.
+    """
+    key, value, lease, wants_previous, keeps_value, keeps_lease = put
+    if wants_previous or keeps_value or keeps_lease or (lease and lease not in store.leases):
+        return None
+    entries = store.entries
+    if len(entries) >= limits.keys or entries.size + len(key) + len(value) > limits.size:
+        return None
+    has_previous = store.put(key, value, lease) is not None
+    return tuple.__new__(Found, (store.revision + 1, int(has_previous), ()))
+
+
 def work_of_read(store: Store, read: kv.Range) -> int:
     """Return the keys that a read handles. Copying one without its value counts twice."""
     count = 0 if read.count_only else store.count(read.key, read.end)

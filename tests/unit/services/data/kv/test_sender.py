@@ -6,7 +6,7 @@ import pytest
 
 from aisexec.services.base.service import Client
 from aisexec.services.data.kv import clients as clients_module
-from aisexec.services.data.kv.clients import Clients, Uncommitted
+from aisexec.services.data.kv.clients import Clients
 from aisexec.services.data.kv.messages import Function
 from aisexec.services.data.kv.replica import Outcome
 from aisexec.services.data.kv.sender import Sender
@@ -78,7 +78,7 @@ def test_long_reads_are_refused_until_earlier_answers_have_been_sent(store, monk
     context, clients, sender = queued([kv.Range(*ALL), kv.Range(*ALL), kv.Range(b"00001")])
     first = clients.calls.unsent.pop(1)
     found = kv.Found(1, KEYS, tuple(store.read(*ALL)))
-    clients.hold(Uncommitted(5, kv.Header(1, 1, 1, 1), Outcome(found), first, 0))
+    clients.hold(5, kv.Header(1, 1, 1, 1), Outcome(found), first, 0)
     sender.send_calls(store)
     assert context.multicast.call_count == 1
     refusal = Assembler().feed(context.event.call_args.args[1])

@@ -11,7 +11,7 @@ from aisexec.services.base.machine import Pace
 from aisexec.services.data.kv import entries, history, transfer
 from aisexec.services.data.kv.bulk_events import within
 from aisexec.services.data.kv.store import Lease, Stamp, Store
-from aisexec.services.data.kv.transactions import LIMITS, Transaction
+from aisexec.services.data.kv.transactions import LIMITS, Transaction, put_plainly
 from aisexec.services.data.kv.validation import validate
 from aisexec.services.data.kv.watches import Caller, Watches
 from aisexec_ipc import kv
@@ -35,6 +35,22 @@ def refusal(store, operation, limits=LIMITS):
     assert not store.commit()
     assert (store.revision, store.entries) == before
     return caught.value.error
+
+
+def test_plain_put_does_what_a_transaction_does():
+    draw, limits, plain = random.Random(1), LIMITS._replace(keys=4, size=20), 0
+    store, twin = Store(), Store()
+    store.leases[1], twin.leases[1] = Lease(5), Lease(5)
+    for _ in range(1000):
+        key, options = draw.choice(KEYS), (draw.random() < 0.1 for _ in range(3))
+        put = Put(key, draw.randbytes(draw.randrange(9)), draw.randrange(3), *options)
+        if draw.random() < 0.3:
+            assert call(store, Delete(key)) == call(twin, Delete(key))
+        elif (found := put_plainly(store, put, limits)) is not None:
+            plain += 1
+            assert found == Transaction(twin, limits, has_client=True).run(put)
+        assert (store.commit(), store.entries, store.leases) == (twin.commit(), twin.entries, twin.leases)
+    assert plain > 100
 
 
 @pytest.mark.tier("ci", from_seed=3)
