@@ -95,7 +95,7 @@ def test_journal_matches_the_queues_after_random_changes(seed):
         assert {one.key: content(one) for one, _ in load_queues(service.entries)} == there
         assert all(persistence.value_of(key) == value for key, value in service.entries.items())
     again = Persistence(SimpleNamespace(nodeid=1), restored := Table(), service, lambda: None)
-    again.load(service.entries)
+    list(again.load(dict(service.entries)))
     assert {one.key: content(one) for one in restored.queues.values()} == there
     assert all(again.value_of(key) == value for key, value in service.entries.items())
 
