@@ -10,6 +10,12 @@ def token_arrived(core: Core, frame: bytes, sender: str) -> bool:
 def may_wait_with(core: Core, frame: bytes) -> bool:
     """Return whether `frame` is the next token of a lightly loaded ring that parks it and lacks nothing."""
 
+def note_rotation(core: Core, frame: bytes) -> None:
+    """Make the messages deliverable that the token in `frame` shows to be safe, ahead of its visit.
+
+    Do nothing unless `frame` is the next token of an operational ring.
+    """
+
 def send_early(core: Core, frame: bytes, reserve: int) -> bool:
     """Number and multicast all queued packets while the token in `frame` is delayed for more messages.
 

@@ -188,6 +188,13 @@ def may_wait_with(CoreState core not None, bytes frame not None):
             and token.backlog <= LIGHT_LOAD * len(core.memb))
 
 
+def note_rotation(CoreState core not None, bytes frame not None):
+    cdef const OrfTokenHead *token = <const OrfTokenHead *>PyBytes_AS_STRING(frame)
+    if core.state is OPERATIONAL and is_token(frame) and _classify(core, token) == DUE:
+        _note_rotation(core, token)
+        core.delivery_due = True
+
+
 def send_early(CoreState core not None, bytes frame not None, Py_ssize_t reserve):
     cdef const OrfTokenHead *token
     cdef FlowControl flow = core.flow
@@ -272,8 +279,8 @@ cdef int _visit(CoreState core, bytes frame, const OrfTokenHead *came) except -1
     cdef list behind
     cdef Visit visit
 
-    if not recovers and not core.token_reclaimed:
-        core.rotation_began_at = core.last_token_at
+    if not recovers:
+        _note_rotation(core, came)
     core.token_reclaimed = False
     core.note_running()
     _notice_idleness(core, came.seq)
@@ -373,17 +380,28 @@ cdef bint _can_deliver_all(CoreState core, uint32_t seq) except -1:
     return not waiting or len(core.regular_q.ordered(core.my_high_delivered, seq, True, core.safe_aru)) == waiting
 
 
-cdef int _release(CoreState core, SortQueue queue, uint32_t token_aru) except -1:
-    """Drop the frames that all members have: those covered by the aru at two consecutive visits.
+cdef int _note_rotation(CoreState core, const OrfTokenHead *came) except -1:
+    """Record what the token's return proves: that all members were there, and which messages are safe.
 
-    The same condition makes a message eligible for safe delivery.
+    A member that lacks a message lowers the aru, and cannot raise it before its next visit. So all members
+    have the messages that the aru covered both when this node forwarded the token and now.
     """
-    cdef uint32_t everywhere = earlier(token_aru, core.my_last_aru)
-    cdef uint32_t release_to, released
-    if lt(core.safe_aru, everywhere):
-        core.safe_aru = everywhere
-    release_to = earlier(everywhere, core.my_high_delivered)
-    released = core.last_released
+    cdef bytes forwarded = core.last_token_frame
+    cdef uint32_t everywhere
+    if core.token_reclaimed:
+        return 0  # it has not left this node
+    core.rotation_began_at = core.last_token_at
+    if is_token(forwarded):
+        everywhere = earlier(came.aru, (<const OrfTokenHead *>PyBytes_AS_STRING(forwarded)).aru)
+        if lt(core.safe_aru, everywhere):
+            core.safe_aru = everywhere
+    return 0
+
+
+cdef int _release(CoreState core, SortQueue queue, uint32_t token_aru) except -1:
+    """Drop the delivered frames that the arriving token's aru has covered at two consecutive visits."""
+    cdef uint32_t release_to = earlier(earlier(token_aru, core.my_last_aru), core.my_high_delivered)
+    cdef uint32_t released = core.last_released
     if lt(released, release_to):
         queue.release(<uint32_t>(released + 1), release_to)
         core.last_released = release_to

@@ -2,6 +2,7 @@
 """Runs the ordinary turns of the event loop (see _turn.pyi)."""
 
 from libc.math cimport INFINITY
+from libc.stdint cimport uint32_t
 
 from aisexec.diagnostics._timing cimport Timing
 from aisexec.turn._clients cimport Clients
@@ -12,6 +13,7 @@ from aisexec.node._state cimport NodeState
 from aisexec.totem._reception cimport deliver_due, receive_frames, contains_token
 from aisexec.totem._state cimport CoreState
 from aisexec.totem._visit cimport is_for_us_alone
+from aisexec.totem._wire cimport lt
 from aisexec_ipc._event_batch cimport EventBatch
 from aisexec_ipc._histogram cimport Histogram
 
@@ -22,7 +24,7 @@ from aisexec.turn.slow_readers import BEHIND
 from aisexec.turn.starvation import CHECK_INTERVAL
 from aisexec.net.limits import TURN_MAX, TURN_WAIT
 from aisexec.node.effects import Respond
-from aisexec.totem._visit import may_wait_with, send_early
+from aisexec.totem._visit import may_wait_with, note_rotation, send_early
 from aisexec.totem.core import State
 from aisexec.totem.types import Broadcast, Broadcasts, Unicast
 
@@ -270,6 +272,11 @@ cdef class Turn:
         if self.place or not 0 < last <= _single_max or not contains_token(self.frames[last:]):
             return True
         self.place = receive_frames(self.core, self.frames[:last], 0, now)
+        return self.deliver()
+
+    cdef bint deliver(self) except -1:
+        """Deliver the messages that are due, and notify the clients. Return False if other effects are pending.
+        """
         if not self.send():
             return False
         if self.core.delivery_due:
@@ -333,21 +340,34 @@ cdef class Turn:
         Return False if other effects are pending.
         """
         cdef double until = now + _waits_max / len(self.core.memb)
+        cdef bytes token
         if not self.deliver_before_token(now):
             return False
         if self.place != len(self.frames) - 1 or self.core.sent_early or self.core.token_callback_wanted:
             return True
+        token = (<tuple>self.frames[self.place])[0]
+        if self.awaits_own_message():
+            self.core.now = now
+            note_rotation(self.core, token)
+            if not self.deliver():
+                return False
         self.write_journal()
         if now - self.answered_at < _client_wait:
             if not self.has_message():
                 self.wait_for_client(min(until, self.answered_at + _client_wait))
             if self.has_message() and self.place == len(self.frames) - 1:
-                self.hold((<tuple>self.frames[self.place])[0], self.environment.now())
+                self.extend_visit(token, self.environment.now())
                 self.requests_at_last_visit = self.clients.requests.taken
                 return True
         if now - self.written_at < _disk_wait and not self.has_message() and self.polling.is_disk_awaited():
             self.wait_for_disk(min(until, self.written_at + _disk_wait))
         return True
+
+    cdef bint awaits_own_message(self) except -1:
+        """Return whether this node's last message is undelivered, as it is until a rotation has made it safe."""
+        cdef CoreState core = self.core
+        return (core.my_high_delivered != core.my_high_seq and core.last_sent_seq >= 0
+                and lt(core.my_high_delivered, <uint32_t>core.last_sent_seq))
 
     cdef bint has_message(self) except -1:
         return bool(self.core.send_queue or self.core.staging.staged)
@@ -398,7 +418,8 @@ cdef class Turn:
         """Take the clients' requests, so that they are sent with the token that has just arrived."""
         self.timing.token_came(now)
         self.core.expects_message = False
-        self.may_linger = ((now - self.written_at < _disk_in_use or now - self.answered_at < _client_wait)
+        self.may_linger = ((now - self.written_at < _disk_in_use or now - self.answered_at < _client_wait
+                            or self.awaits_own_message())
                            and may_wait_with(self.core, (<tuple>self.frames[len(self.frames) - 1])[0]))
         if self.may_linger:
             self.core.token_held = False  # a new message need not request it
@@ -415,11 +436,17 @@ cdef class Turn:
             self.take_requests(now)
         if self.core.wide:
             self.let_callers_run(now)
-        if len(self.frames) == 1 and self.core.staging.may_cancel():
-            self.wait_for_tentative((<tuple>self.frames[0])[0], now)
-        if len(self.frames) == 1 and (self.core.send_queue or self.core.staging.staged):
-            self.hold((<tuple>self.frames[0])[0], now)
+        if len(self.frames) == 1:
+            self.extend_visit((<tuple>self.frames[0])[0], now)
         self.requests_at_last_visit = self.clients.requests.taken
+        return 0
+
+    cdef int extend_visit(self, bytes token, double now) except -1:
+        """Keep the token for a client that is likely to cancel its message, or to follow it with another."""
+        if self.core.staging.may_cancel():
+            self.wait_for_tentative(token, now)
+        if self.has_message():
+            self.hold(token, now)
         return 0
 
     cdef int let_callers_run(self, double now) except -1:

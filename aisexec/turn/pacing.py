@@ -12,7 +12,9 @@ and no other node has anything to send (`turn._token_hold`).
 
 Expected messages: on a lightly loaded ring, a node that has nothing to send keeps the token if a commit waits
 for its disk, or if it has just answered a client. Passing it on would cost a rotation and a HOLD CANCEL.
-Waits that are in vain back off, so a slow disk or client soon delays nothing (`Turn.linger`).
+If the token shows that the node's own message is safe, that message is delivered first, so that the client's
+next call leaves with the same token. Waits that are in vain back off, so a slow disk or client soon delays
+nothing (`Turn.linger`).
 """
 
 from __future__ import annotations

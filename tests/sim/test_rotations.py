@@ -40,7 +40,7 @@ def rotations_per_call(cluster, request, think):
     [
         (kv.Put(b"key", b"value"), 0.0002, 2.5),
         (kv.Put(b"key", b"value"), 0.03, 4.5),
-        (kv.Range(b"key"), 0.0002, 3.5),
+        (kv.Range(b"key"), 0.0002, 2.0),
         (kv.Range(b"key"), 0.03, 3.5),
     ],
     ids=["writes", "occasional-writes", "reads", "occasional-reads"],

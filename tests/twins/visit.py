@@ -63,7 +63,7 @@ def token_arrived(core: Core, frame: bytes, sender: str) -> bool:
         core.anomaly("seq_range", sender, detail)
         return False
     if core.state is State.OPERATIONAL and not core.token_reclaimed:
-        core.rotation_began_at = core.last_token_at
+        _note_rotation(core, token)
     was_reclaimed, core.token_reclaimed = core.token_reclaimed, False
     core.note_running()
     _notice_idleness(core, token.seq)
@@ -189,15 +189,19 @@ def _count_parking(core: Core, visit: Visit) -> int:
     return 1 if count >= len(core.memb) and core.hold_cancels else count + 1
 
 
-def _release(core: Core, token_aru: int) -> None:
-    """Drop the frames that all members have: those covered by the aru at two consecutive visits.
+def _note_rotation(core: Core, token: wire.OrfToken) -> None:
+    """Count the messages as safe that the aru covered both when the token left this node and now."""
+    core.rotation_began_at = core.last_token_at
+    forwarded = core.last_token_frame
+    if forwarded and forwarded[3] == wire.FrameType.ORF_TOKEN:
+        everywhere = earlier(token.aru, wire.read_orf_token(forwarded).aru)
+        if lt(core.safe_aru, everywhere):
+            core.safe_aru = everywhere
 
-    The same condition makes a message eligible for safe delivery.
-    """
-    everywhere = earlier(token_aru, core.my_last_aru)
-    if lt(core.safe_aru, everywhere):
-        core.safe_aru = everywhere
-    release_to = earlier(everywhere, core.my_high_delivered)
+
+def _release(core: Core, token_aru: int) -> None:
+    """Drop the delivered frames that the arriving token's aru has covered at two consecutive visits."""
+    release_to = earlier(earlier(token_aru, core.my_last_aru), core.my_high_delivered)
     if lt(core.last_released, release_to):
         core.regular_q.release(following(core.last_released), release_to)
         core.last_released = release_to

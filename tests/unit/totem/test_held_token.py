@@ -8,6 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from aisexec.totem import wire
+from aisexec.totem._visit import note_rotation
 from aisexec.totem.settings import Settings
 from aisexec.totem.stack import Totem
 from aisexec.totem.types import Unicast
@@ -135,6 +136,58 @@ def test_message_sent_with_a_reclaimed_token_is_not_safe_before_all_have_it(park
         assert ring.delivered_at(b"safe %d" % number) == []
     ring.deaf = set()
     ring.run_until(lambda: ring.delivered_at(b"safe 2") == list(NODES))
+
+
+def next_is_token_for(ring: Ring, node: int) -> bool:
+    to, frame = ring.flights[0] if ring.flights else (0, b"")
+    return to == node and frame[3] == wire.FrameType.ORF_TOKEN
+
+
+def rotate(ring: Ring, node: int) -> None:
+    """Run until the token is about to arrive at `node`, and has left every other member since."""
+    ring.run_until(lambda: next_is_token_for(ring, NODES[node % len(NODES)]))
+    ring.run_until(lambda: next_is_token_for(ring, node))
+
+
+@pytest.mark.parametrize("aisexec_members", [True, False])
+@pytest.mark.parametrize("deaf", [set(), {2}, {3}])
+def test_sender_delivers_a_safe_message_after_one_rotation(aisexec_members: bool, deaf: set[int]) -> None:
+    ring = Ring(aisexec_members=aisexec_members)
+    ring.deaf = deaf
+    ring.send(1, b"safe", safe=True)
+    ring.run_until(lambda: ring.nodes[1].core.my_high_seq != ring.nodes[1].core.my_high_delivered)
+    rotate(ring, 1)
+    assert ring.delivered_at(b"safe") == []
+    ring.step()
+    assert ring.delivered_at(b"safe") == ([] if deaf else [1])
+
+
+def test_aru_that_was_raised_during_the_rotation_makes_nothing_safe() -> None:
+    """Node 2 lacks a message, but does not show it, because node 3 has lowered the aru even further."""
+    ring = Ring()
+    ring.deaf = {3}
+    ring.send(1, b"first")
+    rotate(ring, 1)
+    ring.deaf = {2}
+    ring.send(1, b"safe", safe=True)
+    core = ring.nodes[1].core
+    ring.nodes[3].receive([(core.regular_q.get(core.my_high_seq), "sender")], ring.now)
+    rotate(ring, 1)
+    assert wire.read_orf_token(ring.flights[0][1]).aru == core.my_high_seq
+    ring.step()
+    assert ring.delivered_at(b"safe") == []
+
+
+def test_only_the_next_token_makes_a_message_safe_ahead_of_its_visit() -> None:
+    ring = Ring()
+    ring.send(1, b"safe", safe=True)
+    rotate(ring, 1)
+    sender = ring.nodes[1]
+    for token, delivered_at in ((sender.core.last_token_frame, []), (ring.flights[0][1], [1])):
+        note_rotation(sender.core, token)
+        sender.deliver()
+        assert ring.delivered_at(b"safe") == delivered_at
+    assert sender.core.rotation_began_at == sender.core.last_token_at
 
 
 def test_hold_cancel_does_not_retransmit_a_reclaimed_token() -> None:

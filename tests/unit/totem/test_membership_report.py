@@ -121,7 +121,7 @@ def test_own_process_pause_is_reported() -> None:
 
 def test_forced_ring_with_unchanged_members_is_reported() -> None:
     report = running(1, 2)
-    report.on_forced()
+    report.on_forced(Trigger.FORCED)
     report.on_ring_lost(Trigger.TOKEN_LOST, 20.0, 0.5, 20.0)
     text = reform(report, (1, 2), (), 20.0)
     assert "; members unchanged; 0.030 s without service since an operator asked for a new ring" in text

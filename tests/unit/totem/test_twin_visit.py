@@ -284,7 +284,7 @@ def test_safe_message_sent_early_is_not_delivered_early() -> None:
     assert member.totem.send_early(member.token(1), 4, 1.0)
     member.totem.deliver()
     assert member.upper.delivered == []
-    for number, seq in ((1, 0), (3, 1), (5, 1)):
+    for number, seq in ((1, 0), (3, 1)):
         assert member.upper.delivered == []
         member.totem.receive([(member.token(number, seq), "sender")], 1.0)
     assert member.upper.delivered == [bytes(10)]
