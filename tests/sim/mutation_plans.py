@@ -547,11 +547,11 @@ heal 3.2
 0.297713 use 3 13 msg
 0.407928 msg.send 3 13 one 1 20 0
 0.495669 partition 3/1,2 0.7
-1.095536 msg.send 1 11 one 4 40000 0
-1.332039 msg.send 2 12 one 4 20 0
-1.432465 loss 1 0.25
+1.095536 msg.send 1 11 one 4 20000 0
+1.332039 msg.send 2 12 one 8 20 0
+1.402000 loss 1 0.25
 1.524187 msg.send 3 13 one 1 20 0
-1.775981 partition 2/1,3 0.4
+1.750000 partition 2/1,3 0.4
 """
 """The ring breaks just as node 3 receives its last missing message, while one of its own is queued.
 
