@@ -78,13 +78,21 @@ void ais_owned_remove(void *owner);
 
 struct ais_connection;
 
-/* Connect to a service ("ckpt", ...) of the daemon in this network namespace. Errors:
+/* Connect to a service ("ckpt", ...) of the daemon that ais_socket_directory() selects. Errors:
  * - `absent`: no daemon is running (TRY_AGAIN in the specification and OpenAIS, LIBRARY in libcpg)
  * - TRY_AGAIN: the daemon is forming its first membership
  * - ACCESS: this user may not connect
  * - NOT_SUPPORTED: the daemon has no such service
  * - NO_RESOURCES: out of descriptors or memory */
 SaAisErrorT ais_connect(struct ais_connection **connection, const char *service, SaAisErrorT absent);
+
+/* Return the value of AISEXEC_SOCKET_DIR, or "" for the daemon in this network namespace. A setuid or setgid
+ * program ignores the variable, so that its caller cannot make it trust another daemon. */
+const char *ais_socket_directory(void);
+
+/* Like ais_connect(), with an earlier result of ais_socket_directory(). */
+SaAisErrorT ais_connect_in(struct ais_connection **connection, const char *directory, const char *service,
+                           SaAisErrorT absent);
 
 /* ais_shut() makes the calls and dispatches of other threads return BAD_HANDLE. ais_disconnect() frees the
  * connection; call it from the object's destroy(), when no thread uses the connection any more. */

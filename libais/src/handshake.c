@@ -1,4 +1,4 @@
-/* Connecting to the daemon: open its abstract socket, exchange one request and response, and map three
+/* Connecting to the daemon: open its socket, exchange one request and response, and map three
  * rings. */
 #define _GNU_SOURCE
 #include "connection.h"
@@ -63,13 +63,36 @@ static int dial_path(int fd, const char *service)
     return -1;
 }
 
-static SaAisErrorT open_socket(int *fd, const char *service, SaAisErrorT absent)
+const char *ais_socket_directory(void)
+{
+    const char *directory = secure_getenv("AISEXEC_SOCKET_DIR");
+
+    return directory != NULL ? directory : "";
+}
+
+/* Try no other address after a failure: a test must never reach the machine's daemon. */
+static SaAisErrorT dial_in(int fd, const char *directory, const char *service, SaAisErrorT absent)
+{
+    struct sockaddr_un address = {.sun_family = AF_UNIX};
+    int length = snprintf(address.sun_path, sizeof address.sun_path, "%s/%s", directory, service);
+
+    if (length < 0 || (size_t)length >= sizeof address.sun_path)
+        return SA_AIS_ERR_LIBRARY;
+    if (dial(fd, &address) == 0)
+        return SA_AIS_OK;
+    /* A daemon removes its sockets when it stops. */
+    return errno == ECONNREFUSED || errno == ENOENT ? absent : error_from_errno(errno);
+}
+
+static SaAisErrorT open_socket(int *fd, const char *directory, const char *service, SaAisErrorT absent)
 {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
 
     *fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (*fd < 0)
         return error_from_errno(errno);
+    if (*directory != 0)
+        return dial_in(*fd, directory, service, absent);
     /* The name is padded with NULs to the full length, and the padding is part of the address. */
     strncpy(address.sun_path + 1, service, sizeof address.sun_path - 2);
     if (dial_path(*fd, service) == 0 || dial(*fd, &address) == 0)
@@ -136,12 +159,18 @@ static SaAisErrorT handshake(struct ais_connection *c, struct connect_response *
 
 SaAisErrorT ais_connect(struct ais_connection **connection, const char *service, SaAisErrorT absent)
 {
+    return ais_connect_in(connection, ais_socket_directory(), service, absent);
+}
+
+SaAisErrorT ais_connect_in(struct ais_connection **connection, const char *directory, const char *service,
+                           SaAisErrorT absent)
+{
     struct ais_connection *c = calloc(1, sizeof *c);
     struct connect_response *response = malloc(sizeof *response);
     SaAisErrorT result = SA_AIS_ERR_NO_MEMORY;
 
     if (c != NULL && response != NULL) {
-        result = open_socket(&c->fd, service, absent);
+        result = open_socket(&c->fd, directory, service, absent);
         if (result == SA_AIS_OK)
             result = handshake(c, response);
         if (result != SA_AIS_OK) {

@@ -1,5 +1,6 @@
 #include "waiting.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -13,6 +14,7 @@ void ais_waiting_init(struct ais_waiting *waiting, const char *service)
 {
     pthread_mutex_init(&waiting->lock, NULL);
     waiting->service = service;
+    snprintf(waiting->directory, sizeof waiting->directory, "%s", ais_socket_directory());
     waiting->calls = NULL;
     waiting->shut = 0;
 }
@@ -37,7 +39,7 @@ static SaAisErrorT add_connection(struct ais_waiting *waiting, struct ais_waitin
 
     if (call == NULL)
         return SA_AIS_ERR_NO_MEMORY;
-    result = ais_connect(&call->connection, waiting->service, SA_AIS_ERR_TRY_AGAIN);
+    result = ais_connect_in(&call->connection, waiting->directory, waiting->service, SA_AIS_ERR_TRY_AGAIN);
     if (result != SA_AIS_OK) {
         free(call);
         return result;

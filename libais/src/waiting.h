@@ -3,12 +3,16 @@
 #define AIS_WAITING_H
 
 #include <pthread.h>
+#include <sys/un.h>
 
 #include "client.h"
 
 struct ais_waiting {
     pthread_mutex_t lock; /* protects the fields below */
     const char *service;
+    /* The handle's socket directory, which the environment may no longer name. A truncated one is still too
+     * long for an address. */
+    char directory[sizeof(struct sockaddr_un)];
     struct ais_waiting_call *calls; /* the connections, kept for reuse */
     int shut;
 };

@@ -74,7 +74,8 @@ def test_clients_connect_from_containers(new_cluster: NewCluster) -> None:
     cluster.start()
     assert echo(client, "after") == ["1", "after"], "the mount must outlast a restart of the daemon"
 
-    assert node.run(container(node, C_CLIENT, own_network=False), START_TIMEOUT).split() == ["1"]
+    for own_network in False, True:
+        assert node.run(container(node, C_CLIENT, own_network=own_network), START_TIMEOUT).split() == ["1"]
 
     connect = "from libais import lck; lck.Handle(retry_for=5)"
     without_shm = node.popen(container(node, connect, own_shm=True), stderr=subprocess.STDOUT)
