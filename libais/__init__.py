@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from aisexec_ipc.misuse import MisuseWarning
 from libais.errors import CsError, CsException, NoQuorumError
 
 if TYPE_CHECKING:
@@ -32,6 +33,7 @@ __all__ = [
     "JobLostError",
     "LockLostError",
     "Loss",
+    "MisuseWarning",
     "NoQuorumError",
     "aconnect",
     "connect",

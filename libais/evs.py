@@ -39,6 +39,7 @@ from aisexec_ipc.layouts.evs import (
     unpack_membership,
 )
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
+from aisexec_ipc.misuse import misleading
 from aisexec_ipc.waiting import Waiter
 from libais._common.buffers import flatten, total_size
 from libais._common.multicast import MulticastHandle
@@ -91,6 +92,7 @@ class ConfigChange:
     joined: tuple[int, ...]
 
 
+@misleading(length="len(membership.members)")
 class Membership(NamedTuple):
     """The local node id and the members of the current configuration."""
 

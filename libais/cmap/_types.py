@@ -6,6 +6,7 @@ import struct
 from typing import TYPE_CHECKING
 
 from aisexec_ipc.layouts.cmap import NUMBER_FORMATS, TrackEvent, ValueType
+from aisexec_ipc.misuse import misleading
 from aisexec_ipc.structure import NamedTuple
 from libais._common.records import record
 
@@ -39,6 +40,7 @@ class Entry(NamedTuple):
 
 
 @record
+@misleading(length="len(value.plain)")
 class Value(NamedTuple):
     """A cmap value with its type.
 
