@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import math
 import time
 from collections.abc import Iterable
 from typing import Final, SupportsInt
@@ -19,6 +18,7 @@ from libais.connection.kv_pause import TtlCheck
 from libais.connection.kv_watches import Watch
 from libais.connection.session import RETRY_PAUSE, H, Link, R, Session
 from libais.errors import LibraryError, TimedOutError, TryAgainError
+from libais.kv import _expiry
 from libais.kv._errors import describe, error_of, unanswered
 from libais.kv._operations import (
     Data,
@@ -98,13 +98,13 @@ class KeyValue(Operations):
 
         renew: renew it in the background until it is revoked or lost, or the connection is closed.
         Such a lease causes a `libais.kv.ShortLeaseWarning` if the loss of another node can outlast it.
+        For a key that expires after a fixed time, use `put` with a `ttl`.
         """
-        if not 0 < ttl <= kv.TTL_MAX:
-            raise ValueError(f"the ttl is {ttl}; it must be above 0 and at most {kv.TTL_MAX} seconds")
+        seconds = _expiry.whole_seconds(ttl)
         if renew:
-            self._ttls.check(math.ceil(ttl))
+            self._ttls.check(seconds)
         sent = time.monotonic()
-        granted = self.call(kv.Grant(math.ceil(ttl)), timeout).result
+        granted = self.call(kv.Grant(seconds), timeout).result
         assert isinstance(granted, kv.Lease)
         lease = Lease(self, self._background, granted, sent)
         if time.monotonic() - sent > granted.ttl / RENEWALS_PER_TTL:
@@ -151,10 +151,19 @@ class KeyValue(Operations):
         return found(await self.acall(request, timeout))
 
     async def aput(
-        self, key: Data, value: Data, *, lease: SupportsInt = 0, timeout: float | None = None
+        self,
+        key: Data,
+        value: Data,
+        *,
+        lease: SupportsInt = 0,
+        ttl: float | None = None,
+        timeout: float | None = None,
     ) -> int:
         """See `put`."""
-        return (await self.acall(put_request(key, value, lease), timeout)).header.revision
+        request = put_request(key, value, lease)
+        if ttl is not None:
+            return await _expiry.arun(_expiry.put_steps(request, ttl, self._timeout(timeout)), self.acall)
+        return (await self.acall(request, timeout)).header.revision
 
     async def adelete(
         self, key: Data, *, prefix: bool = False, end: Data | None = None, timeout: float | None = None

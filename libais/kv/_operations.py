@@ -7,6 +7,7 @@ from typing import Any, SupportsInt, TypeAlias
 
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Answer, Branch, Compare, Entry, Found, Operation, Relation, Request, Target
+from libais.kv import _expiry
 
 Data: TypeAlias = "str | bytes | bytearray | memoryview"
 """A key or a value.  Text is encoded as UTF-8."""
@@ -97,6 +98,10 @@ class Operations:
         """Make any request of `aisexec_ipc.kv` except Watch.  A Failure is raised as an exception."""
         raise NotImplementedError
 
+    def _timeout(self, timeout: float | None) -> float | None:
+        """Return the seconds for which a call with this argument may take."""
+        return timeout
+
     def get(self, key: Data, *, revision: int = 0, timeout: float | None = None) -> Entry | None:
         """Return a key with its value, or None.  With `revision`, return it as it was then."""
         entries = found(self.call(kv.Range(as_bytes(key), revision=revision), timeout)).entries
@@ -119,9 +124,24 @@ class Operations:
         request = kv.Range(*key_range(key, end is None, end), limit, revision, keys_only)
         return found(self.call(request, timeout))
 
-    def put(self, key: Data, value: Data, *, lease: SupportsInt = 0, timeout: float | None = None) -> int:
-        """Write a key, and return the new revision.  With a lease, the key is deleted when that ends."""
-        return self.call(put_request(key, value, lease), timeout).header.revision
+    def put(
+        self,
+        key: Data,
+        value: Data,
+        *,
+        lease: SupportsInt = 0,
+        ttl: float | None = None,
+        timeout: float | None = None,
+    ) -> int:
+        """Write a key, and return the new revision.  Without `lease` and `ttl`, the key does not expire.
+
+        lease: the key is deleted when this lease ends.  A lease that is being renewed does not expire.
+        ttl: the key is deleted after these seconds, rounded up and at least 2.  It gets a lease of its own.
+        """
+        request = put_request(key, value, lease)
+        if ttl is not None:
+            return _expiry.run(_expiry.put_steps(request, ttl, self._timeout(timeout)), self.call)
+        return self.call(request, timeout).header.revision
 
     def delete(
         self, key: Data, *, prefix: bool = False, end: Data | None = None, timeout: float | None = None

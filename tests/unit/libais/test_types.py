@@ -18,7 +18,7 @@ with libais.connect() as cluster:
 
 async def main() -> int:
     async with libais.aconnect() as cluster, cluster.lock("a") as lock:
-        return lock.number
+        return lock.number + await cluster.kv.aput("a", "b", ttl=3)
 """
 
 

@@ -1,0 +1,85 @@
+"""`put` with a `ttl`, on a real node."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+import libais
+from aisexec_ipc import kv as wire
+from aisexec_tools.testing import dev_node
+from libais import kv
+from tests.harness.wait import wait_until
+
+TIMEOUT = 60.0
+LONG = 3600
+
+
+@pytest.fixture(scope="module")
+def node():
+    with dev_node() as started:
+        yield started
+
+
+@pytest.fixture
+def store(node):
+    with node.selected(), libais.connect(timeout=TIMEOUT) as cluster:
+        for lease in leases(cluster.kv):
+            cluster.kv.call(wire.Revoke(lease))
+        yield cluster.kv
+
+
+def leases(store):
+    return set(store.call(wire.ListLeases()).result.leases)
+
+
+def test_key_expires_unless_a_later_put_replaces_its_ttl(store):
+    for key, later in ("kept", None), ("extended", LONG):
+        store.put(key, "old", ttl=2)
+        store.put(key, "new", ttl=later)
+    revision = store.put("short", "v", ttl=1.5)
+    assert store.get("short", revision=revision).mod_revision == revision
+    wait_until(lambda: store.get("short") is None, TIMEOUT, "the key has expired")
+    assert [store.get(key).value for key in ("kept", "extended")] == [b"new", b"new"]
+
+
+def test_refreshed_key_keeps_one_lease(store):
+    with kv.Handle() as handle:
+        for _ in range(3):
+            store.put("k", "1", ttl=LONG)
+            handle.put("k", "2", ttl=LONG)
+
+    async def race():
+        await asyncio.gather(*(store.aput("k", "3", ttl=LONG + 0.5) for _ in range(20)))
+
+    asyncio.run(race())
+    entry = store.get("k")
+    assert (entry.value, leases(store)) == (b"3", {entry.lease})
+    assert store.call(wire.TimeToLive(entry.lease)).result.granted == LONG + 1
+
+
+def test_lease_that_is_not_only_the_keys_own_stays(store):
+    with store.lease(LONG) as lease:
+        store.put("k", "1", lease=lease)
+        store.put("k", "2", ttl=LONG)
+        store.put("other", "3", lease=store.get("k").lease)
+        store.put("k", "4", ttl=LONG)
+        assert leases(store) == {lease.id, store.get("other").lease, store.get("k").lease}
+
+
+@pytest.mark.parametrize(
+    ("key", "options", "text"),
+    [
+        ("k", {"ttl": 0}, "above 0"),
+        ("k", {"ttl": float("nan")}, "above 0"),
+        ("k", {"ttl": LONG, "lease": 7}, "either ttl or lease"),
+        ("", {"ttl": LONG}, "must not be empty"),
+    ],
+)
+def test_refused_put_leaves_no_lease(store, key, options, text):
+    with pytest.raises(ValueError, match=text):
+        store.put(key, "v", **options)
+    with pytest.raises(ValueError, match=text):
+        asyncio.run(store.aput(key, "v", **options))
+    assert not leases(store)
