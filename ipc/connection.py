@@ -85,6 +85,11 @@ class Connection(Channel):
         return self._closed and not self._foreign
 
     @property
+    def is_inherited(self) -> bool:
+        """True in a forked child of the process that has connected."""
+        return self._foreign
+
+    @property
     def has_unanswered(self) -> bool:
         """True while a call waits for its response, or the response to an interrupted call is unread."""
         return self._unanswered > 0

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+import os
 import time
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
@@ -32,6 +33,9 @@ class Expired(BaseException):
         self.deadline = deadline
         self.directory = socket_directory()
         """Selects the daemon that the call was waiting for."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self.deadline,), vars(self)
 
 
 class Deadline:
@@ -59,6 +63,10 @@ class Deadline:
         self._at = math.inf  # a task that was created in the context may outlive it
         current.reset(self._token)
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Copy this as a deadline that has passed, because its `with` block cannot be copied."""
+        return Deadline, (0.0,)
+
     def cancel(self) -> None:
         """Make the deadline expire at its next check.  Any thread may call this."""
         if not self._has_expired:
@@ -81,6 +89,9 @@ class Deadline:
 
 current: Final[ContextVar[Deadline | None]] = ContextVar("deadline", default=None)
 """The innermost deadline of this thread or task."""
+
+# The worker of a process pool never leaves the block in which it was forked, so all its calls would expire.
+os.register_at_fork(after_in_child=lambda: current.set(None))
 
 
 def check() -> None:

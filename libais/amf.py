@@ -212,6 +212,7 @@ class Component:
             yield Role(Order(AmfNotice.CSI_SET, 0, HaState.ACTIVE))
             return
         while True:
+            self._handle._check_owner("roles")
             order = self._orders.get()
             if isinstance(order, CsException):
                 raise order

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import copyreg
 import errno
+from typing import Any
 
 from aisexec_ipc.errors import CsError, SaAisError, from_errno, strerror
 
 __all__ = ["CsError", "CsException", "SaAisError", "error_class", "from_os_error", "strerror"]
+
+FORKED = "it was opened by the parent process: connect again after fork"
+"""The advice for an object that a forked child has inherited."""
 
 
 class CsException(Exception):
@@ -28,6 +33,10 @@ class CsException(Exception):
         self.what = what
         advice = f" - {self.advice}" if self.advice else ""
         super().__init__(f"{what}: {strerror(self.code)} ({int(self.code)}){advice}")
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Pickle and copy without `__init__`, which would take the whole message for the call's name."""
+        return copyreg.__newobj__, (type(self),), {**vars(self), "args": self.args}  # type: ignore[attr-defined]
 
 
 _CLASSES: dict[int, type[CsException]] = {}
@@ -209,11 +218,27 @@ _BUILTINS: dict[type[CsException], type[Exception]] = {
 _WITH_BUILTIN: dict[type[CsException], type[CsException]] = {}
 
 
+class _WithBuiltin(type):
+    """The type of a class that adds a built-in base.  Pickle cannot find such a class by its name."""
+
+
 def _class_with_builtin(kind: type[CsException]) -> type[CsException]:
-    for base, builtin in _BUILTINS.items():
-        if issubclass(kind, base) and not issubclass(kind, builtin):
-            return type(kind.__name__, (kind, builtin), {"__module__": kind.__module__})
-    return kind
+    """Return the class of `with_builtin`.  Pickles name this function."""
+    if kind not in _WITH_BUILTIN:
+        made: Any = kind
+        for base, builtin in _BUILTINS.items():
+            if issubclass(kind, base) and not issubclass(kind, builtin):
+                made = _WithBuiltin(kind.__name__, (kind, builtin), {"__module__": kind.__module__})
+                break
+        _WITH_BUILTIN.setdefault(kind, made)  # another thread may have been faster
+    return _WITH_BUILTIN[kind]
+
+
+def _reduce_class(made: type) -> tuple[Any, ...]:
+    return _class_with_builtin, made.__bases__[:1]
+
+
+copyreg.pickle(_WithBuiltin, _reduce_class)
 
 
 def with_builtin(error: CsException, what: str | None = None) -> CsException:
@@ -222,9 +247,9 @@ def with_builtin(error: CsException, what: str | None = None) -> CsException:
     The released classes cannot have these bases, because `except OSError` would begin to catch them.
     what: replaces the name of the call.
     """
-    if (kind := type(error)) not in _WITH_BUILTIN:
-        _WITH_BUILTIN[kind] = _class_with_builtin(kind)
-    copy = _WITH_BUILTIN[kind](what or error.what, code=error.code, advice=error.advice)
+    kind = _class_with_builtin(type(error))
+    copy = kind.__new__(kind)
+    vars(copy).update(vars(error), what=what or error.what)
     copy.args = (f"{copy.what}: {copy.advice}" if copy.advice else copy.what,)
     return copy
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import functools
+import os
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
@@ -18,16 +19,18 @@ class CallThread:
 
     def __init__(self) -> None:
         self._executor: ThreadPoolExecutor | None = None
+        self._pid = 0
+        """The process that has the executor's thread.  In a forked child, the executor would run no call."""
 
     def submit(self, call: Callable[[], T]) -> Future[T]:
         """Queue a call, and start the thread on first use."""
-        if self._executor is None:
-            self._executor = ThreadPoolExecutor(1, "libais")
+        if self._executor is None or self._pid != os.getpid():
+            self._executor, self._pid = ThreadPoolExecutor(1, "libais"), os.getpid()
         return self._executor.submit(contextvars.copy_context().run, call)
 
     def close(self) -> None:
         """Cancel the queued calls and stop the thread after the running call."""
-        if self._executor is not None:
+        if self._executor is not None and self._pid == os.getpid():
             self._executor.shutdown(wait=False, cancel_futures=True)
 
 

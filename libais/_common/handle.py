@@ -382,6 +382,11 @@ class ServiceHandle(Generic[E]):
         except OSError as error:
             raise from_os_error(error, what) from None
 
+    def _check_owner(self, what: str) -> None:
+        """Raise BadHandleError in a forked child, before it waits for a thread that only the parent has."""
+        if self._connection.is_inherited:
+            self._check_open(what)
+
     def close(self) -> None:
         """Disconnect without a request to the daemon.  This never fails, and a second call has no effect.
 

@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 import functools
 import math
-import os
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -126,7 +125,7 @@ class Background:
     @property
     def closed(self) -> bool:
         """True if the connection is closed, and in a forked child."""
-        return self.session.closed or os.getpid() != self.session.pid
+        return self.session.closed or self.session.is_inherited
 
     def add(self, member: Member, on_progress: OnProgress | None = None) -> None:
         """Call a member from now on."""

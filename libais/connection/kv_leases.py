@@ -14,7 +14,7 @@ from libais._common.threads import threaded
 from libais._common.timeouts import end_of
 from libais.connection.kv_background import Background, Dispatcher, Signal
 from libais.connection.session import Loss
-from libais.errors import CsException, with_builtin
+from libais.errors import FORKED, CsException, with_builtin
 from libais.kv._errors import LeaseLostError
 from libais.kv._operations import Operations
 from libais.limits import ANSWER_MARGIN
@@ -56,7 +56,8 @@ class Lease(Closing):
     def check(self) -> None:
         """Raise LeaseLostError if the lease is lost or has been revoked."""
         if self.lost:
-            raise with_builtin(LeaseLostError(f"lease {self.id:x}", advice=f"{self._loss}: create a new one"))
+            advice = FORKED if self._background.session.is_inherited else f"{self._loss}: create a new one"
+            raise with_builtin(LeaseLostError(f"lease {self.id:x}", advice=advice))
 
     def wait_lost(self, timeout: float | None = None) -> bool:
         """Wait until the lease is lost or revoked, and return True.  Return False after `timeout` seconds."""

@@ -14,6 +14,7 @@ from libais._common.timeouts import end_of, timeout_error
 from libais.connection.kv_background import Background, Dispatcher, Signal
 from libais.connection.streams import Source
 from libais.errors import (
+    FORKED,
     BadHandleError,
     CsException,
     LibraryError,
@@ -118,6 +119,8 @@ class Watch(Source[Event]):
         return bool(self._unread) or self._failure is not None or self.closed
 
     def _take(self) -> Event | None:
+        if self._background.session.is_inherited:  # a thread of the parent may have held the lock
+            raise with_builtin(BadHandleError(describe(self._request), advice=FORKED))
         with self._lock:
             if self.closed or not self._unread:
                 self._check()

@@ -17,6 +17,7 @@ from libais._common.threads import cancellable, threaded
 from libais._common.timeouts import Countdown, timeout_error
 from libais.connection.session import RETRY_PAUSE, Session
 from libais.errors import (
+    FORKED,
     CsException,
     NoQuorumError,
     NotExistError,
@@ -50,6 +51,8 @@ class Lock(Closing):
 
     def check(self) -> None:
         """Raise LockLostError if the lock is lost or has been released."""
+        if self._session.is_inherited:
+            raise with_builtin(LockLostError(f"lock {self.name!r}", advice=FORKED))
         if self._has_ended():
             raise with_builtin(LockLostError(f"lock {self.name!r} is no longer held"))
 

@@ -15,7 +15,7 @@ from libais import msg
 from libais._common.sa_types import Name
 from libais.connection.session import DISCONNECTED, DISCONNECTION, Link, Loss, Session, in_python_terms
 from libais.connection.streams import Stream
-from libais.errors import CsException
+from libais.errors import FORKED, CsException
 from libais.limits import ANSWER_MARGIN
 
 JOBS_AT_ONCE: Final = 1000
@@ -177,6 +177,8 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
         except CsException as error:
             raise in_python_terms(error, what) from None
         if len(held) < len(jobs):
+            if self._link.session.is_inherited:
+                raise in_python_terms(msg.JobLostError("", advice=FORKED), what)
             self._link.drop_if_broken()
             cause = "the queue was closed" if self.closed else DISCONNECTED
             raise in_python_terms(msg.JobLostError("", advice=f"{cause}; another worker may get it"), what)

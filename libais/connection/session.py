@@ -21,6 +21,7 @@ from libais._common.sa_types import decode
 from libais._common.threads import cancellable
 from libais._common.timeouts import Countdown, check_seconds, timeout_error
 from libais.errors import (
+    FORKED,
     AccessError,
     BadHandleError,
     CsException,
@@ -187,8 +188,8 @@ class Link(Generic[H, R]):
                 raise in_python_terms(error, what) from None
 
     def _check_usable(self) -> None:
-        if os.getpid() != self.session.pid:
-            raise BadHandleError("", advice="the connection belongs to the parent process: connect again")
+        if self.session.is_inherited:
+            raise BadHandleError("", advice=FORKED)
         if self.closed or self.session.closed:
             raise BadHandleError("", advice="it is closed")
 
@@ -228,6 +229,8 @@ class Link(Generic[H, R]):
 
     def drop_if_broken(self) -> None:
         """Close a handle whose daemon has gone, and report its losses once."""
+        if self.session.is_inherited:
+            return  # the parent has lost nothing
         with self._changing:
             ready = self._ready
             if ready is None or not self._is_broken(ready):
@@ -266,7 +269,7 @@ class Session:
         check_seconds(timeout)
         self.timeout = timeout
         self.closed = False
-        self.pid = os.getpid()
+        self._pid = os.getpid()
         self.directory = socket_directory()
         self.waiter = default_waiter()
         self.links: set[Link[Any, Any]] = set()
@@ -276,6 +279,11 @@ class Session:
             self, lck.Handle, self._start_watching, self._losses_of_locks, LOCK_RETRY
         )
         self.quorum: Link[quorum.Handle, quorum.Handle] = Link(self, quorum.Handle, lambda handle: handle)
+
+    @property
+    def is_inherited(self) -> bool:
+        """True in a forked child of the process that has connected."""
+        return os.getpid() != self._pid
 
     def lacks_quorum(self) -> bool:
         """Return True if the daemon reports promptly that it has no quorum."""

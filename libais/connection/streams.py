@@ -14,7 +14,7 @@ from libais._common.threads import cancellable, threaded
 from libais._common.timeouts import Countdown
 from libais.connection.base import Named
 from libais.connection.session import DISCONNECTED, H, Link, Loss, R, Session
-from libais.errors import BadHandleError, BadOperationError, CsException, TimedOutError
+from libais.errors import FORKED, BadHandleError, BadOperationError, CsException, TimedOutError
 from libais.evt._types import Pattern
 
 E = TypeVar("E")
@@ -40,8 +40,8 @@ class Source(Closing, Generic[E]):
         while True:
             try:
                 item = self.get()
-            except CsException:
-                if self.closed:
+            except CsException as error:
+                if self.closed and error.advice != FORKED:
                     return
                 raise
             yield item
@@ -50,8 +50,8 @@ class Source(Closing, Generic[E]):
         while True:
             try:
                 item = await self.aget()
-            except CsException:
-                if self.closed:
+            except CsException as error:
+                if self.closed and error.advice != FORKED:
                     return
                 raise
             yield item

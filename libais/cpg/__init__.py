@@ -376,6 +376,7 @@ class Handle(MulticastHandle[Event]):
             raise TooBigError(
                 f"cpg_zcb_mcast_joined: message of {length} bytes, limit is {ATOMIC_MESSAGE_MAX}"
             )
+        self._check_owner("cpg_zcb_mcast_joined")  # a forked child shares the buffer with its parent
         buffer.write_head(length, guarantee)
         if not buffer.shared:
             self.mcast_joined(buffer.data[:length], guarantee)

@@ -115,6 +115,7 @@ class Pipeline(ServiceHandle[Answer]):
         except OSError as error:
             if error.errno == errno.EAGAIN:
                 raise with_builtin(TryAgainError(describe(request), advice=error.strerror)) from None
+            self._check_owner(describe(request))
             # The request may be in the ring, where the daemon could read it before it exited.
             raise unanswered(request, LibraryError, CONNECTION_LOST) from None
         finally:

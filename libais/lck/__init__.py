@@ -70,6 +70,7 @@ from libais._common.threads import cancellable, in_thread, threaded, threaded_li
 from libais._common.types import Dispatch
 from libais._common.waiting_calls import WaitingHandle
 from libais.errors import (
+    FORKED,
     BadHandleError,
     CsException,
     ExistError,
@@ -204,6 +205,8 @@ class Lock:
 
     def check(self) -> None:
         """Raise NotExistError if the lock is lost."""
+        if self._handle._connection.is_inherited:
+            raise NotExistError(f"lock {self.name!r}", advice=FORKED)
         if self.lost:
             raise NotExistError(
                 f"lock {self.name!r} is lost: the node was cut off from the cluster",
@@ -266,6 +269,7 @@ class Leadership(Lock):
 
     def say(self, value: Name) -> None:
         """Publish a new value, which `Handle.who_leads` then returns."""
+        self._handle._check_owner(f"leader {self.name!r}")
         self._handle._leaders().store(self.name, self.number, encode(value))
 
     asay = threaded(say)

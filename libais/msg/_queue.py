@@ -223,6 +223,7 @@ class Queue(Closing):
             self._handle._request("saMsgMessageGet", MSG_WAIT_REQUEST.pack(request))
 
     def __iter__(self) -> Iterator[Message]:
+        self._handle._check_owner("saMsgMessageGet")
         while not self.closed:
             try:
                 message = self.get()
@@ -235,6 +236,7 @@ class Queue(Closing):
             yield message
 
     async def __aiter__(self) -> AsyncIterator[Message]:
+        self._handle._check_owner("saMsgMessageGet")
         while not self.closed:
             try:
                 message = await self.aget()

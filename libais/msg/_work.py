@@ -37,6 +37,7 @@ from aisexec_ipc.ring_sizes import RingSizes
 from libais._common.closing import Closing
 from libais._common.sa_types import Name, as_bytes, decode, encode, packed_name, to_time
 from libais.errors import (
+    FORKED,
     BadHandleError,
     BadOperationError,
     CsException,
@@ -270,11 +271,13 @@ class WorkQueue(Closing):
         return len(self._ready)
 
     def __iter__(self) -> Iterator[Job]:
+        self._check_owner()
         with contextlib.suppress(CancelledError):
             while not self.closed:
                 yield self.get()
 
     async def __aiter__(self) -> AsyncIterator[Job]:
+        self._check_owner()
         with contextlib.suppress(CancelledError):
             while not self.closed:
                 yield await self.aget()
@@ -411,7 +414,12 @@ class WorkQueue(Closing):
         except OSError as error:
             raise self._failure(error) from None
 
+    def _check_owner(self) -> None:
+        if self._connection.is_inherited:
+            raise BadHandleError(self._what, advice=FORKED)
+
     def _check_open(self) -> None:
+        self._check_owner()
         if self._connection.closed:
             raise BadHandleError(f"{self._what} is closed", advice="open it again with work_queue()")
 
