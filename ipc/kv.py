@@ -9,7 +9,6 @@ from collections.abc import Sequence
 from enum import IntEnum
 from typing import Any, Final, TypeAlias
 
-from aisexec_ipc.misuse import misleading, warn
 from aisexec_ipc.structure import NamedTuple
 
 SERVICE_NAME: Final = "kv"
@@ -88,7 +87,6 @@ class RefusedError(Exception):
         return type(self), (self.error,), vars(self)
 
 
-@misleading(length="len(entry.value)")
 class Entry(NamedTuple):
     """A key and its value. In the event of a deletion, all but `key` and `mod_revision` are zero."""
 
@@ -175,23 +173,6 @@ class Compare(NamedTuple):
     end: bytes = b""
 
 
-def _new_compare(cls: type[Compare], *values: Any, **named: Any) -> Any:
-    """Create a Compare, and warn if its operand was passed where the store does not look for it."""
-    self: Any = _new_unchecked(cls, *values, **named)
-    right, wrong = ("value", "number") if self.target == Target.VALUE else ("number", "value")
-    if right not in named and right not in cls._fields[: len(values)]:
-        form = f"write Compare(key, target, {right}=...)"
-        if getattr(self, wrong):
-            warn(f"Compare ignores `{wrong}` for this target: {form}")
-        elif len(values) == 3 and self.relation and not isinstance(self.relation, Relation):
-            warn(f"the third argument of Compare is a Relation, not the operand: {form}")
-    return self
-
-
-_new_unchecked: Final[Any] = Compare.__new__
-Compare.__new__ = staticmethod(_new_compare)  # type: ignore[assignment]
-
-
 class Txn(NamedTuple):
     """Carry out `success` if all comparisons hold, and else `failure`, atomically and in one revision."""
 
@@ -274,11 +255,6 @@ Request: TypeAlias = "Operation | LeaseRequest | Compact | Advance | Status | Wa
 # Results.
 
 
-@misleading(
-    truth="result.entries or result.total",
-    length="len(result.entries), or result.total",
-    keys="the `key` of each of result.entries",
-)
 class Found(NamedTuple):
     """The result of Range, Put or Delete: the keys that were read, or the previous ones if they were wanted.
 
@@ -290,7 +266,6 @@ class Found(NamedTuple):
     entries: tuple[Entry, ...] = ()
 
 
-@misleading(truth="result.succeeded", length="len(result.results)")
 class Branch(NamedTuple):
     """The result of Txn. A nested one gives a Branch, typed as Any so that no other result needs a cast."""
 
@@ -307,7 +282,6 @@ class Lease(NamedTuple):
     keys: tuple[bytes, ...] = ()
 
 
-@misleading(truth="result.leases", length="len(result.leases)")
 class Leases(NamedTuple):
     """The result of ListLeases."""
 
@@ -328,7 +302,6 @@ class Done(NamedTuple):
     """The result of Compact, Advance, Revoke, Cancel and Watch."""
 
 
-@misleading(length="len(result.events)")
 class Changes(NamedTuple):
     """Events of a watch, in order. All events of one revision are in one answer."""
 

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from aisexec_ipc.misuse import MisuseWarning
+from libais._common.misuse import MisuseWarning
 from libais.errors import CsError, CsException, NoQuorumError
 
 if TYPE_CHECKING:

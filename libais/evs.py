@@ -39,9 +39,9 @@ from aisexec_ipc.layouts.evs import (
     unpack_membership,
 )
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
-from aisexec_ipc.misuse import misleading
 from aisexec_ipc.waiting import Waiter
 from libais._common.buffers import flatten, total_size
+from libais._common.misuse import misleading
 from libais._common.multicast import MulticastHandle
 from libais._common.types import Dispatch, RingId
 from libais.errors import (

@@ -6,8 +6,8 @@ import struct
 from typing import TYPE_CHECKING
 
 from aisexec_ipc.layouts.cmap import NUMBER_FORMATS, TrackEvent, ValueType
-from aisexec_ipc.misuse import misleading
 from aisexec_ipc.structure import NamedTuple
+from libais._common.misuse import misleading
 from libais._common.records import record
 
 if TYPE_CHECKING:

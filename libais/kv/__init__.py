@@ -30,6 +30,7 @@ from libais._common.timeouts import end_of
 from libais.errors import LibraryError
 from libais.kv._errors import CompactedError, LeaseLostError, OutcomeUnknownError, describe
 from libais.kv._items import Compare, Delete, Put, Range
+from libais.kv._misuse import add_warnings
 from libais.kv._operations import Operations
 from libais.kv._pipeline import CONNECTION_LOST, Calls, Pipeline
 
@@ -62,6 +63,7 @@ class ShortLeaseWarning(UserWarning):
 
 
 set_public_module(__name__)
+add_warnings()
 
 
 class Handle(Operations, Closing):

@@ -17,6 +17,8 @@ CALL_SITES_MAX: Final = 256
 class MisuseWarning(UserWarning):
     """A call does not do what it seems to do.  The message names the right form."""
 
+    __module__ = "libais"
+
 
 def warn(text: str) -> None:
     """Warn in the name of the caller's caller."""
@@ -50,7 +52,7 @@ def misleading(*, truth: str = "", length: str = "", keys: str = "") -> Callable
         return tuple.__contains__(self, item)
 
     def decorate(cls: Any) -> Any:
-        # Without __bool__, a truth test would call __len__.  The daemon's correct tests stay in C code.
+        # Without __bool__, a truth test would call __len__.  A correct test stays in C code.
         cls.__bool__ = __bool__ if truth else True.__bool__
         if length:
             cls.__len__ = __len__
