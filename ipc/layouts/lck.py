@@ -148,7 +148,7 @@ class LckWaitRequest(NamedTuple):
 
 
 class LckLockResponse(NamedTuple):
-    """The result of a lock request.  `number` is the fencing token, higher than that of every earlier grant.
+    """The result of a lock request.  `number` is the fencing token (see docs/programming/locks.md).
 
     This is also the response to LIMIT_GET.  There, `number` is the limit on locks, and `ticket` is the node's
     remaining lease in milliseconds plus one, or 0 if it needs no lease.

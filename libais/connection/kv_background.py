@@ -12,10 +12,10 @@ import functools
 import math
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Final, Protocol
 
-from aisexec_ipc import deadline, kv
+from aisexec_ipc import kv
 from aisexec_ipc.kv import Answer, Request
 from aisexec_ipc.limits import MESSAGE_SIZE_MIN
 from aisexec_ipc.ring_sizes import RingSizes
@@ -176,52 +176,3 @@ class Background:
         self._progress_at = time.monotonic() + PROGRESS_INTERVAL
         for on_progress in filter(None, list(self._members.values())):
             on_progress(dispatcher, answer.header.revision)
-
-
-class Signal:
-    """Lets threads and tasks wait for a condition.  They also check it regularly, so it may involve time."""
-
-    def __init__(self) -> None:
-        self._wakers: set[Callable[[], object]] = set()
-
-    def notify(self) -> None:
-        """Make all waiters check their condition."""
-        for wake in list(self._wakers):
-            with contextlib.suppress(RuntimeError):  # the task's loop is closed
-                wake()
-
-    def _pauses(self, wake: Callable[[], object], is_met: Callable[[], bool], end: float) -> Iterator[float]:
-        self._wakers.add(wake)
-        while not is_met() and (left := end - time.monotonic()) > 0:
-            deadline.check()
-            yield min(left, deadline.CHECK_INTERVAL)
-
-    def wait(self, is_met: Callable[[], bool], end: float) -> bool:
-        """Wait until `is_met` or the monotonic time `end`, and return whether the condition holds."""
-        woken = threading.Event()
-        try:
-            for pause in self._pauses(woken.set, is_met, end):
-                woken.wait(pause)
-                woken.clear()
-        finally:
-            self._wakers.discard(woken.set)
-        return is_met()
-
-    async def await_(self, is_met: Callable[[], bool], end: float) -> bool:
-        """Wait as `wait` does, from asyncio."""
-        loop, woken = asyncio.get_running_loop(), asyncio.Event()
-
-        def wake() -> None:
-            loop.call_soon_threadsafe(woken.set)
-
-        try:
-            for pause in self._pauses(wake, is_met, end):
-                timer = loop.call_later(pause, woken.set)
-                try:
-                    await woken.wait()
-                finally:
-                    timer.cancel()
-                woken.clear()
-        finally:
-            self._wakers.discard(wake)
-        return is_met()

@@ -11,8 +11,9 @@ from collections.abc import Sequence
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Answer, Error, Event, Failure
 from libais._common.timeouts import end_of, timeout_error
-from libais.connection.kv_background import Background, Dispatcher, Signal
+from libais.connection.kv_background import Background, Dispatcher
 from libais.connection.streams import Source
+from libais.connection.waking import Signal
 from libais.errors import (
     FORKED,
     BadHandleError,

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import select
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
@@ -14,18 +13,17 @@ from libais import lck
 from libais._common.closing import Closing
 from libais._common.sa_types import Name, decode
 from libais._common.threads import cancellable, threaded
-from libais._common.timeouts import Countdown, timeout_error
+from libais._common.timeouts import Countdown, end_of, timeout_error
 from libais.connection.session import RETRY_PAUSE, Session
 from libais.errors import (
     FORKED,
-    CsException,
     NoQuorumError,
     NotExistError,
     TimedOutError,
     TryAgainError,
     with_builtin,
 )
-from libais.limits import ANSWER_MARGIN
+from libais.limits import ANSWER_MARGIN, RETRY_PAUSE_MAX
 
 
 class LockLostError(NotExistError):
@@ -40,13 +38,23 @@ class Lock(Closing):
     def __init__(self, session: Session, lock: lck.Lock) -> None:
         self.name = decode(lock.name)
         self.number = lock.number
-        """The fencing token.  It is higher than that of every lock granted earlier, on any node."""
+        """The fencing token.  It is higher than that of every lock granted earlier, on any node.
+
+        It can repeat or decrease in two cases.  A partition takes over, but none of its aisexec nodes was in
+        the partition that last granted locks.  Or every node that knew the latest token has lost its state
+        directory, or has restarted while that directory's disk was full.
+        """
         self._session = session
         self._lock = lock
 
     @property
     def lost(self) -> bool:
-        """True if another program may now hold the lock, or if the daemon has exited."""
+        """True if the lock is no longer safe to use, or if the daemon has exited.  A lost lock stays lost.
+
+        The program's own clock follows the node's lease.  So this is true before a timeout lets another node
+        get the lock, even if the daemon hangs.  A fence, `aisctl node confirm-off` and `aisctl lock release`
+        do not wait for that.  If the lease seems to have ended, this waits up to a second for the daemon.
+        """
         return self._lock.lost
 
     def check(self) -> None:
@@ -59,19 +67,19 @@ class Lock(Closing):
     def _has_ended(self) -> bool:
         return self._lock.released or self.lost
 
-    def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait until the lock is lost or released, and return True.  Return False after `timeout` seconds."""
-        countdown = Countdown(timeout)
-        while not self._has_ended():
-            left = countdown.left
-            if left == 0:
-                return False
-            pause = deadline.CHECK_INTERVAL if left is None else min(left, deadline.CHECK_INTERVAL)
-            with contextlib.suppress(CsException):  # the handle is closed, so the lock is lost
-                deadline.poll(self._session.waiter, self._lock.fileno(), select.POLLIN, pause)
-        return True
+    def _is_known_ended(self) -> bool:
+        return self._lock.released or bool(self._lock._peek_lost())
 
-    await_lost = threaded(wait_lost)
+    def wait_lost(self, timeout: float | None = None) -> bool:
+        """Wait until the lock is `lost` or released, and return True.  Return False after the timeout."""
+        return self._session.lock_losses.wait(self._has_ended, end_of(timeout))
+
+    async def await_lost(self, timeout: float | None = None) -> bool:
+        """Wait as `wait_lost` does, in the event loop."""
+        await self._session.lock_losses.await_(self._is_known_ended, end_of(timeout))
+        while (is_lost := self._lock._peek_lost()) is None:  # the handle's thread is asking the daemon
+            await asyncio.sleep(RETRY_PAUSE_MAX)
+        return is_lost or self._lock.released
 
     def close(self) -> None:
         """Release the lock.  If the daemon hangs, this returns, and the release follows when it resumes."""
@@ -82,7 +90,7 @@ class Lock(Closing):
     arelease = Closing.aclose
 
     def __repr__(self) -> str:
-        return f"<libais lock {self.name!r} {'ended' if self._has_ended() else self.number}>"
+        return f"<libais lock {self.name!r} {'ended' if self._is_known_ended() else self.number}>"
 
 
 class Leadership(Lock):

@@ -20,6 +20,7 @@ from libais._common.handle import ServiceHandle
 from libais._common.sa_types import decode
 from libais._common.threads import cancellable
 from libais._common.timeouts import Countdown, check_seconds, timeout_error
+from libais.connection.waking import Signal
 from libais.errors import (
     FORKED,
     AccessError,
@@ -273,6 +274,8 @@ class Session:
         self.directory = socket_directory()
         self.waiter = default_waiter()
         self.links: set[Link[Any, Any]] = set()
+        self.lock_losses = Signal()
+        """Wakes the threads and tasks that wait for the loss of a lock."""
         self._on_lost = on_lost
         self._reported: weakref.WeakKeyDictionary[lck.Lock, Loss] = weakref.WeakKeyDictionary()
         self.locks: Link[lck.Handle, lck.Handle] = Link(
@@ -311,9 +314,11 @@ class Session:
         with contextlib.suppress(CsException):
             for event in handle.events():
                 if event.lock is not None:
-                    reason = "the node was cut off or is stopping, or an operator released the lock"
+                    self.lock_losses.notify()
+                    reason = "the node was cut off, hangs or is stopping, or an operator released the lock"
                     for loss in self._new_losses([event.lock], reason):
                         self.report(loss)
+        self.lock_losses.notify()
         for link in [self.locks, *self.links.copy()]:
             link.drop_if_broken()
 

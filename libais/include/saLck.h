@@ -105,7 +105,10 @@ SaAisErrorT saLckResourceUnlockAsync(SaInvocationT invocation, SaLckLockIdT lock
 SaAisErrorT saLckLockPurge(SaLckResourceHandleT lockResourceHandle);
 
 /* Get the lock's fencing token (an aisexec extension): a number higher than that of every lock granted
- * earlier. An external resource that rejects lower tokens is safe from writes by former holders. */
+ * earlier. An external resource that rejects lower tokens is safe from writes by former holders.
+ * A token can repeat or decrease in two cases. A partition takes over, but none of its aisexec nodes was in the
+ * partition that last granted locks. Or every node that knew the latest token has lost its state directory, or has
+ * restarted while that directory's disk was full. */
 SaAisErrorT aisLckNumberGet(SaLckLockIdT lockId, SaUint64T *number);
 
 #ifdef __cplusplus

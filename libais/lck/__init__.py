@@ -11,8 +11,9 @@
 With asyncio, use `async with locks.aexclusive("nightly-report") as lock`, `ashared` and `aleader`.
 
 A process holds a lock until it releases it, exits, or its node drops out of the cluster.  `lock.lost` is true
-once another program may hold the lock.  `lock.number` is a fencing token, which increases with every grant.
-Send it with each write to an external system, so that the system can reject a stale holder.
+once the lock is no longer safe to use.  `lock.number` is a fencing token, which increases with every grant,
+except in the two cases that `Lock.number` names.  Send it with each write to an external system, so that the
+system can reject a stale holder.
 Errors are raised as exceptions from `libais.errors`, one class per SaAisErrorT.
 
 For threads, greenlets and fork, see `libais.cpg`.  A thread that waits for a lock blocks no other thread.
@@ -22,6 +23,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import math
 import select
 import sys
 import threading
@@ -52,6 +54,7 @@ from aisexec_ipc.layouts.lck import (
     SERVICE_NAME,
     LckFlag,
     LckFreeRequest,
+    LckGrantedNotice,
     LckHolding,
     LckListRequest,
     LckMode,
@@ -84,6 +87,7 @@ from libais.errors import (
     from_os_error,
 )
 from libais.lck._idle import IdleResources
+from libais.lck._lease import LeaseWatch
 from libais.lck._watch import Watch
 from libais.limits import IDLE_LOCK_NAMES_MAX, RETRY_PAUSE_MAX, SHORT_MESSAGE_SIZE
 
@@ -107,6 +111,8 @@ __all__ = [
 Mode = LckMode
 
 _LOCK = "saLckResourceLock"
+
+_LEASE_QUERY = REQUEST_HEADER.pack(RequestHeader(LckRequest.LIMIT_GET, REQUEST_HEADER.size))
 
 
 _threads = itertools.count(1)
@@ -145,7 +151,10 @@ class LockedError(TimedOutError):
 class DeadlockError(ExistError):
     """The lock's holder is this thread, or waits directly or indirectly for a lock that this thread holds."""
 
-    advice = "release this thread's lock first, or acquire locks in the same order everywhere"
+    advice = (
+        "release this thread's lock first, or acquire locks in the same order everywhere; "
+        "acquire a lock that another thread will release in a thread of its own"
+    )
 
 
 class Lost(NamedTuple):
@@ -177,12 +186,19 @@ class Lock:
         self.name = name
         self.mode = mode
         self.number = number
-        """The fencing token.  It is higher than that of every lock granted earlier, on any node."""
+        """The fencing token.  It is higher than that of every lock granted earlier, on any node.
+
+        It can repeat or decrease in two cases.  A partition takes over, but none of its aisexec nodes was in
+        the partition that last granted locks.  Or every node that knew the latest token has lost its state
+        directory, or has restarted while that directory's disk was full.
+        """
         self.id = id
         """The number that identifies the lock on this connection."""
         self._resource = resource
         self._handle = handle
         self._lost = False
+        self._has_expired = False
+        """True if the library has reported the loss, so that the daemon's notice is no further event."""
         self._released = False
         self._watch: Watch | None = None
 
@@ -198,10 +214,24 @@ class Lock:
 
     @property
     def lost(self) -> bool:
-        """True if another program may now hold the lock, or if the daemon has exited."""
-        if not self._lost and not self._released:
-            self._handle._poll_lost()
-        return self._lost
+        """True if the lock is no longer safe to use, or if the daemon has exited.  A lost lock stays lost.
+
+        The program's own clock follows the node's lease.  So this is true before a timeout lets another node
+        get the lock, even if the daemon hangs.  A fence, `aisctl node confirm-off` and `aisctl lock release`
+        do not wait for that.  If the lease seems to have ended, this waits up to a second for the daemon.
+        """
+        while (is_lost := self._peek_lost()) is None:
+            self._handle._lease.settle()
+        return is_lost
+
+    def _peek_lost(self) -> bool | None:
+        """Return `lost` without blocking, or None while the lease is in doubt."""
+        if self._lost or self._released:
+            return self._lost
+        # A node that has rejoined has a new lease, so the notices must be read after the lease.
+        is_in_doubt = self._handle._lease.is_in_doubt
+        self._handle._poll_lost()
+        return None if is_in_doubt and not self._lost else self._lost
 
     def check(self) -> None:
         """Raise NotExistError if the lock is lost."""
@@ -209,7 +239,7 @@ class Lock:
             raise NotExistError(f"lock {self.name!r}", advice=FORKED)
         if self.lost:
             raise NotExistError(
-                f"lock {self.name!r} is lost: the node was cut off from the cluster",
+                f"lock {self.name!r} is lost: the node was cut off, or its daemon has exited or hangs",
                 advice="stop using what the lock protects, then acquire it again",
             )
 
@@ -287,7 +317,8 @@ class Handle(WaitingHandle[Lost]):
     """A connection to the lock service (saLckInitialize).  Closing it releases its locks.
 
     To learn of a lost lock at once, iterate over `events`, or wait until `Lock.fileno()` is readable and then
-    check `Lock.lost`.  The handle's own `fileno()` does not show a notice that any `Lock.lost` has read.
+    check `Lock.lost`.  The handle's own `fileno()` shows neither a notice that any `Lock.lost` has read, nor
+    the end of the lease while the daemon hangs.  While the handle has locks, one thread follows that lease.
     retry_for, connect_timeout, waiter: see `libais.cpg.Handle`.
     Raises LibraryError if the daemon is not running, NotSupportedError if it has no lock service,
     TryAgainError if it is not ready, and AccessError if the user may not connect.
@@ -319,6 +350,7 @@ class Handle(WaitingHandle[Lost]):
         """True while only the thread that reads for waiting tasks has seen a loss."""
         self._waiters: Waiters | None = None
         super().__init__(SERVICE_NAME, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
+        self._lease = LeaseWatch(self, self._waiter)
 
     # --- locks ---------------------------------------------------------------------------------
 
@@ -371,7 +403,10 @@ class Handle(WaitingHandle[Lost]):
             if self._abandoned:
                 self._unlock_abandoned()
             outcome, _ = self._resolve(_LOCK, request, LCK_LOCK_RESPONSE, wait_for)
-            lock.number, status = outcome.number, outcome.status
+            lock.number = outcome.number
+            if outcome.status == LckStatus.GRANTED and self._lease.on_granted():
+                self._lease.settle()
+            status = outcome.status
         except TimedOutError:
             raise self._timed_out(key, timeout) from None
         except BaseException as error:
@@ -406,9 +441,15 @@ class Handle(WaitingHandle[Lost]):
             left = None if end is None else max(end - time.monotonic(), 1 / NANOSECONDS)  # 0 means NO_QUEUE
             self._request(_LOCK, _lock_request(LckRequest.LOCK_ASYNC, lock, owner, left))
 
+        def accept(notice: LckGrantedNotice) -> Callable[[], None] | None:
+            if notice.error != CsError.OK or notice.status != LckStatus.GRANTED:
+                return None
+            lock.number = notice.number
+            return self._lease.settle if self._lease.on_granted() else None
+
         try:
             notice = await waiters.acquire(
-                lock.id, request, lambda: self._withdraw(lock), self._read_notices, timeout
+                lock.id, request, accept, lambda: self._withdraw(lock), self._read_notices, timeout
             )
         except BaseException as error:
             if lock.id in self._locks:
@@ -417,7 +458,6 @@ class Handle(WaitingHandle[Lost]):
                 raise await timed_out() from None
             raise
         if notice.error == CsError.OK and notice.status == LckStatus.GRANTED:
-            lock.number = notice.number
             return lock
         self._discard(lock)
         if notice.error == CsError.TIMEOUT:
@@ -543,18 +583,6 @@ class Handle(WaitingHandle[Lost]):
         for number in self._abandoned.copy():
             self._request_unlock(number)
 
-    def lease_left(self) -> float:
-        """Return the seconds, from this call, for which no other node can take over a lock that is not lost.
-
-        This holds even if the daemon hangs and cannot report a loss.  The result is infinite if other nodes
-        never take over automatically, or if the daemon is too old to report it.
-        """
-        request = REQUEST_HEADER.pack(RequestHeader(LckRequest.LIMIT_GET, REQUEST_HEADER.size))
-        left = LCK_LOCK_RESPONSE.unpack(self._request("lease_left", request)).ticket
-        return (left - 1) / 1000 if left else float("inf")
-
-    alease_left = threaded(lease_left)
-
     def forget(self, name: Name) -> None:
         """Close the resources that the handle keeps open for later locks on `name` (saLckResourceClose).
 
@@ -562,6 +590,36 @@ class Handle(WaitingHandle[Lost]):
         """
         while (number := self._idle.take(encode(name))) is not None:
             self._close_resource(number)
+
+    # --- the lease -----------------------------------------------------------------------------
+
+    def lease_left(self) -> float:
+        """Return the seconds, from this call, for which no other node can take over a lock that is not lost.
+
+        This holds even if the daemon hangs and cannot report a loss.  The result is infinite if other nodes
+        never take over automatically, or if the daemon is too old to report it.
+        """
+        return _seconds_left(self._request("lease_left", _LEASE_QUERY))
+
+    alease_left = threaded(lease_left)
+
+    def _query_lease(self, on_answer: Callable[[float], object]) -> None:
+        def receive(response: bytes) -> None:
+            if RESPONSE_HEADER.unpack(response).error == CsError.OK:
+                on_answer(_seconds_left(response))
+
+        receive(self._request("lease_left", _LEASE_QUERY, retry_for=math.inf, late=receive))
+
+    def _held(self) -> list[int]:
+        return [lock.id for lock in self._locks.copy().values() if lock.number and not lock._lost]
+
+    def _expire(self, ids: list[int]) -> None:
+        with self._dispatch_lock:
+            for lock in map(self._locks.get, ids):
+                if lock is not None and not lock._lost:
+                    lock._has_expired = True
+                    lock._set_lost()
+                    self._queue(Lost(lock))
 
     # --- leaders -------------------------------------------------------------------------------
 
@@ -675,10 +733,13 @@ class Handle(WaitingHandle[Lost]):
         """Decode the notices that have arrived, and return True if one of them reports a loss."""
         before = len(self._seen)
         while (event := super()._take()) is not None:
-            self._seen.append(event)
-            for watch in self._watches:
-                watch.set()
+            self._queue(event)
         return len(self._seen) > before
+
+    def _queue(self, event: Lost) -> None:
+        self._seen.append(event)
+        for watch in self._watches:
+            watch.set()
 
     def _read_notices(self, timeout: float) -> None:
         """Read for the waiting tasks, without hiding a loss from a program that polls `fileno`."""
@@ -743,6 +804,8 @@ class Handle(WaitingHandle[Lost]):
             return None
         lock = self._locks.get(LCK_LOST_NOTICE.unpack(message).lock)
         if lock is not None:
+            if lock._has_expired:
+                return None
             lock._set_lost()
         return Lost(lock)
 
@@ -754,6 +817,11 @@ def _lock_request(kind: LckRequest, lock: Lock, owner: int, timeout: float | Non
     flags = LckFlag.NO_QUEUE if timeout is not None and timeout <= 0 else 0
     fields = lock._resource, lock.id, owner, 0, to_time(timeout), lock.mode, flags
     return LCK_LOCK_REQUEST.struct.pack(kind, LCK_LOCK_REQUEST.size, *fields)
+
+
+def _seconds_left(response: bytes) -> float:
+    left = LCK_LOCK_RESPONSE.unpack(response).ticket
+    return (left - 1) / 1000 if left else math.inf
 
 
 def _refusal(name: bytes, status: int | None) -> CsException:

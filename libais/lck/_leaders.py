@@ -42,7 +42,7 @@ class Leader(NamedTuple):
     since: float
     """When the leader got the lock, in seconds since the epoch by its node's clock."""
     number: int
-    """The fencing token of the leader's lock.  It is higher than those of all previous leaders."""
+    """The fencing token of the leader's lock.  See `Lock.number` for when it can repeat."""
 
 
 class LeaderValues:

@@ -13,7 +13,7 @@ from typing import Any, Final, TypeVar
 from aisexec_ipc import deadline
 from aisexec_ipc.layouts.lck import LckGrantedNotice
 from libais._common.handle import until_ready
-from libais._common.threads import wake_when_done
+from libais._common.threads import in_thread, wake_when_done
 from libais.errors import CsException
 
 IDLE_TIME: Final = 0.25
@@ -79,12 +79,15 @@ class Waiters:
         self,
         number: int,
         request: Callable[[], object],
+        accept: Callable[[LckGrantedNotice], Callable[[], object] | None],
         withdraw: Callable[[], object],
         read: Reader,
         timeout: float | None,
     ) -> LckGrantedNotice:
         """Run `request` for the lock id `number`, and return the daemon's notice of the outcome.
 
+        accept: gets the notice in the event loop.  It may return a short call, which must run before the
+        task continues.
         withdraw: runs after `request` if the task gets no notice, even though the lock may be granted.
         read: only a running thread keeps it, so that an unused handle can be collected.
         timeout: raise NotTakenError if `request` has not returned by then.  Otherwise the daemon watches it.
@@ -112,7 +115,10 @@ class Waiters:
         loop = asyncio.get_running_loop()
         timer = None if timeout is None else loop.call_later(timeout + TAKING_TIME, give_up)
         try:
-            return await result_of(outcome)
+            notice = await result_of(outcome)
+            if (call := accept(notice)) is not None:
+                await result_of(in_thread(call))  # the calls thread may be busy for a long time
+            return notice
         except BaseException as error:
             if not begun.cancel():
                 ended = self.submit(end)

@@ -145,8 +145,8 @@ def test_waiting_task_needs_no_thread_and_leaves_nothing_when_cancelled(node, ca
                 pass
 
         async with libais.aconnect(timeout=TIMEOUT) as cluster:
-            threads = threading.active_count()
             with handle.exclusive(call):
+                threads = threading.active_count()
                 tasks = [asyncio.create_task(take()) for _ in range(40)]
                 await until_waiting(handle, call.encode(), 40)
                 assert threading.active_count() <= threads + 2

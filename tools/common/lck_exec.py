@@ -10,7 +10,6 @@ from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from aisexec_tools.common.lck_job import JobRecord
-from aisexec_tools.common.lck_lease import LeaseWatch
 from aisexec_tools.common.lck_run import Command, GuardKilledError, LostError, forwarding_signals
 from libais import lck
 from libais.errors import TryAgainError
@@ -108,7 +107,7 @@ def _run_command(
     environment = os.environ | {"AISEXEC_LOCK_NUMBER": str(lock.number)}
     try:
         with forwarding_signals() as commands:
-            commands.append(Command(job.command, environment, lock, LeaseWatch(locks.lease_left)))
+            commands.append(Command(job.command, environment, lock))
             status = commands[0].run()
     except OSError as error:
         not_started()

@@ -22,7 +22,6 @@ from aisexec_guard.foreground import END, MESSAGE_MAX, STOP_TIMEOUT, ReportKind
 from aisexec_guard.kernel.child import adopt_orphans
 from aisexec_guard.kernel.processes import kill_descendants
 from aisexec_guard.launch import launch
-from aisexec_tools.common.lck_lease import LeaseWatch
 from libais import lck
 from libais.errors import BadHandleError, LibraryError
 
@@ -43,19 +42,16 @@ class GuardKilledError(Exception):
 class Command:
     """A command running under a lock, from its start until its last process has exited."""
 
-    def __init__(
-        self, argv: Sequence[str], environment: Mapping[str, str], lock: lck.Lock, lease: LeaseWatch
-    ) -> None:
+    def __init__(self, argv: Sequence[str], environment: Mapping[str, str], lock: lck.Lock) -> None:
         """Prepare the command, which `run` starts. Raise LostError if the lock is already lost.
 
         From now on `signal` works. An exit in the middle of the start would leave the lock with the guard.
         """
-        if not lease.ask() or lock.lost:
+        if lock.lost:
             raise LostError
         self.refused = ""
         """The pids of surviving processes, which belong to other users and could not be signalled."""
         self._lock = lock
-        self._lease = lease
         self._status: int | None = None
         self._error = 0
         self._argv, self._environment = argv, environment
@@ -87,14 +83,12 @@ class Command:
         """
         self._start()
         try:
-            self._lease.start()
             lost = self._receive_until_lost()
             status = self._status
             if lost:
                 self.signal(END)
                 self._receive_until(time.monotonic() + END_TIME)
         finally:
-            self._lease.stop()
             self._guard.kill()
             self._guard.wait()
             if not self.refused:
@@ -111,8 +105,8 @@ class Command:
         poller.register(self._channel, select.POLLIN)
         try:
             poller.register(self._lock.fileno(), select.POLLIN)
-            while not self._lock.lost and (next_check := self._lease.next_check()):
-                ready = dict(poller.poll(1000 * next_check))
+            while not self._lock.lost:
+                ready = dict(poller.poll())
                 # If this process was slow, the guard may have stopped the command because the lock is lost.
                 if self._channel.fileno() in ready and not self._lock.lost and not self._receive():
                     return False

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import select
 
 import pytest
@@ -25,6 +26,7 @@ def handle(executive, monkeypatch):
     monkeypatch.setattr(lck, "SERVICE_NAME", executive.service)
     with executive.serving(executive.answer):
         handle = lck.Handle()
+    monkeypatch.setattr(handle, "_query_lease", lambda on_answer: on_answer(math.inf))
     with handle:
         yield handle
 

@@ -7,7 +7,6 @@ import os
 import select
 import sys
 
-from aisexec_tools.common.lck_lease import LeaseWatch
 from aisexec_tools.common.lck_run import Command, GuardKilledError, LostError, forwarding_signals
 
 
@@ -25,7 +24,7 @@ class Lock:
 
 
 with forwarding_signals() as commands:
-    commands.append(Command(sys.argv[2:], os.environ, Lock(int(sys.argv[1])), LeaseWatch(lambda: 60.0)))
+    commands.append(Command(sys.argv[2:], os.environ, Lock(int(sys.argv[1]))))
     if os.environ.get("SIGNAL_BEFORE_START"):
         os.kill(os.getpid(), int(os.environ["SIGNAL_BEFORE_START"]))
     try:

@@ -15,7 +15,6 @@ from types import SimpleNamespace
 import pytest
 
 from aisexec_guard.foreground import ReportKind
-from aisexec_tools.common.lck_lease import LeaseWatch
 from aisexec_tools.common.lck_run import Command
 from tests.harness.process import state
 from tests.harness.wait import wait_until
@@ -260,7 +259,7 @@ def test_exit_status_survives_a_signal_that_the_guard_has_not_read():
     """Ctrl-C reaches the command directly, so the guard may be exiting when the wrapper forwards it."""
     executive, connection = socket.socketpair()
     lock = SimpleNamespace(lost=False, fileno=connection.fileno)
-    command = Command(["/bin/true"], {}, lock, LeaseWatch(lambda: 60.0))
+    command = Command(["/bin/true"], {}, lock)
     with executive, connection, command._channel:
         with command._guard_end as guard:
             guard.send(bytes([ReportKind.ENDED]) + b"4")
