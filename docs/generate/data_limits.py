@@ -203,6 +203,7 @@ QUEUES: Final = (
         "The rest stay in the queue. A single message above the size limit is returned on its own.",
     ),
     Limit("Jobs in a work queue", count(msg.MSG_JOBS_MAX), "The queue is full."),
+    Limit("Delay of a job", f"{msg_work.DELAY_MAX // 86_400_000} days", "A longer delay is refused."),
     Limit("Unacknowledged jobs per worker", count(msg_work.PREFETCH_MAX), "A larger `prefetch` is refused."),
     Limit(
         "Unacknowledged jobs per work queue",

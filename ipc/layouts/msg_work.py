@@ -30,6 +30,9 @@ PUT_JOBS_MAX: Final = 256
 BATCH_BYTES_MAX: Final = 256 * 1024
 """The maximum size of the jobs in one PUT or JOBS message, unless it has only one job."""
 
+DELAY_MAX: Final = 365 * 24 * 3600 * 1000
+"""The longest delay of a job in milliseconds."""
+
 
 class WorkRequest(IntEnum):
     """The request ids.  They share a socket with those of MsgRequest."""
@@ -46,19 +49,34 @@ class WorkRequest(IntEnum):
     """
     SETTLE = 44
     """Ends the deliveries whose tags follow, with the WorkOutcome `number`."""
+    # A daemon that has sent no FEATURES notice does not know the following requests.
+    PUT_DELAYED = 45
+    """Like PUT.  The batch follows a delay in MILLISECONDS."""
+    POSTPONE = 46
+    """Rejects the deliveries whose tags follow a delay in MILLISECONDS."""
+    EXTEND = 47
+    """Holds the delivery whose tag follows MILLISECONDS for at least that long, or with 0 for `ack_timeout`.
+
+    If `number` is 1, a later deadline is brought forward.  The RESULT is TRY_AGAIN while the node cannot tell
+    whether the worker still holds the job, but the deadline changes even then.
+    """
+    REQUEUE = 48
+    """Moves up to `number` jobs here from the work queue whose name follows.  With 0, only counts them."""
 
 
 class WorkNotice(IntEnum):
     """The ids of the notices."""
 
     RESULT = 40
-    """For SETTLE, `number` counts the tags that the worker no longer held."""
+    """`number` counts the request's tags that the worker no longer held, or for REQUEUE the jobs."""
     JOBS = 41
     """Delivers `number` jobs.  Each is a JOB structure followed by its data."""
     LOST = 42
     """The worker no longer holds the deliveries whose tags follow."""
     QUORUM = 43
     """`number` is 0 if the node has no quorum, and 1 if it has quorum again."""
+    FEATURES = 44
+    """`number` is 1 if all members support the requests from PUT_DELAYED on, and otherwise 0."""
 
 
 class WorkOutcome(IntEnum):
@@ -126,13 +144,13 @@ _IDENT: Final = struct.Struct("<QI")
 TAG: Final = struct.Struct("<Q")
 """The number that identifies one delivery on its connection."""
 
+MILLISECONDS: Final = struct.Struct("<Q")
+"""A delay or an extension."""
+
 CALLS = MappingProxyType(
     {
+        **dict.fromkeys(WorkRequest, Call(WORK_CALL_REQUEST, answered=False)),
         WorkRequest.OPEN: Call(WORK_OPEN_REQUEST),
-        WorkRequest.PUT: Call(WORK_CALL_REQUEST, answered=False),
-        WorkRequest.WANT: Call(WORK_CALL_REQUEST, answered=False),
-        WorkRequest.CANCEL: Call(WORK_CALL_REQUEST, answered=False),
-        WorkRequest.SETTLE: Call(WORK_CALL_REQUEST, answered=False),
     }
 )
 
@@ -149,6 +167,14 @@ def batch_sizes(batch: bytes, count: int) -> tuple[int, ...]:
         if 4 * count + sum(sizes) == len(batch):
             return sizes
     raise BadMessageError(f"malformed batch of {count} jobs in {len(batch)} bytes")
+
+
+def split_milliseconds(body: bytes, least: int, most: int) -> tuple[int, bytes]:
+    """Return the MILLISECONDS at the start of a request's body, and the rest.  Raises BadMessageError."""
+    size = MILLISECONDS.size
+    if len(body) < size or not least <= (milliseconds := MILLISECONDS.unpack_from(body)[0]) <= most:
+        raise BadMessageError(f"a request needs a time between {least} and {most} ms")
+    return milliseconds, body[size:]
 
 
 def pack_tags(tags: Sequence[int]) -> bytes:

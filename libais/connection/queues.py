@@ -6,7 +6,7 @@ import contextlib
 import itertools
 import math
 import weakref
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import AsyncGenerator, Generator, Iterable, Iterator, Mapping
 from typing import Any, Final, TypedDict
 
 from aisexec_ipc.layout import Buffer
@@ -31,6 +31,8 @@ class QueueOptions(TypedDict, total=False):
     max_deliveries: int | None
     dead_letter: Name | None
     prefetch: int
+    backoff: float | None
+    max_backoff: float
 
 
 class _QueueHandle(msg.Handle):
@@ -55,19 +57,46 @@ class Job:
         """Remove the job, because it is done.  Raises JobLostError if this worker no longer holds it."""
         self._queue.ack_many([self], timeout=timeout)
 
-    def nack(self, *, timeout: float | None = None) -> None:
-        """Return the job to its queue, or move it to the dead-letter queue.  Raises JobLostError."""
-        with self._queue._settling("rejecting", [self]):
-            self._job.nack(timeout=self._queue._seconds(timeout))
+    def nack(self, *, delay: float | None = None, timeout: float | None = None) -> None:
+        """Return the job to its queue, or move it to the dead-letter queue.  Raises JobLostError.
+
+        delay: seconds before the job returns.  None means the queue's `backoff`, if it has one.
+        """
+        self._queue.nack_many([self], delay=delay, timeout=timeout)
+
+    def extend(self, seconds: float | None = None, *, timeout: float | None = None) -> None:
+        """Hold the job for at least `seconds` from now; None means `ack_timeout`.  Raises JobLostError."""
+        with self._queue._using("extending", [self]):
+            self._job.extend(seconds, timeout=self._queue._seconds(timeout))
+
+    @contextlib.contextmanager
+    def keep(self, *, timeout: float | None = None) -> Generator[None, None, None]:
+        """Suspend the job's `ack_timeout` during a `with` block.  See `libais.msg.Job.keep`."""
+        with contextlib.ExitStack() as stack:
+            with self._queue._using("keeping", [self]):
+                stack.enter_context(self._job.keep(timeout=self._queue._seconds(timeout)))
+            yield
 
     async def aack(self, *, timeout: float | None = None) -> None:
         """The asyncio form of `ack`."""
         await self._queue.aack_many([self], timeout=timeout)
 
-    async def anack(self, *, timeout: float | None = None) -> None:
+    async def anack(self, *, delay: float | None = None, timeout: float | None = None) -> None:
         """The asyncio form of `nack`."""
-        with self._queue._settling("rejecting", [self]):
-            await self._job.anack(timeout=self._queue._seconds(timeout))
+        await self._queue.anack_many([self], delay=delay, timeout=timeout)
+
+    async def aextend(self, seconds: float | None = None, *, timeout: float | None = None) -> None:
+        """The asyncio form of `extend`."""
+        with self._queue._using("extending", [self]):
+            await self._job.aextend(seconds, timeout=self._queue._seconds(timeout))
+
+    @contextlib.asynccontextmanager
+    async def akeep(self, *, timeout: float | None = None) -> AsyncGenerator[None, None]:
+        """The asyncio form of `keep`, for `async with`."""
+        async with contextlib.AsyncExitStack() as stack:
+            with self._queue._using("keeping", [self]):
+                await stack.enter_async_context(self._job.akeep(timeout=self._queue._seconds(timeout)))
+            yield
 
     def __repr__(self) -> str:
         return f"<libais job of {self._queue._what}, {len(self.data)} bytes, delivery {self.deliveries}>"
@@ -104,35 +133,56 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
 
     # --- senders -------------------------------------------------------------------------------
 
-    def put(self, data: Buffer, *, timeout: float | None = None) -> None:
-        """Append a job.  Raises QueueFullError if the queue stays full until the timeout."""
-        self._put([data], timeout)
+    def put(self, data: Buffer, *, delay: float = 0.0, timeout: float | None = None) -> None:
+        """Append a job, after `delay` seconds.  Raises QueueFullError if the queue stays full.
 
-    def put_many(self, items: Iterable[Buffer], *, timeout: float | None = None) -> None:
+        The call does not wait for the delay.
+        """
+        self._put([data], delay, timeout)
+
+    def put_many(self, items: Iterable[Buffer], *, delay: float = 0.0, timeout: float | None = None) -> None:
         """Append jobs in order.  If the call fails, the first ones may have been queued."""
         for jobs in _batches(items):
-            self._put(jobs, timeout)
+            self._put(jobs, delay, timeout)
 
-    async def aput(self, data: Buffer, *, timeout: float | None = None) -> None:
+    async def aput(self, data: Buffer, *, delay: float = 0.0, timeout: float | None = None) -> None:
         """The asyncio form of `put`."""
-        await self._aput([data], timeout)
+        await self._aput([data], delay, timeout)
 
-    async def aput_many(self, items: Iterable[Buffer], *, timeout: float | None = None) -> None:
+    async def aput_many(
+        self, items: Iterable[Buffer], *, delay: float = 0.0, timeout: float | None = None
+    ) -> None:
         """The asyncio form of `put_many`."""
         for jobs in _batches(items):
-            await self._aput(jobs, timeout)
+            await self._aput(jobs, delay, timeout)
 
-    def _put(self, jobs: list[Buffer], timeout: float | None) -> None:
+    def _put(self, jobs: list[Buffer], delay: float, timeout: float | None) -> None:
         self._link.wait(
             f"sending to {self._what}",
-            lambda queue, left: queue.put_many(jobs, timeout=_or_forever(left)),
+            lambda queue, left: queue.put_many(jobs, delay=delay, timeout=_or_forever(left)),
             self._seconds(timeout),
         )
 
-    async def _aput(self, jobs: list[Buffer], timeout: float | None) -> None:
+    async def _aput(self, jobs: list[Buffer], delay: float, timeout: float | None) -> None:
         await self._link.await_action(
             f"sending to {self._what}",
-            lambda queue, left: queue.aput_many(jobs, timeout=_or_forever(left)),
+            lambda queue, left: queue.aput_many(jobs, delay=delay, timeout=_or_forever(left)),
+            self._seconds(timeout),
+        )
+
+    def requeue(self, dead_letter: Name | None = None, *, timeout: float | None = None) -> int:
+        """Move the dead letters back, and return their number.  See `libais.msg.WorkQueue.requeue`."""
+        return self._link.wait(
+            f"requeueing to {self._what}",
+            lambda queue, left: queue.requeue(dead_letter, timeout=_or_forever(left)),
+            self._seconds(timeout),
+        )
+
+    async def arequeue(self, dead_letter: Name | None = None, *, timeout: float | None = None) -> int:
+        """The asyncio form of `requeue`."""
+        return await self._link.await_action(
+            f"requeueing to {self._what}",
+            lambda queue, left: queue.arequeue(dead_letter, timeout=_or_forever(left)),
             self._seconds(timeout),
         )
 
@@ -153,18 +203,34 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
 
     def ack_many(self, jobs: Iterable[Job], *, timeout: float | None = None) -> None:
         """Acknowledge several jobs at once.  JobLostError is raised after the others are acknowledged."""
-        with self._settling("acknowledging", list(jobs)) as held:
+        with self._using("acknowledging", list(jobs), settles=True) as held:
             if held:
                 held[0]._queue.ack_many(held, timeout=self._seconds(timeout))
 
     async def aack_many(self, jobs: Iterable[Job], *, timeout: float | None = None) -> None:
         """The asyncio form of `ack_many`."""
-        with self._settling("acknowledging", list(jobs)) as held:
+        with self._using("acknowledging", list(jobs), settles=True) as held:
             if held:
                 await held[0]._queue.aack_many(held, timeout=self._seconds(timeout))
 
+    def nack_many(
+        self, jobs: Iterable[Job], *, delay: float | None = None, timeout: float | None = None
+    ) -> None:
+        """Reject several jobs at once: see `Job.nack`.  JobLostError is raised after the others are."""
+        with self._using("rejecting", list(jobs), settles=True) as held:
+            if held:
+                held[0]._queue.nack_many(held, delay=delay, timeout=self._seconds(timeout))
+
+    async def anack_many(
+        self, jobs: Iterable[Job], *, delay: float | None = None, timeout: float | None = None
+    ) -> None:
+        """The asyncio form of `nack_many`."""
+        with self._using("rejecting", list(jobs), settles=True) as held:
+            if held:
+                await held[0]._queue.anack_many(held, delay=delay, timeout=self._seconds(timeout))
+
     @contextlib.contextmanager
-    def _settling(self, verb: str, jobs: list[Job]) -> Iterator[list[msg.Job]]:
+    def _using(self, verb: str, jobs: list[Job], *, settles: bool = False) -> Iterator[list[msg.Job]]:
         """Yield those of the jobs whose connection still exists, and report the others as lost."""
         what = f"{verb} a job of {self._what}"
         if any(job._queue is not self for job in jobs):
@@ -182,7 +248,8 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
             self._link.drop_if_broken()
             cause = "the queue was closed" if self.closed else DISCONNECTED
             raise in_python_terms(msg.JobLostError("", advice=f"{cause}; another worker may get it"), what)
-        self._held.difference_update(jobs)
+        if settles:
+            self._held.difference_update(jobs)
 
 
 def _or_forever(seconds: float | None) -> float:

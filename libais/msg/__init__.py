@@ -91,6 +91,7 @@ from libais.errors import (
     NotExistError,
     TimedOutError,
 )
+from libais.msg._backoff import to_backoff
 from libais.msg._queue import Queue, received, wait_for
 from libais.msg._types import (
     AREA_BYTES,
@@ -335,6 +336,8 @@ class Handle(WaitingHandle[Event]):
         max_deliveries: int | None = None,
         dead_letter: Name | None = None,
         prefetch: int = 1,
+        backoff: float | None = None,
+        max_backoff: float = 3600.0,
         timeout: float | None = None,
     ) -> WorkQueue:
         """Open a work queue as a sender, a worker or both, and create the queue if it does not exist.
@@ -347,14 +350,17 @@ class Handle(WaitingHandle[Event]):
         max_deliveries: move a job to the work queue `dead_letter` when this many deliveries have failed.
         dead_letter: by default the queue's name followed by ".dead".
         prefetch: the most unacknowledged jobs that the worker has at a time.
+        backoff: seconds for which `nack` delays a job after its first delivery.  Each further delivery
+        doubles the delay, up to `max_backoff`.
         Raises NoQuorumError, or ExistError if an ordinary queue has this name.
         """
         request = open_request(
             name, durable=durable, size=size, ack_timeout=ack_timeout, max_deliveries=max_deliveries,
             dead_letter=dead_letter, prefetch=prefetch,
         )  # fmt: skip
+        delays = to_backoff(backoff, max_backoff)
         with self._new_work_queue(name, timeout) as queue:
-            queue._run(queue._open(request, timeout))
+            queue._run(queue._open(request, delays, timeout))
         return queue
 
     async def awork_queue(
@@ -367,6 +373,8 @@ class Handle(WaitingHandle[Event]):
         max_deliveries: int | None = None,
         dead_letter: Name | None = None,
         prefetch: int = 1,
+        backoff: float | None = None,
+        max_backoff: float = 3600.0,
         timeout: float | None = None,
     ) -> WorkQueue:
         """The asyncio form of `work_queue`.  It blocks the event loop while it connects to the daemon."""
@@ -374,8 +382,9 @@ class Handle(WaitingHandle[Event]):
             name, durable=durable, size=size, ack_timeout=ack_timeout, max_deliveries=max_deliveries,
             dead_letter=dead_letter, prefetch=prefetch,
         )  # fmt: skip
+        delays = to_backoff(backoff, max_backoff)
         with self._new_work_queue(name, timeout) as queue:
-            await queue._arun(queue._open(request, timeout))
+            await queue._arun(queue._open(request, delays, timeout))
         return queue
 
     @contextlib.contextmanager

@@ -7,7 +7,8 @@ import errno
 import itertools
 import math
 import time
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections import Counter
+from collections.abc import AsyncGenerator, AsyncIterator, Generator, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
@@ -18,6 +19,7 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.msg import DATA_MAX
 from aisexec_ipc.layouts.msg_work import (
     BATCH_BYTES_MAX,
+    MILLISECONDS,
     PREFETCH_MAX,
     PUT_JOBS_MAX,
     WORK_CALL_REQUEST,
@@ -32,6 +34,7 @@ from aisexec_ipc.layouts.msg_work import (
     unpack_jobs,
     unpack_tags,
 )
+from aisexec_ipc.layouts.sa import TIME_END, name_of
 from aisexec_ipc.limits import MESSAGE_SIZE, MESSAGE_SIZE_MIN
 from aisexec_ipc.ring_sizes import RingSizes
 from libais._common.closing import Closing
@@ -43,12 +46,14 @@ from libais.errors import (
     CsException,
     InvalidParamError,
     NoQuorumError,
+    NotSupportedError,
     TimedOutError,
     TooBigError,
     from_code,
     from_os_error,
 )
 from libais.limits import RETRY_PAUSE_MAX, RETRY_PAUSE_MIN
+from libais.msg._backoff import Backoff, to_delay
 from libais.msg._channel import Channel, Steps, Wait
 from libais.msg._types import UNAVAILABLE, CancelledError, EmptyError, MessageId
 
@@ -72,9 +77,19 @@ _ADVICE: Final[dict[int, str]] = {
     CsError.NO_RESOURCES: "the limit `queues` or `bytes` in section msg of corosync.conf is reached",
 }
 
+_REQUEUE_ADVICE: Final[dict[int, str]] = {
+    CsError.NOT_EXIST: "one of the two is not a work queue or does not exist; `aisctl queue list` shows all",
+    CsError.BAD_OPERATION: "only one of the two queues is durable; open the other one with durable=True",
+    CsError.QUEUE_FULL: "the other dead letters have no room and stay where they are; start workers, repeat",
+}
+
+_UPGRADE: Final = (
+    "delays, backoff, extend, keep and requeue need aisexec 1.6.0 on all nodes; finish the upgrade first"
+)
+
 
 class JobLostError(BadOperationError):
-    """The worker no longer holds a job that it tried to acknowledge or reject."""
+    """The worker no longer holds a job that it tried to acknowledge, reject or extend."""
 
     advice = (
         "its ack_timeout has passed, this node was cut off, or the job was already settled or purged;"
@@ -98,17 +113,54 @@ class Job:
         """Remove the job, because it is done.  Raises JobLostError if this worker no longer holds it."""
         self._queue.ack_many([self], timeout=timeout)
 
-    def nack(self, *, timeout: float | None = None) -> None:
-        """Move the job to the end of its queue, or after `max_deliveries` to the dead-letter queue."""
-        self._queue._run(self._queue._settle([self], WorkOutcome.REJECTED, timeout))
+    def nack(self, *, delay: float | None = None, timeout: float | None = None) -> None:
+        """Move the job to the end of its queue, or after `max_deliveries` to the dead-letter queue.
+
+        delay: seconds before the job returns to its queue.  None means the queue's `backoff`, if it has one.
+        """
+        self._queue.nack_many([self], delay=delay, timeout=timeout)
+
+    def extend(self, seconds: float | None = None, *, timeout: float | None = None) -> None:
+        """Hold the job for at least `seconds` from now; None means `ack_timeout`.  Raises JobLostError."""
+        self._queue._run(self._queue._extend(self, seconds, timeout))
+
+    @contextlib.contextmanager
+    def keep(self, *, timeout: float | None = None) -> Generator[None, None, None]:
+        """Suspend the job's `ack_timeout` during a `with` block, and start it again afterwards.
+
+        The job is still lost if the process exits, or its node fails or is cut off.  Entering the block
+        raises JobLostError if the worker no longer holds the job.
+        """
+        queue = self._queue
+        try:
+            queue._run(queue._begin_keeping(self, timeout))
+            yield
+        finally:
+            with contextlib.suppress(CsException):  # `ack` will report the loss
+                queue._run(queue._end_keeping(self, timeout))
 
     async def aack(self, *, timeout: float | None = None) -> None:
         """The asyncio form of `ack`."""
         await self._queue.aack_many([self], timeout=timeout)
 
-    async def anack(self, *, timeout: float | None = None) -> None:
+    async def anack(self, *, delay: float | None = None, timeout: float | None = None) -> None:
         """The asyncio form of `nack`."""
-        await self._queue._arun(self._queue._settle([self], WorkOutcome.REJECTED, timeout))
+        await self._queue.anack_many([self], delay=delay, timeout=timeout)
+
+    async def aextend(self, seconds: float | None = None, *, timeout: float | None = None) -> None:
+        """The asyncio form of `extend`."""
+        await self._queue._arun(self._queue._extend(self, seconds, timeout))
+
+    @contextlib.asynccontextmanager
+    async def akeep(self, *, timeout: float | None = None) -> AsyncGenerator[None, None]:
+        """The asyncio form of `keep`, for `async with`."""
+        queue = self._queue
+        try:
+            await queue._arun(queue._begin_keeping(self, timeout))
+            yield
+        finally:
+            with contextlib.suppress(CsException):
+                await queue._arun(queue._end_keeping(self, timeout))
 
 
 def open_request(
@@ -151,6 +203,7 @@ class WorkQueue(Closing):
     the handle's `retry_for`.  A call that times out raises NoQuorumError if the node has no quorum.
     A call waits up to a second beyond its timeout for the answer to a request that it has already sent.
     A work queue cannot be opened with `Handle.open`, and cannot join a queue group.
+    Delays, `backoff`, `extend`, `keep` and `requeue` raise NotSupportedError until all nodes support them.
     """
 
     def __init__(self, connection: Connection, name: bytes, default_timeout: float) -> None:
@@ -167,33 +220,42 @@ class WorkQueue(Closing):
         self._getters = 0
         self._has_asked = False
         self._has_quorum = True
+        self._has_features: bool | None = None
+        """None if the daemon does not even know the requests that depend on this."""
+        self._backoff: Backoff | None = None
+        self._dead_letter = name + b".dead"
+        self._kept: Counter[int] = Counter()
+        """The number of `keep` blocks that are running, by tag."""
 
     # --- senders -------------------------------------------------------------------------------
 
-    def put(self, data: Buffer, *, timeout: float | None = None) -> None:
+    def put(self, data: Buffer, *, delay: float = 0.0, timeout: float | None = None) -> None:
         """Append a job.  When the call returns, the job will be delivered at least once.
 
+        delay: seconds, up to a year, after which the job joins the end of the queue.
         Raises QueueFullError if the queue stays full until the timeout.  After NoQuorumError or TimedOutError
         the job may have been queued.
         """
-        self._run(self._put(self._batch([data]), timeout))
+        self._run(self._put(self._batch([data]), delay, timeout))
 
-    def put_many(self, items: Iterable[Buffer], *, timeout: float | None = None) -> None:
+    def put_many(self, items: Iterable[Buffer], *, delay: float = 0.0, timeout: float | None = None) -> None:
         """Append jobs in order, many with each request.  The timeout applies to each request.
 
         If the call fails, the first jobs may have been queued.
         """
         for batch in self._batches(items):
-            self._run(self._put(batch, timeout))
+            self._run(self._put(batch, delay, timeout))
 
-    async def aput(self, data: Buffer, *, timeout: float | None = None) -> None:
+    async def aput(self, data: Buffer, *, delay: float = 0.0, timeout: float | None = None) -> None:
         """The asyncio form of `put`."""
-        await self._arun(self._put(self._batch([data]), timeout))
+        await self._arun(self._put(self._batch([data]), delay, timeout))
 
-    async def aput_many(self, items: Iterable[Buffer], *, timeout: float | None = None) -> None:
+    async def aput_many(
+        self, items: Iterable[Buffer], *, delay: float = 0.0, timeout: float | None = None
+    ) -> None:
         """The asyncio form of `put_many`."""
         for batch in self._batches(items):
-            await self._arun(self._put(batch, timeout))
+            await self._arun(self._put(batch, delay, timeout))
 
     def _batch(self, items: Iterable[Buffer]) -> list[bytes]:
         jobs = [item if type(item) is bytes else bytes(as_bytes(item, self._what)) for item in items]
@@ -214,12 +276,16 @@ class WorkQueue(Closing):
             if len(jobs) < PUT_JOBS_MAX:
                 return
 
-    def _put(self, jobs: list[bytes], timeout: float | None) -> Steps[None]:
+    def _put(self, jobs: list[bytes], delay: float, timeout: float | None) -> Steps[None]:
+        request, head = WorkRequest.PUT, b""
+        if delay:
+            request, head = WorkRequest.PUT_DELAYED, MILLISECONDS.pack(to_delay(delay, self._what))
+            self._require_features("put")
         deadline, pause = self._deadline(timeout), RETRY_PAUSE_MIN
         done, most = 0, len(jobs)
         while done < len(jobs):
             some = jobs[done : done + most]
-            error, _ = yield from self._call(WorkRequest.PUT, len(some), pack_batch(some), deadline)
+            error, _ = yield from self._call(request, len(some), head + pack_batch(some), deadline)
             if error == CsError.OK:
                 done, pause = done + len(some), RETRY_PAUSE_MIN
             elif error == CsError.QUEUE_FULL and len(some) > 1:
@@ -228,6 +294,43 @@ class WorkQueue(Closing):
                 pause = yield from _sleep(pause, deadline)
             else:
                 raise self._error("put", error)
+
+    def requeue(self, dead_letter: Name | None = None, *, timeout: float | None = None) -> int:
+        """Move the dead letters to the end of this queue, where they start with no deliveries.
+
+        dead_letter: the work queue that has them; by default this queue's `dead_letter`.
+        Returns the number of moved jobs, which is too low if the membership changes during the call.  Jobs
+        that a worker holds or that are delayed stay, and so do as many as arrive during the call.
+        Raises QueueFullError if no job has room until the timeout.  No job is lost if the call fails.
+        """
+        return self._run(self._requeue(dead_letter, timeout))
+
+    async def arequeue(self, dead_letter: Name | None = None, *, timeout: float | None = None) -> int:
+        """The asyncio form of `requeue`."""
+        return await self._arun(self._requeue(dead_letter, timeout))
+
+    def _requeue(self, dead_letter: Name | None, timeout: float | None) -> Steps[int]:
+        name = self._dead_letter if dead_letter is None else encode(dead_letter)
+        packed_name(self._what, name)  # checks the length
+        if name == self.name:
+            raise InvalidParamError(self._what, advice="dead_letter must name another queue")
+        self._require_features("requeue")
+        # Without this bound, the call would not end while workers keep rejecting the jobs.
+        total, done = (yield from self._move_back(name, 0, 0, timeout)), 0
+        while done < total and (moved := (yield from self._move_back(name, total - done, done, timeout))):
+            done += moved
+        return done
+
+    def _move_back(self, name: bytes, most: int, done: int, timeout: float | None) -> Steps[int]:
+        deadline, pause = self._deadline(timeout), RETRY_PAUSE_MIN
+        while True:
+            error, number = yield from self._call(WorkRequest.REQUEUE, most, name, deadline)
+            if error == CsError.OK:
+                return number
+            if error not in (CsError.QUEUE_FULL, CsError.TRY_AGAIN) or time.monotonic() >= deadline:
+                call = f"requeue from {decode(name)!r} (jobs moved so far: {done})"
+                raise self._error(call, error, _REQUEUE_ADVICE)
+            pause = yield from _sleep(pause, deadline)
 
     # --- workers -------------------------------------------------------------------------------
 
@@ -264,6 +367,18 @@ class WorkQueue(Closing):
     async def aack_many(self, jobs: Iterable[Job], *, timeout: float | None = None) -> None:
         """The asyncio form of `ack_many`."""
         await self._arun(self._settle(list(jobs), WorkOutcome.DONE, timeout))
+
+    def nack_many(
+        self, jobs: Iterable[Job], *, delay: float | None = None, timeout: float | None = None
+    ) -> None:
+        """Reject several jobs at once: see `Job.nack`.  JobLostError is raised after the others are."""
+        self._run(self._settle(list(jobs), WorkOutcome.REJECTED, timeout, delay))
+
+    async def anack_many(
+        self, jobs: Iterable[Job], *, delay: float | None = None, timeout: float | None = None
+    ) -> None:
+        """The asyncio form of `nack_many`."""
+        await self._arun(self._settle(list(jobs), WorkOutcome.REJECTED, timeout, delay))
 
     @property
     def prefetched(self) -> int:
@@ -332,23 +447,77 @@ class WorkQueue(Closing):
             if self._send(WorkRequest.SETTLE, next(self._calls), WorkOutcome.UNSEEN, tags):
                 self._ready.clear()
 
-    def _settle(self, jobs: list[Job], outcome: WorkOutcome, timeout: float | None) -> Steps[None]:
+    def _settle(
+        self, jobs: list[Job], outcome: WorkOutcome, timeout: float | None, delay: float | None = None
+    ) -> Steps[None]:
         if any(job._queue is not self for job in jobs):
             raise InvalidParamError(self._what, advice="acknowledge a job on the WorkQueue that returned it")
         deadline, lost = self._deadline(timeout), 0
         call = "ack" if outcome is WorkOutcome.DONE else "nack"
-        for at in range(0, len(jobs), PREFETCH_MAX):
-            tags = pack_tags([job._tag for job in jobs[at : at + PREFETCH_MAX]])
-            error, missed = yield from self._call(WorkRequest.SETTLE, outcome, tags, deadline)
-            if error != CsError.OK:
-                raise self._error(call, error)
-            lost += missed
+        groups = self._by_delay(jobs, delay) if outcome is WorkOutcome.REJECTED else {0: jobs}
+        for milliseconds, some in groups.items():
+            for at in range(0, len(some), PREFETCH_MAX):
+                request, body = WorkRequest.SETTLE, pack_tags([j._tag for j in some[at : at + PREFETCH_MAX]])
+                if milliseconds:
+                    request, body = WorkRequest.POSTPONE, MILLISECONDS.pack(milliseconds) + body
+                error, missed = yield from self._call(request, outcome, body, deadline)
+                if error != CsError.OK:
+                    raise self._error(call, error)
+                lost += missed
         if lost:
             raise JobLostError(f"{self._what}: {call}: {lost} of {len(jobs)} jobs are no longer held")
 
+    def _by_delay(self, jobs: list[Job], delay: float | None) -> dict[int, list[Job]]:
+        """Group rejected jobs by their delay in milliseconds."""
+        groups: dict[int, list[Job]] = {}
+        for job in jobs:
+            seconds = self._backoff.after(job.deliveries) if delay is None and self._backoff else delay
+            groups.setdefault(to_delay(seconds or 0.0, self._what), []).append(job)
+        if any(groups):
+            self._require_features("nack")
+        return groups
+
+    def _extend(self, job: Job, seconds: float | None, timeout: float | None) -> Steps[None]:
+        if seconds is not None and not seconds > 0:
+            raise InvalidParamError(f"{self._what}: extend", advice="seconds must be positive")
+        self._require_features("extend")
+        milliseconds = 0 if seconds is None else math.ceil(min(1000 * seconds, TIME_END))
+        body = MILLISECONDS.pack(milliseconds) + pack_tags([job._tag])
+        deadline, pause = self._deadline(timeout), RETRY_PAUSE_MIN
+        while True:
+            error, missed = yield from self._call(WorkRequest.EXTEND, 0, body, deadline)
+            if missed:
+                raise JobLostError(f"{self._what}: extend: the job is no longer held")
+            if error == CsError.OK:
+                return
+            if error != CsError.TRY_AGAIN or time.monotonic() >= deadline:
+                raise self._error("extend", error)
+            pause = yield from _sleep(pause, deadline)
+
+    def _begin_keeping(self, job: Job, timeout: float | None) -> Steps[None]:
+        self._kept[job._tag] += 1
+        self._require_features("keep")
+        yield from self._extend(job, math.inf, timeout)
+
+    def _end_keeping(self, job: Job, timeout: float | None) -> Steps[None]:
+        """Start the timeout again after the job's last `keep` block.  Nothing depends on the answer."""
+        blocks = self._kept.pop(job._tag, 0)
+        if blocks > 1:
+            self._kept[job._tag] = blocks - 1
+        elif self._has_features is not None:
+            body = MILLISECONDS.pack(0) + pack_tags([job._tag])
+            deadline, pause = self._deadline(timeout), RETRY_PAUSE_MIN
+            while not self._send(WorkRequest.EXTEND, 0, 1, body) and time.monotonic() < deadline:
+                pause = yield from _sleep(pause, deadline)
+
+    def _require_features(self, call: str) -> None:
+        if not self._has_features:
+            raise NotSupportedError(f"{self._what}: {call}", advice=_UPGRADE)
+
     # --- life cycle ----------------------------------------------------------------------------
 
-    def _open(self, request: WorkOpenRequest, timeout: float | None) -> Steps[None]:
+    def _open(self, request: WorkOpenRequest, backoff: Backoff | None, timeout: float | None) -> Steps[None]:
+        self._backoff, self._dead_letter = backoff, name_of(request.dead_letter) or self._dead_letter
         deadline, pause = self._deadline(timeout), RETRY_PAUSE_MIN
         while True:
             call = next(self._calls)
@@ -364,6 +533,8 @@ class WorkQueue(Closing):
             elif error == CsError.OK:
                 error, _ = yield from self._result(call, deadline)
             if error == CsError.OK:
+                if backoff is not None:
+                    self._require_features("backoff")
                 return
             if error != CsError.TRY_AGAIN or time.monotonic() >= deadline:
                 raise self._error("declare", error)
@@ -431,10 +602,12 @@ class WorkQueue(Closing):
     def _deadline(self, timeout: float | None) -> float:
         return time.monotonic() + (self._default_timeout if timeout is None else timeout)
 
-    def _error(self, call: str, code: int) -> CsException:
+    def _error(self, call: str, code: int, advice: Mapping[int, str] = _ADVICE) -> CsException:
         what = f"{self._what}: {call}"
+        if code == CsError.NOT_SUPPORTED and call != "declare":
+            return NotSupportedError(what, advice=_UPGRADE)
         if code not in (CsError.TIMEOUT, CsError.TRY_AGAIN):
-            return type(from_code(code, what))(what, code=code, advice=_ADVICE.get(code))
+            return type(from_code(code, what))(what, code=code, advice=advice.get(code))
         if not self._has_quorum:
             return NoQuorumError(what)
         return TimedOutError(what, advice="`aisctl status` shows what the cluster is waiting for")
@@ -479,6 +652,8 @@ class WorkQueue(Closing):
                 self._ready.pop(tag, None)
         elif kind == WorkNotice.QUORUM:
             self._has_quorum = bool(number)
+        elif kind == WorkNotice.FEATURES:
+            self._has_features = bool(number)
         elif call in self._results:
             self._results[call] = error, number
 

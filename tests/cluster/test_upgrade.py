@@ -344,6 +344,42 @@ def test_free_locks_are_granted_while_an_old_node_is_stopped(new_cluster: NewClu
             assert lock.number > 0
 
 
+@pytest.mark.timeout(BUILD_TIMEOUT + 120)
+def test_delays_of_jobs_need_all_nodes_upgraded_and_outlast_an_old_node(new_cluster: NewCluster) -> None:
+    totem, quorum = {"token": RESTART_TOKEN}, {"provider": "corosync_votequorum"}
+    cluster = new_cluster("aaa", Settings("knet", totem, quorum, checkout=released()))
+    cast(AisexecNode, cluster[2]).install(None)
+    cluster.start()
+    for nodeid in (1, 2):
+        with inside(cluster[nodeid]), msg.Handle(retry_for=TIMEOUT) as service:
+            jobs = service.work_queue("jobs")
+            jobs.put(b"plain")
+            job = jobs.get(TIMEOUT)
+            calls = [partial(jobs.put, b"", delay=1), partial(job.nack, delay=1), job.extend, jobs.requeue]
+            for call in (*calls, job.keep().__enter__, partial(service.work_queue, "jobs", backoff=1)):
+                with pytest.raises(errors.NotSupportedError, match="on all nodes"):
+                    call()
+            job.nack()
+    for nodeid in (1, 3):
+        upgrade_node(cluster, nodeid)
+    with inside(cluster[2]), msg.Handle(retry_for=TIMEOUT) as service:
+        jobs = service.work_queue("jobs", prefetch=2, ack_timeout=None)
+        held = [jobs.get(TIMEOUT), jobs.get(TIMEOUT)]
+        held[0].nack(delay=3600)
+        cluster[1].signal(signal.SIGTERM)
+        cluster[1].wait()
+        cluster.wait_formed((2, 3))
+        held[1].nack(delay=2)
+        cast(AisexecNode, cluster[1]).install(released())
+        cluster.start()
+        with inside(cluster[1]), msg.Handle(retry_for=TIMEOUT) as old:
+            old.work_queue("jobs").put(b"from the old node")
+            assert [area.messages for area in old.status("jobs").areas] in ([0, 0, 1, 2], [0, 0, 2, 1])
+        upgrade_node(cluster, 1)
+        assert sorted(jobs.get(TIMEOUT).data for _ in held) == [b"from the old node", b"plain"]
+        assert service.status("jobs").areas[3].messages == 1
+
+
 def mixed_cluster(new_cluster: NewCluster, old: Path, old_nodes: Sequence[int]) -> Cluster:
     totem = {"token": 1000, "token_coefficient": 0}
     cluster = new_cluster("aaa", Settings("knet", totem, quorum={"provider": "corosync_votequorum"}))

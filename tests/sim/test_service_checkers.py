@@ -593,7 +593,7 @@ def worker(incarnation: Incarnation, event: str, *content: Any) -> Corruption:
 
     def add(history: History) -> None:
         records = [Connected(4.0, incarnation, 111, "msg")]
-        records += call(4.0, incarnation, 111, 1, "msg.work", "chores", 30)
+        records += call(4.0, incarnation, 111, 1, "msg.work", "chores", 30, 0)
         records += call(4.1, incarnation, 111, 2, "msg.want")
         records.append(Notified(4.2, incarnation, 111, event, content))
         place = next(at for at, one in enumerate(history.records) if one.at > 4.2)
@@ -605,6 +605,11 @@ def worker(incarnation: Incarnation, event: str, *content: Any) -> Corruption:
 def two_workers(history: History) -> None:
     for incarnation in (A, B):
         worker(incarnation, "job", 1, 7, (1, 100), 1)(history)
+
+
+def early_job(history: History) -> None:
+    worker(A, "delayed", 4.0, 5.0, 7)(history)
+    worker(B, "job", 1, 7, (1, 100), 1)(history)
 
 
 def noted(entry) -> Corruption:
@@ -761,6 +766,7 @@ BAD: list[tuple[str, Checker, Corruption]] = [
     ("the later one first", msg.order.check, later_first),
     ("a job that is gone", msg.jobs_kept.check, worker(A, "queued", 7)),
     ("a job with two workers", msg.one_worker.check, two_workers),
+    ("a job before its time", msg.not_early.check, early_job),
     ("another's answer", msg.answers.check, instead(REPLIED, REPLIED._replace(result=(3, 2, 0)))),
     ("a queue", left_behind.check, left("msg", queues())),
     ("no queue yet", newcomers.check, unknown_to_a_newcomer),

@@ -64,6 +64,7 @@ COMMANDS: Final[Mapping[str, tuple[str, str]]] = {
     "queue": ("", "List, inspect and remove message queues."),
     "queue list": ("queue:list_", "List the queues and their groups (default)."),
     "queue show": ("queue:show", "List a queue's messages without removing them."),
+    "queue requeue": ("queue:requeue", "Move the dead letters of a work queue back into it."),
     "queue purge": ("queue:purge", "Delete all messages in a queue."),
     "queue remove": ("queue:remove", "Remove a queue."),
     "kv": ("", "Read, write and watch the key-value store."),

@@ -82,6 +82,24 @@ def show(name: str) -> None:
     output.result({"name": name, "messages": found})
 
 
+@click.command()
+@click.argument("name")
+@click.option("--from", "dead_letter", metavar="QUEUE", help="The dead-letter queue (default: NAME.dead).")
+@output.json_option
+def requeue(name: str, dead_letter: str | None) -> None:
+    """Move the dead letters of the work queue NAME back to its end. Those that have no room stay."""
+    dead_letter = dead_letter or f"{name}.dead"
+    for one in (name, dead_letter):
+        with _connect(one) as messages:
+            messages.status(one)  # opening a work queue would create it
+    with _connect(name) as messages, messages.work_queue(name, durable=False) as jobs:
+        try:
+            moved = jobs.requeue(dead_letter)
+        except NotExistError:
+            raise output.CommandError(f"{dead_letter!r} is not a work queue") from None
+    output.result({"name": name, "from": dead_letter, "moved": moved}, f"Jobs moved to {name!r}: {moved}.")
+
+
 def _confirm(messages: msg.Handle, name: str, question: str) -> None:
     found = next((one for one in messages.queues() if decode(one.name) == name), None)
     if found is None:

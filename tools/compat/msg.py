@@ -72,7 +72,7 @@ def list_queues(messages: msg.Handle) -> None:
     rows = []
     for queue in messages.queues():
         reader = (str(queue.node), str(queue.pid)) if queue.node else ("-", "-")
-        counts = (str(area.messages) if area.size else "-" for area in queue.status.areas)
+        counts = (str(area.messages) if area.size or area.messages else "-" for area in queue.status.areas)
         age = "" if queue.oldest is None else f"{max(0.0, now - queue.oldest):.0f} s"
         rows.append((shown(queue.name), *reader, *counts, age))
     print_table(("queue", "node", "pid", *map(str, range(msg.PRIORITIES)), "oldest"), rows)

@@ -93,12 +93,15 @@ class QueueGauge:
 
     def _measure(self, queue: Queue, limits: Limits) -> None:
         most, unit = (MSG_JOBS_MAX, "jobs") if queue.is_work_queue else (max(1, limits.messages), "messages")
-        areas = [area for area in queue.areas if area.messages and area.size]
+        areas = [(area.used, area.size, len(area.messages)) for area in queue.areas]
+        if queue.is_work_queue:  # its delayed jobs use the room of the others
+            areas = [(queue.used, sum(area[1] for area in areas), sum(area[2] for area in areas))]
+        areas = [area for area in areas if all(area[1:])]
         if not areas:
             return
         usage = _fullest(
-            *(Usage(area.used, area.size, "bytes") for area in areas),
-            *(Usage(len(area.messages), most, unit) for area in areas),
+            *(Usage(used, size, "bytes") for used, size, _ in areas),
+            *(Usage(count, most, unit) for _, _, count in areas),
         )
         self._nearly_full += 100 * usage.used >= RAISE_PERCENT * usage.limit
         if self._fullest is None or usage.share > self._fullest[0].share:

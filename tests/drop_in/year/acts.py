@@ -62,7 +62,10 @@ ACTS = (
         commands.use_the_store, NO_PAUSE, "",
         ("kv put", "kv compare-and-swap", "kv del", "kv lease grant", "kv lease renew", "kv lease revoke"),
     ),
-    Act(commands.use_a_lock_and_a_queue, NO_PAUSE, "", ("lock run", "queue purge", "queue remove")),
+    Act(
+        commands.use_a_lock_and_a_queue, NO_PAUSE, "",
+        ("lock run", "queue requeue", "queue purge", "queue remove"),
+    ),
     Act(commands.renew_certificates, NO_PAUSE, "", ("gateway server-cert", "gateway client-cert")),
     Act(events.crash_and_clear, FAILURE, "pgsql failed", ("service clear", "node clear")),
     Act(events.reboot, PLANNED, LEFT),

@@ -214,9 +214,14 @@ def use_the_store(cluster: Cluster, random: Random) -> None:
 
 def use_a_lock_and_a_queue(cluster: Cluster, random: Random) -> None:
     name = random.choice(PAIR)
-    program = "import libais\nwith libais.connect() as cluster: cluster.queue('scratch').put(b'unwanted')"
+    program = (
+        "import libais\nwith libais.connect() as cluster:\n"
+        " jobs = cluster.queue('scratch', max_deliveries=1); jobs.put(b'unwanted'); jobs.get().nack()"
+    )
     with undisturbed(cluster):
         cluster.aisctl(name, f"lock run nightly -- python3 -c {shlex.quote(program)}")
+        cluster.aisctl(name, "queue requeue scratch")
+        cluster.aisctl(name, "queue remove --yes scratch.dead")
         cluster.aisctl(other(name), "queue purge --yes scratch")
         cluster.aisctl(name, "queue remove --yes scratch")
 

@@ -148,6 +148,7 @@ def _work_session() -> list[Step]:
     names, call = (pack_name(b"w"), pack_name(b"d")), msg_work.WORK_CALL_REQUEST
     opening = _pack(msg_work.WORK_OPEN_REQUEST, WorkRequest.OPEN, 1, 100, 10**9, 2, 2, 0, *names)
     batch, worker = msg_work.pack_batch([b"hi", b""]), jobs.Worker(Key(2, 30), b"w", 2, b"d")
+    delay = msg_work.MILLISECONDS.pack(5)
     requests = [
         opening,
         opening,
@@ -155,6 +156,10 @@ def _work_session() -> list[Step]:
         _pack(call, WorkRequest.WANT, 0, 0),
         _pack(call, WorkRequest.SETTLE, 3, WorkOutcome.REJECTED, tail=msg_work.pack_tags([2])),
         _pack(call, WorkRequest.CANCEL, 4, 0),
+        _pack(call, WorkRequest.PUT_DELAYED, 5, 2, tail=delay + batch),
+        _pack(call, WorkRequest.EXTEND, 6, 0, tail=delay + msg_work.pack_tags([1])),
+        _pack(call, WorkRequest.POSTPONE, 7, 0, tail=delay + msg_work.pack_tags([1])),
+        _pack(call, WorkRequest.REQUEUE, 8, 5, tail=b"d"),
     ]
     remote: list[jobs.WorkMessage] = [
         jobs.Hello(jobs.Version(0, 0), worker, [bytes(12)]),
@@ -162,6 +167,10 @@ def _work_session() -> list[Step]:
         jobs.Put(32, 5, b"w", (2, 0), batch),
         jobs.Want(worker, 1),
         jobs.Settle(1, worker, WorkOutcome.DONE, [(bytes(12), 1)]),
+        jobs.Postpone(34, 5, jobs.Settle(2, worker, WorkOutcome.REJECTED, [(bytes(12), 1)])),
+        jobs.Wake(b"w", [(bytes(12), 0)]),
+        jobs.Requeue(35, b"w", b"d", 5),
+        jobs.Confirm(35),
     ]
     steps = [step for request in requests for step in (Step(PROPER, 0, request), Step(TIME, 0, b""))]
     return steps + [Step(MESSAGE, 1, jobs.pack(4, message)) for message in remote]

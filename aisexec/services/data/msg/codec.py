@@ -334,6 +334,8 @@ class Kind(IntEnum):
     END = 7
     MOVED = 8
     REFUSED = 9
+    DELAYS = 10
+    MOVES = 11
 
 
 class EntryHead(NamedTuple):
@@ -381,6 +383,7 @@ _FIXED_SIZES: Final = {
     Kind.APPLIED: _U64.size,
     Kind.GROUP: 0,
     Kind.MOVED: _KEY.size,
+    Kind.MOVES: _U64.size,
 }
 """For each kind of snapshot entry, the size of the fixed part of its body. A name may follow that part."""
 
@@ -437,6 +440,10 @@ def pack_entry(entry: m.Entry) -> bytes:
             kind, body = Kind.QUEUE, pack_queue(entry)
         case m.HeadsEntry(key, priority, body):
             kind = Kind.HEADS
+        case m.DelaysEntry(key, body):
+            kind = Kind.DELAYS
+        case m.MovesEntry(ring_seq, number):
+            kind, key, body = Kind.MOVES, Key(0, ring_seq), _U64.pack(number)
         case m.GroupEntry(key, body, priority, detail):
             kind = Kind.GROUP
         case m.MemberEntry(key, queue, group):
@@ -467,7 +474,8 @@ def _unpack_entry(head: EntryHead, body: bytes) -> m.Entry:
     kind, key = Kind(head.kind), Key(head.nodeid, head.serial)
     name_size = len(body) - _FIXED_SIZES.get(kind, len(body))
     bad_heads = kind is Kind.HEADS and (head.priority >= PRIORITIES or len(body) % HEAD_SIZE)
-    if not 0 <= name_size <= NAME_MAX or bad_heads:
+    bad_delays = kind is Kind.DELAYS and len(body) % m.DELAY.size
+    if not 0 <= name_size <= NAME_MAX or bad_heads or bad_delays:
         raise BadMessageError(f"{kind.name} entry has an invalid size ({len(body)} bytes) or priority")
     match kind:
         case Kind.APPLIED:
@@ -485,6 +493,10 @@ def _unpack_entry(head: EntryHead, body: bytes) -> m.Entry:
             return unpack_queue(key, body)
         case Kind.HEADS:
             return m.HeadsEntry(key, head.priority, body)
+        case Kind.DELAYS:
+            return m.DelaysEntry(key, body)
+        case Kind.MOVES:
+            return m.MovesEntry(key.serial, _U64.unpack_from(body)[0])
         case Kind.GROUP:
             return m.GroupEntry(key, body, head.priority, head.detail)
         case Kind.MEMBER:

@@ -8,7 +8,7 @@ docs/protocol/services.md describes the protocol. The modules are:
     messages, codec                                 what nodes multicast, and its encoding
     operations, table, queue, groups, items         the replicated state machine
     sync, snapshot, partitions, incarnations        the state exchange after a membership change
-    merge, merge_messages, transfer                 the merge rules, and the transfer of missing contents
+    merge, merge_messages, merge_delays, transfer   the merge rules, and the transfer of missing contents
     expiry                                          retention times of closed queues
     persistence, records                            durable queues
     work                                            work queues, whose messages are acknowledged
@@ -103,6 +103,7 @@ class Msg(Service):
         """Resume the readers and workers of durable queues."""
         self.calls.reading.serve_all()
         self.work.dispatch_all()
+        self.work.delays.resume()
         self._work_calls.workers.resume()
 
     @property

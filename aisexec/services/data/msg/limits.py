@@ -65,6 +65,9 @@ MSG_JOBS_MAX: Final = 2_000_000
 MSG_HELD_MAX: Final = 16_384
 """Maximum number of jobs of one work queue that its workers hold at a time."""
 
+MSG_MOVES_MAX: Final = 256
+"""Maximum number of jobs that one operation wakes or requeues."""
+
 MSG_TRACKS_MAX: Final = 1024
 """Maximum number of groups that one connection may track."""
 

@@ -20,6 +20,7 @@ from itertools import chain
 from aisexec.services.base.serials import Key
 from aisexec.services.data.msg.groups import Group
 from aisexec.services.data.msg.incarnations import united
+from aisexec.services.data.msg.merge_delays import merge_delays
 from aisexec.services.data.msg.merge_messages import MessageMerge
 from aisexec.services.data.msg.messages import GroupEntry
 from aisexec.services.data.msg.partitions import Partition, resolve_durable_queues, unions
@@ -38,7 +39,8 @@ class Merger:
         for partition in self._partitions:
             partition.follow(known_as)
         self._table = table
-        own = next(one for one in self._partitions if here in one.members)
+        self._now = now
+        self._own = own = next(one for one in self._partitions if here in one.members)
         self.is_authoritative = own.is_authoritative
         """True if this node's durable queues are up to date, so that the merge uses them."""
         self._queues, self._moved = _one_for_each_name(_surviving_queues(self._partitions, now))
@@ -61,7 +63,8 @@ class Merger:
 
     def steps(self) -> Iterator[None]:
         """Merge the messages, in steps that are short enough not to hold up the token."""
-        return self._messages.merge(self._queues, self._moved)
+        yield from self._messages.merge(self._queues, self._moved)
+        yield from merge_delays(self._partitions, self._own, self._queues.values(), self._now)
 
     def was_read(self, queue: Key, stored: bytes, removal: Key) -> bool:
         """Return True if a client in another partition may also have read this message.
@@ -94,6 +97,7 @@ class Merger:
         groups = _groups(partitions, self._queues, self._moved)
         table.replace(self._queues.values(), groups, awaited, self._messages.absent)
         table.set_applied(united(one.incarnations for one in partitions), current)
+        table.moves = max(one.moves for one in partitions)
         table.refused.clear()
         table.refused.extend(self._refused())
         table.remember_moved(chain(*(one.moved.items() for one in partitions), self._moved.items()))

@@ -1,7 +1,8 @@
 """Merges the messages of all partitions, so that each is kept once and all nodes have the same order.
 
 A message survives unless a partition that has the message's queue has removed the message. The survivors are
-ordered by partition, and keep their order within each partition.
+ordered by partition, and keep their order within each partition. A job may be listed in different places, so
+for work queues the partition that has last delayed, woken or requeued a job comes first.
 
 The work is done in small steps (generators), so that it never delays the token.
 """
@@ -27,6 +28,7 @@ from aisexec.services.data.msg.items import (
 from aisexec.services.data.msg.limits import MSG_HEADS_MAX
 from aisexec.services.data.msg.partitions import Partition, ident_of
 from aisexec.services.data.msg.queue import Area, Queue
+from aisexec.services.data.msg.table import Moves
 from aisexec.services.data.msg.transfer import Missing
 
 
@@ -68,11 +70,15 @@ class MessageMerge:
             for partition in holders:
                 yield from partition.index_messages(self._known_as)
             yield from self._index_local()
-            for partition in holders:
-                for (key, priority), chunks in partition.messages.items():
-                    queue = queues.get(moved.get(key, key))
-                    if queue is not None:
-                        yield from self._add_surviving(partition, key, priority, chunks, queue)
+            listings = [
+                (partition, key, priority, chunks, queue)
+                for partition in holders
+                for (key, priority), chunks in partition.messages.items()
+                if (queue := queues.get(moved.get(key, key))) is not None
+            ]
+            listings.sort(key=lambda one: one[0].moves if one[-1].is_work_queue else Moves(), reverse=True)
+            for listing in listings:
+                yield from self._add_surviving(*listing)
             for (key, priority), area in self._unsorted.items():
                 self._sort(key, priority, area)
                 yield

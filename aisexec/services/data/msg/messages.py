@@ -6,6 +6,7 @@ of the operation that created it. `open_serial` is the serial number of the send
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
@@ -235,6 +236,24 @@ class HeadsEntry(NamedTuple):
     heads: bytes
 
 
+class DelaysEntry(NamedTuple):
+    """Lists delayed jobs of a work queue, as concatenated DELAY structures."""
+
+    queue: Key
+    delays: bytes
+
+
+DELAY: Final = struct.Struct("<12sQ")
+"""A job's identity, and the milliseconds until it is due."""
+
+
+class MovesEntry(NamedTuple):
+    """The partition's `Table.moves`, unless it has never delayed or requeued a job."""
+
+    ring_seq: int
+    number: int
+
+
 class GroupEntry(NamedTuple):
     """A queue group without its members. `next` is its round-robin index."""
 
@@ -271,6 +290,6 @@ class EndEntry(NamedTuple):
 
 
 Entry = (
-    AppliedEntry | MovedEntry | RefusedEntry | QueueEntry | HeadsEntry
+    AppliedEntry | MovedEntry | RefusedEntry | QueueEntry | HeadsEntry | DelaysEntry | MovesEntry
     | GroupEntry | MemberEntry | UnlinkedEntry | AwaitedEntry | EndEntry
 )  # fmt: skip

@@ -56,6 +56,7 @@ class Operations:
             case m.Close(open_serial):
                 if queue := table.close(Key(key.nodeid, open_serial), time, self._context.now):
                     self._expiry.watch(queue)
+                    self._work.delays.watch(queue.name)
             case m.SetRetention() | m.SetThresholds():
                 error = self._configure(key.nodeid, operation)
             case m.Unlink() | m.Purge():
@@ -136,6 +137,7 @@ class Operations:
             self._table.unlink(queue)
         else:
             purged = self._table.purge(queue)
+        self._work.delays.forget(operation.name)
         self._changed(queue)
         return CsError.OK, purged
 

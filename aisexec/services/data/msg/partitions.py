@@ -10,7 +10,7 @@ from aisexec.services.data.msg import messages as m
 from aisexec.services.data.msg.incarnations import SerialRange
 from aisexec.services.data.msg.items import ABSENT, COPY, HEAD, HEAD_SIZE, IDENT_SIZE, cut
 from aisexec.services.data.msg.limits import MSG_REFUSED_MAX
-from aisexec.services.data.msg.table import AwaitedReply, age
+from aisexec.services.data.msg.table import AwaitedReply, Moves, age
 
 
 def ident_of(head: bytes, size: int, queue: Key) -> bytes:
@@ -78,6 +78,8 @@ class Partition:
         self.queues: dict[Key, m.QueueEntry] = {}
         self.messages: defaultdict[tuple[Key, int], list[bytes]] = defaultdict(list)
         """Chunks of message heads, by queue and priority."""
+        self.delays: list[m.DelaysEntry] = []
+        self.moves = Moves()
         self.groups: dict[bytes, m.GroupEntry] = {}
         self.inserted: defaultdict[bytes, dict[Key, Key]] = defaultdict(dict)
         """For each group, its member queues and the operations that inserted them."""
@@ -105,6 +107,10 @@ class Partition:
                 self.queues[entry.key] = entry
             case m.HeadsEntry(queue, priority, heads):
                 self.messages[queue, priority].append(heads)
+            case m.DelaysEntry():
+                self.delays.append(entry)
+            case m.MovesEntry():
+                self.moves = Moves(*entry)
             case m.GroupEntry():
                 self.groups[entry.name] = entry
             case m.MemberEntry(inserted, queue, group):

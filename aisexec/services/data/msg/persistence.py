@@ -140,13 +140,15 @@ class Persistence(BasePersistence):
 
     # Changes, applied in the total order.
 
-    def changed(self, queue: Queue) -> None:
-        """Journal a change to a queue that is or was durable."""
+    def changed(self, queue: Queue, other: Queue | None = None) -> None:
+        """Journal a change to a queue that is or was durable. A change to `other` is in the same commit."""
         self.changes += 1
         if not self._table.synchronised:
             return
         if self._service.journal is not None:
             self._write(queue)
+            if other is not None:
+                self._write(other)
         self._service.changed()
 
     def wait(self, serial: int, answer: Answer) -> None:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from itertools import chain, islice
+from itertools import chain, islice, repeat
 
 from aisexec.services.base.service import Context
 from aisexec.services.data.msg.items import MSG_STORED, content_of
 from aisexec.services.data.msg.limits import MSG_BROWSED_BYTES_MAX, MSG_BROWSED_MAX, MSG_LISTED_MAX
-from aisexec.services.data.msg.queue import Queue
+from aisexec.services.data.msg.queue import DELAYED, Queue
 from aisexec.services.data.msg.table import Table
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.msg import (
@@ -71,9 +71,9 @@ class Queries:
         """Send a client one page of a queue's messages without removing them."""
         shown: list[bytes] = []
         size = 0
-        messages = chain.from_iterable(area.messages for area in queue.areas)
-        for item in islice(messages, request.skip, request.skip + MSG_BROWSED_MAX):
-            shown.append(_browsed(item, request.data_bytes))
+        messages = chain.from_iterable(zip(repeat(at), area.messages) for at, area in enumerate(queue.areas))
+        for priority, item in islice(messages, request.skip, request.skip + MSG_BROWSED_MAX):
+            shown.append(_browsed(item, priority, request.data_bytes))
             size += len(shown[-1])
             if size >= MSG_BROWSED_BYTES_MAX:
                 break
@@ -100,8 +100,12 @@ class Queries:
 
 
 def oldest(queue: Queue) -> int:
-    """Return the send time of a queue's oldest message, or 0 if there is none or its content is missing."""
-    firsts = [content_of(area.messages[0]) for area in queue.areas if area.messages]
+    """Return the send time of a queue's oldest message, or 0 if there is none or its content is missing.
+
+    Delayed jobs do not count, because they are no sign of slow workers.
+    """
+    areas = queue.areas[:DELAYED] if queue.is_work_queue else queue.areas
+    firsts = [content_of(area.messages[0]) for area in areas if area.messages]
     return min((MSG_STORED.unpack(stored).sent for stored in firsts if stored), default=0)
 
 
@@ -109,11 +113,12 @@ def _close_time(queue: Queue) -> int:
     return 0 if queue.opener is not None else queue.close_time
 
 
-def _browsed(item: bytes, limit: int) -> bytes:
+def _browsed(item: bytes, priority: int, limit: int) -> bytes:
     """Encode a message for BROWSE with at most `limit` bytes of data. Missing contents appear as zeros."""
     stored = content_of(item) or bytes(MSG_STORED.size)
     head = MSG_STORED.unpack(stored)
     data_at = MSG_STORED.size + head.message.sender_size
     data = stored[data_at : data_at + limit]
-    shown = MsgBrowsed(head.sender_id, head.sent, head.serial, head.nodeid, len(data), head.message)
+    message = head.message._replace(priority=priority)  # it differs for a delayed job
+    shown = MsgBrowsed(head.sender_id, head.sent, head.serial, head.nodeid, len(data), message)
     return MSG_BROWSED.pack(shown) + stored[MSG_STORED.size : data_at] + data

@@ -13,6 +13,9 @@ from aisexec_ipc.layouts.msg import MsgAttributes, MsgCreationFlag, MsgThreshold
 WORK_QUEUE: Final = 1 << 16
 """The creation flag of a work queue. Clients cannot pass it to an open."""
 
+DELAYED: Final = 3
+"""The priority whose area holds the delayed jobs of a work queue. Its size is 0, so nothing is sent to it."""
+
 
 class Area:
     """The messages of one priority, in the order in which they will be read."""
@@ -84,6 +87,7 @@ class Queue:
         "changed",
         "close_time",
         "closed_at",
+        "due",
         "durable",
         "flags",
         "groups",
@@ -111,6 +115,11 @@ class Queue:
         """The key of the last operation that opened the queue or added a message to it."""
         self.durable = False
         """True if the queue is journalled and survives a power cut."""
+        self.due: dict[bytes, float] = {}
+        """When each delayed job is due on this node's monotonic clock, by identity.
+
+        A job from the journal has no entry until its delay starts again.
+        """
         self.groups: set[bytes] = set()
         """Names of the groups that contain the queue."""
         self.reached = False

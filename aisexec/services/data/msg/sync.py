@@ -59,13 +59,18 @@ class Sync:
             context.nodeid,
             exec_id(SERVICE, codec.Function.STATE),
             codec.state_head(ring_seq, context.wall_time, origin),
-            lambda: map(codec.pack_entry, snapshot(table, context.now)),
+            self._packed_snapshot,
             codec.unpack_entries,
         )
         self._malformed: set[int] = set()
         """The nodes that sent a malformed STATE message. The merge uses what has arrived from them."""
         self._merger: Merger | None = None
         self._steps: Iterator[None] = iter(())
+
+    def _packed_snapshot(self) -> Iterator[bytes]:
+        context = self._context
+        entries = snapshot(self._table, context.now, has_previous_release=bool(context.previous_release))
+        return map(codec.pack_entry, entries)
 
     @property
     def wall_time(self) -> int:

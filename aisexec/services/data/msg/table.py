@@ -18,7 +18,7 @@ from aisexec.services.data.msg.limits import (
     MSG_REFUSED_MAX,
     MSG_UNLINKED_MAX,
 )
-from aisexec.services.data.msg.queue import Opener, Queue
+from aisexec.services.data.msg.queue import DELAYED, WORK_QUEUE, Opener, Queue
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.msg import MsgAttributes, MsgChange, MsgOpenFlag, MsgPolicy, MsgThresholds
 
@@ -41,6 +41,13 @@ class AwaitedReply(NamedTuple):
 
     nodeid: int
     room: int
+
+
+class Moves(NamedTuple):
+    """Orders replicas by their last operation that delayed, woke or requeued jobs: its ring and number."""
+
+    ring_seq: int = 0
+    number: int = 0
 
 
 def age(key: Key) -> tuple[int, int]:
@@ -90,6 +97,9 @@ class Table:
         While it is False, a full queue accepts further messages, because members may disagree on how full it
         is.
         """
+        self.has_previous_release = False
+        """True if a member of the last synchronised ring knows nothing of delayed jobs."""
+        self.moves = Moves()
         self.refused: deque[Key] = deque(maxlen=MSG_REFUSED_MAX)
         """The keys of the most recently refused messages that no partition is known to have accepted."""
         self.tracked: set[bytes] = set()
@@ -258,6 +268,9 @@ class Table:
 
     def _fits(self, queue: Queue, priority: int, size: int, limit: int) -> bool:
         area = queue.areas[priority]
+        if queue.flags & WORK_QUEUE and not self.has_previous_release:
+            delayed = queue.areas[DELAYED]
+            size, limit = size + delayed.used, limit - len(delayed.messages)
         return area.fits(size, limit) if self.synchronised else area.size > 0
 
     def add(self, queue: Queue, key: Key, priority: int, item: bytes, size: int) -> None:
@@ -298,6 +311,7 @@ class Table:
         """Remove all messages of a queue, and return the number of those that could have been read."""
         for area in queue.areas:
             area.lost = []  # a merge would otherwise restore these
+        queue.due = {}
         return len(self.take(queue, tuple(area.end for area in queue.areas)))
 
     def set_thresholds(self, queue: Queue, thresholds: MsgThresholds) -> None:

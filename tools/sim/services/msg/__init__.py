@@ -4,6 +4,7 @@ from aisexec_tools.sim.services.msg import (
     agreement,
     answers,
     jobs_kept,
+    not_early,
     once,
     one_worker,
     order,
@@ -26,7 +27,8 @@ MSG = SimulatedService(
     REFERENCES,
     waits_in_the_end=lambda history: waits_in_the_end(history) or power.waits_in_the_end(history),
     checkers=tuple(
-        module.check for module in (agreement, answers, once, order, power, waiting, jobs_kept, one_worker)
+        module.check
+        for module in (agreement, answers, once, order, power, waiting, jobs_kept, one_worker, not_early)
     ),
     mutations=MUTATIONS,
     keys=keys,

@@ -22,8 +22,13 @@ class Delivery(NamedTuple):
     asked_at: float
     """The time of the request for the job. The grant was not earlier."""
     ack_timeout: float
+    max_deliveries: int
     settled: Call | None
     """The worker's ack or nack."""
+    extended: Notified | None
+    """The event that confirms an extension of the hold."""
+    postponed: Notified | None
+    """The event that confirms a nack with a delay."""
 
     @property
     def settled_at(self) -> float:
@@ -44,9 +49,12 @@ def deliveries(history: History) -> Iterator[Delivery]:
         settles = (call for call in calls if call.request in ("msg.ack", "msg.nack"))
         settled = {tag: call for call in settles for tag in call.about}
         wants = [call.called.at for call in calls if call.request == "msg.want"]
+        timed = (one for one in program.events if one.event in ("extended", "postponed"))
+        confirmed = {(one.event, tag): one for one in timed for tag in one.content[2:]}
         for event in program.events:
             if event.event == "job":
                 tag, message, job, _ = event.content
                 asked_at = max((at for at in wants if at < event.at), default=wants[0])
-                name, timeout = work.about
-                yield Delivery(program, event, name, message, job, asked_at, timeout, settled.get(tag))
+                name, timeout, most = work.about
+                ends = settled.get(tag), confirmed.get(("extended", tag)), confirmed.get(("postponed", tag))
+                yield Delivery(program, event, name, message, job, asked_at, timeout, most, *ends)

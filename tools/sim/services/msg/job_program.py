@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import count
+from math import ceil
 from typing import Final
 
 from aisexec_ipc.errors import CsError
@@ -30,35 +31,43 @@ VERBS: Final[Mapping[str, str]] = {
     "put": "NODE PID COUNT SIZE: put COUNT jobs with one request",
     "take": "NODE PID COUNT DELAY ack|nack|keep: ask for jobs COUNT times, and settle them after DELAY",
     "loop": "NODE PID COUNT DELAY: like take with ack, but ask again only when the ack is answered",
+    "later": "NODE PID COUNT SIZE TIME: like put, with a delay of TIME",
+    "postpone": "NODE PID COUNT DELAY TIME: like take with nack, with a delay of TIME",
+    "extend": "NODE PID COUNT DELAY SECONDS: like take with ack, but first extend each job to SECONDS",
+    "requeue": "NODE PID COUNT: move up to COUNT dead letters back",
 }
 
 
 class JobProgram(Caller):
     """Records the events `queued` (messages), `job` (tag, message, identity, deliveries) and `lost` (tags).
 
-    The `about` of `work` is the queue's name and the ack timeout; that of `ack` and `nack` is the tags.
+    The `about` of `work` is the queue's name, ack timeout and MOST; that of `ack` and `nack` is the tags.
+    Three more events start with a time and the seconds that count from then at the earliest: `delayed`
+    (messages) when a put is attempted, and `postponed` (tags) and `extended` (tag) when a call has succeeded.
     """
 
-    unanswered = frozenset({"put", "want", "ack", "nack"})
+    unanswered = frozenset({"put", "want", "ack", "nack", "extend", "requeue"})
 
     def __init__(self, recorder: Recorder, incarnation: Incarnation, client: int, pid: int) -> None:
         super().__init__(recorder, incarnation, client, pid)
         self._job_calls = count(1)
-        self._on_result: dict[int, Callable[[int], None]] = {}
+        self._on_result: dict[int, Callable[[int, int], None]] = {}
+        self._dead_letter = b""
         self._is_open = False
         self._after_open: list[Callable[[], None]] = []
-        self._takes: deque[tuple[float, str]] = deque()
-        """For each request for jobs, how long the client works on them and what it does then."""
+        self._takes: deque[tuple[float, str, float]] = deque()
+        """For each request for jobs: how long the client works on them, what it does, and for how long."""
 
     def want_work(self, name: str, prefetch: str, seconds: str, most: str) -> None:
         """Open a work queue. MOST is 0 for no limit on deliveries."""
-        names = pack_name(name.encode()), pack_name(f"{name}.dead".encode() if int(most) else b"")
+        self._dead_letter = f"{name}.dead".encode()
+        names = pack_name(name.encode()), pack_name(self._dead_letter if int(most) else b"")
         numbers = 0, int(float(seconds) * 1e9), int(most), int(prefetch), name.startswith(DURABLE_QUEUE)
 
         def send(call: int) -> None:
             layout = work.WORK_OPEN_REQUEST
             request = pack(layout, WorkRequest.OPEN, layout.size, call, *numbers, *names)
-            self.call("work", request, name, float(seconds))
+            self.call("work", request, name, float(seconds), int(most))
 
         self._attempt(send, self._on_open, RETRIES)
 
@@ -75,15 +84,36 @@ class JobProgram(Caller):
 
     def want_put(self, jobs: str, size: str) -> None:
         """Put a batch of jobs."""
+        self.want_later(jobs, size, "0")
+
+    def want_later(self, jobs: str, size: str, seconds: str) -> None:
+        """Put a batch of delayed jobs."""
         batch = [self.recorder.new_message(max(int(size), 20)) for _ in range(int(jobs))]
-        send = partial(self._send, "put", WorkRequest.PUT, len(batch), work.pack_batch(batch), ())
+        request, body = WorkRequest.PUT, work.pack_batch(batch)
+        if float(seconds):
+            request, body = WorkRequest.PUT_DELAYED, _milliseconds(float(seconds)) + body
+            self.record_event("delayed", self.recorder.now, float(seconds), *map(self.recorder.intern, batch))
+        send = partial(self._send, "put", request, len(batch), body, ())
         queued = partial(self.record_event, "queued", *map(self.recorder.intern, batch))
         self._when_open(lambda: self._attempt(send, queued, RETRIES))
 
-    def want_take(self, times: str, delay: str, outcome: str) -> None:
+    def want_requeue(self, most: str) -> None:
+        """Move dead letters back."""
+        send = partial(self._send, "requeue", WorkRequest.REQUEUE, int(most))
+        self._when_open(lambda: self._attempt(partial(send, self._dead_letter, ()), lambda: None, RETRIES))
+
+    def want_postpone(self, times: str, delay: str, seconds: str) -> None:
+        """Take jobs, and reject them with a delay."""
+        self.want_take(times, delay, "postpone", seconds)
+
+    def want_extend(self, times: str, delay: str, seconds: str) -> None:
+        """Take jobs, extend them at once, and acknowledge them after `delay`."""
+        self.want_take(times, delay, "extend", seconds)
+
+    def want_take(self, times: str, delay: str, outcome: str, seconds: str = "0") -> None:
         """Ask for jobs several times, each time after the previous jobs have arrived."""
         is_idle = not self._takes
-        self._takes += [(float(delay), outcome)] * int(times)
+        self._takes += [(float(delay), outcome, float(seconds))] * int(times)
         if is_idle:
             self._when_open(self._ask)
 
@@ -103,7 +133,7 @@ class JobProgram(Caller):
         self.call(what, head + body, *about, answered=False)
 
     def _attempt(self, send: Callable[[int], None], done: Callable[[], None], retries: int) -> None:
-        def on_result(error: int) -> None:
+        def on_result(error: int, _: int) -> None:
             if error == CsError.OK:
                 done()
             elif error == CsError.TRY_AGAIN and retries:
@@ -119,13 +149,13 @@ class JobProgram(Caller):
         if kind == WorkNotice.RESULT:
             head = work.WORK_NOTICE.unpack(event)
             if on_result := self._on_result.pop(head.call, None):
-                on_result(head.error)
+                on_result(head.error, head.number)
         elif kind == WorkNotice.LOST:
             self.record_event("lost", *work.unpack_tags(event[work.WORK_NOTICE.size :]))
         elif kind == WorkNotice.JOBS:
             self._on_jobs(event)
 
-    def _on_loop_acked(self, error: int) -> None:
+    def _on_loop_acked(self, error: int, missed: int) -> None:
         self._takes.popleft()
         self._ask()
 
@@ -140,9 +170,33 @@ class JobProgram(Caller):
             ack = "ack", WorkRequest.SETTLE, WorkOutcome.DONE, work.pack_tags(tags), tuple(tags), call
             self.recorder.later(self._takes[0][0], lambda: self._send(*ack))
             return
-        delay, what = self._takes.popleft()
-        if what != "keep":
+        delay, what, seconds = self._takes.popleft()
+        if what == "extend":
+            for tag in tags:
+                self._send_timed("extend", WorkRequest.EXTEND, "extended", seconds, [tag])
+            what = "ack"
+        if what == "postpone":
+            nack = "nack", WorkRequest.POSTPONE, "postponed", seconds, tags
+            self.recorder.later(delay, lambda: self._send_timed(*nack))
+        elif what != "keep":
             outcome = WorkOutcome.DONE if what == "ack" else WorkOutcome.REJECTED
             settle = what, WorkRequest.SETTLE, outcome, work.pack_tags(tags), tuple(tags), 0
             self.recorder.later(delay, lambda: self._send(*settle))
         self._ask()
+
+    def _send_timed(
+        self, what: str, request: WorkRequest, event: str, seconds: float, tags: list[int]
+    ) -> None:
+        """Send a request about held jobs, and record `event` if it succeeds for all of them."""
+        call, since = next(self._job_calls), self.recorder.now
+
+        def on_result(error: int, missed: int) -> None:
+            if error == CsError.OK and not missed:
+                self.record_event(event, since, seconds, *tags)
+
+        self._on_result[call] = on_result
+        self._send(what, request, 0, _milliseconds(seconds) + work.pack_tags(tags), tuple(tags), call)
+
+
+def _milliseconds(seconds: float) -> bytes:
+    return work.MILLISECONDS.pack(ceil(1000 * seconds))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from aisexec.node.executive import Executive
+from aisexec.services.data.msg import merge_delays
 from aisexec.services.data.msg.engine import Msg
 from aisexec.services.data.msg.partitions import Partition
 from aisexec.services.data.msg.persistence import Persistence
@@ -12,8 +13,11 @@ from aisexec.services.data.msg.reading import Reading
 from aisexec.services.data.msg.request_reply import ReplyWait, ReplyWaits
 from aisexec.services.data.msg.requests import Requests
 from aisexec.services.data.msg.table import Table
+from aisexec.services.data.msg.work import delays
+from aisexec.services.data.msg.work.confirmations import Confirmations
 from aisexec.services.data.msg.work.holds import Holds
 from aisexec.services.data.msg.work.messages import Settle
+from aisexec.services.data.msg.work.workers import Workers
 from aisexec.services.notices import latches
 from aisexec_ipc.layouts.msg_work import WorkOutcome
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
@@ -134,9 +138,9 @@ def _msg_durable_answers_early() -> Patches:
 def _msg_job_dropped() -> Patches:
     settle = Holds.settle
 
-    def drop(self: Holds, message: Settle) -> int:
+    def drop(self: Holds, message: Settle, *more: Any) -> int:
         is_abandoned = message.outcome is WorkOutcome.ABANDONED
-        return settle(self, message._replace(outcome=WorkOutcome.DONE) if is_abandoned else message)
+        return settle(self, message._replace(outcome=WorkOutcome.DONE) if is_abandoned else message, *more)
 
     return [(Holds, "settle", drop)]
 
@@ -144,3 +148,47 @@ def _msg_job_dropped() -> Patches:
 @mutation("msg-holds-forgotten", "a new ring forgets who holds which job", "one worker", profile="jobs")
 def _msg_holds_forgotten() -> Patches:
     return [(Holds, "by_worker", lambda self: {})]
+
+
+@mutation("msg-delay-lost-in-merge", "a merge makes all delayed jobs due", "jobs not early", profile="jobs")
+def _msg_delay_lost_in_merge() -> Patches:
+    return [(merge_delays, "ceil", lambda milliseconds: 0)]
+
+
+@mutation("msg-delay-not-stored", "the journal lacks the delays of jobs", "jobs not early", profile="jobs")
+def _msg_delay_not_stored() -> Patches:
+    return [(module, "delay_of", lambda job: 0) for module in (delays, merge_delays)]
+
+
+@mutation("msg-delay-unconfirmed", "a nack with a delay is answered before it is on disk", "jobs not early",
+          profile="jobs")  # fmt: skip
+def _msg_delay_unconfirmed() -> Patches:
+    return [(Confirmations, "wait", lambda self, queue, serial, answer: answer(False))]
+
+
+@mutation("msg-delay-endless", "a new ring starts no timers for delayed jobs", "left behind", profile="jobs")
+def _msg_delay_endless() -> Patches:
+    return [(delays.Delays, "resume", lambda self: None)]
+
+
+@mutation("msg-extension-ignored", "an extension keeps the job's old deadline", "one worker", profile="jobs")
+def _msg_extension_ignored() -> Patches:
+    extend = Workers.extend
+
+    def pretend(self: Workers, session: Any, call: int, tag: int, seconds: float, **how: Any) -> None:
+        extend(self, session, call, tag, 0.0, **how)
+
+    return [(Workers, "extend", pretend)]
+
+
+@mutation("msg-requeue-drops", "the dead letters that a requeue leaves behind are deleted",
+          "jobs at least once", profile="jobs")  # fmt: skip
+def _msg_requeue_drops() -> Patches:
+    requeue = Holds.requeue
+
+    def drop_rest(self: Holds, key: Any, dead: Any, queue: Any, most: int) -> int | None:
+        moved = requeue(self, key, dead, queue, most)
+        self._table.purge(dead)
+        return moved
+
+    return [(Holds, "requeue", drop_rest)]

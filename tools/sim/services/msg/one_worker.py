@@ -1,7 +1,7 @@
 """Checker: no two workers hold one job while both have quorum.
 
-A hold ends with the worker's ack or nack, its exit or that of its node, or its timeout. It also ends when a
-ring that may have quorum runs without the worker's node.
+A hold ends with the worker's ack or nack, its exit or that of its node, or its timeout, which the worker can
+extend. It also ends when a ring that may have quorum runs without the worker's node.
 """
 
 from __future__ import annotations
@@ -41,18 +41,21 @@ def _held_until(history: History, one: Delivery) -> float:
         for tenure in chain.from_iterable(indexed.tenures.values())
         if program.incarnation[0] not in tenure.members
         and tenure.left_at >= one.asked_at
-        and _may_have_quorum(history, tenure)
+        and may_grant_jobs(history, tenure)
     )
+    since, seconds = (0.0, 0.0) if one.extended is None else one.extended.content[:2]
+    timeout: float = max(one.asked_at + EARLY * one.ack_timeout, since + EARLY * seconds)
     return min(
         one.settled_at,
-        one.asked_at + EARLY * one.ack_timeout,
+        timeout,
         inf if program.ended is None else program.ended.at,
         indexed.until(program.incarnation),
         *excluded,
     )
 
 
-def _may_have_quorum(history: History, tenure: Tenure) -> bool:
+def may_grant_jobs(history: History, tenure: Tenure) -> bool:
+    """Return whether a node was synchronised in a ring, and may have had quorum there."""
     if tenure.synchronised_at is None:
         return False
     votes = history.votes

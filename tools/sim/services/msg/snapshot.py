@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from aisexec.services.data.msg.engine import Msg
 from aisexec.services.data.msg.items import content_of
-from aisexec.services.data.msg.queue import Queue
+from aisexec.services.data.msg.queue import DELAYED, Queue
 from aisexec_tools.sim.services.simulated import Handle, References
 
 _SERIAL = re.compile(rb"message (\d+) ")
@@ -47,6 +47,8 @@ class QueuesSnapshot(NamedTuple):
     """True if the service is waiting for quorum."""
     workers: tuple[tuple[int, int], ...] = ()
     """The workers that hold jobs or wait for them, in the queues that may change."""
+    delaying: tuple[str, ...] = ()
+    """The work queues that have delayed jobs, although their delays may end."""
 
 
 def hold(engine: Msg, pids: Mapping[int, int]) -> QueuesSnapshot:
@@ -76,6 +78,12 @@ def hold(engine: Msg, pids: Mapping[int, int]) -> QueuesSnapshot:
             if engine.work.is_available and not engine.work.is_blocked(name)
             for worker in {*line.wants, *(one.worker for one in line.held.values())}
         ),
+        tuple(
+            queue.name.decode()
+            for queue in engine.table
+            if queue.is_work_queue and queue.areas[DELAYED].messages and engine.work.has_features
+            if engine.work.is_available and not engine.work.is_blocked(queue.name)
+        ),
     )
 
 
@@ -103,6 +111,8 @@ def left_behind(content: QueuesSnapshot, clock: int) -> Iterator[str]:
             yield f"queue {queue.name!r} (linked: {queue.linked}), opened by {queue.opener}"
     if content.workers:
         yield f"holds or requests of the workers {sorted(content.workers)[:5]}"
+    if content.delaying:
+        yield f"delayed jobs in {content.delaying}"
     if content.awaited:
         yield f"awaited replies {sorted(content.awaited)[:5]}"
 

@@ -12,6 +12,9 @@ from aisexec_tools.sim.services.msg.program import POLICIES
 CALLS = ("send", "get", "ask", "group", "reopen", "unlink")
 WEIGHTS = (8, 8, 2, 1, 2, 0.3)
 
+DELAY_MAX = 8.0
+"""The longest delay of a job in seconds. All delays must end in the rest period after a run."""
+
 PERMANENT_QUEUE = NAMES[0]
 """The queue that is never unlinked and never expires, so that none of its messages may be lost."""
 
@@ -106,4 +109,27 @@ def draw_jobs(draw: random.Random, nodes: Sequence[int], times: Times) -> list[S
         steps.append(worker.step("msg.work", draw.choice(names), 1, worker.span(5, 50), 0, at=begin))
         steps.append(worker.step("msg.put", 40, 20, at=begin))
         steps.append(worker.step("msg.loop", draw.choice((20, 40)), draw.choice((0, 0.03)), at=begin))
+    return steps + _draw_delays(random.Random(f"delays {steps[0]}"), nodes, times, names)
+
+
+def _draw_delays(draw: random.Random, nodes: Sequence[int], times: Times, names: Sequence[str]) -> list[Step]:
+    """Draw clients that delay jobs, extend them beyond their timeout, and requeue dead letters."""
+    steps: list[Step] = []
+    for pid in range(8001, 8002 + len(nodes)):
+        begin = round(draw.uniform(0.02, 0.9) * draw.random() * times.end + 0.01, 4)
+        worker = Worker(draw, str(draw.choice(nodes)), str(pid), times, begin, True)
+        options = draw.choice((1, 3)), worker.span(1, 5), draw.choice((0, 0, 1, 2))
+        steps.append(worker.step("use", "msg", at=begin))
+        steps.append(worker.step("msg.work", draw.choice(names), *options, at=begin))
+        for _ in range(draw.randint(4, 12)):
+            count, delay = draw.choice((1, 4)), min(float(worker.span(0.1, 1, 4, 10)), DELAY_MAX)
+            match draw.choice(("later", "postpone", "postpone", "extend", "requeue")):
+                case "later":
+                    steps.append(worker.step("msg.later", count, 20, delay))
+                case "postpone":
+                    steps.append(worker.step("msg.postpone", count, worker.span(0, 0.1), delay))
+                case "extend":
+                    steps.append(worker.step("msg.extend", count, worker.span(2, 8), worker.span(4, 10)))
+                case _:
+                    steps.append(worker.step("msg.requeue", draw.choice((1, 100))))
     return steps

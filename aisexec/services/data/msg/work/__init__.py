@@ -5,6 +5,8 @@ A work queue is an ordinary queue with a flag, so it is merged and journalled li
     jobs            the stored form of a job
     messages        what nodes multicast, and its encoding
     holds           the replicated record of which worker holds which job
+    delays          delayed jobs, and the timers that end their delays
+    confirmations   answers that wait until no failure can undo their operation
     replica         applies the messages, and agrees on the holds in each new ring
     workers         the workers on this node, and their timeouts
     requests        requests of local clients

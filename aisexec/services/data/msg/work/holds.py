@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
+from aisexec.services.base.serials import Key
 from aisexec.services.data.msg.items import content_of, size_of
 from aisexec.services.data.msg.limits import MSG_HELD_MAX, MSG_JOBS_MAX
-from aisexec.services.data.msg.queue import Area, Queue
+from aisexec.services.data.msg.queue import DELAYED, Area, Queue
 from aisexec.services.data.msg.table import Table
 from aisexec.services.data.msg.work.jobs import IDENT, PRIORITY, with_failures, work_queue
 from aisexec.services.data.msg.work.messages import Settle, Worker
@@ -40,9 +41,11 @@ class Line:
     """The number of jobs that each waiting worker takes, in the order of their requests."""
 
 
-def has_room(queue: Queue, jobs: int, size: int) -> bool:
+def has_room(table: Table, queue: Queue, jobs: int, size: int) -> bool:
     """Return whether a work queue can take `jobs` more jobs with `size` bytes in all."""
-    area = queue.areas[PRIORITY]
+    area, delayed = queue.areas[PRIORITY], queue.areas[DELAYED]
+    if delayed.messages and not table.has_previous_release:
+        jobs, size = jobs + len(delayed.messages), size + delayed.used
     return area.used + size <= area.size and len(area.messages) + jobs <= MSG_JOBS_MAX
 
 
@@ -115,8 +118,11 @@ class Holds:
             del line.wants[worker]
             yield worker, jobs
 
-    def settle(self, settle: Settle) -> int:
-        """End a worker's holds, and return the number of the named jobs that it did not hold."""
+    def settle(self, settle: Settle, postpone: Callable[[Queue, bytes], None] | None = None) -> int:
+        """End a worker's holds, and return the number of the named jobs that it did not hold.
+
+        If `postpone` is given, it takes over each rejected job that would go to the end of its queue.
+        """
         _, worker, outcome, jobs, _ = settle
         line = self.lines.get(worker.name)
         if line is None:
@@ -138,13 +144,17 @@ class Holds:
                 self._remove(line, queue, hold.position)
             elif outcome is WorkOutcome.UNSEEN:
                 line.cursor = min(line.cursor, hold.position)
-            elif dead is not None and deliveries >= worker.max_deliveries and _may_move(job, queue, dead):
+            elif dead and deliveries >= worker.max_deliveries and self._may_move(job, queue, dead):
                 self._remove(line, queue, hold.position)
                 self._table.add(dead, dead.changed, PRIORITY, with_failures(job, 0), size_of(job))
                 buried += 1
             elif outcome is WorkOutcome.REJECTED:
                 self._remove(line, queue, hold.position)
-                self._table.add(queue, queue.changed, PRIORITY, with_failures(job, deliveries), size_of(job))
+                job = with_failures(job, deliveries)
+                if postpone is None:
+                    self._table.add(queue, queue.changed, PRIORITY, job, size_of(job))
+                else:
+                    postpone(queue, job)
             else:
                 queue.replace(PRIORITY, hold.position, with_failures(job, deliveries))
                 line.cursor = min(line.cursor, hold.position)
@@ -154,6 +164,27 @@ class Holds:
             self._changed(queue)
         self._prune(worker.name)
         return len(jobs) - ended
+
+    def requeue(self, key: Key, dead: Queue, queue: Queue, most: int) -> int | None:
+        """Move the first free jobs of `dead` to `queue`. Return their number, or None if no job has room."""
+        line, area = self.lines.get(dead.name) or Line(), dead.areas[PRIORITY]
+        moved = size = 0
+        for position in range(area.first, area.end):
+            job = area.messages[position - area.first]
+            if job[IDENT] in line.held:
+                continue
+            if moved >= most or size >= BATCH_BYTES_MAX or not content_of(job):
+                break
+            if not has_room(self._table, queue, 1, size_of(job)):
+                return moved or None
+            self._remove(line, dead, position)
+            self._table.add(queue, key, PRIORITY, with_failures(job, 0), size_of(job))
+            moved, size = moved + 1, size + len(job)
+        return moved
+
+    def _may_move(self, job: bytes, queue: Queue, dead: Queue) -> bool:
+        """Return whether a job can become a dead letter. A merge must keep or undo both ends of the move."""
+        return dead.durable == queue.durable and has_room(self._table, dead, 1, size_of(job))
 
     def _remove(self, line: Line, queue: Queue, position: int) -> None:
         area = queue.areas[PRIORITY]
@@ -192,8 +223,3 @@ def _take(line: Line, area: Area, worker: Worker, most: int) -> list[bytes]:
             jobs.append(job)
         line.cursor = position + 1
     return jobs
-
-
-def _may_move(job: bytes, queue: Queue, dead: Queue) -> bool:
-    """Return whether a job can go to a dead-letter queue. A merge must keep or undo both ends of the move."""
-    return dead.durable == queue.durable and has_room(dead, 1, size_of(job))

@@ -10,6 +10,7 @@ from aisexec.services.base.serials import Key
 from aisexec.services.data.msg.items import IDENT_SIZE, MSG_STORED, STORED_IDENT_AT, data_size
 from aisexec.services.data.msg.queue import WORK_QUEUE, Queue
 from aisexec.services.data.msg.table import Table
+from aisexec_ipc.layouts.msg_work import DELAY_MAX
 
 PRIORITY: Final = 2
 """The only priority that a work queue accepts. It is the default of libais.msg."""
@@ -19,6 +20,13 @@ IDENT: Final = slice(STORED_IDENT_AT, STORED_IDENT_AT + IDENT_SIZE)
 
 FAILURES_MAX: Final = 2**31
 """The count of failed deliveries stops here, below every sender id."""
+
+UNKNOWN_DELAY: Final = 3_600_000
+"""The milliseconds for which a delayed job waits if a node of the previous release has lost its delay."""
+
+_HAS_DELAY: Final = 1 << 63
+_FAILURE_BITS: Final = 24
+_DELAYED_FAILURES_MAX: Final = (1 << _FAILURE_BITS) - 1
 
 _SENDER_ID = struct.Struct("<Q")
 _pack_head = MSG_STORED.struct.pack
@@ -57,3 +65,22 @@ def failures_of(job: bytes) -> int:
 
 def with_failures(job: bytes, failures: int) -> bytes:
     return _SENDER_ID.pack(min(failures, FAILURES_MAX)) + job[_SENDER_ID.size :]
+
+
+def delayed(job: bytes, delay: int) -> bytes:
+    """Return the stored form of a delayed job. The milliseconds share a field with the failed deliveries."""
+    assert 0 <= delay <= DELAY_MAX
+    number = _HAS_DELAY | delay << _FAILURE_BITS | min(failures_of(job), _DELAYED_FAILURES_MAX)
+    return _SENDER_ID.pack(number) + job[_SENDER_ID.size :]
+
+
+def undelayed(job: bytes) -> bytes:
+    """Undo `delayed`."""
+    number: int = _SENDER_ID.unpack_from(job)[0]
+    return with_failures(job, number & _DELAYED_FAILURES_MAX) if number & _HAS_DELAY else job
+
+
+def delay_of(job: bytes) -> int:
+    """Return the stored delay of a delayed job in milliseconds. It is at least the time that is left."""
+    number: int = _SENDER_ID.unpack_from(job)[0]
+    return min((number - _HAS_DELAY) >> _FAILURE_BITS, DELAY_MAX) if number & _HAS_DELAY else UNKNOWN_DELAY

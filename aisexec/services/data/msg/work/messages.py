@@ -14,10 +14,11 @@ from typing import Annotated, Any, Final, NamedTuple
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.base.serials import SERIAL_MAX, Key
 from aisexec.services.base.service import AnomalyError
+from aisexec.services.data.msg.limits import MSG_MOVES_MAX
 from aisexec.services.data.msg.messages import SERVICE
 from aisexec_ipc.layout import I64, U16, U32, U64, Layout, Nested
 from aisexec_ipc.layouts.calls import BadMessageError
-from aisexec_ipc.layouts.msg_work import PREFETCH_MAX, WorkOutcome, batch_sizes
+from aisexec_ipc.layouts.msg_work import DELAY_MAX, PREFETCH_MAX, WorkOutcome, batch_sizes
 from aisexec_ipc.layouts.sa import NAME_MAX
 
 
@@ -29,6 +30,20 @@ class Function(IntEnum):
     PUT = 20
     WANT = 21
     SETTLE = 22
+
+
+class Variant(IntEnum):
+    """The `detail` of a message with the function WANT.
+
+    A message can be delivered in a later ring, which may have a member of the previous release. That member
+    takes each variant for a Want of an earlier ring, and ignores it.
+    """
+
+    WANT = 0
+    POSTPONE = 1
+    WAKE = 2
+    REQUEUE = 3
+    CONFIRM = 4
 
 
 class Worker(NamedTuple):
@@ -74,6 +89,8 @@ class Put(NamedTuple):
     name: bytes
     sizes: Sequence[int]
     batch: bytes
+    delay: int = 0
+    """The milliseconds for which the jobs are delayed."""
 
 
 class Want(NamedTuple):
@@ -95,10 +112,40 @@ class Settle(NamedTuple):
     """Unless it is 0, the message is also a Want."""
 
 
+class Postpone(NamedTuple):
+    """Rejects jobs, and delays them for `delay` milliseconds unless they become dead letters."""
+
+    serial: int
+    delay: int
+    settle: Settle
+
+
+class Wake(NamedTuple):
+    """Ends the delays of jobs. `jobs` has each job's identity, and its position among the delayed ones."""
+
+    name: bytes
+    jobs: Sequence[tuple[bytes, int]]
+
+
+class Requeue(NamedTuple):
+    """Moves up to `most` jobs that no worker holds from the queue `dead_letter` to the end of `name`."""
+
+    serial: int
+    name: bytes
+    dead_letter: bytes
+    most: int
+
+
+class Confirm(NamedTuple):
+    """Shows by its safe delivery that all members have applied the sender's operations up to `serial`."""
+
+    serial: int
+
+
 OUTCOMES: Final = tuple(WorkOutcome)
 """The outcomes by number."""
 
-WorkMessage = Hello | Declare | Put | Want | Settle
+WorkMessage = Hello | Declare | Put | Want | Settle | Postpone | Wake | Requeue | Confirm
 
 
 class WorkHead(NamedTuple):
@@ -119,10 +166,12 @@ class WorkHead(NamedTuple):
 WORK_HEAD = Layout(WorkHead, align=0)
 _IDENT: Final = struct.Struct("12s")
 _SETTLED: Final = struct.Struct("<12sI")
+_WOKEN: Final = struct.Struct("<12sQ")
+_POSTPONED: Final = struct.Struct("<QQ")
 _HEAD: Final = WORK_HEAD.struct
 _IDS: Final = {
     kind: exec_id(SERVICE, Function[kind.__name__.upper()]) for kind in (Hello, Declare, Put, Want, Settle)
-}
+} | dict.fromkeys((Postpone, Wake, Requeue, Confirm), exec_id(SERVICE, Function.WANT))
 _make: Any = tuple.__new__
 """Builds a named tuple in a third of its constructor's time. Every node decodes every message."""
 
@@ -133,7 +182,7 @@ def pack(ring_seq: int, message: WorkMessage) -> bytes:
     serial = time = number = detail = nodeid = most = 0
     worker: Worker | None = None
     if isinstance(message, Put):
-        serial, time, name, sizes, body = message
+        serial, time, name, sizes, body, detail = message
         number = len(sizes)
     elif isinstance(message, Settle):
         number, worker, detail, jobs, time = message
@@ -142,6 +191,15 @@ def pack(ring_seq: int, message: WorkMessage) -> bytes:
         worker, number = message
     elif isinstance(message, Declare):
         serial, time, name, other, number, detail = message
+    elif isinstance(message, Postpone):
+        detail, (number, worker, _, jobs, time) = Variant.POSTPONE, message.settle
+        body = b"".join((_POSTPONED.pack(message.serial, message.delay), *starmap(_SETTLED.pack, jobs)))
+    elif isinstance(message, Wake):
+        detail, name, body = Variant.WAKE, message.name, b"".join(starmap(_WOKEN.pack, message.jobs))
+    elif isinstance(message, Requeue):
+        detail, (serial, name, other, number) = Variant.REQUEUE, message
+    elif isinstance(message, Confirm):
+        detail, serial = Variant.CONFIRM, message.serial
     else:
         (number, detail), worker, idents = message
         body = b"".join(idents)
@@ -170,7 +228,8 @@ def _unpack(function: Function, packed: bytes) -> tuple[int, WorkMessage]:
         raise BadMessageError("a name is too long or truncated, or the serial number is too large")
     name, other, body = packed[_HEAD.size : at], packed[at:end], packed[end:]
     if function is Function.PUT:
-        return ring_seq, _make(Put, (serial, time, name, batch_sizes(body, number), body))
+        sizes = batch_sizes(body, number)
+        return ring_seq, _make(Put, (serial, time, name, sizes, body, min(detail, DELAY_MAX)))
     worker = _make(Worker, (_make(Key, (nodeid, serial)), name, most, other))
     if function is Function.SETTLE:
         if detail >= len(OUTCOMES) or not 0 <= time <= PREFETCH_MAX:
@@ -178,10 +237,26 @@ def _unpack(function: Function, packed: bytes) -> tuple[int, WorkMessage]:
         jobs = list(_SETTLED.iter_unpack(body))
         return ring_seq, _make(Settle, (number, worker, OUTCOMES[detail], jobs, time))
     if function is Function.WANT:
+        if detail:
+            return ring_seq, _unpack_variant(Variant(detail), worker, number, time, body)
         return ring_seq, Want(worker, min(number, PREFETCH_MAX))
     if function is Function.DECLARE:
         return ring_seq, Declare(serial, time, name, other, number, bool(detail))
     return ring_seq, Hello(Version(number, detail), worker if nodeid else None, list(_idents(body)))
+
+
+def _unpack_variant(variant: Variant, worker: Worker, number: int, most: int, body: bytes) -> WorkMessage:
+    if variant is Variant.WAKE:
+        return Wake(worker.name, list(_WOKEN.iter_unpack(body)))
+    if variant is Variant.REQUEUE:
+        return Requeue(worker.key.serial, worker.name, worker.dead_letter, min(number, MSG_MOVES_MAX))
+    if variant is Variant.CONFIRM:
+        return Confirm(worker.key.serial)
+    serial, delay = _POSTPONED.unpack_from(body)
+    if serial > SERIAL_MAX or not 0 < delay <= DELAY_MAX or not 0 <= most <= PREFETCH_MAX:
+        raise BadMessageError(f"serial number {serial}, a delay of {delay} ms, or a request for {most} jobs")
+    jobs = list(_SETTLED.iter_unpack(body[_POSTPONED.size :]))
+    return Postpone(serial, delay, Settle(number, worker, WorkOutcome.REJECTED, jobs, most))
 
 
 def _idents(body: bytes) -> Iterator[bytes]:

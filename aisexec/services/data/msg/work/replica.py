@@ -11,17 +11,20 @@ one history, and the longer one has every grant that any worker has received.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Protocol
 
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.serials import Key
 from aisexec.services.base.service import Context
 from aisexec.services.data.msg.messages import SERVICE
-from aisexec.services.data.msg.persistence import Persistence
+from aisexec.services.data.msg.persistence import Answer, Persistence
 from aisexec.services.data.msg.queue import WORK_QUEUE, Queue
-from aisexec.services.data.msg.table import Table
+from aisexec.services.data.msg.table import Moves, Table
 from aisexec.services.data.msg.transfer import Transfer
 from aisexec.services.data.msg.work import messages as m
+from aisexec.services.data.msg.work.confirmations import Confirmations
+from aisexec.services.data.msg.work.delays import Delays
 from aisexec.services.data.msg.work.holds import Holds, has_room
 from aisexec.services.data.msg.work.jobs import IDENT, PRIORITY, stored_jobs, work_queue
 from aisexec_ipc.errors import CsError
@@ -50,8 +53,8 @@ class Replica:
     """Applies the messages about work queues on one node."""
 
     workers: LocalWorkers
-    on_result: Callable[[int, CsError], None]
-    """Called with the serial number and the result of a local Declare or Put, once that is committed."""
+    on_result: Callable[[int, CsError, int], None]
+    """Called once a local Declare, Put or Requeue is final, with its serial number, result and moved jobs."""
 
     def __init__(
         self,
@@ -67,6 +70,8 @@ class Replica:
         self._transfer = transfer
         self._persistence = persistence
         self.holds = Holds(table, self._changed)
+        self.delays = Delays(context, table, self._may_wake, self.submit)
+        self._confirmations = Confirmations(persistence, partial(self.submit, safe=True))
         self.ring_seq = 0
         """The ring whose messages are applied; 0 from a regular configuration until it is synchronised."""
         self.is_agreed = False
@@ -85,6 +90,16 @@ class Replica:
         """True if this node may send messages for its clients."""
         return self.is_agreed and self.has_quorum and not self._outbox.closed
 
+    @property
+    def has_features(self) -> bool:
+        """True if all members know delays and requeueing."""
+        return not self._table.has_previous_release
+
+    def _may_wake(self, name: bytes) -> bool:
+        if not (self.is_available and self.has_features) or self.is_blocked(name):
+            return False
+        return self._context.nodeid == min(self._context.members_with(SERVICE))
+
     def is_blocked(self, name: bytes) -> bool:
         """Return whether the queue of this name is durable and may not change now."""
         return self._persistence is not None and self._persistence.blocks(self._table.names.get(name))
@@ -98,16 +113,28 @@ class Replica:
     def submit(self, message: m.WorkMessage, *, safe: bool = False) -> None:
         self._outbox.submit([m.pack(self.ring_seq, message)], safe=safe)
 
+    def postpone(self, settle: m.Settle, delay: int) -> int:
+        """Submit a Postpone, and return its serial number."""
+        serial = self._outbox.next_serial()
+        self.submit(m.Postpone(serial, delay, settle))
+        return serial
+
+    def when_final(self, name: bytes, serial: int, answer: Answer) -> None:
+        """Call `answer` when no failure can undo the local operation that has just changed a queue."""
+        self._confirmations.wait(self._table.names.get(name), serial, answer)
+
     # Agreement on the holds.
 
     def on_configuration(self, *, transitional: bool) -> None:
         self.is_agreed = False
+        self.delays.stop()
         if not transitional:
             self.ring_seq = 0
 
     def on_activated(self, ring_seq: int) -> None:
         """Begin a new ring, whose table has just been installed."""
         self.ring_seq, self._hellos, self._has_said_hello = ring_seq, {}, False
+        self._table.has_previous_release = bool(self._context.previous_release)
         self._is_needed = any(queue.is_work_queue for queue in self._table)
 
     def say_hello(self, *, is_needed: bool = False) -> None:
@@ -128,7 +155,10 @@ class Replica:
         if self._context.members_with(SERVICE) <= complete.keys():
             newest = max(complete, key=lambda node: (complete[node][-1].version, node))
             self.holds.install((part.worker, part.idents) for part in complete[newest] if part.worker)
+            was_left_out = complete[newest][-1].version.ring_seq != self._agreed_in
             self.is_agreed, self._agreed_in, self._changes, self._hellos = True, self.ring_seq, 0, {}
+            self._confirmations.on_agreed(was_left_out=was_left_out)
+            self.delays.resume()
             self.workers.on_agreed()
 
     # Delivered messages.
@@ -141,24 +171,92 @@ class Replica:
             # in the regular one, and a merge would take a job that is missing here for acknowledged.
             self._add(nodeid, message, is_current=is_current)
         elif not is_current or not self._table.synchronised:
-            return
+            self._ignore(nodeid, message, is_current=is_current)
         elif isinstance(message, m.Hello):
             if not self.is_agreed:
                 self._on_hello(nodeid, message)
         elif not self.is_agreed:
-            return
+            self._ignore(nodeid, message, is_current=True)
+        elif isinstance(message, m.Settle):
+            self._settle(nodeid, message)
         elif isinstance(message, m.Want):
             self.holds.want(*message)
             if not message.most and nodeid == self._context.nodeid:
                 self.workers.on_withdrawn(message.worker)
             self.dispatch(message.worker.name)
-        else:
-            self._settle(nodeid, message)
+        elif isinstance(message, m.Postpone):
+            self._postpone(Key(nodeid, message.serial), message)
+        elif isinstance(message, m.Wake):
+            self._wake(message)
+        elif isinstance(message, m.Requeue):
+            self._requeue(Key(nodeid, message.serial), message)
+        elif nodeid == self._context.nodeid:
+            self._confirmations.on_confirmed(message)
 
-    def _settle(self, nodeid: int, settle: m.Settle) -> None:
+    def _ignore(self, nodeid: int, message: m.WorkMessage, *, is_current: bool) -> None:
+        """Skip a message that has come too late for its ring."""
+        if is_current and isinstance(message, (m.Postpone, m.Requeue)):
+            # Its sender may have applied it, and a later Put would make a merge assume the same of this node.
+            self._table.refuse(Key(nodeid, message.serial))
+        if isinstance(message, m.Requeue) and nodeid == self._context.nodeid:
+            self.on_result(message.serial, CsError.TRY_AGAIN, 0)
+
+    def _count_move(self) -> None:
+        ring_seq, number = self._table.moves
+        self._table.moves = Moves(self.ring_seq, number + 1 if ring_seq == self.ring_seq else 1)
+
+    def _postpone(self, key: Key, postpone: m.Postpone) -> None:
+        self._table.record(*key)
+        self._count_move()
+        self._settle(key.nodeid, postpone.settle, partial(self.delays.add, key, postpone.delay))
+
+    def _wake(self, wake: m.Wake) -> None:
+        queue, was_applied = work_queue(self._table, wake.name), False
+        if queue is not None and not self.is_blocked(wake.name) and self.delays.wake(queue, wake):
+            was_applied = True
+            self._count_move()
+            self._changed(queue)
+            self.dispatch(wake.name)
+        self.delays.on_delivered(wake, was_applied=was_applied)
+
+    def _requeue(self, key: Key, requeue: m.Requeue) -> None:
+        self._table.record(*key)
+        error, moved = self._move_back(key, requeue)
+        if key.nodeid != self._context.nodeid:
+            return
+
+        def answer(lost: bool) -> None:
+            self.on_result(key.serial, CsError.TRY_AGAIN if lost else error, moved)
+
+        if moved:
+            self.when_final(requeue.name, key.serial, answer)
+        else:
+            answer(False)
+
+    def _move_back(self, key: Key, requeue: m.Requeue) -> tuple[CsError, int]:
+        queue, dead = work_queue(self._table, requeue.name), work_queue(self._table, requeue.dead_letter)
+        if queue is None or dead is None:
+            return CsError.NOT_EXIST, 0
+        if queue is dead or queue.durable != dead.durable:
+            return CsError.BAD_OPERATION, 0  # a merge must keep or undo both ends of the move
+        if self.is_blocked(requeue.name):
+            return CsError.TRY_AGAIN, 0
+        moved = self.holds.requeue(key, dead, queue, requeue.most)
+        if moved is None:
+            return CsError.QUEUE_FULL, 0
+        if moved:
+            self._count_move()
+            if queue.durable and self._persistence is not None:
+                self._persistence.changed(queue, dead)
+            self.dispatch(requeue.name)
+        return CsError.OK, moved
+
+    def _settle(
+        self, nodeid: int, settle: m.Settle, postpone: Callable[[Queue, bytes], None] | None = None
+    ) -> None:
         worker, missed = settle.worker, None
         if not self.is_blocked(worker.name):
-            missed = self.holds.settle(settle)
+            missed = self.holds.settle(settle, postpone)
             self._changes += 1
         if settle.most:
             self.holds.want(worker, settle.most)
@@ -193,10 +291,10 @@ class Replica:
         if error is CsError.OK and self._persistence is not None and queue is not None and queue.durable:
             # A change that a merge has discarded can be repeated: at worst a job is queued twice.
             self._persistence.wait(
-                key.serial, lambda lost: self.on_result(key.serial, CsError.TRY_AGAIN if lost else CsError.OK)
+                key.serial, lambda lost: self.on_result(key.serial, CsError.TRY_AGAIN if lost else error, 0)
             )
         else:
-            self.on_result(key.serial, error)
+            self.on_result(key.serial, error, 0)
 
     def _put(self, first: Key, put: m.Put) -> CsError:
         table, sizes = self._table, put.sizes
@@ -210,11 +308,16 @@ class Replica:
             error = CsError.NOT_EXIST
         elif self.is_blocked(put.name):
             error = CsError.TRY_AGAIN
-        elif table.synchronised and not has_room(queue, len(sizes), sum(sizes)):
+        elif table.synchronised and not has_room(table, queue, len(sizes), sum(sizes)):
             error = CsError.QUEUE_FULL
         else:
-            for job, size in zip(stored_jobs(first, put.time, sizes, put.batch), sizes, strict=True):
-                table.add(queue, last, PRIORITY, job, size)
+            jobs = stored_jobs(first, put.time, sizes, put.batch)
+            if put.delay:
+                for job in jobs:
+                    self.delays.add(last, put.delay, queue, job)
+            else:
+                for job, size in zip(jobs, sizes, strict=True):
+                    table.add(queue, last, PRIORITY, job, size)
             self._changed(queue)
             return CsError.OK
         for serial in range(first.serial, last.serial + 1):

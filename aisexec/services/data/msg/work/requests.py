@@ -9,31 +9,36 @@ from aisexec.services.base.calls import request_table, requested_name, with_clie
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.serials import Key
 from aisexec.services.base.service import Client, Context, Request
-from aisexec.services.data.msg.limits import MSG_CALLS_MAX
+from aisexec.services.data.msg.limits import MSG_CALLS_MAX, MSG_MOVES_MAX
 from aisexec.services.data.msg.requests import Requests
 from aisexec.services.data.msg.table import Table
 from aisexec.services.data.msg.work.holds import has_room
 from aisexec.services.data.msg.work.jobs import PRIORITY, work_queue
-from aisexec.services.data.msg.work.messages import OUTCOMES, Declare, Put, Worker
+from aisexec.services.data.msg.work.messages import OUTCOMES, Declare, Put, Requeue, Worker
 from aisexec.services.data.msg.work.replica import Replica
 from aisexec.services.data.msg.work.workers import Session, Workers, notify
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.calls import BadMessageError, pack_response
 from aisexec_ipc.layouts.msg_work import (
     CALLS,
+    DELAY_MAX,
     PREFETCH_MAX,
+    TAG,
     WORK_CALL_REQUEST,
     WORK_OPEN_REQUEST,
     WorkNotice,
     WorkOpenRequest,
+    WorkOutcome,
     WorkRequest,
     batch_sizes,
+    split_milliseconds,
     unpack_tags,
 )
+from aisexec_ipc.layouts.sa import NAME_MAX, TIME_END
 
 
 class WorkRequests:
-    """Validates the requests of local clients, and reports the results of their Declare and Put messages."""
+    """Validates the requests of local clients, and reports the results of their operations."""
 
     def __init__(
         self, context: Context, table: Table, outbox: Outbox, calls: Requests, replica: Replica
@@ -46,10 +51,11 @@ class WorkRequests:
         self.workers = replica.workers = Workers(context, replica)
         replica.on_result = self._on_result
         self._pending: dict[int, tuple[int, int]] = {}
-        """The client and call number of each Declare and Put in flight, by serial number."""
-        self._unconfirmed: list[int] = []
+        """The client and call number of each Declare, Put and Requeue in flight, by serial number."""
+        self._unconfirmed: list[tuple[int, int]] = []
         """The operations that succeeded as the ring broke. They are answered in the next ring with quorum."""
-        self._had_quorum = False
+        self._reported = False, False
+        """What the clients were last told: whether this node has quorum, and the cluster all features."""
 
     def handlers(self) -> Mapping[int, Request]:
         def handle(method: Callable[[int, bytes], None]) -> Callable[[Client, bytes], None]:
@@ -73,7 +79,7 @@ class WorkRequests:
         self._context.respond(client, pack_response(WorkRequest.OPEN, error))
         if error is not CsError.OK:
             return
-        self._report_quorum(client)
+        self._report(client)
         names = [one for one in (name, dead_letter) if one]
         is_configured = persistence is not None and any(map(persistence.is_durable, names))
         durable = bool(request.durable) or is_configured
@@ -122,6 +128,8 @@ class WorkRequests:
             if number >= len(OUTCOMES):
                 raise BadMessageError(f"unknown outcome {number} of a job")
             self.workers.settle(session, call, OUTCOMES[number], unpack_tags(body))
+        elif request is not WorkRequest.CANCEL:
+            error = self._on_feature(request, session, call, number, body)
         elif len(session.cancels) >= MSG_CALLS_MAX:
             error = CsError.NO_RESOURCES
         else:
@@ -129,7 +137,47 @@ class WorkRequests:
         if error is not CsError.OK:
             notify(self._context, client, WorkNotice.RESULT, call=call, error=error)
 
-    def _put(self, session: Session, call: int, sizes: tuple[int, ...], batch: bytes) -> CsError:
+    def _on_feature(
+        self, request: WorkRequest, session: Session, call: int, number: int, body: bytes
+    ) -> CsError:
+        """Handle a request that needs the FEATURES notice."""
+        if request is WorkRequest.EXTEND:
+            # It involves no other node, and a worker that keeps a job must always be able to end that.
+            milliseconds, tag = split_milliseconds(body, 0, TIME_END)
+            if len(tag) != TAG.size:
+                raise BadMessageError(f"EXTEND has a tag of {len(tag)} bytes")
+            seconds = milliseconds / 1000 or session.ack_timeout
+            self.workers.extend(session, call, TAG.unpack(tag)[0], seconds, may_shorten=bool(number))
+            return CsError.OK
+        if not self._replica.has_features:
+            return CsError.NOT_SUPPORTED
+        if request is WorkRequest.REQUEUE:
+            return self._requeue(session, call, body, number)
+        delay, rest = split_milliseconds(body, 1, DELAY_MAX)
+        if request is WorkRequest.PUT_DELAYED:
+            return self._put(session, call, batch_sizes(rest, number), rest, delay)
+        self.workers.settle(session, call, WorkOutcome.REJECTED, unpack_tags(rest), delay)
+        return CsError.OK
+
+    def _requeue(self, session: Session, call: int, dead_letter: bytes, most: int) -> CsError:
+        if len(dead_letter) > NAME_MAX:
+            raise BadMessageError(f"REQUEUE has a name of {len(dead_letter)} bytes")
+        dead = work_queue(self._table, dead_letter)
+        if (error := self._check_available(durable=dead is not None and dead.durable)) is not CsError.OK:
+            return error
+        if dead is None:
+            return CsError.NOT_EXIST
+        if most:
+            serial = self._begin(session.client, call, serials=1)
+            self._replica.submit(Requeue(serial, session.worker.name, dead_letter, min(most, MSG_MOVES_MAX)))
+        else:
+            count = len(dead.areas[PRIORITY].messages)
+            notify(self._context, session.client, WorkNotice.RESULT, call=call, number=count)
+        return CsError.OK
+
+    def _put(
+        self, session: Session, call: int, sizes: tuple[int, ...], batch: bytes, delay: int = 0
+    ) -> CsError:
         name, limits, size = session.worker.name, self._calls.limits, sum(sizes)
         queue = work_queue(self._table, name)
         if max(sizes) > limits.message_bytes:
@@ -140,7 +188,7 @@ class WorkRequests:
             return CsError.NOT_EXIST
         if max(sizes) > queue.areas[PRIORITY].size:
             return CsError.TOO_BIG
-        if not has_room(queue, len(sizes), size):
+        if not has_room(self._table, queue, len(sizes), size):
             self._calls.full += 1
             return CsError.QUEUE_FULL
         if self._table.bytes + size > limits.bytes:
@@ -148,36 +196,40 @@ class WorkRequests:
         self._calls.sent += len(sizes)
         serial = self._begin(session.client, call, serials=len(sizes))
         # Without a disk to wait for, only safe delivery lets an acknowledged job outlast this node.
-        self._replica.submit(Put(serial, self._context.wall_time, name, sizes, batch), safe=not queue.durable)
+        put = Put(serial, self._context.wall_time, name, sizes, batch, delay)
+        self._replica.submit(put, safe=not queue.durable)
         return CsError.OK
 
-    def _on_result(self, serial: int, error: CsError) -> None:
+    def _on_result(self, serial: int, error: CsError, number: int) -> None:
         if error is CsError.OK and not self._replica.is_agreed:
-            self._unconfirmed.append(serial)
+            self._unconfirmed.append((serial, number))
             return
         client, call = self._pending.pop(serial, (0, 0))
         session = self.workers.sessions.get(client)
         if session is not None:
             if error is not CsError.OK and session.worker.key.serial == serial:
                 self.workers.remove(client)  # the client may repeat its OPEN
-            notify(self._context, client, WorkNotice.RESULT, call=call, error=error)
+            notify(self._context, client, WorkNotice.RESULT, call=call, error=error, number=number)
 
     def confirm(self) -> None:
         """Answer the calls that succeeded as the ring broke, if the members of a new ring have agreed."""
         while self._unconfirmed and self._replica.is_agreed:
-            self._on_result(self._unconfirmed.pop(0), CsError.OK)
+            serial, number = self._unconfirmed.pop(0)
+            self._on_result(serial, CsError.OK, number)
 
     def resume(self) -> None:
         """Continue after a change of quorum, or of the members that lack message contents."""
-        if self._had_quorum != self._replica.has_quorum:
-            self._had_quorum = self._replica.has_quorum
+        if self._reported != (state := (self._replica.has_quorum, self._replica.has_features)):
+            self._reported = state
             for client in self.workers.sessions:
-                self._report_quorum(client)
+                self._report(client)
         self._replica.say_hello()
+        self._replica.delays.resume()
         self.workers.resume()
 
-    def _report_quorum(self, client: int) -> None:
+    def _report(self, client: int) -> None:
         notify(self._context, client, WorkNotice.QUORUM, number=self._replica.has_quorum)
+        notify(self._context, client, WorkNotice.FEATURES, number=self._replica.has_features)
 
 
 def _is_valid(request: WorkOpenRequest, name: bytes, dead_letter: bytes) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from itertools import count, takewhile
+from itertools import count
 from math import inf
 from typing import Final, NamedTuple
 
@@ -45,14 +45,15 @@ class Session:
     prefetch: int
     ack_timeout: float
     jobs: dict[int, Delivery] = field(default_factory=dict)
-    """The held jobs by tag, in the order of their deadlines."""
+    """The held jobs by tag."""
     wants: bool = False
     """True while the client waits for jobs."""
     has_asked: bool = False
     """True from sending a Want until its grant or its withdrawal is delivered."""
     cancels: list[int] = field(default_factory=list)
     """The CANCEL calls that wait for a withdrawal. No Want is sent meanwhile."""
-    has_timer: bool = False
+    timer_at: float = inf
+    """The deadline for which the timer is set. No job has an earlier one."""
     expected_until: float = -inf
     """The time until which a request of the client counts as the next turn of a loop."""
     turns: int = 0
@@ -72,6 +73,10 @@ class Unsettled:
     call: int
     missed: int
     """The number of tags in the call that named no held job."""
+    delay: int
+    """The milliseconds for which the rejected jobs are delayed. Unless it is 0, a Postpone is sent."""
+    serial: int = 0
+    """The serial number of the last Postpone."""
     in_flight: bool = False
 
 
@@ -164,7 +169,9 @@ class Workers:
         error = CsError.TRY_AGAIN if self._replica.is_blocked(session.worker.name) else CsError.OK
         notify(self._context, session.client, WorkNotice.RESULT, call=call, error=error)
 
-    def settle(self, session: Session, call: int, outcome: WorkOutcome, tags: Sequence[int]) -> None:
+    def settle(
+        self, session: Session, call: int, outcome: WorkOutcome, tags: Sequence[int], delay: int = 0
+    ) -> None:
         """End the deliveries with these tags, and answer the call when that has been applied."""
         jobs = [job[:2] for tag in tags if (job := session.jobs.pop(tag, None)) is not None]
         if not jobs:
@@ -175,7 +182,7 @@ class Workers:
             most = self._begin_asking(session)
         elif outcome is WorkOutcome.DONE and not session.jobs:
             most = self._expect(session)
-        self._settle(session.worker, outcome, jobs, session.client, call, len(tags) - len(jobs), most)
+        self._settle(session.worker, outcome, jobs, session.client, call, len(tags) - len(jobs), most, delay)
 
     def _settle(
         self,
@@ -186,20 +193,25 @@ class Workers:
         call: int = 0,
         missed: int = 0,
         most: int = 0,
+        delay: int = 0,
     ) -> None:
         if jobs:
             settle = Settle(next(self._numbers), worker, outcome, jobs)
-            unsettled = self._unsettled[settle.number] = Unsettled(settle, client, call, missed)
+            unsettled = self._unsettled[settle.number] = Unsettled(settle, client, call, missed, delay)
             self._send(unsettled, most)
 
     def _send(self, unsettled: Unsettled, most: int = 0) -> None:
         """Send a Settle if that is possible now, and ask for `most` jobs for its worker."""
         replica, settle = self._replica, unsettled.settle
-        if not unsettled.in_flight and replica.is_available and not replica.is_blocked(settle.worker.name):
+        may_send = replica.is_available and (not unsettled.delay or replica.has_features)
+        if may_send and not unsettled.in_flight and not replica.is_blocked(settle.worker.name):
             unsettled.in_flight = True
             if most:
                 settle, most = Settle(*settle[:-1], most), 0
-            replica.submit(settle)
+            if unsettled.delay:
+                unsettled.serial = replica.postpone(settle, unsettled.delay)
+            else:
+                replica.submit(settle)
         if most:
             replica.submit(Want(settle.worker, most))
 
@@ -243,20 +255,32 @@ class Workers:
 
     # Timeouts.
 
-    def _start_timer(self, session: Session) -> None:
-        if session.jobs and not session.has_timer:
-            session.has_timer = True
-            left = next(iter(session.jobs.values())).deadline - self._context.now
-            self._timeouts.set(min(left, LONGEST_WAIT), session.client)
+    def extend(self, session: Session, call: int, tag: int, seconds: float, *, may_shorten: bool) -> None:
+        """Let a worker hold a job for `seconds` from now. Only this node runs the job's timeout."""
+        replica, job, error = self._replica, session.jobs.get(tag), CsError.OK
+        if job is not None:
+            deadline = max(self._context.now + seconds, -inf if may_shorten else job.deadline)
+            session.jobs[tag] = job._replace(deadline=deadline)
+            self._start_timer(session, deadline)
+            if not replica.is_available:
+                error = CsError.TRY_AGAIN
+            elif not replica.holds.job(session.worker.name, job.ident):
+                job = None  # it has been purged
+        notify(self._context, session.client, WorkNotice.RESULT, call=call, error=error, number=job is None)
+
+    def _start_timer(self, session: Session, deadline: float) -> None:
+        if deadline < session.timer_at:
+            session.timer_at = deadline
+            self._timeouts.set(min(deadline - self._context.now, LONGEST_WAIT), session.client)
 
     def _on_timer(self, client: int) -> None:
         session, now = self.sessions[client], self._context.now
-        session.has_timer = False
+        session.timer_at = inf
         # The margin keeps rounding from starting a timer that is due at once, again and again.
-        due = list(takewhile(lambda tag: session.jobs[tag].deadline <= now + 1e-6, session.jobs))
+        due = [tag for tag, job in session.jobs.items() if job.deadline <= now + 1e-6]
         self._settle(session.worker, WorkOutcome.ABANDONED, [session.jobs[tag][:2] for tag in due])
         self._take_away(session, due)
-        self._start_timer(session)
+        self._start_timer(session, min((job.deadline for job in session.jobs.values()), default=inf))
         self._ask(session)
 
     def _take_away(self, session: Session, tags: Sequence[int]) -> None:
@@ -290,7 +314,7 @@ class Workers:
             session.jobs[tag] = Delivery(ident, deliveries, deadline)
             parts += JOB.pack(tag, ident, deliveries, len(data)), data
         notify(self._context, session.client, WorkNotice.JOBS, number=len(jobs), body=b"".join(parts))
-        self._start_timer(session)
+        self._start_timer(session, deadline)
 
     def on_withdrawn(self, worker: Worker) -> None:
         if (session := self._by_worker.get(worker)) is not None:
@@ -307,11 +331,21 @@ class Workers:
         if unsettled is None:
             return
         unsettled.in_flight = False
-        if missed is not None:
-            del self._unsettled[number]
-            if unsettled.client in self.sessions:
-                missed += unsettled.missed
-                notify(self._context, unsettled.client, WorkNotice.RESULT, call=unsettled.call, number=missed)
+        if missed is None:
+            return
+        del self._unsettled[number]
+        if unsettled.delay:
+            name, total = unsettled.settle.worker.name, len(unsettled.settle.jobs)
+            self._replica.when_final(
+                name, unsettled.serial, lambda lost: self._answer_settle(unsettled, total if lost else missed)
+            )
+        else:
+            self._answer_settle(unsettled, missed)
+
+    def _answer_settle(self, unsettled: Unsettled, missed: int) -> None:
+        if unsettled.client in self.sessions:
+            missed += unsettled.missed
+            notify(self._context, unsettled.client, WorkNotice.RESULT, call=unsettled.call, number=missed)
 
     def on_ring_ended(self) -> None:
         """Forget the messages in flight, which have no effect in the next ring."""

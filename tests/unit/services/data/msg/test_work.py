@@ -211,6 +211,11 @@ WORKER = m.Worker(Key(2, 9), b"q", 3, b"dead")
         m.Want(WORKER, 5),
         m.Settle(6, WORKER, WorkOutcome.REJECTED, [(b"i" * 12, 2)]),
         m.Settle(6, WORKER, WorkOutcome.DONE, [(b"i" * 12, 2)], 5),
+        m.Put(9, 5, b"q", (2, 0), work.pack_batch([b"hi", b""]), 1500),
+        m.Postpone(9, 1500, m.Settle(6, WORKER, WorkOutcome.REJECTED, [(b"i" * 12, 2)], 5)),
+        m.Wake(b"q", [(b"i" * 12, 2)]),
+        m.Requeue(9, b"q", b"dead", 7),
+        m.Confirm(9),
     ],
 )
 def test_messages_decode_whole_and_not_truncated(message):

@@ -1,0 +1,79 @@
+"""Carries the remaining delays of jobs through a merge.
+
+Monotonic clocks cannot be compared, so a snapshot has the time that is left. Each node counts it from a
+moment after it has received the snapshot. A merge can therefore lengthen a delay, but cannot shorten it.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain, islice
+from math import ceil
+
+from aisexec.services.data.msg import messages as m
+from aisexec.services.data.msg.items import IDENT_SIZE, content_of, head_of
+from aisexec.services.data.msg.limits import MSG_HEADS_MAX
+from aisexec.services.data.msg.partitions import Partition
+from aisexec.services.data.msg.queue import DELAYED, Queue
+from aisexec.services.data.msg.table import Moves, Table
+from aisexec.services.data.msg.work.jobs import delay_of, delayed, undelayed
+from aisexec_ipc.layouts.msg_work import DELAY_MAX
+
+
+def delay_entries(table: Table, now: float) -> Iterator[m.Entry]:
+    """Yield the snapshot entries about a table's delayed jobs."""
+    if table.moves != Moves():
+        yield m.MovesEntry(*table.moves)
+    for queue in table.queues.values():
+        delays = _remaining(queue, now)
+        while queue.is_work_queue and (chunk := b"".join(islice(delays, MSG_HEADS_MAX))):
+            yield m.DelaysEntry(queue.key, chunk)
+
+
+def _remaining(queue: Queue, now: float) -> Iterator[bytes]:
+    area = queue.areas[DELAYED]
+    for item in chain(area.lost, area.messages):
+        ident = head_of(item)[:IDENT_SIZE]
+        if ident in queue.due:
+            yield m.DELAY.pack(ident, max(0, ceil(1000 * (queue.due[ident] - now))))
+        elif content_of(item):
+            yield m.DELAY.pack(ident, delay_of(item))
+
+
+def merge_delays(
+    partitions: Sequence[Partition], own: Partition, queues: Iterable[Queue], now: float
+) -> Iterator[None]:
+    """Set the times at which the delayed jobs of the merged queues are due, in short steps.
+
+    The partitions count in the order in which `MessageMerge` has placed their jobs.
+    """
+    remaining: dict[bytes, tuple[int, bool]] = {}
+    for partition in sorted(partitions, key=lambda one: one.moves, reverse=True):
+        for key, chunk in partition.delays:
+            if key not in partition.discarded:
+                for ident, left in m.DELAY.iter_unpack(chunk):
+                    remaining.setdefault(ident, (min(left, DELAY_MAX), partition is own))
+                yield
+    for queue in queues if remaining else ():
+        area = queue.areas[DELAYED]
+        if not queue.is_work_queue:
+            continue
+        # The old table may share the deque, and must stay intact in case the merge is abandoned.
+        items, area.messages = iter(area.messages), deque()
+        while some := list(islice(items, MSG_HEADS_MAX)):
+            area.messages.extend(_timed(queue, item, remaining, now) for item in some)
+            yield
+        for head in area.lost:
+            _timed(queue, head, remaining, now)
+
+
+def _timed(queue: Queue, item: bytes, remaining: dict[bytes, tuple[int, bool]], now: float) -> bytes:
+    """Note when a job is due, and return the job with a stored delay that is at least the remaining one."""
+    ident = head_of(item)[:IDENT_SIZE]
+    if ident not in remaining:
+        return item
+    left, is_own = remaining[ident]
+    queue.due[ident] = now + left / 1000
+    # A merge reuses this node's copy of a job, which may date from before the delay.
+    return item if is_own or not content_of(item) else delayed(undelayed(item), left)

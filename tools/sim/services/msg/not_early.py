@@ -1,0 +1,70 @@
+"""Checker: no worker gets a job before the delay of its put, or of a confirmed nack, is over.
+
+A nack's delay needs what keeps any change of its queue: a disk, or for a queue that is not durable a node
+that stays with the quorum.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from itertools import chain
+
+from aisexec_tools.sim.checkers.calls import programs
+from aisexec_tools.sim.checkers.index import index
+from aisexec_tools.sim.cluster.history import History, Notified, Violation
+from aisexec_tools.sim.services.msg.deliveries import Delivery, deliveries
+from aisexec_tools.sim.services.msg.job_program import DURABLE_QUEUE
+from aisexec_tools.sim.services.msg.one_worker import may_grant_jobs
+
+PROPERTY = "jobs not early"
+
+
+def check(history: History) -> None:
+    """Compare each delivery with the delays of its job."""
+    if history.corrupted:
+        return
+    events = chain.from_iterable(program.events for program in programs(history, "msg"))
+    put = {message: one for one in events if one.event == "delayed" for message in one.content[2:]}
+    by_job: dict[tuple[int, int], list[Delivery]] = defaultdict(list)
+    for delivery in deliveries(history):
+        by_job[delivery.job].append(delivery)
+        if delivery.message in put and _is_during(history, delivery, put[delivery.message]):
+            raise _early(delivery, put[delivery.message])
+    for some in by_job.values():
+        for one, nack in ((one, one.postponed) for one in some if one.postponed is not None):
+            for other in (other for other in some if _follows(other, one, nack)):
+                if _is_during(history, other, nack) and _must_last(history, one, nack, other.event.at):
+                    raise _early(other, nack)
+
+
+def _is_during(history: History, delivery: Delivery, delay: Notified) -> bool:
+    since, seconds = delay.content[:2]
+    return bool(since < delivery.event.at < since + seconds * (1 - history.drift))
+
+
+def _follows(other: Delivery, one: Delivery, nack: Notified) -> bool:
+    """Return whether `other` was granted after `one`, and the job was no dead letter in between."""
+    deliveries, later = one.event.content[-1], other.event.content[-1]
+    if 0 < one.max_deliveries <= deliveries:
+        return False
+    return bool(later > deliveries or other.asked_at > nack.content[0])
+
+
+def _must_last(history: History, one: Delivery, nack: Notified, until: float) -> bool:
+    if one.queue.startswith(DURABLE_QUEUE):
+        return not history.disks_lost
+    indexed, since = index(history), nack.content[0]
+    rings = {
+        tenure.ring
+        for tenure in chain.from_iterable(indexed.tenures.values())
+        if tenure.at <= max(until, nack.at) and may_grant_jobs(history, tenure)
+        if since <= min(tenure.left_at, indexed.until(tenure.incarnation))
+    }
+    members = [{tenure.incarnation for tenure in indexed.rings[ring]} for ring in rings if ring is not None]
+    return any(one[0] not in history.corosync for one in set.intersection(*members or [set()]))
+
+
+def _early(delivery: Delivery, delay: Notified) -> Violation:
+    since, seconds = delay.content[:2]
+    what = f"{delivery.program} gets a job at {delivery.event.at:.6f}, within {seconds} s from {since:.6f}"
+    return Violation(PROPERTY, what, (delay, delivery.event))
