@@ -1,4 +1,4 @@
-"""Tests docs/operating/paf.md with PAF and PostgreSQL: a switchover, and each failure that the page lists."""
+"""Tests the section on PAF in docs/operating/postgresql.md: a switchover, and each failure that it lists."""
 
 from __future__ import annotations
 
@@ -42,8 +42,9 @@ BOOT = "mkdir -p /run/resource-agents && install -d -o postgres /run/postgresql"
 def examples() -> list[str]:
     """Return the page's code blocks, adapted to the test network."""
     page = (
-        (ROOT / "docs/operating/paf.md")
+        (ROOT / "docs/operating/postgresql.md")
         .read_text()
+        .split("\n## PostgreSQL with PAF\n")[1]
         .replace("192.0.2.11", VIRTUAL)
         .replace("192.0.2.0/24", "10.77.0.0/24")
         .replace("/usr/lib/postgresql/15/bin", str(PROGRAMS))

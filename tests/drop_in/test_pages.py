@@ -35,10 +35,10 @@ ELSEWHERE = {
     "kubernetes": "tests/drop_in/test_kubernetes.py",
     "moving-from-corosync": "tests/drop_in/test_debian.py",
     "pcs-and-crmsh": "tests/drop_in/test_pcs.py and test_crmsh.py",
-    "postgresql": "tests/drop_in/test_replica.py",
+    "postgresql": "tests/drop_in/test_replica.py and test_paf.py",
     "programming/application": "tests/cluster/test_example_application.py",
+    "programming/c": "tests/cluster/test_quick_start.py",
     "programming/testing": "tests/cluster/test_dev.py",
-    "programming/tutorial": "tests/cluster/test_quick_start.py",
     "rdma": "tests/vm/test_rdma.py",
     "upgrading": "tests/drop_in/test_upgrades.py",
 }

@@ -32,7 +32,7 @@ from tests.harness.wait import wait_until
 
 FAILOVERS = int(os.environ.get("AISEXEC_FAILOVERS", "2"))
 AGENT = Path("/usr/lib/ocf/resource.d/heartbeat/pgsql")
-PAGE = ROOT / "docs/operating/postgresql.md"
+RECIPE = (ROOT / "docs/operating/postgresql.md").read_text().partition("\n## PostgreSQL with PAF\n")[0]
 COPIED = Path(__file__).with_name("copied")
 
 pytestmark = [
@@ -54,7 +54,7 @@ def adapted(text: str, nodes: list[str]) -> str:
 
 def examples(nodes: list[str]) -> list[str]:
     """Return the page's code blocks: amf.conf, the lines for postgresql.conf and pg_hba.conf, and more."""
-    found = re.findall(r"(?:^    .*\n|^\n(?=    ))+", PAGE.read_text(), re.M)
+    found = re.findall(r"(?:^    .*\n|^\n(?=    ))+", RECIPE, re.M)
     return [adapted(re.sub("^    ", "", text, flags=re.M).strip() + "\n", nodes) for text in found]
 
 
@@ -280,7 +280,7 @@ class Pair(Replicas):
 @pytest.mark.parametrize("hung", ["everything", "postmaster"])
 def test_hung_primary_is_replaced_without_waiting_for_demote_or_stop(directory: Path, hung: str) -> None:
     """The outage is only printed, because a busy machine stretches it. Its waits are bounded instead."""
-    texts = PAGE.read_text() + (ROOT / "libais/ocf/bin/aisexec-pg_ctl").read_text()
+    texts = RECIPE + (ROOT / "libais/ocf/bin/aisexec-pg_ctl").read_text()
     waits = re.findall(r"(?:every = |check_timeout = |stop_escalate=|--timeout=)(\d+)", texts)
     assert len(waits) == 4
     assert sum(map(int, waits)) <= 25, "that leaves 20 of the page's 45 seconds for the agent's actions"

@@ -1,4 +1,4 @@
-"""No routine command, reboot, power loss or upgrade hurts a database. See docs/internals/year.md."""
+"""No routine command, reboot, power loss or upgrade hurts a database: see docs/internals/contributing.md."""
 
 from __future__ import annotations
 

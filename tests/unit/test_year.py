@@ -32,7 +32,8 @@ def test_a_seed_decides_the_order_and_leaves_no_act_out(seed):
 
 
 def test_the_manual_states_the_limit_of_each_act():
-    rows = re.findall(r"^\| (\d+) s \| (.*) \|$", (ROOT / "docs/internals/year.md").read_text(), re.M)
+    page = (ROOT / "docs/internals/contributing.md").read_text()
+    rows = re.findall(r"^\| (\d+) s \| (.*) \|$", page, re.M)
     stated = {name: int(limit) for limit, names in rows for name in re.findall(r"`(\w+)`", names)}
     assert stated == {act.name: act.limit for act in (*acts.ACTS, *acts.FROM_PREVIOUS_RELEASE)}
 

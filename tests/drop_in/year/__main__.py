@@ -1,4 +1,4 @@
-"""Plays the year of one seed: python -m tests.drop_in.year SEED. See docs/internals/year.md."""
+"""Plays the year of one seed: python -m tests.drop_in.year SEED. See docs/internals/contributing.md."""
 
 import argparse
 import shutil

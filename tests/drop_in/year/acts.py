@@ -9,7 +9,7 @@ from typing import NamedTuple
 from tests.drop_in.year import commands, events
 from tests.drop_in.year.cluster import Cluster
 
-# The longest pause of writes in seconds, without the time of a deliberate stop. docs/internals/year.md has
+# The longest pause of writes in seconds, without the time of a deliberate stop. The manual has
 # the same table.
 NO_PAUSE = 5.0
 PLANNED = 30.0

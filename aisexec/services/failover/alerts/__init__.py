@@ -1,1 +1,1 @@
-"""Alerts and hooks: the commands and webhooks that follow events. See docs/internals/alerts.md."""
+"""Alerts and hooks: the commands and webhooks that follow events. See docs/internals/amf.md."""
