@@ -39,6 +39,7 @@ ELSEWHERE = {
     "programming/application": "tests/cluster/test_example_application.py",
     "programming/c": "tests/cluster/test_quick_start.py",
     "programming/testing": "tests/cluster/test_dev.py",
+    "programming/work-queues": "tests/cluster/test_job_delays.py",
     "rdma": "tests/vm/test_rdma.py",
     "upgrading": "tests/drop_in/test_upgrades.py",
 }

@@ -354,3 +354,18 @@ def test_history_shows_why_the_guard_stopped_a_service(cluster):
     assert cluster.runs("web", "beta", within=2.0)
     (text,) = [row.note for row in cluster.rows(AmfRequest.HISTORY) if row.note.startswith("no longer")]
     assert text == "no longer active: stopped by the guard: the guard has died"
+
+
+def test_whole_cluster_stops_and_starts_as_the_manual_says(cluster):
+    assert cluster.runs("web", "alpha")
+    assert cluster.order(Operation.LOCK, "cluster") == "OK"
+    assert cluster.runs("web")
+    for name in NAMES[:3]:
+        cluster.node(name).end("leave")
+        cluster.pass_time(10)
+        assert cluster.running("web") == []
+    cluster.start()
+    cluster.pass_time(20)
+    assert cluster.running("web") == [], "the services stay stopped until the command"
+    assert cluster.order(Operation.UNLOCK, "cluster", at="beta") == "OK"
+    assert cluster.runs("web", "alpha")
