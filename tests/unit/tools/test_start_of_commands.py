@@ -19,8 +19,8 @@ OURS = {
     "aisexec_ipc.layouts.calls", "aisexec_ipc.layouts.cmap", "aisexec_ipc.layouts.headers",
     "aisexec_ipc.limits", "aisexec_ipc.ring_sizes", "aisexec_ipc.structure", "aisexec_ipc.waiting",
     "libais._common", "libais._common.handle", "libais._common.iteration", "libais._common.records",
-    "libais._common.types", "libais.cmap", "libais.cmap._iteration", "libais.cmap._keys",
-    "libais.cmap._mapping", "libais.cmap._types", "libais.errors", "libais.limits",
+    "libais._common.misuse", "libais._common.types", "libais.cmap", "libais.cmap._iteration",
+    "libais.cmap._keys", "libais.cmap._mapping", "libais.cmap._types", "libais.errors", "libais.limits",
     "libais._cmap_types", "libais._types",  # second names of two of these, for pickles
 }  # fmt: skip
 """The project's modules that all three commands need."""
