@@ -1,3 +1,4 @@
+# make             build the commands in .venv/bin, the C library and the examples; installs no system package
 # make demo        run three nodes on this machine: the ring forms, splits and heals, and a web page fails over
 # make quick       the fast tests; needs no root
 # make test        tests of every feature; as root also with real nodes in network namespaces
@@ -16,7 +17,7 @@
 # make rpm         build an RPM package in build/rpm
 # make wheels      build x86-64 and arm64 wheels in dist/, for each installed Python from 3.11 on
 # make clean       remove .venv and everything that was built
-# Each target first installs what it needs: system packages (as root), then a Python environment in .venv.
+# A named target first installs what it needs: system packages (as root), then a Python environment in .venv.
 
 PYTHON ?= python3
 VENV ?= .venv
@@ -34,8 +35,13 @@ library = libais/lib/libais.so.1
 library_sources = $(wildcard libais/src/* libais/ocf/*.c libais/include/*.h libais/include/*/*.h ipc/*.h \
 	ipc/layouts/*.py) ipc/guard.c ipc/ring.c ipc/ring_files.c ipc/semaphore.c
 
-.PHONY: demo quick test test-all test-vm lint docs coverage sim fuzz bench libais examples install uninstall deb \
+.PHONY: all demo quick test test-all test-vm lint docs coverage sim fuzz bench libais examples install uninstall deb \
 	rpm wheels clean
+
+# The prerequisites inherit this variable, so missing system packages are only listed, also for root.
+all: bootstrap_options = --check
+all: examples
+	@echo 'The commands are in $(bin), and the examples in build/examples. `make demo` shows a cluster.'
 
 # The demo runs an unoptimised copy in build/demo, which is ready much sooner than the checkout's own modules.
 # It uses the bytecode that came with Python, and does not compile its own below build/pycache.
@@ -172,7 +178,7 @@ wheels: bootstrap-lint
 bootstraps = $(addprefix bootstrap-,demo test lint docs drop-in deb rpm vm)
 .PHONY: $(bootstraps)
 $(bootstraps): bootstrap-%:
-	@PYTHON=$(PYTHON) tools/bootstrap $*
+	@PYTHON=$(PYTHON) tools/bootstrap $(strip $(bootstrap_options) $*)
 
 # pip starts faster with the bytecode that was installed beside it. The libraries get theirs when imported.
 pip_install = PYTHONPYCACHEPREFIX= $(bin)/python -m pip install --quiet --disable-pip-version-check --no-compile

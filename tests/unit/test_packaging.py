@@ -174,6 +174,27 @@ def test_make_targets_select_their_tier(arguments: list[str], needs: str, option
     assert f"pytest {options}" in " ".join(recipe.split())
 
 
+def test_plain_make_only_builds() -> None:
+    environment = {"PATH": os.environ["PATH"]}
+    recipe = subprocess.check_output(["make", "-n", "--always-make"], cwd=ROOT, env=environment, text=True)
+    checks = [line.partition("tools/bootstrap ")[2] for line in recipe.splitlines() if "bootstrap" in line]
+    assert checks == ["--check lint"]
+    assert "build_ext" in recipe
+    assert "aisexec_tools.demo" not in recipe
+
+
+def test_check_of_system_packages_installs_nothing_as_root(tmp_path: Path) -> None:
+    for name, script in {"id": "echo 0", "apt-get": f": >{tmp_path}/installed"}.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / name).chmod(0o755)
+    environment = {"PATH": str(tmp_path), "PYTHON": "false"}
+    command = [ROOT / "tools/bootstrap", "--check", "lint"]
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert done.returncode == 1
+    assert "apt-get install --no-install-recommends python3 " in done.stderr
+    assert not (tmp_path / "installed").exists()
+
+
 def test_build_needs_cython() -> None:
     requires = tomllib.loads((ROOT / "pyproject.toml").read_text())["build-system"]["requires"]
     assert any(requirement.startswith("Cython") for requirement in requires)
