@@ -256,12 +256,11 @@ def test_proxmox_file_is_accepted(tmp_path: Path) -> None:
 @pytest.mark.parametrize("name", ["corosync.conf.example", "corosync.conf.example.udp"])
 def test_shipped_examples_are_valid(name: str) -> None:
     loaded = load(str(ROOT / "etc" / name), {})
-    on = replace(machine("node1", (address("eth0", "192.0.2.1/24"),)), read_key=lambda path: bytes(256))
-    config = effective(loaded, on)
+    addresses = (address("lo", "127.0.0.1/8"), address("eth0", "192.0.2.1/24"))
+    config = effective(loaded, machine("server", addresses))
     assert config is not None
     assert not loaded.problems.found
-    assert config.network.nodeid == 1
-    assert config.network.security is not None or config.network.knet is not None
+    assert (config.network.nodeid, str(config.network.local_address)) == (1, "127.0.0.1")
     assert config.quorum.provider == "corosync_votequorum"
 
 
