@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from aisexec.config.limits import KEY_SIZE_MAX, KEY_SIZE_MIN
-from aisexec.config.paths import DEFAULT_KEYFILE, config_path, key_path
+from aisexec.config.paths import DEFAULT_KEYFILE, config_path, new_key_path
 
 DEFAULT_RANDOM_FILE: Final = "/dev/urandom"
 DEFAULT_SIZE: Final = 256
@@ -54,7 +54,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         print(f"corosync-keygen: {error}", file=sys.stderr)
         print("Error parsing command line options.")
         return FAILED
-    keyfile, random_file, size = key_path(config_path()), DEFAULT_RANDOM_FILE, DEFAULT_SIZE
+    keyfile, random_file, size = new_key_path(config_path()), DEFAULT_RANDOM_FILE, DEFAULT_SIZE
     try:
         for option, value in options:
             if option in ("-k", "--key-file"):

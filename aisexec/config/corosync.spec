@@ -53,8 +53,9 @@ crypto_hash = choice('none', 'md5', 'sha1', 'sha256', 'sha384', 'sha512', defaul
 crypto_type = text(default=None, change=ignored)
 # Obsolete choice of frame formats in corosync 1.x.
 crypto_accept = text(default=None, change=ignored)
-# Path of the file with the shared key. The default is /etc/corosync/authkey, or /etc/ais/authkey for a
-# configuration in /etc/ais. The environment variable COROSYNC_TOTEM_AUTHKEY_FILE overrides the default.
+# Path of the file with the shared key. The default is /etc/corosync/authkey, or /etc/ais/authkey if only that
+# exists. A configuration in /etc/ais prefers the key there. The environment variable
+# COROSYNC_TOTEM_AUTHKEY_FILE overrides the default.
 keyfile = text(default=None, change=start, knet=reload)
 # The shared key, written directly in corosync.conf. Anyone who can read corosync.conf can then see the key.
 # If keyfile is set, this setting is ignored.

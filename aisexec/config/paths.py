@@ -28,11 +28,19 @@ def is_in_openais_directory(main_file: str) -> bool:
 
 
 def key_path(main_file: str) -> str:
-    """Return the default key file for a main file.
+    """Return the default key file for a main file: the first that exists in /etc/corosync and /etc/ais.
 
-    One in /etc/ais has its key beside it, unless corosync-keygen ran before that file was installed.
+    For a main file in /etc/ais, that directory comes first.
     """
-    if not is_in_openais_directory(main_file):
-        return DEFAULT_KEYFILE
-    beside = os.path.join(OPENAIS_DIRECTORY, "authkey")
-    return next(filter(os.path.lexists, (beside, DEFAULT_KEYFILE)), beside)
+    places = [DEFAULT_KEYFILE, os.path.join(OPENAIS_DIRECTORY, "authkey")]
+    if is_in_openais_directory(main_file):
+        places.reverse()
+    return next(filter(os.path.lexists, places), places[0])
+
+
+def new_key_path(main_file: str) -> str:
+    """Return where a new key for a main file is written, so that `key_path` finds it.
+
+    A key in /etc/ais may be the only copy of an older cluster's, so only a main file there replaces it.
+    """
+    return key_path(main_file) if is_in_openais_directory(main_file) else DEFAULT_KEYFILE

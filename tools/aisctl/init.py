@@ -14,7 +14,7 @@ from aisexec.config.effective import effective
 from aisexec.config.load import load
 from aisexec.config.machine import this_machine
 from aisexec.config.model import Effective
-from aisexec.config.paths import config_path
+from aisexec.config.paths import config_path, new_key_path
 from aisexec.config.types.failover_time import Loss, failover_times
 from aisexec.config.types.options import COROSYNC_CONF
 from aisexec.host import config_files
@@ -148,7 +148,7 @@ def init(
     """
     nodes = [parse_node(word) for word in words]
     _check_options(name, nodes, device, takeover=takeover)
-    path, key_path = config_path(), default_key_path()
+    path, key_path = config_path(), default_key_path(new_key_path)
     if os.path.lexists(path) and not force:
         advice = (
             "Use `aisctl node add` or `aisctl config apply` to change a cluster, or --force to start over."

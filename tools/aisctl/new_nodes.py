@@ -6,7 +6,7 @@ import ipaddress
 import os
 import re
 import shlex
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 import click
@@ -53,10 +53,10 @@ def _is_address(text: str) -> bool:
     return re.fullmatch(r"[\w.:%-]+", text, re.ASCII) is not None  # a scope may contain anything
 
 
-def default_key_path() -> str:
+def default_key_path(choose: Callable[[str], str] = key_path) -> str:
     """Return the key file that the daemon reads if corosync.conf names none."""
     named = (os.environ[name] for name in KEY_VARIABLES if os.environ.get(name))
-    return next(named, key_path(config_path()))
+    return next(named, choose(config_path()))
 
 
 def copy_commands(paths: Sequence[str], node: NewNode) -> list[str]:

@@ -134,6 +134,18 @@ def test_key_is_beside_a_file_in_etc_ais(etc: Path) -> None:
     assert f"Using {etc}/ais/corosync.conf; the default key file is" in check_report(loaded(etc / "ais"))
 
 
+def test_key_in_etc_ais_is_the_second_choice_of_a_file_elsewhere(etc: Path) -> None:
+    def key() -> str:
+        return derived(loaded(etc / "corosync"), ON).network.security.key_source
+
+    assert key() == str(etc / "corosync/authkey")
+    (etc / "ais/authkey").touch()
+    assert key() == str(etc / "ais/authkey")
+    assert paths.new_key_path(str(etc / "corosync/corosync.conf")) == str(etc / "corosync/authkey")
+    (etc / "corosync/authkey").touch()
+    assert key() == str(etc / "corosync/authkey")
+
+
 def test_user_ais_is_admitted_only_by_a_file_in_etc_ais(etc: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert loaded(etc / "ais").errors == []  # neither the user nor the group has to exist
     account = pwd.struct_passwd(("ais", "x", 501, 502, "", "/", "/bin/sh"))
