@@ -35,6 +35,8 @@ def recorded() -> tuple[str, set[str]]:
 
 def _commands() -> Iterator[str]:
     for page in (ROOT / "docs" / "man").glob("*.8"):
+        if page.stem.endswith("_overview"):  # an introduction, not a command
+            continue
         yield f"command {page.stem}"
         # Read only headings, because examples also name options of other commands.
         headings = re.findall(r"^\.(?:B|BI|BR|TP)\b.*$", page.read_text().replace("\\-", "-"), re.MULTILINE)

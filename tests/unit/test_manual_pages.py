@@ -57,3 +57,10 @@ def test_every_command_has_a_page() -> None:
     commands |= {Path(script).name for script in setup["options"]["scripts"].split()}
     assert commands <= {page.stem for page in PAGES}
     assert {page.suffix for page in PAGES} == {".5", ".8"}, "setup.cfg installs these sections"
+
+
+def test_overviews_avoid_the_files_of_corosync_packages() -> None:
+    # Debian has corosync_overview.7 in corosync and cpg_overview.3 in libcpg-dev. man tries section 8 first.
+    overviews = {f"{name}_overview.8" for name in ("corosync", "openais", "cpg", "evs")}
+    assert {page.name for page in PAGES if "_overview" in page.name} == overviews
+    assert "openais.conf.5" in {page.name for page in PAGES}
