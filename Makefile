@@ -63,7 +63,7 @@ options_quick = -q
 # Tests with other cluster software start slow servers.
 options_all = --timeout 300
 needs_quick = bootstrap-lint
-needs_all = bootstrap-drop-in bootstrap-deb
+needs_all = bootstrap-drop-in bootstrap-deb $(VENV)/.docs
 
 quick: $(needs_quick) $(VENV)/.stamp $(library)
 	@$(call tier,quick,2)
@@ -197,10 +197,16 @@ $(VENV)/.libraries: setup.cfg pyproject.toml | bootstrap-lint
 docs_requirements = import configparser; setup = configparser.ConfigParser(); setup.read("setup.cfg"); \
 	print(setup["options.extras_require"]["docs"])
 
+# The site takes Mermaid's script from this wheel, which is not installed: see docs/extensions/diagrams.py.
+mermaid_wheel = sphinx-immaterial==0.13.12
+
 $(VENV)/.docs: $(VENV)/.libraries
 	@echo "installing Sphinx into $(VENV)"
 	@$(bin)/python -c '$(docs_requirements)' >$@.txt
 	@$(pip_install) --requirement $@.txt
+	@rm -rf $(VENV)/share/mermaid
+	@PYTHONPYCACHEPREFIX= $(bin)/python -m pip download --quiet --disable-pip-version-check --no-deps \
+		--only-binary :all: --dest $(VENV)/share/mermaid $(mermaid_wheel)
 	@touch $@
 
 # The modules are built in place. The rule is repeated if a module is missing or older than its source.

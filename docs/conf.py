@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import re
 import subprocess
+import sys
 from pathlib import Path
+from typing import Any
 
 from docutils import nodes
 from sphinx.application import Sphinx
@@ -15,7 +17,8 @@ from aisexec.version import VERSION
 project = "aisexec"
 release = VERSION
 
-extensions = ["myst_parser", "sphinx.ext.autodoc", "sphinxcontrib.mermaid"]
+sys.path.append(str(Path(__file__).with_name("extensions")))
+extensions = ["myst_parser", "sphinx.ext.autodoc", "diagrams", "search_sections"]
 source_suffix = {".md": "markdown", ".5": "man", ".8": "man"}
 
 # Headings get the anchors that GitHub gives them, so that the same links work in both places.
@@ -39,7 +42,6 @@ html_theme = "furo"
 html_title = f"aisexec {VERSION}"
 html_static_path = ["static"]
 html_css_files = ["manual.css"]
-html_search_scorer = str(Path(__file__).with_name("search_scorer.js"))
 html_show_copyright = False
 html_copy_source = False
 
@@ -74,6 +76,16 @@ def add_navigation(app: Sphinx, name: str, source: list[str]) -> None:
     source[0] = source[0].replace("\n## ", f"\n{''.join(trees)}## ", 1)
 
 
+def collapse_sidebar(app: Sphinx, page: str, template: str, context: dict[str, Any], tree: object) -> None:
+    """Fold each group of the sidebar, except that of the current page. The theme folds only subpages."""
+    before, *groups = re.split(r'<p class="caption"[^>]*>', context["furo_navigation_tree"])
+    for group in groups:
+        caption, _, entries = group.partition("</p>")
+        state = " open" if "current-page" in entries else ""
+        before += f"<details{state}><summary>{caption}</summary>{entries}</details>"
+    context["furo_navigation_tree"] = before
+
+
 def mark_examples(app: Sphinx, what: str, name: str, obj: object, options: object, lines: list[str]) -> None:
     """Turn each indented block of a docstring into a literal block, as Markdown would."""
     marked: list[str] = []
@@ -91,4 +103,5 @@ def mark_examples(app: Sphinx, what: str, name: str, obj: object, options: objec
 def setup(app: Sphinx) -> None:
     app.add_source_parser(ManualPage)
     app.connect("source-read", add_navigation)
+    app.connect("html-page-context", collapse_sidebar, priority=900)  # after the theme
     app.connect("autodoc-process-docstring", mark_examples)
