@@ -30,31 +30,31 @@ heal 14
 3 lck.open 1 11 one
 3 use 2 12 lck
 3 lck.open 2 12 one
-3 use 2 22 lck
-3 lck.open 2 22 two
+3 use 3 23 lck
+3 lck.open 3 23 two
 3.5 lck.lock 2 12 exclusive 1
 3.6 lck.lock 3 13 {mode} 20
-4 lck.lock 2 22 exclusive 1
+4 lck.lock 3 23 exclusive 1
 {unlock} lck.unlock 2 12
 {cut:.4f} partition 1,2/3 {seconds}
 """
 """Node 2 restarts, so that fencing tokens run ahead of the clocks and follow each other closely.
 
-It then releases the lock just after a request that needs safe delivery, which node 3 delivers first.
+It then releases the lock just after node 3's request for safe delivery, which its sender delivers first.
 """
 
 USES = "".join(f"{4.5 + step / 4} lck.use {node} 1{node}\n" for step in range(24) for node in (1, 3))
 WAITS = "4.2 lck.lock 1 11 exclusive 20\n"
 
 
-def plan(cut, then=WAITS, mode="exclusive", seconds=8.0, unlock=4):
+def plan(cut, then=WAITS, mode="exclusive", seconds=8.0, unlock=4.002):
     return parse(PLAN.format(cut=cut, mode=mode, seconds=seconds, unlock=unlock) + then + USES)
 
 
 def granted(result):
     assert not result.failed, result.what
     found = (one for program in programs(result.history, "lck") for one in grants(program))
-    return sorted((one for one in found if one.program.incarnation[0] != 2), key=lambda one: one.since)
+    return sorted((one for one in found if one.program.connected.pid in (11, 13)), key=lambda one: one.since)
 
 
 @pytest.fixture(scope="module")

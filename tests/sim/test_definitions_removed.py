@@ -73,7 +73,9 @@ def test_new_service_starts_when_the_lost_node_is_confirmed_off(between):
     load(cluster, described(PG, 3, without="alpha"), "beta", "gamma")
     assert "It waits for node 1, which may still run it" in "".join(cluster.why("pg", "beta"))
     assert cluster.order(Operation.GONE, "1", at="beta") == "OK"
-    assert cluster.runs("pg", "beta")
+    # Nodes that had no services become candidates one by one, and the plan stays with the first of them.
+    possible = [["beta"], ["gamma"]] if between == "empty" else [["beta"]]
+    assert cluster.wait(lambda: cluster.running("pg") in possible, 20.0)
 
 
 @pytest.mark.tier("all")
