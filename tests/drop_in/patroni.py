@@ -204,7 +204,7 @@ def servers(directory):
             machines[name].switch_off()
 
         outlets = stack.enter_context(Outlets(directory / "outlets", machines, switch_off))
-        outlets.inject_fault("slow", str(FENCE_SECONDS))
+        outlets.seconds = FENCE_SECONDS
         addresses = {nodeid: node.machine.host.address for nodeid, node in cluster.nodes.items()}
         client = stack.enter_context(Client(cluster.network.add_host(8), addresses))
         pair = Servers(cluster, outlets, client)

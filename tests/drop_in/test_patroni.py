@@ -107,7 +107,7 @@ def test_replica_is_promoted_when_the_primary_resumes_too_late(pair, primary):
     machine = pair.cluster[primary].machine
     with ends_with_primary(pair, primary, 3 - primary):
         machine.pause()
-        pair.wait(lambda: "(node lost)" in pair.log(3 - primary, "executive"), "the fence agent runs")
+        pair.wait(lambda: pair.outlets.is_asked(f"node{primary}"), "the fence device has its request")
         machine.resume()
         wait_fenced(pair, primary)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from types import TracebackType
@@ -62,6 +63,8 @@ class Outlets:
         self.directory = directory
         self._machines = list(machines)
         self._switch_off = switch_off
+        self.seconds = 0.0
+        """The time that the device takes for a request, which it carries out even if the agent is killed."""
         programs = directory / "sbin"
         programs.mkdir(parents=True)
         (directory / "metadata").write_text(METADATA)
@@ -86,13 +89,20 @@ class Outlets:
     def _serve(self) -> None:
         while not self._ends.wait(POLL):
             for name in self._machines:
-                if self._file(name, "wanted").exists():
+                if self.is_asked(name) and self._age_of_request(name) >= self.seconds:
                     self._switch_off(name)
                     self._file(name, "off").touch()
                     self._file(name, "wanted").unlink()
 
     def _file(self, name: str, what: str) -> Path:
         return self.directory / f"{name}.{what}"
+
+    def is_asked(self, name: str) -> bool:
+        """Return true if the device has a request to switch the machine off."""
+        return self._file(name, "wanted").exists()
+
+    def _age_of_request(self, name: str) -> float:
+        return max(0.0, time.time() - self._file(name, "wanted").stat().st_mtime)
 
     def switched_off(self, name: str) -> bool:
         """Return true if the agent reports that the machine is off."""
