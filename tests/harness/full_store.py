@@ -26,15 +26,15 @@ PAUSED = TimedOutError, TryAgainError, kv.OutcomeUnknownError
 
 
 def attempt(store, request):
-    """Return the result of a call, or None if the store is paused."""
+    """Return the answer to a call, or None if the store is paused."""
     with suppress(*PAUSED):
-        return store.call(request, TIMEOUT).result
+        return store.call(request, TIMEOUT)
     return None
 
 
 def served(store, request):
     """Repeat a call until the store answers it, and return the result."""
-    return wait_until(lambda: attempt(store, request), TIMEOUT, "the store serves")
+    return wait_until(lambda: attempt(store, request), TIMEOUT, "the store serves").result
 
 
 def count(store):
