@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 from hypothesis import settings
 
+import libais.kv  # noqa: F401  # Its warnings for the store's types must not depend on the test order.
 from tests.harness import forking, sandbox, stalls
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings

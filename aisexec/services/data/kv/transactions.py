@@ -19,6 +19,7 @@ _PROPERTIES: Final = {
     Target.VALUE: operator.attrgetter("value"),
     Target.LEASE: operator.attrgetter("lease"),
 }
+_ENTRY_FIELDS: Final = range(len(Entry._fields))
 _MISSING: Final = Entry(b"", b"", 0, 0, 0, 0)
 
 EVENT_WORK: Final = 4
@@ -176,7 +177,7 @@ class Transaction:
         if read.count_only:
             return total, []
         if read.keys_only:
-            keys, _, *numbers = (map(operator.itemgetter(field), entries) for field in range(len(_MISSING)))
+            keys, _, *numbers = (map(operator.itemgetter(field), entries) for field in _ENTRY_FIELDS)
             entries = list(map(tuple.__new__, repeat(Entry), zip(keys, repeat(b""), *numbers, strict=False)))
         return total, entries
 
