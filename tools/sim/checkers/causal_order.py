@@ -24,7 +24,9 @@ def check(history: History) -> None:
         if isinstance(record, Delivered):
             if record.message in unique:
                 last[record.incarnation] = record.message
-        elif isinstance(record, Submitted) and record.message in unique and record.incarnation in last:
+        elif isinstance(record, Submitted) and record.incarnation in last:
+            if unique.get(record.message) is not record:
+                continue  # also if another node has submitted the same bytes, and then cancelled them
             cause[record.message] = last[record.incarnation]
     for incarnation, tenures in indexed.tenures.items():
         place: dict[int, int] = {}
