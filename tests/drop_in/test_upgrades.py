@@ -204,6 +204,7 @@ def test_rolling_upgrade_causes_no_outage(old: Old) -> None:
         page.type("aisexec -v", name)
         page.type("apt-get install --download-only", name, keys="y\n")
         replace(page, name, "apt-get install ./aisexec")
+        assert "catching up" not in page.type("aisctl status", name, see=name)
         page.type("corosync-cmapctl runtime.aisexec.version", name)
     page.end()
     old.check_resource()
