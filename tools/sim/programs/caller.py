@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, ClassVar, NamedTuple
 
+from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_tools.sim.cluster.history import Answered, Called, Connected, Incarnation, Notified
 from aisexec_tools.sim.programs.program import Pending, Program, Recorder
@@ -49,6 +50,11 @@ class Caller(Program):
             recorder = self.recorder
             what = f"{self.service}.{pending.what}"
             recorder.record(Called(recorder.now, self.incarnation, self.pid, number, what, about, patience))
+
+    def on_skipped(self, pending: Pending) -> None:
+        """If the client gives up a retry, record the TRY_AGAIN that it has received as the call's result."""
+        if pending.about.number in self._made:
+            self._record(pending.about.number, CsError.TRY_AGAIN, ())
 
     def answer(self, message: bytes) -> None:
         """Handle a response. An unsolicited one is recorded for the checkers."""

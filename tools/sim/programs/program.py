@@ -107,6 +107,9 @@ class Program:
         """Return the request as it should be sent now, or None to skip it."""
         return pending
 
+    def on_skipped(self, pending: Pending) -> None:
+        """Hook that is called when `ready` has skipped a request."""
+
     def on_request_read(self, pending: Pending) -> None:
         """Hook that is called when the daemon has read a request."""
 
@@ -141,7 +144,7 @@ class Program:
             if first is not None:
                 self.todo[0] = first
                 break
-            self.todo.popleft()
+            self.on_skipped(self.todo.popleft())
         found = []
         for pending in islice(self.todo, REQUESTS_AT_ONCE):
             found.append(pending.request)
