@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from aisexec.config.types.cluster import NOTHING
+from aisexec.services.configuration.reload import Reload
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import NAMES, described
@@ -73,9 +74,46 @@ def test_new_service_starts_when_the_lost_node_is_confirmed_off(between):
     load(cluster, described(PG, 3, without="alpha"), "beta", "gamma")
     assert "It waits for node 1, which may still run it" in "".join(cluster.why("pg", "beta"))
     assert cluster.order(Operation.GONE, "1", at="beta") == "OK"
-    # Nodes that had no services become candidates one by one, and the plan stays with the first of them.
-    possible = [["beta"], ["gamma"]] if between == "empty" else [["beta"]]
-    assert cluster.wait(lambda: cluster.running("pg") in possible, 20.0)
+    assert cluster.runs("pg", "beta")
+
+
+def on(nodes, service=PG):
+    return service.replace("}", f" nodes = {nodes}\n}}")
+
+
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
+@pytest.mark.parametrize("at", NAMES[:3])
+@pytest.mark.parametrize("nodes", ["alpha beta gamma", "beta gamma alpha", "gamma alpha beta"])
+def test_first_service_of_a_cluster_starts_on_its_first_node(nodes, at):
+    cluster = make()
+    give(cluster, NOTHING, *NAMES[:3])
+    cluster.start().pass_time(10)
+    cluster.reload(on(nodes), at=at)
+    assert cluster.wait(lambda: cluster.running("pg"), 20.0)
+    assert cluster.running("pg") == nodes.split()[:1]
+
+
+@pytest.mark.parametrize("at", NAMES[:3])
+def test_new_service_starts_on_a_first_node_that_was_in_no_service(at):
+    db = on("alpha beta", DB)
+    cluster = started(conf=db)
+    cluster.reload(db + on("gamma alpha"), at=at)
+    assert cluster.wait(lambda: cluster.running("pg"), 20.0)
+    assert cluster.running("pg") == ["gamma"]
+    assert events(cluster.history, "db") == [("runs", "db")]
+
+
+def test_first_service_starts_if_its_first_node_is_lost_before_it_reports():
+    cluster = make()
+    give(cluster, NOTHING, *NAMES[:3])
+    cluster.start().pass_time(10)
+    cluster.conf(PG)
+    cluster.node("beta").executive.services[Reload.id].request(lambda _: None)
+    cluster.node("beta").carry_out()
+    assert cluster.wait(lambda: 1 in cluster.engine("beta").table.newcomers, 10.0)
+    cut_off_alpha(cluster)
+    assert cluster.runs("pg", "beta")
 
 
 @pytest.mark.tier("all")

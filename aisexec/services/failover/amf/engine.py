@@ -623,7 +623,7 @@ class Amf(Service):
         may_be_stale = self.sync.quorate_ring and table.cluster.units and (merged or not table.may_assign)
         awaited = table.present | table.mismatched if may_be_stale else set()
         self._handshake.start(awaited)
-        table.may_assign, table.stopping = False, frozenset()
+        table.may_assign, table.stopping, table.newcomers = False, frozenset(), frozenset()
         self.local.host.notifier.on_membership(table.present)
         self._replicas.on_new_ring()
         updates.lift_retention(table)

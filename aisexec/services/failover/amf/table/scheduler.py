@@ -36,7 +36,7 @@ def schedule(table: Table) -> None:
 
 
 def _schedule_group(table: Table, group: Group) -> None:
-    if 0 in table.maintenance:
+    if 0 in table.maintenance or _waits_for_newcomers(table, group):
         return
     if any(other in table.dirty_groups for other in group.avoided):
         # Requeue this group, because the groups that it must give way to have to be placed first.
@@ -57,6 +57,16 @@ def _schedule_group(table: Table, group: Group) -> None:
         _issue_next(table, group, number)
     if decision.move is not None:
         _record_move(table, decision.move)
+
+
+def _waits_for_newcomers(table: Table, group: Group) -> bool:
+    """Return True if the group has no plan yet, and one of its nodes is about to become a candidate.
+
+    Placement is sticky, so a plan that is made now would favour the node that has reported first.
+    """
+    if not table.newcomers or any(table.plan[number] for number in group.instances):
+        return False
+    return not table.newcomers.isdisjoint(table.nodes_of(group))
 
 
 def _record_move(table: Table, move: Move) -> None:

@@ -46,6 +46,12 @@ class Table:
     """The ring members that have a different amf.conf."""
     stopping: frozenset[int] = frozenset()
     """The members that are shutting down, and so get no work. A new ring or a reload empties the set."""
+    newcomers: frozenset[int] = frozenset()
+    """The members that a reload has added to amf.conf, until each has reported that it is ready for work.
+
+    A new ring empties the set. It stays empty while `has_previous_release`, because such a member would
+    schedule differently.
+    """
     may_assign: bool = False
     """True if the coordinator's latest `Go` in this ring allows this partition to assign work."""
     retained: frozenset[int] | None = None

@@ -57,6 +57,7 @@ def enter_phase(table: Table, phase: Phase) -> None:
 def release_node(table: Table, nodeid: int, time: int, reason: str) -> None:
     """Remove the assignments, registrations and transient attributes of a node on which nothing runs."""
     table.leftovers.discard(nodeid)
+    table.newcomers -= {nodeid}
     for instance in list(table.orphans):
         clear_orphans(table, instance, nodeid)
     for number, state in enumerate(table.units):
