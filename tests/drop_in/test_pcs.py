@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -150,7 +151,9 @@ def test_quorum_device_is_added_and_removed(servers: Servers) -> None:
     servers.start("pcsd")
     first, second, third = servers
     first.do(f"pcs host auth {NAMES} -u hacluster -p {PASSWORD}")
-    third.do("pcs qdevice setup model net --start")
+    # Debian's package creates the database. The daemon's user cannot read one from `pcs qdevice setup`.
+    subprocess.run(["cp", "--archive", "/etc/corosync/qnetd", third.path("etc/corosync")], check=True)
+    third.do("pcs qdevice start net")
     first.do("pcs cluster setup demo node1 node2 --start")
     second.wait_output("corosync-quorumtool -s", r"^Flags: +2Node Quorate")
     first.do("pcs quorum device add model net host=node3 algorithm=ffsplit")
