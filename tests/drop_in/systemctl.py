@@ -171,6 +171,8 @@ def launch(unit: Unit) -> None:
     environment = unit.environment()
     for name in unit.words("RuntimeDirectory"):
         Path("/run", name).mkdir(exist_ok=True)
+        owner = pwd.getpwnam(unit.last("User", "root"))
+        os.chown(Path("/run", name), owner.pw_uid, owner.pw_gid)
     for command in unit.commands("ExecStartPre"):
         subprocess.run(command, env=environment, check=True)
     kind = unit.last("Type", "simple")
@@ -179,6 +181,7 @@ def launch(unit: Unit) -> None:
     if kind == "notify":
         address.unlink(missing_ok=True)
         notify.bind(str(address))
+        address.chmod(0o666)  # for units that do not run as root
         notify.settimeout(0.1)
         environment["NOTIFY_SOCKET"] = str(address)
     command = unit.privileges() + unit.commands("ExecStart")[0]
