@@ -100,15 +100,22 @@ class Chores:
         """
         return node.up and self._site.voters.get(node.nodeid) not in ("disabled", "no-fence")
 
+    def may_set_up(self, node: ConfiguredNode, new: ConfiguredNode) -> bool:
+        """Return True if `new` is a working machine without files, which can get those of `node`."""
+        return self._may_edit(node) and not (new.texts or new.is_destroyed)
+
     def add(self, node: ConfiguredNode, new: ConfiguredNode) -> None:
-        if not self._may_edit(node) or new.texts or new.is_destroyed:
+        if not self.may_set_up(node, new):
             return
-        word, run = f"{new.name}={files.address_of(new.nodeid)}", self._terminal.run
-        if run(node, "aisctl", "node", "add", word, "--nodeid", str(new.nodeid)).status:
-            return
+        word = f"{new.name}={files.address_of(new.nodeid)}"
+        if not self._terminal.run(node, "aisctl", "node", "add", word, "--nodeid", str(new.nodeid)).status:
+            self.set_up(node, new)
+
+    def set_up(self, node: ConfiguredNode, new: ConfiguredNode) -> None:
+        """Take the manual's steps that follow `aisctl node add`."""
         if files.FENCE in (text := node.texts[COROSYNC_CONF]):
             given = {COROSYNC_CONF: files.with_fence_devices(text)}
-            run(node, "aisctl", "config", "apply", COROSYNC_CONF, given=given)
+            self._terminal.run(node, "aisctl", "config", "apply", COROSYNC_CONF, given=given)
         new.texts, voters = dict(node.texts), self._site.voters
         if voters:  # amf.conf then names the services' nodes, so the new one only votes
             voters[new.nodeid] = voters.get(node.nodeid, "same")

@@ -13,8 +13,10 @@ from random import Random
 from typing import Final, NamedTuple
 
 from aisexec.config.types.options import AMF_CONF
+from aisexec.journal.recovery import recover
 from aisexec_ipc.health import ClusterHealth, Health
 from aisexec_ipc.steps import Act, Advice, Condition, Fact, Step
+from aisexec_tools.sim.operations.chores import Chores
 from aisexec_tools.sim.operations.logbook import STEPS_MAX, Recovery, Refusal, Risk
 from aisexec_tools.sim.operations.machines import ConfiguredNode, Site
 from aisexec_tools.sim.operations.probes import Probes
@@ -62,10 +64,10 @@ def advice_in(health: ClusterHealth) -> Iterator[Advice]:
 class Operator:
     """Brings a cluster back into service."""
 
-    def __init__(self, site: Site, plan: Plan, terminal: Terminal, probes: Probes) -> None:
+    def __init__(self, site: Site, plan: Plan, terminal: Terminal, probes: Probes, chores: Chores) -> None:
         assert plan.setup is not None
         self._site, self._plan, self._setup = site, plan, plan.setup
-        self._terminal, self._probes = terminal, probes
+        self._terminal, self._probes, self._chores = terminal, probes, chores
         self._order = Random(f"operator {plan.seed}").sample(plan.nodes, len(plan.nodes))
         """The order in which the operator logs in to the nodes."""
         self._taken: set[tuple[Step, ...]] = set()
@@ -195,7 +197,11 @@ class Operator:
                 if step.act is Act.BRING_BACK and usable:
                     cut_off = (one for one in (here, *usable) if one.is_isolated)
                     found += [partial(setattr, one, "is_isolated", False) for one in cut_off]
-                return found if usable else None
+                # An interrupted `aisctl node add` can take effect, and leave the new node without its files.
+                listed = (one for one in nodes if one.nodeid in here.listed)
+                new = [one for one in listed if self._chores.may_set_up(here, one)]
+                found += [partial(self._chores.set_up, here, one) for one in new]
+                return found if usable or new else None
             case Act.POWER_OFF:
                 return found + [partial(site.do, one.power_off) for one in nodes if one.powered]
             case Act.REPAIR_DISK:
@@ -221,8 +227,13 @@ class Operator:
         if condition.fact is Fact.GONE:
             return all(one.is_destroyed for one in nodes)
         if condition.fact is Fact.DATA_LOST:
-            return all(one.is_destroyed or one.nodeid in self._site.history.disks_lost for one in nodes)
+            return all(map(self._has_no_data, nodes))
         return True
+
+    def _has_no_data(self, node: ConfiguredNode) -> bool:
+        """Return True if a node's disk is lost, or if the node runs but has never been able to store data."""
+        is_lost = node.is_destroyed or node.nodeid in self._site.history.disks_lost
+        return is_lost or (node.up and not recover(node.disk.peek()).entries)
 
     def _command(self, step: Step, node: ConfiguredNode) -> Action | None:
         argv, site = step.argv, self._site

@@ -45,7 +45,7 @@ class OperatedSimulation(Simulation):
         site.wait(max(0.0, self._last_step() - site.now))
         site.do(self.conductor.heal)
         probes = Probes(site)
-        operator = Operator(site, plan, self.terminal, probes)
+        operator = Operator(site, plan, self.terminal, probes, Chores(site, self.terminal))
         if not operator.recover():
             return
         if plan.setup.tidy:
