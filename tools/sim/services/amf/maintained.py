@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from aisexec_ipc.errors import CsError
-from aisexec_tools.sim.checkers.calls import programs
+from aisexec_tools.sim.checkers.calls import Call, programs
 from aisexec_tools.sim.checkers.index import name
 from aisexec_tools.sim.cluster.components import IN_MAINTENANCE, MAINTENANCE_GRACE_TIME
 from aisexec_tools.sim.cluster.history import History, Notified, Violation
@@ -43,20 +43,24 @@ def _check_fences(history: History) -> None:
 
 def _is_unacknowledged(history: History, stop: Notified) -> bool:
     """Return True if maintenance was commanded for the node, but no such command had succeeded when the
-    stop began.
+    stop began. A command does not count if a later one had ended its maintenance by then.
 
     A ring may break before enough disks have recorded that the node needs no lease (rule CHANGE).
     """
     nodeid, began = stop.incarnation[0], float(stop.content[2])
-    commands = [("maintenance_on", one) for one in ("cluster", f"node{nodeid}", host_name(nodeid))]
-    answers = [
-        call.answer
-        for program in programs(history, "amf")
-        for call in program.calls.values()
-        if call.request == "amf.order" and call.about[:2] in commands and call.called.at < stop.at
-    ]
-    succeeded = [bool(one and one.error == CsError.OK and one.at < began) for one in answers]
+    calls = (call for program in programs(history, "amf") for call in program.calls.values())
+    orders = [call for call in calls if call.request == "amf.order" and call.called.at < stop.at]
+    succeeded = []
+    for target in {"cluster", f"node{nodeid}", host_name(nodeid)}:
+        ends = (call for call in orders if call.about[:2] == ("maintenance_off", target))
+        ended = max((call.called.at for call in ends if _has_succeeded(call, began)), default=0.0)
+        begins = (call for call in orders if call.about[:2] == ("maintenance_on", target))
+        succeeded += [_has_succeeded(call, began) for call in begins if not _has_succeeded(call, ended)]
     for one in history.logbook:
         if isinstance(one, Command) and one.argv[1:3] == ("maintenance", "on") and one.at < stop.at:
             succeeded.append(not one.status and one.until < began)
     return bool(succeeded) and not any(succeeded)
+
+
+def _has_succeeded(call: Call, before: float) -> bool:
+    return call.answer is not None and call.answer.error == CsError.OK and call.answer.at < before
