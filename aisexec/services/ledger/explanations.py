@@ -307,6 +307,13 @@ class Explanations:
         wanted = changes.wanted_charter(facts, decision) if decision.term else None
         return wanted is not None and changes.may_commit(facts, decision, wanted)
 
+    @property
+    def rivals(self) -> list[int]:
+        """The absent nodes that may have quorum by themselves and fence this node, as with `two_node`."""
+        decision = self._fences.decision
+        is_exposed = decision.is_fenced_first and not decision.may_be_replaced(Use.SERVICES)
+        return [one for one in decision.awaited(Use.SERVICES) if one != UNLISTED] if is_exposed else []
+
     def is_unleased(self, nodeid: int) -> bool:
         """Return True if the charters exempt a member's services from the lease, as in maintenance.
 

@@ -204,6 +204,8 @@ class Commands:
             return Verdict(CsError.BAD_OPERATION, f"{text}; {advice}")
         command = AdminCommand(operation, target, node.number)
         verdict = validate_request(table, command)
+        if verdict.error == CsError.OK and (danger := self.pending.rival_to(command)):
+            return Verdict(CsError.BAD_OPERATION, danger)
         if verdict.error == CsError.OK:
             self.pending.submit(client.id, command)
         return verdict

@@ -19,7 +19,7 @@ from aisexec.services.failover.amf.messages import AdminCommand, Send
 from aisexec.services.failover.amf.table.admin_state import ADMIN_STATE_FILE
 from aisexec.services.ledger.engine import Ledger
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.layouts.amf import NO_OP, AmfRequest, Operation, pack_text
+from aisexec_ipc.layouts.amf import NO_OP, AmfRequest, Entity, Operation, pack_text
 
 POLL_INTERVAL: Final = 0.005
 
@@ -85,13 +85,25 @@ class PendingCommands:
         """Forget a client's command."""
         self._pending.pop(client, None)
 
+    def rival_to(self, command: AdminCommand) -> str:
+        """Return a text if the command puts this node into maintenance and a lost node may still fence it."""
+        target, explain = command.target, self._ledger.explain
+        is_for_here = target.entity is Entity.CLUSTER or target == (Entity.NODE, self._context.nodeid)
+        if command.operation is not Operation.MAINTENANCE_ON or not is_for_here or not explain.rivals:
+            return ""
+        rival = explain.rivals[0]
+        name, advice = self._ledger.fences.name_of(rival), explain.way_out(rival).clause
+        return f"{name} is lost, and could fence this node without knowing of the maintenance; {advice}"
+
     def _poll_later(self) -> None:
         if self._pending and (self._timer is None or not self._timer.pending):
             self._timer = self._context.call_later(POLL_INTERVAL, self._poll)
 
     def _poll(self) -> None:
         for client, pending in list(self._pending.items()):
-            if pending.progress is Progress.APPLIED and self._is_safe(pending.command):
+            if pending.progress is Progress.APPLIED and (danger := self.rival_to(pending.command)):
+                self._answer(client, CsError.BAD_OPERATION, f"maintenance is on here, but {danger}")
+            elif pending.progress is Progress.APPLIED and self._is_safe(pending.command):
                 self._answer(client, CsError.OK)
             elif self._context.now >= pending.deadline:
                 self._answer(client, CsError.BAD_OPERATION, _describe_timeout(pending))
@@ -106,7 +118,7 @@ class PendingCommands:
         table = self._status.table
         if command.operation is Operation.MAINTENANCE_ON:
             nodes = filter(table.is_in_maintenance, table.present & table.nodes.keys())
-            if not all(map(self._ledger.explain.is_unleased, nodes)):
+            if self._ledger.decision.is_deciding or not all(map(self._ledger.explain.is_unleased, nodes)):
                 return False
         return self._context.machine.is_synced(ADMIN_STATE_FILE)
 
