@@ -24,15 +24,15 @@ FOUND = [
     ("lck-orphans-untold", "lck", 10),
     ("lck-nobody-stops", "lck", 334),
     ("amf-stopped-when-told", "amf", 2),
-    ("amf-told-again", "amf", 2),
+    ("amf-told-again", "amf", 36),
     ("amf-waits-for-the-dead", "amf", 138),
-    ("msg-overtakes-itself", "reunions", 116),
+    ("msg-overtakes-itself", "reunions", 12),
     ("newcomer-knows-nothing", "msg", 6),
     ("begins-at-zero", "crashes", 2),
     # Few seeds detect these, so a search takes minutes. test_mutations.py runs their small plans.
-    variant("amf-standby-forgotten", "amf", 16),
-    variant("amf-new-name-at-once", "amf", 262),
-    variant("amf-same-file-same-table", "amf", 180),
+    variant("amf-standby-forgotten", "amf", 138),
+    variant("amf-new-name-at-once", "amf", 19),
+    variant("amf-same-file-same-table", "amf", 202),
 ]
 
 
