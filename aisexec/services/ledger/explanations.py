@@ -308,7 +308,7 @@ class Explanations:
         return wanted is not None and changes.may_commit(facts, decision, wanted)
 
     @property
-    def rivals(self) -> list[int]:
+    def peers_that_may_fence(self) -> list[int]:
         """The absent nodes that may have quorum by themselves and fence this node, as with `two_node`."""
         decision = self._fences.decision
         is_exposed = decision.is_fenced_first and not decision.may_be_replaced(Use.SERVICES)

@@ -204,7 +204,7 @@ class Commands:
             return Verdict(CsError.BAD_OPERATION, f"{text}; {advice}")
         command = AdminCommand(operation, target, node.number)
         verdict = validate_request(table, command)
-        if verdict.error == CsError.OK and (danger := self.pending.rival_to(command)):
+        if verdict.error == CsError.OK and (danger := self.pending.fencing_risk(command)):
             return Verdict(CsError.BAD_OPERATION, danger)
         if verdict.error == CsError.OK:
             self.pending.submit(client.id, command)

@@ -85,14 +85,14 @@ class PendingCommands:
         """Forget a client's command."""
         self._pending.pop(client, None)
 
-    def rival_to(self, command: AdminCommand) -> str:
+    def fencing_risk(self, command: AdminCommand) -> str:
         """Return a text if the command puts this node into maintenance and a lost node may still fence it."""
         target, explain = command.target, self._ledger.explain
         is_for_here = target.entity is Entity.CLUSTER or target == (Entity.NODE, self._context.nodeid)
-        if command.operation is not Operation.MAINTENANCE_ON or not is_for_here or not explain.rivals:
+        peers = explain.peers_that_may_fence
+        if command.operation is not Operation.MAINTENANCE_ON or not is_for_here or not peers:
             return ""
-        rival = explain.rivals[0]
-        name, advice = self._ledger.fences.name_of(rival), explain.way_out(rival).clause
+        name, advice = self._ledger.fences.name_of(peers[0]), explain.way_out(peers[0]).clause
         return f"{name} is lost, and could fence this node without knowing of the maintenance; {advice}"
 
     def _poll_later(self) -> None:
@@ -101,7 +101,7 @@ class PendingCommands:
 
     def _poll(self) -> None:
         for client, pending in list(self._pending.items()):
-            if pending.progress is Progress.APPLIED and (danger := self.rival_to(pending.command)):
+            if pending.progress is Progress.APPLIED and (danger := self.fencing_risk(pending.command)):
                 self._answer(client, CsError.BAD_OPERATION, f"maintenance is on here, but {danger}")
             elif pending.progress is Progress.APPLIED and self._is_safe(pending.command):
                 self._answer(client, CsError.OK)
