@@ -70,7 +70,10 @@ class WorkNotice(IntEnum):
     RESULT = 40
     """`number` counts the request's tags that the worker no longer held, or for REQUEUE the jobs."""
     JOBS = 41
-    """Delivers `number` jobs.  Each is a JOB structure followed by its data."""
+    """Delivers `number` jobs.  Each is a JOB structure followed by its data.
+
+    `call` is that of the last WANT that the daemon has read.  A daemon before 1.6.0 sends 0.
+    """
     LOST = 42
     """The worker no longer holds the deliveries whose tags follow."""
     QUORUM = 43

@@ -218,7 +218,8 @@ class WorkQueue(Closing):
         self._ready: dict[int, Job] = {}
         """The prefetched jobs by tag, oldest first."""
         self._getters = 0
-        self._has_asked = False
+        self._want = 0
+        """The call number of the WANT that is in force, or 0."""
         self._has_quorum = True
         self._has_features: bool | None = None
         """None if the daemon does not even know the requests that depend on this."""
@@ -415,10 +416,10 @@ class WorkQueue(Closing):
         self._getters += 1
         try:
             while not self._ready:
-                if not self._has_asked:
-                    self._has_asked = self._send(WorkRequest.WANT)
-                if self._has_asked:
-                    yield Wait(lambda: self._ready or not self._has_asked, deadline)
+                if not self._want and self._send(WorkRequest.WANT, call := next(self._calls)):
+                    self._want = call
+                if self._want:
+                    yield Wait(lambda: self._ready or not self._want, deadline)
                 else:
                     yield from _sleep(RETRY_PAUSE_MAX, deadline)
                 if time.monotonic() >= deadline:
@@ -426,20 +427,20 @@ class WorkQueue(Closing):
             if self._ready:
                 return CsError.OK
             # The result shows that the cluster has seen the request, even if the timeout was 0.
-            self._has_asked = False
+            self._want = 0
             error, _ = yield from self._call(WorkRequest.CANCEL, 0, b"", deadline)
             return error
         finally:
             self._getters -= 1
-            if self._has_asked and not self._getters:
-                with contextlib.suppress(OSError):
-                    self._has_asked = not self._send(WorkRequest.CANCEL)
+            with contextlib.suppress(OSError):
+                if self._want and not self._getters and self._send(WorkRequest.CANCEL):
+                    self._want = 0
 
     def _withdraw(self) -> Steps[None]:
         """Return the jobs that were granted for an interrupted `get`, unless another one waits for them."""
         if not self._getters:
             # The result arrives after all jobs that were granted before the cluster saw the withdrawal.
-            self._has_asked = False
+            self._want = 0
             yield from self._call(WorkRequest.CANCEL, 0, b"", 0.0)
         if self._ready and not self._getters:
             # If the daemon takes no request now, the jobs stay here for the next `get`.
@@ -644,7 +645,9 @@ class WorkQueue(Closing):
     def _on_notice(self, notice: bytes) -> None:
         kind, _, error, call, number = WORK_NOTICE.struct.unpack_from(notice)
         if kind == WorkNotice.JOBS:
-            self._has_asked = False
+            # Jobs for a withdrawn WANT can arrive after the next WANT was sent, which then stays in force.
+            if call in (self._want, 0):
+                self._want = 0
             for tag, serial, nodeid, deliveries, data in unpack_jobs(notice):
                 self._ready[tag] = Job(data, deliveries, MessageId(nodeid, serial), self, tag)
         elif kind == WorkNotice.LOST:

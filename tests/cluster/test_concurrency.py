@@ -92,6 +92,35 @@ def test_job_of_a_cancelled_task_returns_uncounted(node):
 
 
 @pytest.mark.tier("ci")
+def test_late_job_leaves_no_request_behind(node, monkeypatch):
+    """A second `get` asks while the job for a cancelled one is on its way.  Its request must end with it."""
+
+    async def main(mine, other):
+        unread = []
+        monkeypatch.setattr(mine._channel, "_on_notice", unread.append)
+        other.put(b"first")
+        first = asyncio.create_task(mine.aget(TIMEOUT))
+        async with asyncio.timeout(TIMEOUT):
+            while not unread:
+                await asyncio.sleep(0)
+        first.cancel()
+        second = asyncio.create_task(mine.aget(TIMEOUT))
+        await asyncio.sleep(0)
+        monkeypatch.undo()
+        for notice in unread:
+            mine._on_notice(notice)
+        mine._channel._wake_all()
+        await (await second).aack()
+        await asyncio.wait([first])
+
+    with node.selected(), msg.Handle(retry_for=TIMEOUT) as handle:
+        mine, other = (handle.work_queue("late", ack_timeout=None) for _ in range(2))
+        asyncio.run(main(mine, other))
+        mine.put(b"next")
+        assert other.get(0).data == b"next"
+
+
+@pytest.mark.tier("ci")
 def test_job_that_cannot_be_returned_goes_to_the_next_get(node, monkeypatch):
     """The daemon takes no request while its send queue is full."""
 

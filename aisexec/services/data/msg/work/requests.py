@@ -123,7 +123,7 @@ class WorkRequests:
         elif request is WorkRequest.PUT:
             error = self._put(session, call, batch_sizes(body, number), body)
         elif request is WorkRequest.WANT:
-            self.workers.want(session)
+            self.workers.want(session, call)
         elif request is WorkRequest.SETTLE:
             if number >= len(OUTCOMES):
                 raise BadMessageError(f"unknown outcome {number} of a job")

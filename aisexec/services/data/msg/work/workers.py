@@ -48,6 +48,8 @@ class Session:
     """The held jobs by tag."""
     wants: bool = False
     """True while the client waits for jobs."""
+    want_call: int = 0
+    """The call number of the client's last WANT."""
     has_asked: bool = False
     """True from sending a Want until its grant or its withdrawal is delivered."""
     cancels: list[int] = field(default_factory=list)
@@ -132,7 +134,8 @@ class Workers:
         self._give_back(session)
         self._settle(session.worker, WorkOutcome.ABANDONED, [job[:2] for job in session.jobs.values()])
 
-    def want(self, session: Session) -> None:
+    def want(self, session: Session, call: int) -> None:
+        session.want_call = call
         session.turns = session.turns + 1 if self._context.now < session.expected_until else 0
         session.wants, session.is_early, session.expected_until = True, False, -inf
         self._early.pop(session.client, None)
@@ -313,7 +316,8 @@ class Workers:
             tag, ident, deliveries, data = next(self._numbers), job[IDENT], failures_of(job) + 1, data_of(job)
             session.jobs[tag] = Delivery(ident, deliveries, deadline)
             parts += JOB.pack(tag, ident, deliveries, len(data)), data
-        notify(self._context, session.client, WorkNotice.JOBS, number=len(jobs), body=b"".join(parts))
+        call, body = session.want_call, b"".join(parts)
+        notify(self._context, session.client, WorkNotice.JOBS, call=call, number=len(jobs), body=body)
         self._start_timer(session, deadline)
 
     def on_withdrawn(self, worker: Worker) -> None:
