@@ -311,7 +311,10 @@ def test_load_causes_no_failover(directory: Path) -> None:
             print(pgbench.communicate(timeout=180)[0], file=sys.stderr)
             assert pgbench.returncode == 0, env.logs()
         assert primary_of(env.cluster) is primary
-        assert "failed" not in amf(primary, "history")
+        history = amf(primary, "history")
+        # A successful start can quote psql, whose connection "failed" while the server was starting.
+        outcomes = re.sub(r"( succeeded after [^:\n]*): .*", r"\1", history)
+        assert not re.search("failed|timed out", outcomes), history
 
 
 @pytest.mark.timeout(400)
