@@ -289,6 +289,15 @@ def test_power_loss_needs_a_fence_level_without_the_management_board(levels, rec
     assert (effect.before, effect.after) == ((1,), (2,) if recovers else ())
 
 
+def test_node_without_services_can_be_fenced():
+    amf = DB.replace("every = 2s", "every = 2s\n    nodes = alpha beta")
+    files = cluster("alpha beta gamma", amf, rest="amf {\n    fence: fence_ipmilan ip=192.0.2.9\n}\n")
+    run = Run(Setting(files), Scenario((Failure("power", (3,)),)))
+    (effect,) = run.outcome().effects
+    assert (effect.before, effect.after, effect.downtime) == ((1,), (1,), 0)
+    assert run.stage.fence(1, "gamma", "fence_apc")
+
+
 def test_every_failure_can_be_simulated_and_traced():
     files = cluster(
         "alpha beta", rest="amf {\n    fence: fence_ipmilan ip=192.0.2.9\n}\n", quorum="two_node: 1"

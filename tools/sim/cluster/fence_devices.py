@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple, Protocol
 
-from aisexec.config.types.cluster import Node as Named
 from aisexec.services.base.programs import Command
 from aisexec.services.fencing.device_tests import TEST_COMPONENT
 from aisexec.services.fencing.fence_agents import ALREADY_OFF, IS_OFF, IS_ON, UNFENCING, read_agent
@@ -57,10 +56,10 @@ class Action(NamedTuple):
 class FenceDevices:
     """The fence devices of all nodes in a simulated network."""
 
-    def __init__(self, nodes: Mapping[int, Node], names: tuple[Named, ...]) -> None:
+    def __init__(self, nodes: Mapping[int, Node], names: Mapping[int, str]) -> None:
         self._nodes = nodes
         self._names = {name: one for one in nodes for name in (str(one), f"node{one}", host_name(one))}
-        self._names |= {node.name: node.nodeid for node in names}
+        self._names |= {name: nodeid for nodeid, name in names.items()}
         self.delay = 0.2
         """The seconds that a fence command takes."""
         self.fails = self.lies = False

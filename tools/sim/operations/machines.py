@@ -80,7 +80,7 @@ class ConfiguredNode(Node):
 
 class _LoggedFenceDevices(FenceDevices):
     def __init__(self, site: Site) -> None:
-        super().__init__(site.machines, ())
+        super().__init__(site.machines, {})
         self._site = site
 
     def switch(self, command: Command, caller: int = 0) -> int:

@@ -305,7 +305,7 @@ class RehearsedCluster(Network):
         return node.powered or node.nodeid in self.halted
 
     def _named(self, name: str) -> Node:
-        return self.nodes[next(node.nodeid for node in self.cluster.nodes if node.name == name)]
+        return self.nodes[self.fence_devices.nodeid_of(name)]
 
     # Watchdogs.
 
