@@ -1,6 +1,7 @@
 """Three real nodes, each with a TLS gateway, lose and regain quorum."""
 
 import json
+import ssl
 import sys
 from contextlib import ExitStack, closing, suppress
 from itertools import islice
@@ -126,8 +127,13 @@ def test_watch_resumes_on_another_node_after_loss_of_quorum(cluster, gateways):
         after = islice(resumed, last - int(before[-1]["version"]))
         assert [int(one["version"]) for one in (*before, *after)] == list(range(first, last + 1))
 
+    def write_on_a_new_connection():
+        """Node 1 has missed writes. While it copies them, its gateway may close and refuse connections."""
+        with suppress(ConnectionError, ssl.SSLEOFError):
+            return write(gateways.connect(JsonClient, 1))
+
     cluster.heal()
-    assert write(minority) > last
+    assert wait_until(write_on_a_new_connection, TIMEOUT, "node 1 to serve again") > last
 
 
 @pytest.mark.tier("all")
