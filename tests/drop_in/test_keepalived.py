@@ -181,8 +181,9 @@ SCENARIOS = {
 def running(manager: str, text: str, directory: Path) -> Iterator[Side]:
     settings = Settings(transport="knet", links=2, totem={"token": 3000})
     with DropInCluster("aaa", directory / manager, settings) as cluster:
-        # Without preemption, only the timers decide between two backups, and they differ by the priorities.
-        gap = 60 if "nopreempt" in text else 1
+        # A backup waits 2 ms longer for each point of priority that it lacks, so close backups race to become
+        # master. The priorities are close only where the weight of a script has to reorder them.
+        gap = 1 if "track_script" in text and "weight" in text else 60
         for nodeid, node in cluster.nodes.items():
             own = f"$STATE={'MASTER' if nodeid == 1 else 'BACKUP'}\n$PRIORITY={250 - gap * nodeid}\n"
             node.machine.path("etc/corosync/keepalived.conf").write_text(own + text)
