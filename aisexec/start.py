@@ -7,7 +7,7 @@ import signal
 import sys
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Protocol, cast
+from typing import cast
 
 import gevent
 
@@ -214,7 +214,7 @@ def _serve(
         lock_memory(log_main)
     logger.start_thread()
     blackbox.watch(driver.map, lambda: _log_counters(driver, logger))
-    watchers = _watch_signals(driver, logger, blackbox, machine)
+    _watch_signals(driver, logger, blackbox, machine)
     for number in sorted(early_stops, reverse=True):  # the restart signal goes first
         os.kill(os.getpid(), number)
     journal.connect(gevent.get_hub().loop, driver.environment, driver.journal_written)
@@ -233,8 +233,6 @@ def _serve(
         if driver.is_leaving:
             notifier.extend_timeout(3 * STOP_PROGRESS_INTERVAL)
     notifier.stopping("left the ring")
-    for watcher in watchers:
-        watcher.stop()
     conflicts.close()
     programs.close()
     journal.close()
@@ -251,35 +249,26 @@ def _serve(
     return driver.exit_code
 
 
-class SignalWatcher(Protocol):
-    """A gevent loop watcher."""
+def _watch_signals(driver: Driver, logger: Logger, blackbox: Blackbox, machine: LocalMachine) -> None:
+    """Handle signals until the process ends. The loop keeps its started watchers alive.
 
-    def start(self, callback: Callable[..., object], *args: object) -> None: ...
-    def stop(self) -> None: ...
+    Stopping a watcher would restore the signal's default action. A late signal could then kill the daemon
+    before it has written its files and closed the watchdog.
+    """
 
-
-def _watch_signals(
-    driver: Driver, logger: Logger, blackbox: Blackbox, machine: LocalMachine
-) -> list[SignalWatcher]:
     def stop(number: signal.Signals) -> None:
         machine.is_restarting |= number == RESTART_SIGNAL
         driver.shut_down(f"Node was shut down by a signal ({number.name})")
 
     loop = gevent.get_hub().loop
-    watchers: list[SignalWatcher] = []
     for number in STOP_SIGNALS:
         # systemd sends SIGTERM right after the restart signal, and a busy machine delivers both at once.
-        watchers.append(loop.signal(number, priority=number == RESTART_SIGNAL))
-        watchers[-1].start(stop, number)
-    watchers.append(loop.signal(signal.SIGHUP))
-    watchers[-1].start(logger.reopen)
-    watchers.append(loop.signal(signal.SIGUSR2))
-    watchers[-1].start(_dump_state, driver, logger, blackbox)
+        loop.signal(number, priority=number == RESTART_SIGNAL).start(stop, number)
+    loop.signal(signal.SIGHUP).start(logger.reopen)
+    loop.signal(signal.SIGUSR2).start(_dump_state, driver, logger, blackbox)
     sampler = Sampler(lambda text: logger.log("MAIN", LOG_NOTICE, text))
-    watchers.append(loop.signal(signal.SIGUSR1))
-    watchers[-1].start(sampler.toggle)
+    loop.signal(signal.SIGUSR1).start(sampler.toggle)
     signal.signal(signal.SIGPIPE, signal.SIG_IGN)
-    return watchers
 
 
 def _dump_state(driver: Driver, logger: Logger, blackbox: Blackbox) -> None:

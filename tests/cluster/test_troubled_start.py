@@ -1,4 +1,4 @@
-"""The daemon starts on a full state disk, and stops cleanly at any moment of its start."""
+"""The daemon starts on a full state disk, and stops cleanly at any moment of its start or exit."""
 
 from __future__ import annotations
 
@@ -56,6 +56,27 @@ def test_sigterm_during_the_start_ends_the_daemon_cleanly(new_cluster: NewCluste
         assert node.stop() == 0
         assert "Traceback" not in node.output() + node.log.text(0)
     assert "exiting normally" in node.log.text(0)
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP], ids=lambda number: number.name)
+def test_signal_does_not_cut_the_exit_short(new_cluster: NewCluster, number: int) -> None:
+    """systemd sends SIGTERM after the restart signal, and logrotate sends SIGHUP at any time."""
+    cluster = new_cluster("a")
+    node = cluster[1]
+    (node.directory / "amf.conf").write_text("service web {\n run = /bin/sleep 1000\n}\n")
+    cluster.start()
+    node.log.wait_for("web on node1: active", TIMEOUT)
+
+    def has_exited() -> bool:
+        node.signal(number)
+        return not node.running
+
+    node.signal(signal.SIGRTMIN)
+    wait_until(has_exited, TIMEOUT, "the daemon exits", poll=0.0001)
+    assert "exiting normally" in node.log.text(0)
+    cluster.start()
+    assert "did not shut down cleanly" not in node.log.text(0)
+    assert node.stop() == 0
 
 
 def test_daemon_starts_and_reloads_without_its_log_directory(new_cluster: NewCluster, tmp_path: Path) -> None:

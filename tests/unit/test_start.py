@@ -67,7 +67,7 @@ machine = SimpleNamespace(is_restarting=False)
 seen = []
 driver = SimpleNamespace(shut_down=lambda reason: seen.append(machine.is_restarting))
 logger = SimpleNamespace(reopen=print, log=print)
-watchers = _watch_signals(driver, logger, None, machine)
+_watch_signals(driver, logger, None, machine)
 gevent.sleep(0)
 for number in (RESTART_SIGNAL, signal.SIGTERM):
     os.kill(os.getpid(), number)
