@@ -128,8 +128,8 @@ def explain(machine: DebianMachine) -> str:
 
 
 def pids(machine: DebianMachine) -> list[str]:
-    """Return the process ids of all services."""
-    units = "systemctl show --value --property=MainPID foreign 'many@*'"
+    """Return the process ids of all services. systemd lists the matches of a pattern in no fixed order."""
+    units = "systemctl show --value --property=MainPID foreign " + " ".join(f"many@{n}" for n in MANY)
     return [machine.run(command) for command in (OWN, LOGIN, units)]
 
 
@@ -150,6 +150,8 @@ def test_services_keep_running_while_the_daemon_restarts(machine: DebianMachine)
         is_known = "aisexec-amf | grep -q 'foreign.*active'"
         wait_until(lambda: machine.call(is_known)[0] == 0, TIMEOUT, lambda: explain(machine))  # noqa: B023
         assert pids(machine) == before, f"{command}\n{explain(machine)}"
+    log = machine.run("journalctl --no-pager -u corosync")
+    assert log.count("did not shut down cleanly") == 1, f"only SIGKILL may leave a recording behind\n{log}"
 
 
 def test_unit_failure_is_detected_through_systemd_signals(machine: DebianMachine) -> None:
