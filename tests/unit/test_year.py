@@ -74,3 +74,12 @@ def test_a_pause_without_its_cause_is_found(time, text):
     checks.check_history([Pause(100, 106)], [{"time": 99, "text": "service move db, by root"}], cause)
     with pytest.raises(AssertionError, match="no entry matches"):
         checks.check_history([Pause(100, 106)], [{"time": time, "text": text}], cause)
+
+
+@pytest.mark.parametrize("text", ["joined by beta", "fenced by alpha (operator): powered off with fence_lab"])
+def test_only_a_lost_node_explains_the_pause_before_a_second_power_loss(text):
+    (cause,) = (act.cause for act in acts.ACTS if act.name == "start_alone")
+    fence = "fenced by alpha (node lost): powered off with fence_lab"
+    checks.check_history([Pause(100, 107)], [{"time": 106, "text": fence}], cause)
+    with pytest.raises(AssertionError, match="no entry matches"):
+        checks.check_history([Pause(100, 107)], [{"time": 106, "text": text}], cause)

@@ -42,6 +42,8 @@ def by_root(command: str) -> str:
 LEFT = "the daemon is shutting down"
 LOST = "left the membership"
 STARTED = "the daemon has started"
+FENCED_AS_LOST = r"^fenced by \w+ \(node lost\)"
+"""A node that loses power may lose its latest entries, such as `LOST`. A fence is stored at once."""
 
 ACTS = (
     Act(commands.restart, PLANNED, by_root("service restart"), ("service restart",)),
@@ -71,7 +73,7 @@ ACTS = (
     Act(events.reboot, PLANNED, LEFT),
     Act(events.lose_power, FAILURE, LOST),
     Act(events.lose_all_power, COLD_START, STARTED),
-    Act(events.start_alone, COLD_START, f"{LOST}|{STARTED}", ("node confirm-off",)),
+    Act(events.start_alone, COLD_START, f"{LOST}|{FENCED_AS_LOST}|{STARTED}", ("node confirm-off",)),
     Act(events.restart_the_daemon, NO_PAUSE),
     Act(events.upgrade, NO_PAUSE),
 )  # fmt: skip
