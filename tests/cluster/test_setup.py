@@ -76,10 +76,11 @@ class Server:
         assert done.returncode != 0
         return done.stderr
 
-    def receive(self, command: str) -> None:
-        """Carry out an scp command that aisctl has printed."""
-        program, _, *sources, target = shlex.split(command)
-        assert (program, target.partition(":")[0]) == ("scp", f"root@{self.node.host.address}")
+    def receive(self, steps: list[str]) -> None:
+        """Carry out the scp command that aisctl has printed for this server."""
+        (command,) = (step for step in steps if f" root@{self.node.host.address}:" in step)
+        program, _, *sources, _ = shlex.split(command)
+        assert program == "scp"
         for source in sources:
             shutil.copy2(source, self.node.directory)
 
@@ -117,8 +118,8 @@ def quick_start(servers: list[Server], observer: Observer, draft: Path) -> None:
     """Run the six commands, and wait until the virtual IP answers."""
     first = servers[0]
     steps = first.aisctl("init", *(one.word for one in servers))["next_steps"]
-    for server, command in zip(servers[1:], steps, strict=False):
-        server.receive(command)
+    for server in servers[1:]:
+        server.receive(steps)
     for server in servers:
         server.node.launch()
     first.wait_for_members(len(servers))
@@ -199,7 +200,7 @@ def test_cluster_grows_from_one_node_to_three_and_shrinks_again_while_the_servic
     quick_start([alpha], observer, tmp_path / "draft.conf")
     files = [alpha.file("corosync.conf")]
     for count, new in ((2, beta), (3, gamma)):
-        new.receive(alpha.aisctl("node", "add", new.word, "--yes")["next_steps"][0])
+        new.receive(alpha.aisctl("node", "add", new.word, "--yes")["next_steps"])
         files.append(alpha.file("corosync.conf"))
         assert ("two_node: 1" in files[-1]) is (count == 2)
         alpha.wait_for_members(count - 1)

@@ -5,6 +5,7 @@ nginx is installed only in the machines, which have a network of their own.
 
 from __future__ import annotations
 
+import json
 import re
 import shlex
 from collections.abc import Iterator
@@ -125,6 +126,19 @@ def test_quick_start(site: Site) -> None:
     alpha.run("systemctl stop corosync", TIMEOUT)
     wait_for(beta, "aisctl status", r"web +\w+ +beta")
     wait_for(alpha, "curl --silent --max-time 5 http://192.0.2.10/", "Welcome to nginx")
+
+
+def test_printed_steps_add_a_node_that_lacks_the_directory_of_the_key(site: Site) -> None:
+    alpha, beta = site.machines.values()
+    alpha.run(f"aisctl init alpha={alpha.host.address}")
+    alpha.run("mkdir -m 700 /etc/ais; mv /etc/corosync/authkey /etc/ais/; systemctl start corosync")
+    wait_for(alpha, "aisctl status", r"\(1 of 1")
+    added = alpha.run(f"aisctl node add --yes --json beta={beta.host.address} 2>/dev/null", TIMEOUT)
+    *copies, start = json.loads(added)["next_steps"]
+    type_as_a_reader(alpha, copies)
+    assert beta.run("stat --format=%a /etc/ais") == "700\n"
+    beta.run(start)
+    wait_for(beta, "aisctl status", r"\(2 of 2")
 
 
 def test_the_manual_has_the_same_commands() -> None:

@@ -6,13 +6,14 @@ import ipaddress
 import os
 import re
 import shlex
+import stat
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 import click
 
 from aisexec.config.machine import KEY_VARIABLES
-from aisexec.config.paths import config_path, key_path
+from aisexec.config.paths import DEFAULT_PATH, config_path, key_path
 
 NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,252}", re.ASCII)
 """The names of nodes, hosts and clusters that need no quoting in a configuration file or a shell."""
@@ -61,8 +62,24 @@ def default_key_path(choose: Callable[[str], str] = key_path) -> str:
 
 def copy_commands(paths: Sequence[str], node: NewNode) -> list[str]:
     """Return the commands that copy these files to the same paths on a node, with their modes."""
-    host = f"[{node.addresses[0]}]" if ":" in node.addresses[0] else node.addresses[0]
+    address = node.addresses[0]
+    host = f"[{address}]" if ":" in address else address
     folders: dict[str, list[str]] = {}
     for path in map(os.path.abspath, paths):
         folders.setdefault(os.path.dirname(path), []).append(path)
-    return [shlex.join(["scp", "-p", *files, f"root@{host}:{folder}/"]) for folder, files in folders.items()]
+    commands = []
+    for folder, files in folders.items():
+        # scp creates no directory, and a new node is only sure to have the one that the package installs.
+        if folder != os.path.dirname(DEFAULT_PATH):
+            create = shlex.join(["mkdir", "-p", "-m", f"{_mode_of(folder):o}", folder])
+            commands.append(shlex.join(["ssh", f"root@{address}", create]))
+        commands.append(shlex.join(["scp", "-p", *files, f"root@{host}:{folder}/"]))
+    return commands
+
+
+def _mode_of(folder: str) -> int:
+    """Return a directory's permissions, which may protect a key. Unknown permissions count as private."""
+    try:
+        return stat.S_IMODE(os.stat(folder).st_mode)
+    except OSError:
+        return stat.S_IRWXU

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 from aisexec_tools.aisctl import membership, scripts
 from aisexec_tools.aisctl.main import main
+from aisexec_tools.aisctl.new_nodes import copy_commands, parse_node
 from aisexec_tools.aisctl.scripts import own_scripts
 from tests.harness.pages import ROOT
 
@@ -36,6 +37,19 @@ def test_command_names_and_copies_the_scripts_of_the_earlier_postgresql_recipe(t
     assert f"gamma needs these scripts, which the configuration names: {', '.join(own)}\n" in shown
     assert f"/amf.conf {own[1]} {own[2]} root@192.0.2.3:{tmp_path}/\n" in shown
     assert f"scp -p {own[0]} root@192.0.2.3:{tmp_path}/sbin/\n" in shown
+
+
+def test_only_directories_outside_the_package_are_created(tmp_path):
+    (tmp_path / "ais").mkdir()
+    (tmp_path / "ais").chmod(0o750)
+    paths = ["/etc/corosync/corosync.conf", f"{tmp_path}/ais/authkey", f"{tmp_path}/unknown/hook"]
+    assert copy_commands(paths, parse_node("gamma=2001:db8::3")) == [
+        f"scp -p {paths[0]} 'root@[2001:db8::3]:/etc/corosync/'",
+        f"ssh root@2001:db8::3 'mkdir -p -m 750 {tmp_path}/ais'",
+        f"scp -p {paths[1]} 'root@[2001:db8::3]:{tmp_path}/ais/'",
+        f"ssh root@2001:db8::3 'mkdir -p -m 700 {tmp_path}/unknown'",
+        f"scp -p {paths[2]} 'root@[2001:db8::3]:{tmp_path}/unknown/'",
+    ]
 
 
 def test_scripts_are_found_wherever_a_line_can_name_them(tmp_path, monkeypatch):
