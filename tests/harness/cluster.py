@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import os
 from collections.abc import Collection, Iterable
+from contextlib import ExitStack
 from pathlib import Path
 from types import TracebackType
 
@@ -63,10 +64,11 @@ class Cluster:
         self.close()
 
     def close(self) -> None:
-        """Kill all processes and remove all namespaces."""
-        for node in self.nodes.values():
-            node.close()
-        self.network.close()
+        """Kill all processes and remove all namespaces, even if closing one node fails."""
+        with ExitStack() as stack:
+            stack.callback(self.network.close)
+            for node in reversed(self.nodes.values()):
+                stack.callback(node.close)
 
     def __getitem__(self, nodeid: int) -> Node:
         return self.nodes[nodeid]

@@ -26,6 +26,8 @@ from tests.harness.wait import wait_until
 ROOT = Path(__file__).parents[2]
 TIMEOUT = 20.0
 """The timeout for a program to answer or exit, in seconds."""
+GUARD_EXIT_TIMEOUT = 90.0
+"""The guard runs the stop actions before it exits. An agent usually gets 60 seconds for that."""
 START_TIMEOUT = 60.0
 """The timeout for a daemon to start, in seconds. Running daemons have real-time priority and can delay it."""
 RESTART_TOKEN = 5000
@@ -209,7 +211,7 @@ class Node(ABC):
             guard = AdoptedProcess(found[1])
             found[0].close()
             guard.send_signal(signal.SIGQUIT)
-            guard.wait(TIMEOUT)
+            guard.wait(GUARD_EXIT_TIMEOUT)
 
     def close(self) -> None:
         """Kill the node's processes and remove their shared memory and cgroups."""
