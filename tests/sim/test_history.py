@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 
@@ -91,6 +92,17 @@ def test_no_entry_and_no_status_repeats_a_password_that_an_agent_has_printed(act
     shown += repr(cluster.events())
     assert "hunter22" not in shown
     assert "sesame" not in shown
+
+
+def test_failed_primary_is_logged_before_its_slow_stop(commands):
+    cluster = started(DB.replace("standby", "every = 1s\n timeouts = demote=2min\n standby"), 2)
+    ((primary,),) = (one.active for one in cluster.health().services)
+    commands["monitor"] = 0.1, 1, "ocf-exit-reason:hunter22 is refused\n"
+    commands["demote"] = 50, 0, ""
+    cluster.pass_time(3)
+    log = "\n".join(cluster.log(cluster.node(primary).nodeid))
+    assert re.search(r"Stopping db on this node: pgsql failed: .*\(not shown\) is refused", log), log
+    assert f"db on {primary}: failed" not in log
 
 
 def test_planned_move_records_its_actions_and_no_failure():

@@ -21,6 +21,7 @@ from aisexec.services.failover.amf.runner.action_results import without_secrets
 from aisexec.services.failover.amf.runner.trouble import trouble_of
 from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
+from aisexec.totem.types import LOG_WARNING
 from aisexec_ipc.layouts.amf import Presence
 
 SLOW_STEP_TIME: Final = 1.0
@@ -157,6 +158,11 @@ class UnitReporter:
         node now and yet drop it at the next delivery, so no component may get a role in the meantime.
         """
         return bool(self._registrations)
+
+    def log_failure(self, reason: str) -> None:
+        """Log why the unit is about to stop. `send_failure` follows the stop, which can take minutes."""
+        text = f"Stopping {self._unit.group.label} on this node: {without_secrets(self._unit, reason)}"
+        self._env.host.context.log(LOG_WARNING, text)
 
     def send_failure(self, *, node_failed: bool = False) -> None:
         """Report that the unit has failed and stopped. The report ends all of the unit's assignments."""

@@ -268,6 +268,8 @@ class UnitSteps:
         to choose that node, also for the services that this one runs `with`.
         """
         unit = self._unit
+        if unit.has_controlled_running:
+            self._reporter.log_failure(reason)
         unit.stopping_for = reason
         try:
             yield from self.stop_all()
