@@ -15,7 +15,7 @@ from aisexec_ipc.layouts.msg import MsgAttributes
 from aisexec_ipc.layouts.sa import TIME_END
 
 
-def snapshot(table: Table, now: float, *, has_previous_release: bool = False) -> Iterator[m.Entry]:
+def snapshot(table: Table, now: float) -> Iterator[m.Entry]:
     """Yield the snapshot entries that describe a table. `now` is the monotonic time."""
     for nodeid, ranges in table.incarnations.items():
         for serials in ranges:
@@ -28,8 +28,7 @@ def snapshot(table: Table, now: float, *, has_previous_release: bool = False) ->
             heads = map(head_of, chain(area.lost, area.messages))
             while chunk := b"".join(islice(heads, MSG_HEADS_MAX)):
                 yield m.HeadsEntry(queue.key, priority, chunk)
-    if not has_previous_release:
-        yield from delay_entries(table, now)
+    yield from delay_entries(table, now)
     for group in table.groups.values():
         yield m.GroupEntry(group.key, group.name, group.policy, group.next)
         for inserted, queue in group.members.values():

@@ -68,9 +68,7 @@ class Sync:
         self._steps: Iterator[None] = iter(())
 
     def _packed_snapshot(self) -> Iterator[bytes]:
-        context = self._context
-        entries = snapshot(self._table, context.now, has_previous_release=bool(context.previous_release))
-        return map(codec.pack_entry, entries)
+        return map(codec.pack_entry, snapshot(self._table, self._context.now))
 
     @property
     def wall_time(self) -> int:

@@ -97,8 +97,6 @@ class Table:
         While it is False, a full queue accepts further messages, because members may disagree on how full it
         is.
         """
-        self.has_previous_release = False
-        """True if a member of the last synchronised ring knows nothing of delayed jobs."""
         self.moves = Moves()
         self.refused: deque[Key] = deque(maxlen=MSG_REFUSED_MAX)
         """The keys of the most recently refused messages that no partition is known to have accepted."""
@@ -268,7 +266,7 @@ class Table:
 
     def _fits(self, queue: Queue, priority: int, size: int, limit: int) -> bool:
         area = queue.areas[priority]
-        if queue.flags & WORK_QUEUE and not self.has_previous_release:
+        if queue.flags & WORK_QUEUE:
             delayed = queue.areas[DELAYED]
             size, limit = size + delayed.used, limit - len(delayed.messages)
         return area.fits(size, limit) if self.synchronised else area.size > 0

@@ -81,7 +81,7 @@ def hold(engine: Msg, pids: Mapping[int, int]) -> QueuesSnapshot:
         tuple(
             queue.name.decode()
             for queue in engine.table
-            if queue.is_work_queue and queue.areas[DELAYED].messages and engine.work.has_features
+            if queue.is_work_queue and queue.areas[DELAYED].messages
             if engine.work.is_available and not engine.work.is_blocked(queue.name)
         ),
     )

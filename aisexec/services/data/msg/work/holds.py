@@ -41,10 +41,10 @@ class Line:
     """The number of jobs that each waiting worker takes, in the order of their requests."""
 
 
-def has_room(table: Table, queue: Queue, jobs: int, size: int) -> bool:
+def has_room(queue: Queue, jobs: int, size: int) -> bool:
     """Return whether a work queue can take `jobs` more jobs with `size` bytes in all."""
     area, delayed = queue.areas[PRIORITY], queue.areas[DELAYED]
-    if delayed.messages and not table.has_previous_release:
+    if delayed.messages:
         jobs, size = jobs + len(delayed.messages), size + delayed.used
     return area.used + size <= area.size and len(area.messages) + jobs <= MSG_JOBS_MAX
 
@@ -175,7 +175,7 @@ class Holds:
                 continue
             if moved >= most or size >= BATCH_BYTES_MAX or not content_of(job):
                 break
-            if not has_room(self._table, queue, 1, size_of(job)):
+            if not has_room(queue, 1, size_of(job)):
                 return moved or None
             self._remove(line, dead, position)
             self._table.add(queue, key, PRIORITY, with_failures(job, 0), size_of(job))
@@ -184,7 +184,7 @@ class Holds:
 
     def _may_move(self, job: bytes, queue: Queue, dead: Queue) -> bool:
         """Return whether a job can become a dead letter. A merge must keep or undo both ends of the move."""
-        return dead.durable == queue.durable and has_room(self._table, dead, 1, size_of(job))
+        return dead.durable == queue.durable and has_room(dead, 1, size_of(job))
 
     def _remove(self, line: Line, queue: Queue, position: int) -> None:
         area = queue.areas[PRIORITY]

@@ -22,7 +22,7 @@ FAILURES_MAX: Final = 2**31
 """The count of failed deliveries stops here, below every sender id."""
 
 UNKNOWN_DELAY: Final = 3_600_000
-"""The milliseconds for which a delayed job waits if a node of the previous release has lost its delay."""
+"""The milliseconds for which a delayed job waits if an old journal lacks its delay."""
 
 _HAS_DELAY: Final = 1 << 63
 _FAILURE_BITS: Final = 24

@@ -33,11 +33,7 @@ class Function(IntEnum):
 
 
 class Variant(IntEnum):
-    """The `detail` of a message with the function WANT.
-
-    A message can be delivered in a later ring, which may have a member of the previous release. That member
-    takes each variant for a Want of an earlier ring, and ignores it.
-    """
+    """The `detail` of a message with the function WANT."""
 
     WANT = 0
     POSTPONE = 1

@@ -90,13 +90,8 @@ class Replica:
         """True if this node may send messages for its clients."""
         return self.is_agreed and self.has_quorum and not self._outbox.closed
 
-    @property
-    def has_features(self) -> bool:
-        """True if all members know delays and requeueing."""
-        return not self._table.has_previous_release
-
     def _may_wake(self, name: bytes) -> bool:
-        if not (self.is_available and self.has_features) or self.is_blocked(name):
+        if not self.is_available or self.is_blocked(name):
             return False
         return self._context.nodeid == min(self._context.members_with(SERVICE))
 
@@ -134,7 +129,6 @@ class Replica:
     def on_activated(self, ring_seq: int) -> None:
         """Begin a new ring, whose table has just been installed."""
         self.ring_seq, self._hellos, self._has_said_hello = ring_seq, {}, False
-        self._table.has_previous_release = bool(self._context.previous_release)
         self._is_needed = any(queue.is_work_queue for queue in self._table)
 
     def say_hello(self, *, is_needed: bool = False) -> None:
@@ -308,7 +302,7 @@ class Replica:
             error = CsError.NOT_EXIST
         elif self.is_blocked(put.name):
             error = CsError.TRY_AGAIN
-        elif table.synchronised and not has_room(table, queue, len(sizes), sum(sizes)):
+        elif table.synchronised and not has_room(queue, len(sizes), sum(sizes)):
             error = CsError.QUEUE_FULL
         else:
             jobs = stored_jobs(first, put.time, sizes, put.batch)

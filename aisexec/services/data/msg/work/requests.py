@@ -54,8 +54,7 @@ class WorkRequests:
         """The client and call number of each Declare, Put and Requeue in flight, by serial number."""
         self._unconfirmed: list[tuple[int, int]] = []
         """The operations that succeeded as the ring broke. They are answered in the next ring with quorum."""
-        self._reported = False, False
-        """What the clients were last told: whether this node has quorum, and the cluster all features."""
+        self._reported_quorum = False
 
     def handlers(self) -> Mapping[int, Request]:
         def handle(method: Callable[[int, bytes], None]) -> Callable[[Client, bytes], None]:
@@ -149,8 +148,6 @@ class WorkRequests:
             seconds = milliseconds / 1000 or session.ack_timeout
             self.workers.extend(session, call, TAG.unpack(tag)[0], seconds, may_shorten=bool(number))
             return CsError.OK
-        if not self._replica.has_features:
-            return CsError.NOT_SUPPORTED
         if request is WorkRequest.REQUEUE:
             return self._requeue(session, call, body, number)
         delay, rest = split_milliseconds(body, 1, DELAY_MAX)
@@ -188,7 +185,7 @@ class WorkRequests:
             return CsError.NOT_EXIST
         if max(sizes) > queue.areas[PRIORITY].size:
             return CsError.TOO_BIG
-        if not has_room(self._table, queue, len(sizes), size):
+        if not has_room(queue, len(sizes), size):
             self._calls.full += 1
             return CsError.QUEUE_FULL
         if self._table.bytes + size > limits.bytes:
@@ -219,8 +216,8 @@ class WorkRequests:
 
     def resume(self) -> None:
         """Continue after a change of quorum, or of the members that lack message contents."""
-        if self._reported != (state := (self._replica.has_quorum, self._replica.has_features)):
-            self._reported = state
+        if self._reported_quorum != self._replica.has_quorum:
+            self._reported_quorum = self._replica.has_quorum
             for client in self.workers.sessions:
                 self._report(client)
         self._replica.say_hello()
@@ -229,7 +226,7 @@ class WorkRequests:
 
     def _report(self, client: int) -> None:
         notify(self._context, client, WorkNotice.QUORUM, number=self._replica.has_quorum)
-        notify(self._context, client, WorkNotice.FEATURES, number=self._replica.has_features)
+        notify(self._context, client, WorkNotice.FEATURES, number=True)
 
 
 def _is_valid(request: WorkOpenRequest, name: bytes, dead_letter: bytes) -> bool:

@@ -206,8 +206,7 @@ class Workers:
     def _send(self, unsettled: Unsettled, most: int = 0) -> None:
         """Send a Settle if that is possible now, and ask for `most` jobs for its worker."""
         replica, settle = self._replica, unsettled.settle
-        may_send = replica.is_available and (not unsettled.delay or replica.has_features)
-        if may_send and not unsettled.in_flight and not replica.is_blocked(settle.worker.name):
+        if replica.is_available and not unsettled.in_flight and not replica.is_blocked(settle.worker.name):
             unsettled.in_flight = True
             if most:
                 settle, most = Settle(*settle[:-1], most), 0

@@ -53,12 +53,6 @@ class Worker(test_work.Worker):
         return [job[1:] for job in self.jobs()]
 
 
-def with_previous_release(nodes, *nodeids):
-    for node in nodes:
-        node.context.previous_release = frozenset(nodeids)
-    return Ring(*nodes)
-
-
 def test_delayed_jobs_come_in_the_order_of_their_times_and_hold_up_no_others():
     nodes, ring = cluster(2)
     worker = Worker(nodes[1], prefetch=10)
@@ -143,19 +137,6 @@ def test_last_delivery_makes_a_dead_letter_at_once():
     worker.push(b"a")
     assert worker.postpone(worker.take(), 60) == 0
     assert (node.waiting(b"dead"), node.waiting()) == ([b"a"], [])
-
-
-def test_previous_release_stops_the_new_requests_and_the_end_of_delays():
-    nodes, _ = cluster(2)
-    worker = Worker(nodes[0], most=1)
-    worker.later(5, b"a")
-    ring = with_previous_release(nodes, 2)
-    assert work.WORK_NOTICE.unpack(worker.notices(WorkNotice.FEATURES)[-1]).number == 0
-    assert worker.later(5, b"b") == worker.requeue()[0] == CsError.NOT_SUPPORTED
-    ring.pass_time(60)
-    assert worker.take() == []
-    with_previous_release(nodes).pass_time(0.01)
-    assert [job[1] for job in worker.jobs()] == [b"a"]
 
 
 def test_extension_never_shortens_a_hold_and_delays_no_other_timeout():
