@@ -40,17 +40,7 @@ class Recovery:
         self._entries: dict[bytes, Value] = {}
         self._segment_of: dict[bytes, int] = {}
         """The segment in which each value begins."""
-        self._unwanted: tuple[bytes, ...] = ()
         self._work = 0
-
-    def drop_values(self, prefixes: tuple[bytes, ...]) -> Iterator[None]:
-        """Keep only the keys with these prefixes, and give them empty values. Run this between two steps."""
-        self._unwanted = prefixes
-        for count, key in enumerate(self._entries, 1):
-            if key.startswith(prefixes):
-                self._entries[key] = b""
-            if count % (4 * RECORDS_PER_SLICE) == 0:
-                yield
 
     def steps(self) -> Generator[ReadSegment | None, None, Recovered]:
         """Yield each read, and None after each slice of work. Raises FormatError for a newer format."""
@@ -124,8 +114,6 @@ class Recovery:
             entries.pop(key, None)
             self._segment_of.pop(key, None)
             return
-        if self._unwanted and key.startswith(self._unwanted):
-            offset, data = 0, b""
         if kind is _PUT or (not offset and key not in entries):
             entries[key], self._segment_of[key] = data, segment
             return

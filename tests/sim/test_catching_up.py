@@ -134,20 +134,17 @@ def test_node_that_was_given_up_does_not_resume_with_the_vote_of_a_loading_node(
     assert writable == [False]
 
 
-def test_volatile_queues_and_checkpoints_wait_only_while_the_journal_may_be_the_newest():
+def test_volatile_queues_and_checkpoints_wait_only_while_the_journal_is_loading():
     def refusals(simulation):
         admit = executive(simulation, 3).client_admit
         return [admit(name, 1, 0, 0) for name in ("ckpt", "msg", "cpg", "lck")]
 
-    restart = "2 slow-data 3 0.6\n3 crash 3\n4 start 3\n"
-    served = simulate(THREE + FILLED + restart + "heal 15\n")
-    alone = simulate(THREE + FILLED + restart + "3 crash 2\n3 crash 1\n4 start 1\nheal 15\n")
-    seen = [sample(one, at, lambda one=one: refusals(one)) for one, at in ((served, 5), (alone, 7.5))]
-    states = state_of(served, 3, 5), state_of(alone, 3, 7.5)
-    checked(served)
-    checked(alone)
-    assert states == ([(True, LOADING)],) * 2
-    assert seen == [[[0, 0, 0, 0]], [[errno.EAGAIN, errno.EAGAIN, 0, 0]]]
+    simulation = simulate(THREE + FILLED + "2 slow-data 3 0.3\n3 crash 3\n4 start 3\nheal 20\n")
+    seen = [sample(simulation, at, lambda: refusals(simulation)) for at in (5, 19)]
+    state = state_of(simulation, 3, 5)
+    checked(simulation)
+    assert state == [(True, LOADING)]
+    assert seen == [[[errno.EAGAIN, errno.EAGAIN, 0, 0]], [[0, 0, 0, 0]]]
 
 
 def test_newer_epoch_of_a_loading_node_wins_over_the_node_that_was_given_up():
@@ -159,13 +156,16 @@ def test_newer_epoch_of_a_loading_node_wins_over_the_node_that_was_given_up():
     assert reads(observed(simulation.run().history).calls, 31) == [[b"g", b"y", b"z"]]
 
 
-def test_beside_the_previous_release_a_node_loads_before_it_joins():
+@pytest.mark.parametrize("content", [b"", b"0\n", b"99999\n"])
+def test_node_loads_in_the_background_whatever_the_epoch_file_says(content):
     steps = "2 slow-data 3 0.2\n3 leave 3\n4 start 3\n" + client(4.5, 2, "put a 0")
     mixed = THREE.replace("0 start 1", "0 release 1 previous\n0 start 1")
     simulation = simulate(mixed + FILLED + steps + "heal 15\n")
     state = state_of(simulation, 3, 4.4)
+    disk = simulation.network.nodes[3].disk
+    simulation.network.later(3.9, lambda: disk.store("durable_epoch", content))
     calls = checked(simulation)
-    assert state == [(True, "")]
+    assert (state, disk.load("durable_epoch")) == ([(True, LOADING)], b"")
     assert not [call for call in calls if call.error]
 
 

@@ -48,7 +48,7 @@ class Agreement:
     loading: frozenset[int] = NO_NODES
     """Members that were still loading their journals when the ring began. They are not `present`."""
     has_previous_release: bool = False
-    """True if a member runs release 1.5.0, which takes a loading member for an unconfigured one."""
+    """True if a member runs release 1.6.0. The ring then decides by the rules of that release."""
     sources: frozenset[int] = NO_NODES
     awaited: frozenset[int] = NO_NODES
     """The nodes that durable state is waiting for. They are absent, or have lost their state."""
@@ -129,7 +129,7 @@ class Agreement:
         self.awaited = decision.awaited
         if not (self.quorate and self.wanted and decision.may_resume) or self.unconfigured:
             return
-        if self.loading and (self.has_previous_release or not self._needs_no_loading_votes):
+        if self.loading and not self._needs_no_loading_votes:
             return
         replicas = {nodeid: one.replica for nodeid, one in self.statuses.items()}
         decision = decision._replace(sources=self.sources & decision.sources or decision.sources)
@@ -209,6 +209,12 @@ class Agreement:
     @property
     def _failing(self) -> frozenset[int]:
         return frozenset(nodeid for nodeid, one in self.statuses.items() if one.failing)
+
+    @property
+    def catching_up(self) -> frozenset[int]:
+        """The nodes that are loading, or that are copying the view's state to a disk that works."""
+        copying = NO_NODES if self.view is None else self.statuses.keys() - self.view.members - self._failing
+        return self.loading | copying
 
     def _advance_stored(self) -> None:
         """Advance `stored` to the highest position that is on enough disks."""

@@ -16,7 +16,7 @@ VERSION_MARKER: Final = 0
 """A node id that no node has. The format of a STATUS requires that it is listed as off."""
 
 WAS_WRITABLE: Final = 2
-"""The value of the field `wanted` for `Status.was_writable`, which implies it. Release 1.5.0 reads True."""
+"""The value of the field `wanted` for `Status.was_writable`, which implies it."""
 
 VOTER_SETS_MAX: Final = 64
 """Maximum number of voter sets that are decoded for one view."""

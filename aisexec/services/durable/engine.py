@@ -64,9 +64,8 @@ class Durable(Service):
         self._owners: list[Owner] = []
         self._writer = Writer(context, self._owners, self._on_disk_progress, self._on_disk_changed)
         self._loader = Loader(context, self._owners, self._writer, self._rejoin_later)
-        self._is_loading = self.are_merging_owners_absent = False
-        """Whether the journal was still loading when this ring began, and whether `Owner.merges` had to wait.
-        """
+        self.is_loading = False
+        """True if the journal was still loading when this ring began."""
         self._was_writable = False
         self.behind = NO_NODES
         """The nodes that this node has seen loading or copying, and not as members of a view since."""
@@ -116,7 +115,7 @@ class Durable(Service):
 
     @property
     def _present_owners(self) -> list[Owner]:
-        return [one for one in self._owners if not (one.merges and self.are_merging_owners_absent)]
+        return [owner for owner in self._owners if not (owner.merges and self.is_loading)]
 
     def _pause_retention(self) -> None:
         """Extend retention timers by the time durable state was unavailable. Runs before sync and on resume.
@@ -163,14 +162,17 @@ class Durable(Service):
         """
         view = self._agreement.view
         assert view is not None
-        if self._agreement.has_previous_release:
-            return self.nodes
         return view.members if len(view.members) > 1 else view.members | view.previous & self.nodes
 
     @property
     def has_loading_members(self) -> bool:
         """True if a member of the ring is not among `nodes`, because it is loading its journal."""
         return bool(self._agreement.loading)
+
+    @property
+    def catching_up(self) -> frozenset[int]:
+        """The members that are loading, or that are copying durable state to a disk that works."""
+        return self._agreement.catching_up
 
     @property
     def view_number(self) -> ViewNumber:
@@ -204,7 +206,7 @@ class Durable(Service):
         """Count a durable change that the owner has applied and written to the journal. Return its position.
         """
         position = self._agreement.position = self._agreement.position + 1
-        if not self._is_loading:
+        if not self.is_loading:
             self._writer.changed(position)
         return position
 
@@ -229,12 +231,12 @@ class Durable(Service):
     def restore(self) -> None:
         self._writable_until = self.context.now
         self._loader.begin()
-        self._is_loading = self.are_merging_owners_absent = self._loader.is_loading
+        self.is_loading = self._loader.is_loading
 
     def start(self) -> None:
         """Publish the status keys, and load the rest of a large journal."""
-        self._publish(CATCHING_UP_KEY, LOADING if self._is_loading else "")
-        if self._is_loading:
+        self._publish(CATCHING_UP_KEY, LOADING if self.is_loading else "")
+        if self.is_loading:
             self.context.log(LOG_NOTICE, "Loading durable state in the background")
             self._loader.continue_later()
         self._publish(AWAITED_KEY, "")
@@ -249,9 +251,7 @@ class Durable(Service):
 
     def _rejoin(self) -> None:
         """Ask for a new ring if this node can take part in more than it does in this one."""
-        loader = self._loader
-        can_merge = self.are_merging_owners_absent and loader.outdated_by is not None
-        if self._synchronised and (can_merge or (self._is_loading and not loader.is_loading)):
+        if self._synchronised and self.is_loading and not self._loader.is_loading:
             self.context.form_new_ring()
 
     def _publish_catching_up(self) -> None:
@@ -259,7 +259,7 @@ class Durable(Service):
         is_behind = view is not None and self.context.nodeid not in view.members
         # A node whose disk fails never becomes a member, but serves its clients from memory.
         is_copying = is_behind and not (self._writer.failure and all(one.is_complete for one in self._owners))
-        state = LOADING if self._is_loading else COPYING if is_copying else ""
+        state = LOADING if self.is_loading else COPYING if is_copying else ""
         if self.context.map.text(CATCHING_UP_KEY) == LOADING != state:
             self.context.log(LOG_NOTICE, "Durable state has been loaded")
         self._publish(CATCHING_UP_KEY, state)
@@ -340,7 +340,7 @@ class Durable(Service):
 
     def _send_status(self) -> None:
         """Multicast this node's status if it has changed. During a sync, `sync_process` sends it instead."""
-        if not self._synchronised or self._is_loading:
+        if not self._synchronised or self.is_loading:
             return
         own = self._own_status()
         self._status_pending = self._sent_status is None or _comparable(own) != _comparable(self._sent_status)
@@ -422,7 +422,7 @@ class Durable(Service):
                 owner.on_committed()
 
     def _check_members_recorded(self) -> None:
-        if not (self._writer.members_recorded or self._is_loading) and self._agreement.members_recorded:
+        if not (self._writer.members_recorded or self.is_loading) and self._agreement.members_recorded:
             self._writer.on_members_recorded()
 
     def _on_view_committed(self) -> None:
@@ -431,9 +431,6 @@ class Durable(Service):
         decision = self._ledger.decision
         if view is not None and is_committed and self.context.nodeid in view.members and decision.term:
             self._lineage = decision.lineage
-        is_outdated = view is not None and is_committed and self.are_merging_owners_absent
-        if view is not None and is_outdated and self._loader.skip_merged_owners(view.number):
-            self._rejoin_later()
 
     def _on_view(self, view: View, resumes: bool) -> None:
         """Start writing for a new view. `resumes` is True if durable state was unavailable before it."""
@@ -441,8 +438,7 @@ class Durable(Service):
         if self.context.nodeid not in view.members:
             self._lineage = None  # the members would not wait for this node
         self.behind = (self.behind | self.nodes) - view.members
-        if not self._is_loading:
-            self._loader.on_view(view.number, has_previous_release=self._agreement.has_previous_release)
+        if not self.is_loading:
             self._writer.begin(view, self._agreement.position)
         self._publish_catching_up()
         if resumes:
@@ -495,8 +491,7 @@ class Durable(Service):
         self._synchronised = self._forced = False
         self._writer.stop()
         if not change.transitional:
-            self._is_loading = self._loader.is_loading
-            self.are_merging_owners_absent = self._is_loading and self._loader.outdated_by is None
+            self.is_loading = self._loader.is_loading
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
         self._ring_seq = ring_id.seq
@@ -506,7 +501,7 @@ class Durable(Service):
 
     def sync_process(self) -> bool:
         """Multicast this node's status once. A loading node sends none, and so counts as absent."""
-        if self._is_loading:
+        if self.is_loading:
             return True
         own = self._own_status()
         if not self._sync_sent and self.context.multicast([codec.pack_status(self._ring_seq, own)]):
@@ -525,7 +520,7 @@ class Durable(Service):
         self.behind |= loading
         decision = self._agreement.decide()
         self._agreement.sources, self._agreement.awaited = decision.sources, decision.awaited
-        if not (self.is_source or self._is_loading):
+        if not (self.is_source or self.is_loading):
             self._writer.replaced(position)
 
     def on_synchronised(self) -> None:
@@ -534,7 +529,7 @@ class Durable(Service):
         self._agreement.evaluate()
         self._report()
         self._send_status()
-        if self._is_loading:
+        if self.is_loading:
             self._rejoin_later()
         if self._is_leaving:
             self.on_leaving()  # rejoining the ring cancelled the earlier LEAVE

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import ClassVar, Final, Protocol
+from collections.abc import Callable, Generator, Iterator
+from typing import ClassVar, Final, Protocol, TypeAlias
 
 from aisexec.journal.limits import RECORDS_PER_SLICE
 from aisexec.journal.recovery import Value
 from aisexec_ipc.layout import Buffer
 
 SLICE_BYTES: Final = 4 * 1024 * 1024
+
+Install: TypeAlias = Callable[[], None]
+"""Makes a loaded state the owner's durable state, in one short step."""
+Loading: TypeAlias = Generator[None, None, Install]
 
 
 class IncompleteError(Exception):
@@ -40,6 +44,12 @@ class Owner(Protocol):
     prefix: ClassVar[bytes]
     merges: ClassVar[bool]
     """True if the service merges its durable state with volatile state when it synchronises."""
+    counted: ClassVar[str]
+    """What `count` counts: "keys", "checkpoints" or "messages"."""
+
+    @property
+    def count(self) -> int:
+        """The size of the durable state in memory, as it is shown to operators."""
 
     @property
     def needs_journal(self) -> bool:
@@ -49,10 +59,12 @@ class Owner(Protocol):
     def is_complete(self) -> bool:
         """True if no durable state of the service is still being transferred to this node."""
 
-    def load(self, entries: dict[bytes, Value]) -> Iterator[None]:
-        """Restore the service's state at start-up, yielding between short steps. Raises IncompleteError.
+    def load(self, entries: dict[bytes, Value]) -> Loading:
+        """Build the state in these entries beside the present one, in short steps. Raises IncompleteError.
 
-        The owner removes each entry that it has converted, so that no value is in memory twice.
+        The owner removes each entry that it has converted, so that no value is in memory twice. The result
+        is called, if at all, before the service's first ring or at the start of a sync. It replaces the
+        service's durable state, and keeps its volatile state.
         """
 
     def value_of(self, key: bytes) -> Buffer | None:

@@ -26,7 +26,7 @@ class BasePersistence:
     @property
     def is_absent(self) -> bool:
         """Implements `Service.is_absent`."""
-        return self._service.are_merging_owners_absent
+        return self._service.is_loading
 
     @property
     def is_configured(self) -> bool:

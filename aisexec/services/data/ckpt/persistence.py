@@ -24,7 +24,7 @@ from aisexec.services.data.ckpt.records import (
 from aisexec.services.data.ckpt.registry import Registry
 from aisexec.services.data.ckpt.state import Checkpoint
 from aisexec.services.durable.engine import Durable
-from aisexec.services.durable.owner import Slices
+from aisexec.services.durable.owner import Loading, Slices
 from aisexec.services.durable.persistence import UNDECIDED, BasePersistence
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer
@@ -61,6 +61,7 @@ class Persistence(BasePersistence):
 
     prefix: ClassVar[bytes] = PREFIX
     setting: ClassVar[str] = "ckpt.durable"
+    counted: ClassVar[str] = "checkpoints"
 
     def __init__(
         self, context: Context, registry: Registry, outbox: Outbox, service: Durable,
@@ -225,19 +226,28 @@ class Persistence(BasePersistence):
     def is_complete(self) -> bool:
         return all(one.incoming is None for one in self._registry.table if one.durable)
 
-    def load(self, entries: dict[bytes, Value]) -> Iterator[None]:
-        slices = Slices()
+    @property
+    def count(self) -> int:
+        return sum(checkpoint.durable and not checkpoint.unlinked for checkpoint in self._registry.table)
+
+    def load(self, entries: dict[bytes, Value]) -> Loading:
+        slices, loaded, heads, written = Slices(), [], {}, {}
         for checkpoint in take_checkpoints(entries, self._context.now):
             if checkpoint is None or slices.is_over(256 * len(checkpoint.sections)):
                 yield
             if checkpoint is None:
                 continue
-            self._registry.table.add(checkpoint)
-            self._heads[checkpoint.id] = pack_stored_head(checkpoint)
-            self._written[checkpoint.id] = {
+            loaded.append(checkpoint)
+            heads[checkpoint.id] = pack_stored_head(checkpoint)
+            written[checkpoint.id] = {
                 key: (section.revision, section.expiration) for key, section in checkpoint.sections.items()
             }
-        self._registry.count()
+
+        def install() -> None:
+            self._registry.replace_durable(loaded)
+            self._heads, self._written, self._changed = heads, written, {}
+
+        return install
 
     def value_of(self, key: bytes) -> Buffer | None:
         ident, section = parse_key(key)

@@ -5,7 +5,7 @@ Like those in aisexec.services.data.ckpt.ops, they have the same result on all n
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from aisexec.services.data.ckpt.heads import Tombstone
 from aisexec.services.data.ckpt.limits import CKPT_TOMBSTONES_MAX
@@ -40,6 +40,22 @@ class Registry:
         """Recompute `sections` and `bytes`."""
         self.sections = sum(len(checkpoint.sections) for checkpoint in self.table)
         self.bytes = sum(checkpoint.used for checkpoint in self.table)
+
+    def replace_durable(self, loaded: Iterable[Checkpoint]) -> None:
+        """Replace the durable checkpoints with those of the journal. The next sync redirects the handles."""
+        table, opens = self.table, {checkpoint.id: checkpoint.opens for checkpoint in self.table}
+        for checkpoint in table:
+            if checkpoint.durable:
+                table.remove(checkpoint)
+        for checkpoint in loaded:
+            if (same := table.get(checkpoint.id)) is not None:
+                table.remove(same)
+            if not checkpoint.unlinked and (volatile := table.named(checkpoint.name)) is not None:
+                table.unlink(volatile)
+            checkpoint.opens = opens.get(checkpoint.id, {})
+            self.tombstones.pop(checkpoint.id, None)
+            table.add(checkpoint)
+        self.count()
 
     def open(
         self, ident: CheckpointId, name: bytes, flags: int, attributes: CkptAttributes, time: int

@@ -39,6 +39,7 @@ from aisexec.services.data.kv.transfer import Have, Receiver, choose_sender, par
 from aisexec.services.data.kv.validation import validate
 from aisexec.services.data.kv.watches import Caller
 from aisexec.services.durable.engine import Durable
+from aisexec.services.durable.owner import Loading
 from aisexec.services.durable.view_change import NO_NODES, ViewNumber
 from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.types import Configuration
@@ -137,6 +138,7 @@ class KeyValue(KeyValueSocket):
 
     prefix: ClassVar[bytes] = records.PREFIX
     merges: ClassVar[bool] = False
+    counted: ClassVar[str] = "keys"
 
     def __init__(self, context: Context, durable: Durable) -> None:
         super().__init__(context)
@@ -454,7 +456,11 @@ class KeyValue(KeyValueSocket):
     def is_complete(self) -> bool:
         return self._has_store
 
-    def load(self, entries: dict[bytes, Value]) -> Iterator[None]:
+    @property
+    def count(self) -> int:
+        return len(self.replica.store.entries)
+
+    def load(self, entries: dict[bytes, Value]) -> Loading:
         return self.replica.persistence.load(entries)
 
     def value_of(self, key: bytes) -> Buffer | None:

@@ -20,7 +20,7 @@ from aisexec.services.data.kv.bulk_events import BulkEvents
 from aisexec.services.data.kv.records import HEAD_KEY, KEY_PREFIX, LEASE, LEASE_PREFIX, TOMBSTONE_PREFIX
 from aisexec.services.data.kv.store import Lease, Selection, Store
 from aisexec.services.durable.engine import Durable
-from aisexec.services.durable.owner import IncompleteError, Slices
+from aisexec.services.durable.owner import IncompleteError, Loading, Slices
 from aisexec_ipc.kv import Entry, Event
 from aisexec_ipc.kv_codec import Reader, pack_entry
 from aisexec_ipc.layout import Buffer
@@ -51,20 +51,26 @@ class Persistence:
         """The journal key of each, and the events whose keys the journal may still have."""
         self._is_sweeping = False
 
-    def load(self, entries: dict[bytes, Value]) -> Iterator[None]:
-        """Restore the store from the journal, in slices. Raises IncompleteError if that is not possible."""
-        if not entries:
-            return
-        try:
-            store = records.empty_store(bytes(entries[HEAD_KEY]))
-            yield from _fill(store, entries)
-        except (KeyError, ValueError, struct.error) as error:
-            raise IncompleteError(f"a readable key-value store ({error})") from None
-        store.history.compact(store.revision + 1)
-        self.store, self._entries = store, store.entries.as_dict()
+    def load(self, entries: dict[bytes, Value]) -> Loading:
+        """Implements `Owner.load`."""
+        store = Store()
+        if entries:
+            try:
+                store = records.empty_store(bytes(entries[HEAD_KEY]))
+                yield from _fill(store, entries)
+            except (KeyError, ValueError, struct.error) as error:
+                raise IncompleteError(f"a readable key-value store ({error})") from None
+            store.history.compact(store.revision + 1)
         # The loader deletes what `value_of` does not know, in one commit: tombstones and their keys.
         kept = HEAD_KEY, LEASE_PREFIX
-        self._others = {key: bytes(value) for key, value in entries.items() if key.startswith(kept)}
+        others = {key: bytes(value) for key, value in entries.items() if key.startswith(kept)}
+        written = store.entries.as_dict()
+
+        def install() -> None:
+            self.store, self._entries, self._others, self._may_differ = store, written, others, False
+            self._tombstones.clear()
+
+        return install
 
     def replace(self, store: Store) -> None:
         """Adopt another node's store. The journal follows in `compare`."""

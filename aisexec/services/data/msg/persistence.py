@@ -27,6 +27,7 @@ from aisexec.services.data.msg.records import (
 )
 from aisexec.services.data.msg.table import Table
 from aisexec.services.durable.engine import Durable
+from aisexec.services.durable.owner import Loading
 from aisexec.services.durable.persistence import UNDECIDED, BasePersistence
 from aisexec_ipc.layout import Buffer
 
@@ -103,6 +104,7 @@ class Persistence(BasePersistence):
 
     prefix: ClassVar[bytes] = PREFIX
     setting: ClassVar[str] = "msg.durable"
+    counted: ClassVar[str] = "messages"
 
     def __init__(self, context: Context, table: Table, service: Durable, serve: Callable[[], None]) -> None:
         """Join the durable service. `serve` is called to resume readers when durable state is writable."""
@@ -197,8 +199,14 @@ class Persistence(BasePersistence):
             content_of(item) for queue in self._durable() for area in queue.areas for item in area.messages
         )
 
-    def load(self, entries: dict[bytes, Value]) -> Iterator[None]:
-        """Restore the queues from the journal at start-up."""
+    @property
+    def count(self) -> int:
+        """The number of messages in durable queues."""
+        return sum(len(area.messages) for queue in self._durable() for area in queue.areas)
+
+    def load(self, entries: dict[bytes, Value]) -> Loading:
+        """Implements `Owner.load`."""
+        queues, written = [], {}
         for found in take_queues(entries):
             if found is None:
                 yield
@@ -207,8 +215,15 @@ class Persistence(BasePersistence):
             areas = [
                 WrittenArea(first, area.messages) for first, area in zip(firsts, queue.areas, strict=True)
             ]
-            self._written[queue.key] = WrittenQueue(pack_head(queue), areas)
-            self._table.load(queue)
+            written[queue.key] = WrittenQueue(pack_head(queue), areas)
+            queues.append(queue)
+
+        def install() -> None:
+            self._written = written
+            for queue in queues:
+                self._table.load(queue)
+
+        return install
 
     def value_of(self, key: bytes) -> Buffer | None:
         """Return the current value of a journal key, or None if the key was deleted."""

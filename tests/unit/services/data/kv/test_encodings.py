@@ -146,7 +146,12 @@ FORMAT_1 = {
 
 def test_journal_entries_of_format_1_open():
     persistence = Persistence(Mock(), Mock())
-    list(persistence.load(dict(FORMAT_1)))
+
+    def load():
+        install = yield from persistence.load(dict(FORMAT_1))
+        install()
+
+    list(load())
     store = persistence.store
     assert (store.cluster, store.revision, store.stamp) == (5, 9, (12, 100, 10))
     assert store.read(b"leader", b"") == [Entry(b"leader", b"alpha", 2, 9, 3, 7)]
