@@ -24,6 +24,7 @@ from aisexec.services.base.messages import (
     BARRIER,
     EXEC_HEADER,
     HAS_CHARTERS,
+    PREVIOUS_LEVEL,
     PROTOCOL_LEVEL,
     SERVICE_BUILD,
     Barrier,
@@ -104,7 +105,7 @@ class Sync(SyncState):
         self.aisexec_members: frozenset[int] = frozenset()
         """The members that run aisexec and not corosync, according to their service lists."""
         self.previous_release: frozenset[int] = frozenset()
-        """Those of them that run release 1.5.0."""
+        """Those of them that run release 1.6.0."""
         self._outdated: frozenset[int] = frozenset()
         """Those of them that run a still older release."""
         self.serving: frozenset[int] = frozenset()
@@ -222,11 +223,11 @@ class Sync(SyncState):
                 self._host.anomaly(nodeid, f"service {number} in a service list, limit {SERVICES_COUNT_MAX}")
                 continue
             self._members_by_service[number] = self._members_by_service.get(number, frozenset()) | {nodeid}
-        level, charters, arriving, *mark = build.service_list[-len(AISEXEC_MARK) - 3 :]
+        level, _, arriving, *mark = build.service_list[-len(AISEXEC_MARK) - 3 :]
         is_aisexec = tuple(mark) == AISEXEC_MARK
         if is_aisexec:
             self.aisexec_members |= {nodeid}
-            if charters != HAS_CHARTERS:
+            if level < PREVIOUS_LEVEL:
                 self._outdated |= {nodeid}
             elif level < PROTOCOL_LEVEL:
                 self.previous_release |= {nodeid}

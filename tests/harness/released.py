@@ -20,11 +20,11 @@ from tests.harness.node import ROOT
 FIRST = "d3b7395"
 """Release 0.1.0."""
 
-REFUSED = "394ec47f"
-"""Release 1.4.0, the newest one that cannot share a ring with this one."""
+REFUSED = "1278ca87"
+"""Release 1.5.0, the newest one that cannot share a ring with this one."""
 
-PREVIOUS = "1278ca87"
-"""Release 1.5.0, from which a rolling upgrade is supported."""
+PREVIOUS = "cf7710c8"
+"""Release 1.6.0, from which a rolling upgrade is supported."""
 
 BUILD_TIMEOUT = 1500.0
 """The timeout in seconds for one build on a busy machine."""

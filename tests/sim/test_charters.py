@@ -6,10 +6,8 @@ import pytest
 
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.icmap import text
-from aisexec.services.ledger import codec
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.decision import Claim
-from aisexec.services.ledger.facts import Hello
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import NAMES, Failover
 from tests.sim.test_ledger import WEB, ledger, power_off, running, stored
@@ -124,22 +122,6 @@ def test_maintenance_that_has_ended_spares_no_node_although_an_outdated_disk_lis
     for name in ("beta", "gamma"):
         cluster.node(name).start()
     assert cluster.runs("web", "beta")
-
-
-def test_member_of_the_previous_release_gets_only_fields_that_it_knows(monkeypatch):
-    cluster, *_ = with_voter("gamma", can_fence=False)
-    assert stored(cluster.node("alpha")).each[0].scope.is_limited
-    cluster.node("beta").end("crash")
-    sent, encode = [], codec.encode
-    monkeypatch.setattr(codec, "encode", lambda *message: sent.append(encode(*message)) or sent[-1])
-    cluster.node("beta").is_previous_release = True
-    cluster.node("beta").start()
-    cluster.settle([1, 2, 3])
-    cluster.pass_time(1)
-    statuses = [one.status for _, one in map(codec.decode, sent) if isinstance(one, Hello)][-3:]
-    assert [one.is_intact or one.knows_maintenance for one in statuses] == [False] * 3
-    assert not any(b"scope" in data for data in sent[-3:])
-    assert not stored(cluster.node("alpha")).each[0].scope.is_limited
 
 
 def test_removed_node_blocks_nothing_when_a_disk_that_missed_its_removal_returns():

@@ -15,7 +15,7 @@ WEB = "service web {\n    run = /usr/sbin/nginx\n}\n"
 
 class OldExecutive(WatchedExecutive):
     def multicast_sync(self, message):
-        return super().multicast_sync(without_words(message, range(LEVEL_AT, LEVEL_AT + 2)))
+        return super().multicast_sync(without_words(message, range(LEVEL_AT, LEVEL_AT + 1)))
 
     def refuse_outdated(self, nodeid):
         """That release does not refuse its own kind."""

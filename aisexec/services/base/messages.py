@@ -94,9 +94,11 @@ the 1 means that the sender checks its configuration file before a reload.
 ARRIVING: Final = 1
 """Value of the word before AISEXEC_MARK while the sender is still starting and serves no clients; else 0."""
 HAS_CHARTERS: Final = 1
-"""Value of the word before that one. Releases before 1.5.0 send 0, and are refused."""
-PROTOCOL_LEVEL: Final = 3
-"""Value of the word before HAS_CHARTERS. Release 1.5.0, which is at level 2, sends 0 and does not read it."""
+"""Value of the word before that one. The previous release refuses a node that sends 0."""
+PROTOCOL_LEVEL: Final = 4
+"""Value of the word before HAS_CHARTERS."""
+PREVIOUS_LEVEL: Final = 3
+"""The protocol level of release 1.6.0. Older releases send 0, and are refused."""
 BARRIER = Layout(Barrier, align=8)
 
 # cmap, service 0.

@@ -91,7 +91,7 @@ class Context(Protocol):
 
     @property
     def previous_release(self) -> frozenset[int]:
-        """The members that run release 1.5.0. They must not be sent the messages of later releases."""
+        """The members that run release 1.6.0. They must not be sent the messages of later releases."""
 
     def members_with(self, service: int) -> frozenset[int]:
         """Return the aisexec members that run this service and take part in its synchronisation."""

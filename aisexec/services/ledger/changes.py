@@ -44,8 +44,7 @@ def wanted_charter(facts: Facts, decision: Decision) -> Charter | None:
     # A disk that has missed the removal of a node can bring that node back into the set of a fresh term. The
     # charter therefore records the proof, which would otherwise be lost with the term.
     gone = sorted((charters.removed | removed(facts, _proven_off(decision))) - voters.nodes)
-    charter = replace(charter, unleased=tuple(needs_entry), removed=tuple(gone[-REMOVED_MAX:]))
-    return charter.for_previous_release() if facts.ring.has_previous_release else charter
+    return replace(charter, unleased=tuple(needs_entry), removed=tuple(gone[-REMOVED_MAX:]))
 
 
 def combined(wishes: Sequence[Charter], voters: Voters) -> Charter:
@@ -128,14 +127,9 @@ def covers(charters: Charters, disks: Set[int]) -> bool:
 
 
 def is_stored(facts: Facts, decision: Decision, wanted: Charter) -> bool:
-    """Return True if the members that have synced the current set of charters cover.
-
-    A daemon of release 1.5.0 trusts its disk after a restart, so beside one every member must have synced.
-    """
+    """Return True if the members that have synced the current set of charters cover."""
     ring = facts.ring
     disks = {nodeid for nodeid, one in ring.statuses.items() if one.stored == ring.changes}
-    if ring.has_previous_release and disks != ring.statuses.keys():
-        return False
     return _are_enough(facts, decision, wanted, disks)
 
 

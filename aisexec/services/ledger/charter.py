@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Set
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import IntFlag
 from functools import reduce
 from operator import and_, or_
 from typing import Final, NamedTuple
 
 _ADDED: Final = {"added": True}
-"""Marks a field that release 1.5.0 cannot read. The codec leaves it out while it has its default."""
+"""Marks a field that files of format 2 lack. The codec leaves it out while it has its default."""
 
 
 class Use(IntFlag):
@@ -100,10 +100,6 @@ class Charter:
     removed: tuple[int, ...] = field(default=(), metadata=_ADDED)
     """The nodes that were proven off and then removed from the nodelist. An older charter may list them."""
 
-    def for_previous_release(self) -> Charter:
-        """Return a charter that release 1.5.0 can read. It is at least as strict as this one."""
-        return replace(self, scope=EVERY_NODE, removed=())
-
     def fenced_for(self, nodeid: int) -> Use:
         """Return the uses that may be taken over from a node only after the required fence."""
         is_required = self.requires_fence and nodeid in self.voters.nodes
@@ -143,9 +139,6 @@ class Charters(NamedTuple):
 
     def with_charters(self, others: Iterable[Charter]) -> Charters:
         return self._replace(each=tuple(sorted({*self.each, *others})))
-
-    def for_previous_release(self) -> Charters:
-        return self._replace(each=()).with_charters(one.for_previous_release() for one in self.each)
 
     @property
     def removed(self) -> frozenset[int]:

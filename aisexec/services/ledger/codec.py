@@ -30,11 +30,10 @@ FUNCTION: Final = 7
 """The function number of all ledger messages. The lower numbers are retired."""
 
 FILE_FORMAT: Final = 3
-PREVIOUS_FORMAT: Final = 2
-"""The format of release 1.5.0. It is written if it can hold the charters, so that a downgrade reads them."""
+"""Format 2 differs only in that its charters have no `scope` and no `removed`."""
 
 _STATUS_FIELDS: Final = Status._fields.index("is_intact")
-"""The number of fields that release 1.5.0 expects in a `Status`."""
+"""The number of fields in a `Status` from release 1.6.0, if the others have their defaults."""
 _STATUS_DEFAULTS: Final = plain(tuple(Status._field_defaults[one] for one in Status._fields[_STATUS_FIELDS:]))
 
 _HEAD: Final = struct.Struct("<QB")
@@ -51,10 +50,7 @@ _INVALID: Final = (LookupError, TypeError, ValueError, AttributeError, Recursion
 
 def encode(ring_seq: int, message: LedgerMessage) -> bytes:
     """Encode a message. Receivers apply it only in the ring with this sequence number."""
-    fields = plain(message)
-    if (status := _status_in(type(message), fields))[_STATUS_FIELDS:] == _STATUS_DEFAULTS:
-        del status[_STATUS_FIELDS:]
-    body = json.dumps(fields, separators=(",", ":")).encode()
+    body = json.dumps(plain(message), separators=(",", ":")).encode()
     header = EXEC_HEADER.pack(ExecHeader(exec_id(SERVICE, FUNCTION), MESSAGE_SIZE + len(body)))
     return header + _HEAD.pack(ring_seq, _KINDS.index(type(message))) + body
 
@@ -146,8 +142,7 @@ class LedgerFile:
 
 def encode_file(charters: Charters, stop_ms: dict[int, int]) -> bytes:
     """Return the contents of the ledger file."""
-    version = PREVIOUS_FORMAT if charters == charters.for_previous_release() else FILE_FORMAT
-    contents = LedgerFile(version, *charters, tuple(sorted(stop_ms.items())))
+    contents = LedgerFile(FILE_FORMAT, *charters, tuple(sorted(stop_ms.items())))
     return json.dumps(plain(contents)).encode() + b"\n"
 
 
@@ -170,7 +165,7 @@ def decode_file(content: bytes, nodeid: int) -> tuple[Charters | None, dict[int,
                 # confirmed that its services need no lease, so the lease still applies.
                 unleased.discard(nodeid)
             return None, {one: typed(int, stop_ms) for one, stop_ms in times.items()}, tuple(sorted(unleased))
-        if saved["format"] not in (PREVIOUS_FORMAT, FILE_FORMAT):
+        if saved["format"] not in (2, FILE_FORMAT):
             raise ValueError(f"it has format {saved['format']}, and this release reads formats 1 to 3")
         file: LedgerFile = typed(LedgerFile, saved)
         _check(charters := Charters(file.charters, file.is_doubted))

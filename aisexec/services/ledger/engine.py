@@ -232,8 +232,7 @@ class Ledger(Service):
 
     def _read_wish(self) -> None:
         facts = self.facts
-        wish = settings.with_services(self._wish, facts.nodeid, facts.services)
-        facts.wish = wish.for_previous_release() if facts.ring.has_previous_release else wish
+        facts.wish = settings.with_services(self._wish, facts.nodeid, facts.services)
         if not self._has_charter:
             facts.memory = facts.memory._replace(charters=storage.doubted(facts.wish))
 
@@ -273,13 +272,10 @@ class Ledger(Service):
             self.fences.fencing.config.is_configured,
             facts.times[facts.nodeid],
             facts.services.has_failed_stop,
+            is_intact=facts.is_intact,
+            maintenance_ended=tuple(sorted(facts.services.maintenance_ended - facts.ring.members)),
+            knows_maintenance=facts.services.knows_maintenance,
         )
-        if not facts.ring.has_previous_release:
-            ended = tuple(sorted(facts.services.maintenance_ended - facts.ring.members))
-            knows = facts.services.knows_maintenance
-            status = status._replace(
-                is_intact=facts.is_intact, maintenance_ended=ended, knows_maintenance=knows
-            )
         if not (facts.ring.has_term and facts.memory.charters.is_changing):
             return status
         obeys = tuple(place for place, at in enumerate(self._obeyed_at()) if at <= self.context.now)
@@ -400,8 +396,7 @@ class Ledger(Service):
         if charters.each != facts.memory.charters.each:
             facts.restricted_at = self.context.now
         facts.memory, facts.are_charters_current = facts.memory._replace(charters=charters), True
-        # A coordinator of release 1.5.0 continues a doubted term with any member, which can lose a charter.
-        facts.is_intact = not charters.is_doubted or (facts.is_intact and not facts.ring.has_previous_release)
+        facts.is_intact = not charters.is_doubted or facts.is_intact
 
     def _on_confirm_off(self, message: ConfirmOff) -> None:
         facts, ring, (term, nodeid, is_running) = self.facts, self.facts.ring, message
@@ -455,9 +450,6 @@ class Ledger(Service):
         context, facts = self.context, self.facts
         if self._sent_status is not None:
             return True
-        if context.previous_release:  # it is not yet known in `sync_init`
-            facts.ring.has_previous_release = True
-            facts.memory = facts.memory._replace(charters=facts.memory.charters.for_previous_release())
         self._read_wish()
         memory = facts.memory._replace(kept_device_vote=facts.voted_since <= self._vote_needed_since)
         stopping_ms = ceil(1000 * max(0.0, self.clients_stop_at - context.now))

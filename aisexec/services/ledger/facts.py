@@ -128,7 +128,6 @@ class Status(NamedTuple):
 
     A charter is committed only once no member can still hold anything that it forbids.
     """
-    # Release 1.5.0 cannot read the remaining fields, so they keep their defaults while it is in the ring.
     is_intact: bool = False
     """See `Facts.is_intact`."""
     maintenance_ended: tuple[int, ...] = ()
@@ -224,8 +223,6 @@ class Ring:
     has_term: bool = False
     changes: int = 0
     """The number of times that the members have adopted a set of charters."""
-    has_previous_release: bool = False
-    """True if a member runs release 1.5.0. The ring then uses that release's more cautious rules."""
 
     @property
     def wishes(self) -> list[Charter]:
@@ -279,7 +276,7 @@ class Facts:
         if nodeid in statuses:
             return nodeid in statuses[nodeid].wish.unleased
         all_know = all(one.knows_maintenance for one in statuses.values())
-        if self.services.knows_maintenance and (all_know or self.ring.has_previous_release):
+        if self.services.knows_maintenance and all_know:
             return False
         ended = self.services.maintenance_ended.union(*(one.maintenance_ended for one in statuses.values()))
         return nodeid not in ended and any(nodeid in one.unleased for one in self.memory.charters.each)

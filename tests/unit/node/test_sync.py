@@ -270,11 +270,11 @@ def test_service_list_marks_aisexec_nodes_in_unused_entries() -> None:
     assert host.sync.aisexec_members == frozenset()
 
 
-def test_aisexec_node_without_the_protocol_level_runs_the_previous_release() -> None:
+def test_aisexec_node_at_protocol_level_3_runs_the_previous_release() -> None:
     host = FakeHost(0, 14)
     host.ring((1, 2, 3), (1,))
     build = SERVICE_BUILD.unpack(host.sent[0])
-    tail = 0, HAS_CHARTERS, 0, *AISEXEC_MARK
+    tail = 3, HAS_CHARTERS, 0, *AISEXEC_MARK
     old = build._replace(service_list=build.service_list[: -len(tail)] + tail)
     host.sync.deliver(1, host.sent[0])
     host.sync.deliver(2, SERVICE_BUILD.pack(old))
@@ -311,7 +311,7 @@ def test_change_in_the_middle_aborts_all_services_of_the_round() -> None:
     ("tail", "rounds"),
     [
         pytest.param((HAS_CHARTERS, 0, *AISEXEC_MARK), 4, id="aisexec"),
-        pytest.param((0, HAS_CHARTERS, 0, *AISEXEC_MARK), 4, id="1.5.0"),
+        pytest.param((3, HAS_CHARTERS, 0, *AISEXEC_MARK), 4, id="1.6.0"),
         pytest.param((0, 0, 0, 0), 13, id="corosync"),
     ],
 )

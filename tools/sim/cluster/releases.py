@@ -9,7 +9,13 @@ from unittest.mock import patch
 
 from aisexec.limits import SYNC_SERVICES_MAX
 from aisexec.services import registry
-from aisexec.services.base.messages import AISEXEC_MARK, EXEC_HEADER, SERVICE_BUILD, SyncMessage
+from aisexec.services.base.messages import (
+    AISEXEC_MARK,
+    EXEC_HEADER,
+    PREVIOUS_LEVEL,
+    SERVICE_BUILD,
+    SyncMessage,
+)
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.configuration.definitions.engine import Definitions
 from aisexec.services.configuration.reload import Reload
@@ -93,10 +99,14 @@ class CorosyncExecutive(WatchedExecutive):
 
 
 class PreviousExecutive(WatchedExecutive):
-    """An executive whose service list lacks the protocol level, as that of the previous release does.
+    """An executive whose service list has the protocol level of the previous release.
 
     It runs today's code. All members, this one included, find it in `Context.previous_release`.
     """
 
     def multicast_sync(self, message: bytes) -> bool:
-        return super().multicast_sync(without_words(message, range(LEVEL_AT, LEVEL_AT + 1)))
+        if EXEC_HEADER.unpack(message).id == SyncMessage.SERVICE_BUILD:
+            build = SERVICE_BUILD.unpack(message)
+            words = (*build.service_list[:LEVEL_AT], PREVIOUS_LEVEL, *build.service_list[LEVEL_AT + 1 :])
+            message = SERVICE_BUILD.pack(build._replace(service_list=words))
+        return super().multicast_sync(message)

@@ -63,13 +63,9 @@ def test_commit_waits_until_every_member_obeys():
 
 
 @pytest.mark.parametrize("stored", [0, 2])
-@pytest.mark.parametrize(
-    ("behind", "has_previous_release", "result"),
-    [([3], False, both(SLOW)), ([2, 3], False, None), ([3], True, None)],
-)
-def test_commit_waits_for_disks_that_cover(stored, behind, has_previous_release, result):
+@pytest.mark.parametrize(("behind", "result"), [([3], both(SLOW)), ([2, 3], None)])
+def test_commit_waits_for_disks_that_cover(stored, behind, result):
     facts = added(THREE, SLOW, {1, 2, 3})
-    facts.ring.has_previous_release = has_previous_release
     for nodeid in behind:
         facts.ring.statuses[nodeid] = facts.ring.statuses[nodeid]._replace(stored=stored)
     assert change(facts) == result
@@ -82,12 +78,10 @@ def test_fence_exempts_a_node_only_if_all_members_files_do():
     assert [charter.fenced_for(nodeid) for nodeid in (1, 2, 3)] == [*[Use.LOCKS | Use.SERVICES] * 2, Use.NONE]
 
 
-def test_ring_with_the_previous_release_gets_a_charter_that_it_can_read():
+def test_charter_records_a_removed_node_that_is_proven_off():
     two = replace(THREE, voters=voters(2), requires_fence=True, scope=FenceScope(True, hosts=(1,)))
     facts = in_term(witness(THREE, absent(3).with_proof(Use.ALL)), {1, 2}, two)
     assert change(facts) == both(THREE, replace(two, removed=(3,)))
-    facts.ring.has_previous_release = True
-    assert change(facts) == both(THREE, replace(two, scope=FenceScope()))
 
 
 @pytest.mark.parametrize(("released", "result"), [(Use.ALL, both(SLOW)), (Use.LOCKS | Use.SERVICES, None)])

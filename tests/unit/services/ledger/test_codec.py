@@ -67,10 +67,11 @@ def test_unknown_type_or_body_is_an_anomaly(rest):
         codec.decode(bytes(codec.MESSAGE_SIZE - 1) + rest)
 
 
-def test_file_of_format_2_opens_and_is_written_unchanged():
-    charters = CHANGING.for_previous_release()
+def test_file_of_format_2_opens():
+    charters = CHANGING._replace(each=()).with_charters(
+        replace(charter, scope=FenceScope(), removed=()) for charter in CHANGING.each
+    )
     assert codec.decode_file(FORMAT_2, 1) == (charters, {2: 5000}, ())
-    assert codec.encode_file(charters, {2: 5000}) == FORMAT_2
 
 
 @pytest.mark.parametrize(
@@ -92,22 +93,17 @@ def test_file_of_a_later_format_is_refused_with_the_reason():
         codec.decode_file(FORMAT_2.replace(b'"format": 2', b'"format": 4'), 1)
 
 
-@pytest.mark.parametrize(
-    ("more", "version"), [({}, 2), ({"removed": (4,)}, 3), ({"scope": FenceScope(True, (1, 2), (1,))}, 3)]
-)
-def test_file_has_the_oldest_format_that_holds_its_charters(more, version):
+@pytest.mark.parametrize("more", [{}, {"removed": (4,)}, {"scope": FenceScope(True, (1, 2), (1,))}])
+def test_file_has_the_format_that_the_previous_release_reads(more):
     charters = both(replace(THREE, **more))
     content = codec.encode_file(charters, {})
-    assert (json.loads(content)["format"], codec.decode_file(content, 1)[0]) == (version, charters)
+    assert (json.loads(content)["format"], codec.decode_file(content, 1)[0]) == (3, charters)
 
 
-@pytest.mark.parametrize(
-    ("more", "fields"), [({}, 7), ({"is_intact": True}, 10), ({"maintenance_ended": (3,)}, 10)]
-)
-def test_status_has_the_seven_fields_of_the_previous_release_unless_it_needs_more(more, fields):
-    data = codec.encode(8, Status(THREE, **more))
-    assert len(json.loads(data[codec.MESSAGE_SIZE :])) == fields
-    assert codec.decode(data) == (8, Status(THREE, **more))
+def test_status_of_the_previous_release_may_have_only_seven_fields():
+    data = codec.encode(8, Status(THREE))
+    head, fields = data[: codec.MESSAGE_SIZE], json.loads(data[codec.MESSAGE_SIZE :])
+    assert codec.decode(head + json.dumps(fields[:7]).encode()) == (8, Status(THREE))
 
 
 @pytest.mark.parametrize("content", [LEASED, FORMAT_2], ids=["1", "2"])
