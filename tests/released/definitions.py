@@ -11,14 +11,8 @@ from aisexec.config.amf.grammar import parse
 from aisexec.config.amf.load import build_cluster
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
+from aisexec.config.types.canonical import key_of
 from aisexec.services.configuration.definitions.document import document_of
-
-try:
-    from aisexec.config.types.canonical import key_of
-except ImportError:  # release 1.5.0
-
-    def key_of(component):
-        return component.key
 
 
 def cluster_of(text):
