@@ -19,7 +19,7 @@ from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.container_runtime import Runtime
 from tests.harness.node import AisexecNode
-from tests.harness.released import BUILD_TIMEOUT, REFUSED, released
+from tests.harness.released import BUILD_TIMEOUT, OLD_GUARD, released
 from tests.harness.wait import wait_until
 
 TIMEOUT = 60.0
@@ -123,7 +123,7 @@ def test_command_that_fails_when_nothing_runs_stops_a_stray_and_allows_a_restart
 @pytest.mark.parametrize("token", [4000])
 def test_guard_of_release_140_learns_the_stop_command_in_an_upgrade(env: Containers) -> None:
     for node in env.nodes.values():
-        cast(AisexecNode, node).install(released(REFUSED))
+        cast(AisexecNode, node).install(released(OLD_GUARD))
     env.start()
     env.runtime.stop_time = 4.0
     for node in env.nodes.values():

@@ -250,7 +250,7 @@ def test_rolling_upgrade_keeps_services_locks_and_durable_state(
         workers[nodeid] = Worker(cluster[nodeid], jobs, incarnation)
         assert not jobs.wrong
         assert serves_work_queue(cluster[nodeid])
-        assert protocol_level(cluster[nodeid]) == (3 if nodeid == 3 else 2)
+        assert protocol_level(cluster[nodeid]) == (4 if nodeid == 3 else 3)
     check_total_order(cluster)
     check_checkpoint(cluster, b"end")
     for worker in workers.values():
@@ -345,23 +345,14 @@ def test_free_locks_are_granted_while_an_old_node_is_stopped(new_cluster: NewClu
 
 
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
-def test_delays_of_jobs_need_all_nodes_upgraded_and_outlast_an_old_node(new_cluster: NewCluster) -> None:
+def test_delays_of_jobs_work_beside_the_previous_release(new_cluster: NewCluster) -> None:
     totem, quorum = {"token": RESTART_TOKEN}, {"provider": "corosync_votequorum"}
     cluster = new_cluster("aaa", Settings("knet", totem, quorum, checkout=released()))
     cast(AisexecNode, cluster[2]).install(None)
     cluster.start()
     for nodeid in (1, 2):
         with inside(cluster[nodeid]), msg.Handle(retry_for=TIMEOUT) as service:
-            jobs = service.work_queue("jobs")
-            jobs.put(b"plain")
-            job = jobs.get(TIMEOUT)
-            calls = [partial(jobs.put, b"", delay=1), partial(job.nack, delay=1), job.extend, jobs.requeue]
-            for call in (*calls, job.keep().__enter__, partial(service.work_queue, "jobs", backoff=1)):
-                with pytest.raises(errors.NotSupportedError, match="on all nodes"):
-                    call()
-            job.nack()
-    for nodeid in (1, 3):
-        upgrade_node(cluster, nodeid)
+            service.work_queue("jobs").put(b"plain", delay=0.1)
     with inside(cluster[2]), msg.Handle(retry_for=TIMEOUT) as service:
         jobs = service.work_queue("jobs", prefetch=2, ack_timeout=None)
         held = [jobs.get(TIMEOUT), jobs.get(TIMEOUT)]
@@ -370,7 +361,6 @@ def test_delays_of_jobs_need_all_nodes_upgraded_and_outlast_an_old_node(new_clus
         cluster[1].wait()
         cluster.wait_formed((2, 3))
         held[1].nack(delay=2)
-        cast(AisexecNode, cluster[1]).install(released())
         cluster.start()
         with inside(cluster[1]), msg.Handle(retry_for=TIMEOUT) as old:
             old.work_queue("jobs").put(b"from the old node")
@@ -401,7 +391,7 @@ def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster, commi
     cluster[3].launch()
     assert cluster[3].wait() != 0
     assert "this node is too old to join aisexec" in cluster[3].log.text()
-    cluster[1].log.wait_for(r"Node 3 runs an aisexec older than 1\.5\.0", TIMEOUT)
+    cluster[1].log.wait_for(r"Node 3 runs an aisexec older than 1\.6\.0", TIMEOUT)
     cluster.wait_formed((1, 2))
     check_old_program(cluster[1], old)
 
@@ -412,14 +402,14 @@ def test_new_node_exits_and_leaves_an_outdated_cluster_running(new_cluster: NewC
     cluster = mixed_cluster(new_cluster, released(commit), [1, 2])
     cluster[3].launch()
     assert cluster[3].wait() == ExitCode.INIT_SERVICES
-    assert "upgrade through 1.5.0, or with all nodes stopped" in cluster[3].log.text()
+    assert "upgrade through 1.6.0, or with all nodes stopped" in cluster[3].log.text()
     cluster.wait_formed((1, 2))
     with inside(cluster[1]), lck.Handle(retry_for=TIMEOUT) as locks, locks.exclusive("l", TIMEOUT) as lock:
         assert lock.number > 0
 
 
 def outdated_cluster(new_cluster: NewCluster, notes: Path) -> Cluster:
-    """Start three nodes of release 1.4.0, with a service, a durable checkpoint and a key."""
+    """Start three nodes of release 1.5.0, with a service, a durable checkpoint and a key."""
     totem, quorum = {"token": RESTART_TOKEN, "token_coefficient": 0}, {"provider": "corosync_votequorum"}
     cluster = new_cluster("aaa", Settings("knet", totem, quorum, checkout=released(REFUSED)))
     start_with_service(cluster, notes)
@@ -464,7 +454,7 @@ def test_outdated_cluster_upgrades_with_all_nodes_stopped(new_cluster: NewCluste
 def test_outdated_cluster_upgrades_through_the_previous_release(
     new_cluster: NewCluster, tmp_path: Path
 ) -> None:
-    """The service keeps running under the guard of release 1.4.0."""
+    """The service keeps running under the guard of release 1.5.0."""
     checkouts = released(PREVIOUS), None
     cluster = outdated_cluster(new_cluster, notes := tmp_path / "notes")
     for checkout, node in itertools.product(checkouts, cluster.nodes.values()):

@@ -214,7 +214,7 @@ def test_rolling_upgrade_causes_no_outage(old: Old) -> None:
 def test_rolling_downgrade_keeps_the_resource_running(old: Old) -> None:
     page = Page("upgrading", old.site)
     for name in NAMES:
-        old.site.machines[name].run("cp /root/old/aisexec_*.deb /root/aisexec_1.5.0_amd64.deb")
+        old.site.machines[name].run(f"cp /root/old/aisexec_*.deb /root/aisexec_{OLDEST_PEER}_amd64.deb")
         replace(page, name, "apt-get install --allow-downgrades")
         assert OLDEST_PEER in page.type("aisexec -v", name)
     old.check_resource()

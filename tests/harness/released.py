@@ -20,6 +20,9 @@ from tests.harness.node import ROOT
 FIRST = "d3b7395"
 """Release 0.1.0."""
 
+OLD_GUARD = "394ec47f"
+"""Release 1.4.0, whose guard can still be running after several upgrades."""
+
 REFUSED = "1278ca87"
 """Release 1.5.0, the newest one that cannot share a ring with this one."""
 

@@ -27,12 +27,10 @@ def text_of(lines):
     return "service db {\n" + "\n".join(lines) + "\n}\n"
 
 
-def running(lines, *, previous=""):
+def running(lines):
     cluster = make()
     for node in cluster.nodes.values():
         write(node, text_of(lines))
-    if previous:
-        cluster.node(previous).is_previous_release = True
     cluster.start()
     cluster.pass_time(6)
     (cluster.active,) = cluster.health().services[0].active
@@ -145,13 +143,6 @@ def test_reload_gives_the_guard_the_new_parameters():
     cluster = running(STACK)
     change(cluster, RELOADED)
     assert stop_commands(cluster)[0].env[RELOADABLE] == "2"
-
-
-def test_all_steps_restart_while_a_member_runs_the_previous_release():
-    cluster = running([UNIT, WEB], previous="gamma")
-    action, reason = change(cluster, [UNIT, WEB, "stop = 5s"])
-    assert (action, events(cluster)) == (Action.RESTART, "-web -cache +cache +web")
-    assert reason == "restarts cache, web (all steps restart until every node is upgraded)"
 
 
 def test_change_waits_for_the_end_of_maintenance():

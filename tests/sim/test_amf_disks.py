@@ -6,9 +6,6 @@ import pytest
 
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
-from aisexec.services.failover.amf import codec
-from aisexec.services.failover.amf.cluster.disks import ExclusiveDisks
-from aisexec.services.failover.amf.messages import DisksFree
 from aisexec_ipc.health import Health, Release
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
@@ -293,27 +290,6 @@ def test_replica_runs_but_is_not_promoted_while_its_mount_waits():
     assert not any(one.unit.agent.promoted for one in runners)
     confirm_off(cluster, old, at=others[0])
     assert cluster.wait(lambda: cluster.running("files", "mount"), 5)
-
-
-def test_member_that_knows_nothing_of_disks_has_the_same_table(monkeypatch):
-    """Delta acts as release 1.5.0, for which the report is `Continue` and no unit is held back."""
-    for name in ("update", "on_free"):
-        act = getattr(ExclusiveDisks, name)
-
-        def unless_old(self, *arguments, act=act, **more):
-            return None if self._status.nodeid == 4 else act(self, *arguments, **more)
-
-        monkeypatch.setattr(ExclusiveDisks, name, unless_old)
-    cluster, sent = started(nodes=5), []
-    encode = codec._ENCODERS[DisksFree]
-    monkeypatch.setitem(codec._ENCODERS, DisksFree, lambda one: sent.append(one) or encode(one))
-    cluster.node("epsilon").power_off()
-    cluster.pass_time(10)
-    cluster.node("alpha").power_off()
-    assert waits(cluster)
-    tables = [list(codec.snapshot(cluster.engine(name).table)) for name in NAMES[1:4]]
-    assert sent
-    assert tables[0] == tables[1] == tables[2]
 
 
 def test_mount_under_an_old_guard_degrades_the_status_on_all_nodes():

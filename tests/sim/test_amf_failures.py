@@ -165,14 +165,3 @@ def test_failing_replica_is_restarted_if_no_node_is_free():
         cluster.node("beta").guard.kill("db")
     cluster.pass_time(ROUND)
     assert (len(cluster.running("db", "replica")), failures(cluster)) == (3, {"beta": 3})
-
-
-def test_restart_windows_apply_while_a_member_runs_the_previous_release():
-    cluster = Failover(web(), settings=CALM)
-    cluster.node("gamma").is_previous_release = True
-    assert cluster.start().runs("web", "alpha", within=60)
-    assert crash(cluster, 5) == ["alpha"] * 5
-    assert failures(cluster) == {}
-    cluster.node("gamma").is_previous_release = False
-    cluster.node("gamma").guard.restart("upgrade")
-    assert crash(cluster, 4) == ["alpha", "alpha", "alpha", "beta"]

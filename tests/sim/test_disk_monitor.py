@@ -5,7 +5,6 @@ import pytest
 from aisexec.services.base.machine import Writes
 from aisexec.services.base.service import AnomalyError
 from aisexec.services.disk import messages
-from aisexec.services.disk.engine import DiskMonitor
 from aisexec.services.disk.faults import HANG_CHECKS, Fault, FaultDetector, Kind
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.ledger.storage import LEDGER_FILE
@@ -93,20 +92,6 @@ def test_report_reaches_a_node_that_joins_and_ends_when_its_sender_leaves():
     run = Run(START + "15 crash 1\n20 start 1\n30 crash 3\n", "fill", 5, 45, (18, 25, 40))
     assert [run.seen_by(time) for time in run.health] == [[2, 3], [1, 2, 3], []]
     assert len(run.lines) == 1
-
-
-@pytest.mark.tier("ci")
-def test_previous_release_gets_no_report(monkeypatch):
-    received, on_report = [], DiskMonitor._on_report
-
-    def note(self, sender, data):
-        received.append(self.context.previous_release)
-        on_report(self, sender, data)
-
-    monkeypatch.setattr(DiskMonitor, "_on_report", note)
-    upgrade = "20 leave 1\n22 release 1 current\n23 start 1\n"
-    run = Run("0 release 1 previous\n" + START + upgrade, "fill", 5, 45, (18, 30))
-    assert (run.seen_by(18), run.seen_by(30), set(received)) == ([3], [1, 2, 3], {frozenset()})
 
 
 @pytest.mark.tier("ci")

@@ -220,23 +220,6 @@ def test_file_of_release_1_5_0_opens_whole_and_stays_as_it_is():
     assert cluster.node("alpha").disk.load("amf_history") == content
 
 
-def test_previous_release_gets_no_message_and_catches_up_after_its_upgrade(monkeypatch):
-    received, on_report = [], History._on_report
-    monkeypatch.setattr(History, "_on_report", lambda *given: (received.append(given), on_report(*given)))
-    cluster = Failover(WEB)
-    gamma = cluster.node("gamma")
-    gamma.is_previous_release = True
-    cluster.start().pass_time(SHARED)
-    assert not received
-    gamma.leave()
-    cluster.pass_time(1)
-    gamma.is_previous_release = False
-    gamma.start()
-    cluster.pass_time(SHARED + 1)
-    actions = texts(cluster, EventKind.ACTION, at="gamma")
-    assert "alpha: start of step program succeeded after 0.0 s" in actions
-
-
 def test_flood_of_failures_is_bounded_and_displaces_nothing_else(commands, monkeypatch):
     cluster = started(WEB.replace("}", "check = /bin/ask\n every = 100ms\n fall = 1000\n}"), 2)
     calls, seconds = [], 23

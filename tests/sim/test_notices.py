@@ -20,8 +20,6 @@ from aisexec_ipc.health import Health, NoticeKind
 from aisexec_ipc.layouts.msg import MsgAttributes
 from aisexec_ipc.state_keys import CATCHING_UP_KEY, COPYING, LOADING
 from aisexec_ipc.steps import Act
-from aisexec_tools.sim.cluster.run import Simulation
-from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import NAMES
 from tests.sim.test_alerts import sent, started
 
@@ -181,16 +179,6 @@ def test_notices_neither_cause_nor_delay_a_failover(sizes):
         return cluster.now - began
 
     assert failover_time(False) == pytest.approx(failover_time(True), abs=0.25)
-
-
-@pytest.mark.tier("ci")
-def test_previous_release_gets_no_report(monkeypatch, sizes):
-    received = []
-    monkeypatch.setattr(Notices, "_on_report", lambda one, *_: received.append(one.context.previous_release))
-    sizes["keys"] = kv.KEYS_MAX
-    head = "seed 1\nnodes 1 2\nquorum provider=1\nheal 15\n0 release 1 previous\n0 start 1\n0 start 2\n"
-    assert not Simulation(parse(head + "5 leave 1\n7 release 1 current\n8 start 1\n"), trace=False).run().what
-    assert set(received) == {frozenset()}
 
 
 def test_journal_that_may_still_grow_counts_against_the_free_space():

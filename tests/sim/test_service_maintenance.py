@@ -175,22 +175,9 @@ def test_replicas_are_not_checked_but_a_standby_is_promoted_if_the_primary_is_lo
     assert cluster.wait(lambda: any(units[n].node in others for n in table.actives(0)), 120)
 
 
-def test_state_file_keeps_the_service_out_of_the_list_that_1_5_0_takes_for_nodes():
+def test_state_file_keeps_the_service_out_of_the_list_of_nodes():
     saved = json.loads(pack_admin_state(maintained().engine().table))
     assert (saved["maintenance"], saved["maintained"]) == ([], ["safSg=web,safApp=web"])
-
-
-def test_member_of_the_previous_release_ends_it_and_prevents_it():
-    cluster = maintained()
-    gamma = cluster.node("gamma")
-    gamma.leave()
-    cluster.settle([1, 2])
-    gamma.is_previous_release = True
-    gamma.start()
-    cluster.settle([1, 2, 3])
-    cluster.pass_time(1)
-    assert not any(cluster.engine(name).table.maintained for name in ("alpha", "beta", "gamma"))
-    assert "needs release 1.6.0" in cluster.order(Operation.MAINTENANCE_ON, "web")
 
 
 def test_command_that_is_invalid_when_it_is_delivered_is_not_acknowledged(monkeypatch):

@@ -7,24 +7,14 @@ import time
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
-from libais.amf_admin import Entity, Event, EventKind, Handle
-from libais.errors import InvalidParamError
+from libais.amf_admin import Event, Handle
 
 HISTORY_HEAD: Final = ("TIME", "SERVICE", "NODE", "WHAT")
-
-_KINDS: Final = {Entity.NODE: EventKind.NODE}
 
 
 def read_history(amf: Handle, entities: Sequence[str]) -> list[Event]:
     """Return the events that concern any of the entities, oldest first. The name "" stands for all."""
-    try:
-        found = [event for name in entities for event in amf.full_history(name)]
-    except InvalidParamError:  # the package has been upgraded, but the daemon of release 1.5.0 still runs
-        found = [
-            Event(row.since / 1e9, _KINDS.get(row.entity, EventKind.STATE), row.label, row.of, row.note)
-            for name in entities
-            for row in reversed(amf.history(name))
-        ]
+    found = [event for name in entities for event in amf.full_history(name)]
     return sorted(dict.fromkeys(found), key=lambda event: event.time)
 
 

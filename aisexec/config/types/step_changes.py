@@ -27,20 +27,16 @@ class StepChanges(NamedTuple):
     """The old definitions of the other steps."""
 
 
-def step_changes(old: Steps, new: Steps, reloadable: Mapping[str, Set[str]], *, by_step: bool) -> StepChanges:
+def step_changes(old: Steps, new: Steps, reloadable: Mapping[str, Set[str]]) -> StepChanges:
     """Keep the steps above the first one that is new, has changed, or has lost a step above it.
 
-    `reloadable` has the variables that each agent can reload, by step name. `by_step` is False while a member
-    runs release 1.5.0, which restarts all steps unless only checks have changed.
+    `reloadable` has the variables that each agent can reload, by step name.
     """
-    if by_step:
-        kept = _unaffected(old, new, reloadable)
-        # The CSIs of an SA-aware unit belong together, and do not follow the order of its components.
-        is_whole = any(one.aware or one.kind is Kind.EXTERNAL for one in (*old, *new))
-        if is_whole and not len(old) == len(kept) == len(new):
-            kept = []
-    else:
-        kept = list(new) if [one.setup for one in old] == [one.setup for one in new] else []
+    kept = _unaffected(old, new, reloadable)
+    # The CSIs of an SA-aware unit belong together, and do not follow the order of its components.
+    is_whole = any(one.aware or one.kind is Kind.EXTERNAL for one in (*old, *new))
+    if is_whole and not len(old) == len(kept) == len(new):
+        kept = []
     by_name = {one.name: one for one in kept}
     return StepChanges(by_name, [one for one in old if one.name not in by_name])
 

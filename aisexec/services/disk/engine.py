@@ -75,7 +75,7 @@ class DiskMonitor(Service):
     def _send(self) -> None:
         """Multicast this node's fault if the members need it. If there is no room, the next check does."""
         context = self.context
-        if self._has_news and self._is_synchronised and not context.previous_release:
+        if self._has_news and self._is_synchronised:
             self._has_news = not context.multicast([messages.encode(self.faults.get(context.nodeid))])
 
     def messages(self) -> Mapping[int, Message]:
@@ -93,7 +93,5 @@ class DiskMonitor(Service):
     def on_synchronised(self) -> None:
         context = self.context
         self._is_synchronised = True
-        if context.previous_release:  # no member can withdraw its report in such a ring
-            self.faults = {one: fault for one, fault in self.faults.items() if one == context.nodeid}
         self._has_news |= context.nodeid in self.faults
         self._send()

@@ -46,7 +46,7 @@ FILE_OF_FORMAT_1: Final = "amf_history"
 
 
 class History(Service):
-    """Sends nothing while nothing happens, and nothing while a member runs release 1.5.0."""
+    """Sends nothing while nothing happens."""
 
     id: ClassVar[int] = 28
     name: ClassVar[str] = "aisexec history"
@@ -149,7 +149,7 @@ class History(Service):
     @property
     def _may_send(self) -> bool:
         context = self.context
-        return self._is_synchronised and len(context.aisexec_members) > 1 and not context.previous_release
+        return self._is_synchronised and len(context.aisexec_members) > 1
 
     def _send_soon(self) -> None:
         if self._is_leaving:  # the last stops have to precede the message after which the daemon exits
@@ -219,8 +219,6 @@ class History(Service):
 
     def on_synchronised(self) -> None:
         self._is_synchronised = True
-        if self.context.previous_release:  # no member can report the end of an action in such a ring
-            self.running = {self.context.nodeid: self._own_running}
         if self._has_newcomers:
             self._backlog = dict.fromkeys(self.store.entries)
             self._sent_running = () if self._sent_running == () else None

@@ -71,7 +71,7 @@ class NodeEvents:
     @property
     def _is_recorder(self) -> bool:
         context = self._context
-        able = self._companions & (context.aisexec_members - context.previous_release)
+        able = self._companions & context.aisexec_members
         return context.nodeid == min(able | {context.nodeid})
 
     def _named(self, nodes: Iterable[int]) -> str:

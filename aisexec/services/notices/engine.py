@@ -112,7 +112,7 @@ class Notices(Service):
     def _send(self) -> None:
         """Multicast this node's findings if the members lack them. Without room, a later check does."""
         context, own = self.context, self._own
-        is_due = own != self._sent and self._is_synchronised and not context.previous_release
+        is_due = own != self._sent and self._is_synchronised
         if is_due and context.multicast([messages.encode(own)]):
             self._sent = own
 
@@ -121,7 +121,7 @@ class Notices(Service):
 
     def _on_report(self, sender: int, data: bytes) -> None:
         context = self.context
-        if sender != context.nodeid and sender in context.members and not context.previous_release:
+        if sender != context.nodeid and sender in context.members:
             self._reports[sender] = messages.decode(data)
 
     def on_configuration(self, change: Configuration) -> None:
@@ -133,6 +133,4 @@ class Notices(Service):
 
     def on_synchronised(self) -> None:
         self._is_synchronised = True
-        if self.context.previous_release:  # no member can withdraw its report in such a ring
-            self._reports.clear()
         self._send()

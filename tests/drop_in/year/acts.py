@@ -78,13 +78,8 @@ ACTS = (
     Act(events.upgrade, NO_PAUSE),
 )  # fmt: skip
 
-FROM_PREVIOUS_RELEASE = (
-    Act(events.upgrade, NO_PAUSE),
-    Act(events.replace_the_guards, PLANNED, LEFT),
-    ACTS[0],
-    Act(commands.adopt_the_shipped_recipe, PLANNED, by_root("config apply"), ("config apply",)),
-)
-"""The first acts of a year that begins with the previous release, and with the scripts of its page."""
+FROM_PREVIOUS_RELEASE = (Act(events.upgrade, NO_PAUSE), ACTS[0])
+"""The first acts of a year that begins with the previous release."""
 
 NOT_DRAWN = {
     "init": "Every year begins with it.",

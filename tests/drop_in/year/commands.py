@@ -84,12 +84,6 @@ def change_a_parameter(cluster: Cluster, random: Random) -> None:
     _wait_for_restart(cluster, before)
 
 
-def adopt_the_shipped_recipe(cluster: Cluster, random: Random) -> None:
-    before = {name: cluster.postmaster(name) for name in PAIR}
-    cluster.apply(random.choice(PAIR), "amf.conf", Recipe(cluster.directory).amf_conf)
-    _wait_for_restart(cluster, before)
-
-
 def _wait_for_restart(cluster: Cluster, before: dict[str, str]) -> None:
     """`config apply` returns before the restart, so the cluster may still be healthy from before."""
     cluster.wait(lambda: all(cluster.postmaster(name) != before[name] for name in PAIR), "db restarts")

@@ -105,10 +105,3 @@ def upgrade(cluster: Cluster, random: Random) -> str:
 
 def _has_joined(cluster: Cluster, name: str) -> bool:
     return cluster.servers[name].call("corosync-quorumtool -s | grep -q 'Nodes: *2'")[0] == 0
-
-
-def replace_the_guards(cluster: Cluster, random: Random) -> None:
-    """Follow upgrading.md after an upgrade from 1.5.0."""
-    for name in random.sample(PAIR, 2):
-        cluster.run(name, "systemctl stop corosync; systemctl start corosync")
-        cluster.wait_until_healthy()

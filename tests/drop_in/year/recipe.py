@@ -14,8 +14,6 @@ ADDRESS = "192.0.2.11"
 PROGRAMS = "/usr/lib/postgresql/15/bin"
 AS_POSTGRES = "setpriv --reuid=postgres --regid=postgres --init-groups env -C /"
 PASSWORD = "secret"
-COPIED_SCRIPTS = ("/etc/corosync/follow-primary", "/etc/corosync/pg_ctl")
-"""Where readers of the 1.5.0 page have saved its scripts."""
 
 
 class Recipe:
@@ -35,10 +33,6 @@ class Recipe:
     def prepare(self, machine: DebianMachine) -> None:
         """Do what the page asks for on all nodes."""
         machine.run("systemctl disable --now postgresql; install -d -o postgres -g postgres /srv/pg")
-        scripts = [text for text in self._blocks if text.startswith("#!/bin/sh")]
-        for path, text in zip(COPIED_SCRIPTS, scripts, strict=False):
-            machine.path(path).write_text(text)
-            machine.path(path).chmod(0o755)
         machine.path("/root/pgpass").write_text(self._block(":PASSWORD").replace("PASSWORD", PASSWORD))
         machine.run("install -m 600 -o postgres /root/pgpass /var/lib/postgresql/.pgpass")
 

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-
-from aisexec_tools.amf.history import event_json, history_table, read_history
-from libais.amf_admin import Entity, Event, EventKind, Row
-from libais.errors import CsError, from_code
+from aisexec_tools.amf.history import event_json, history_table
+from libais.amf_admin import Event, EventKind
 
 
 def test_repeated_failovers_are_all_listed():
@@ -24,12 +21,3 @@ def test_command_names_its_user():
 def test_output_cannot_control_the_terminal():
     (row,) = history_table([Event(1, EventKind.ACTION, "db", "alpha", "failed: \x1b[2J\nx")])
     assert row[3] == "failed: \\x1b[2J\\nx"
-
-
-def test_daemon_of_the_previous_release_is_asked_for_its_rows():
-    def refuse(name):
-        raise from_code(CsError.INVALID_PARAM, "full_history")
-
-    rows = [Row(Entity.INSTANCE, "", "db", "alpha", "active", since=2 * 10**9)]
-    amf = SimpleNamespace(full_history=refuse, history=lambda name: rows)
-    assert read_history(amf, [""]) == [Event(2.0, EventKind.STATE, "db", "alpha", "active")]

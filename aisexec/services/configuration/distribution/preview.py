@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import NamedTuple
 
 from aisexec.config.types.agent_metadata import reloadable_variables
 from aisexec.config.types.cluster import Cluster, Component, Group, Kind
@@ -17,15 +16,11 @@ from aisexec_ipc.votes import TieBreaker, is_two_node, votes_needed
 Effect = tuple[Action, str]
 """An action and its reason."""
 
-
-class Rules(NamedTuple):
-    """What decides, apart from the two files, which steps restart. See `step_changes`."""
-
-    agent_metadata: Mapping[str, str]
-    by_step: bool
+Agents = Mapping[str, str]
+"""The metadata of OCF agents, which says what each can reload, by the agent's path."""
 
 
-def service_changes(old: Cluster, new: Cluster, rules: Rules) -> list[ServiceChange]:
+def service_changes(old: Cluster, new: Cluster, agents: Agents) -> list[ServiceChange]:
     """Return what happens to each service that differs, or that depends on one that restarts."""
     before = {group.name: group for group in old.groups if group.enabled}
     after = {group.name: group for group in new.groups if group.enabled}
@@ -36,7 +31,7 @@ def service_changes(old: Cluster, new: Cluster, rules: Rules) -> list[ServiceCha
             effect = Action.STOP, "it is disabled" if name in defined else "it is removed"
         elif name not in before:
             effect = Action.START, "it may run on " + ", ".join(_hosts(new, group).values())
-        elif (difference := _difference(old, before[name], new, group, rules)) is not None:
+        elif (difference := _difference(old, before[name], new, group, agents)) is not None:
             effect = difference
         else:
             continue
@@ -52,9 +47,10 @@ def service_changes(old: Cluster, new: Cluster, rules: Rules) -> list[ServiceCha
     return list(found.values())
 
 
-def _difference(old: Cluster, was: Group, new: Cluster, now: Group, rules: Rules) -> Effect | None:
+def _difference(old: Cluster, was: Group, new: Cluster, now: Group, agents: Agents) -> Effect | None:
     before, after = _steps(old, was), _steps(new, now)
-    effects = [_step_effect(before[n], after[n], rules) for n in after if before.get(n, after[n]) != after[n]]
+    changed = (nodeid for nodeid in after if before.get(nodeid, after[nodeid]) != after[nodeid])
+    effects = [_step_effect(before[nodeid], after[nodeid], agents) for nodeid in changed]
     effects += _placement_effect(old, was, new, now)
     if _limits(was) != _limits(now):
         effects.append((Action.UPDATE, "its limits change"))
@@ -65,15 +61,15 @@ def _difference(old: Cluster, was: Group, new: Cluster, now: Group, rules: Rules
     return action, "; ".join(dict.fromkeys(reason for _, reason in effects))
 
 
-def _step_effect(old: Steps, new: Steps, rules: Rules) -> Effect:
+def _step_effect(old: Steps, new: Steps, agents: Agents) -> Effect:
     """Name the steps that stop, restart, start and reload on a node that runs all of them."""
     reloadable = {
-        one.name: reloadable_variables(rules.agent_metadata.get(one.instantiate[0], ""))
+        one.name: reloadable_variables(agents.get(one.instantiate[0], ""))
         for one in old
         if one.kind is Kind.AGENT
     }
     matched = with_running_names(new, old)
-    kept, stopped = step_changes(old, matched, reloadable, by_step=rules.by_step)
+    kept, stopped = step_changes(old, matched, reloadable)
     before = {one.name: one for one in old}
     gone = [one for one in stopped if all(one.name != other.name for other in matched)]
     steps = {"stops": gone, "restarts": [], "starts": [], "reloads": [], "keeps": []}
@@ -83,8 +79,6 @@ def _step_effect(old: Steps, new: Steps, rules: Rules) -> Effect:
         else:
             steps["restarts" if one.name in before else "starts"].append(shown)
     reason = "; ".join(f"{verb} {', '.join(map(_label, some))}" for verb, some in steps.items() if some)
-    if stopped and not rules.by_step:
-        reason += " (all steps restart until every node is upgraded)"
     return Action.RESTART if stopped else Action.RELOAD if steps["reloads"] else Action.UPDATE, reason
 
 

@@ -128,8 +128,7 @@ class Round:
         if absent and preview.locks_out_absent_nodes(old, new.options):
             cause = "The key or config_version changes"
             warnings, absent = (f"{cause}, so copy the files to {', '.join(absent)} by hand.",), ()
-        rules = preview.Rules(self._agent_metadata, by_step=not context.previous_release)
-        services = tuple(preview.service_changes(old.amf, new.options.amf, rules))
+        services = tuple(preview.service_changes(old.amf, new.options.amf, self._agent_metadata))
         self._outcome = self._outcome._replace(services=services, warnings=warnings, absent=absent)
 
     def _commit(self) -> None:

@@ -25,7 +25,6 @@ from aisexec.services.failover.alerts.limits import (
     TICK,
 )
 from aisexec.services.failover.alerts.messages import SERVICE, Complete, Entry, Event, Pending, Reported
-from aisexec.services.failover.alerts.notices import NOTICE_EVENTS
 from aisexec.services.failover.alerts.observer import NODE, Observer
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.engine import Amf
@@ -201,13 +200,9 @@ class Alerts(Service):
             self._send(entry)
 
     def _send(self, *entries: Entry) -> None:
-        self._unsent += filter(self._can_all_decode, entries)
+        self._unsent += entries
         if self._pause is None:
             self._pause = self.context.call_later(0.0, self._flush)
-
-    def _can_all_decode(self, entry: Entry) -> bool:
-        is_new = isinstance(entry, Pending) and entry.event.kind in NOTICE_EVENTS
-        return not (is_new and self.context.previous_release)
 
     def _flush(self) -> None:
         entries = [self._unsent.popleft() for _ in range(min(len(self._unsent), ENTRIES_PER_MESSAGE))]

@@ -24,13 +24,6 @@ _EVENTS: Final = {
     NoticeKind.CERTIFICATE_EXPIRING: (CERTIFICATES, EventKind.CERTIFICATE_EXPIRING),
 }
 
-NOTICE_EVENTS: Final = frozenset(
-    {EventKind.STORE_RECOVERED, EventKind.QUEUE_RECOVERED, EventKind.DISK_RECOVERED}
-    | {EventKind.CERTIFICATE_RENEWED}
-    | {event for _, event in _EVENTS.values()}
-)
-"""The events of notices. Release 1.5.0 cannot decode them."""
-
 
 class Verdict(NamedTuple):
     """The present state of a subject, and the event that would report it."""

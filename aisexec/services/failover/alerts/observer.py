@@ -127,7 +127,7 @@ class Observer:
         for nodeid in sorted({*self._context.options.addresses, *view.table.nodes}) if not first else ():
             yield from self._of_node(view, nodeid)
             yield from self._of_fencing(view, nodeid)
-        if not first and not self._context.previous_release:
+        if not first:
             yield from self._of_notices(view)
         instances, end = view.table.cluster.instances, first + SERVICES_PER_STEP
         for instance in instances[first:end]:

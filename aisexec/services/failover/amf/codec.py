@@ -156,7 +156,7 @@ _READY, _UNLEASED = 1, 2
 _FAILBACK_MASK, _HAS_FAILED, _IS_CHOSEN = 3, 4, 8
 # Values of `flags` in the extra CLUSTER entries, which carry `Table.admin_stamps` and `Table.leftovers`.
 _STATE_STAMP, _MAINTENANCE_STAMP, _FLOOR, _LEFTOVER = 1, 2, 3, 4
-# A flag of the snapshot entry UNIT: the unit's group is in `Table.maintained`. Release 1.5.0 ignores it.
+# A flag of the snapshot entry UNIT: the unit's group is in `Table.maintained`.
 _MAINTAINED = 1
 
 

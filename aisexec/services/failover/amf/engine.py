@@ -607,12 +607,10 @@ class Amf(Service):
         winner, merged, table.present, status.participates = self.sync.agree()
         status.all_report = self._ledger.all_report(table.present)
         table.all_have_ledger = table.present <= self.context.members_with(Ledger.id)
-        table.has_previous_release = bool(self.context.previous_release)
         if merged:
             table.failures.clear()
         if merged and winner is not None:
             self._merge(winner)
-        self._maintenance.on_new_ring()
         if not table.all_have_ledger:
             table.admin_stamps = Stamps(table.admin_time)
             forget_preferences(table)

@@ -177,7 +177,7 @@ class OrphansStopped(NamedTuple):
 class DisksFree(NamedTuple):
     """The absent node `nodeid` has none of the exclusive disks of these instances.
 
-    The message does not change the table, and release 1.5.0 reads it as `Continue`.
+    The message does not change the table.
     """
 
     term: int
@@ -189,7 +189,7 @@ class DisksFree(NamedTuple):
 class OldGuardMounts(NamedTuple):
     """Lists the groups whose mounts a guard from before release 1.6.0 holds on the sender.
 
-    Only the health model reads this report, and release 1.5.0 reads it as `Continue`.
+    Only the health model reads this report.
     """
 
     ring: int
@@ -244,7 +244,7 @@ class ComponentPresence(NamedTuple):
     component: int
     registered: bool
     serial: int = 0
-    """Lets the sender recognise its latest report. The table ignores it, and release 1.5.0 sends 0."""
+    """Lets the sender recognise its latest report. The table ignores it."""
 
 
 class UnitFailed(NamedTuple):
@@ -296,7 +296,7 @@ class TroubleReport(NamedTuple):
 
 
 class FailuresCounted(NamedTuple):
-    """The failure count of a unit on the sender has changed. Release 1.5.0 reads this as `Continue`."""
+    """The failure count of a unit on the sender has changed."""
 
     unit: int
     failures: int
@@ -466,7 +466,7 @@ class EntryKind(IntEnum):
     ORPHAN = 8
     REGISTRATION = 9
     EVENT = 10
-    """An event of the history. Only release 1.5.0 sends these, and they are ignored."""
+    """An event of the history. Only snapshots from before release 1.6.0 have these, and they are ignored."""
     ATTRIBUTE = 12
 
 

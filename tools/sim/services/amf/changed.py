@@ -48,6 +48,6 @@ def _is_needless(history: History, step: str, stopped_at: float, started_at: flo
     for at, verb, arguments in steps:
         if verb == "edit" and step in MAY_RESTART.get(arguments[1], ()):
             return False
-        if (verb == "release" and arguments[1] == "previous") or (verb in _OTHER_CAUSES and at > since):
+        if verb in _OTHER_CAUSES and at > since:
             return False
     return not any(isinstance(one, Regular) and since < one.at < started_at for one in history.records)

@@ -55,15 +55,14 @@ def _was_in_reach(history: History, copy: Notified, start: Notified) -> bool:
             if one.at >= copy.at and nodeid not in members:
                 return False
             members = set(one.members)
-    return nodeid in members and all(verb != "release" for _, verb, _ in history.steps)
+    return nodeid in members
 
 
 def _check_later_copy(history: History, copy: Notified, ended_at: float) -> None:
     nodeid = copy.incarnation[0]
     if ended_at < inf:
         raise Violation(PROPERTY, f"a periodic probe has led to a stop on node {nodeid}", (copy,))
-    has_old_member = any(verb == "release" for _, verb, _ in history.steps)
-    for record in () if has_old_member else snapshots_of(history, "amf", "rest"):
+    for record in snapshots_of(history, "amf", "rest"):
         content = record.content
         is_due = record.at > copy.at + NOTICE_TIME and nodeid in content.present and content.may_assign
         for service in content.health if is_due and WITH_UNIT not in content.suspended else ():

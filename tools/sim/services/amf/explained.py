@@ -24,7 +24,7 @@ SHARING_PER_ENTRY: Final = 0.005
 
 def check(history: History) -> None:
     """Judge the histories at the end of the run. A history that has reached a limit may lack anything."""
-    if history.corrupted or history.settled_at is None or any(one[1] == "release" for one in history.steps):
+    if history.corrupted or history.settled_at is None:
         return
     rings: dict[Ring, list[Snapshot]] = defaultdict(list)
     for record in snapshots_of(history, "amf", "rest"):

@@ -104,7 +104,7 @@ class StatusSample(NamedTuple):
     digest: int
     health: tuple[ServiceHealth, ...]
     migration_threshold: int = 0
-    """That of the service COUNTED, or 0 while a member runs the previous release."""
+    """That of the service COUNTED, or 0 if amf.conf lacks that service."""
     failure_timeout: float = 0.0
 
 
@@ -113,7 +113,7 @@ def sample(engine: Amf) -> StatusSample:
     view, cluster, context = engine.health.view(), engine.table.cluster, engine.context
     health = tuple(service_health(view, one) for one in cluster.instances if one.label in JUDGED)
     found = StatusSample(context.quorate or not context.options.votequorum, cluster.digest, health)
-    for one in (one for one in cluster.groups if one.label == COUNTED and not context.previous_release):
+    for one in (one for one in cluster.groups if one.label == COUNTED):
         return StatusSample(*found[:3], one.migration_threshold, one.failure_timeout)
     return found
 

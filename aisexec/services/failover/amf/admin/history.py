@@ -93,7 +93,7 @@ class Listing:
         return map(self._event, islice(filter(self._concerns, entries), skip, None))
 
     def rows(self) -> list[Row]:
-        """Return the latest changes of state and the fence actions, newest first, as release 1.5.0 does."""
+        """Return the latest changes of state and the fence actions, newest first, for `Handle.history`."""
         states = (one for one in reversed(self._entries) if one.kind is EventKind.STATE)
         fenced = (
             Row(Entity.NODE, one.node, "", one.node, one.text, one.nodeid, since=one.time)

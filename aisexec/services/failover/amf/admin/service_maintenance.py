@@ -27,8 +27,6 @@ def obstacle_to_maintenance(table: Table, group: Group) -> str:
     The guard stops only what the cluster has started, so the service must be running.
     """
     units = [table.cluster.units[number] for number in group.units]
-    if table.has_previous_release:
-        return "maintenance for one service needs release 1.6.0 on all members; upgrade the others first"
     if any(unit.is_sa_aware or not unit.nodeid for unit in units):
         return "it has AMF-aware components; put its node into maintenance instead"
     active = (table.cluster.units[unit] for one in group.instances for unit in table.actives(one))

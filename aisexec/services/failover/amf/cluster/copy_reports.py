@@ -42,15 +42,11 @@ class CopyReports:
             self._valid_in, self._sent = now, None
             status.copies.clear()
 
-    @property
-    def _has_peers_of_this_release(self) -> bool:
-        return not self._local.host.context.previous_release
-
     def send_if_due(self, *, at_once: bool = False) -> None:
         """Send a report if the last one is out of date. Unless `at_once`, that must have been delivered."""
         status, copies = self._status, self._local.copies
         self._forget_outdated()
-        may_send = status.synchronised and status.participates and self._has_peers_of_this_release
+        may_send = status.synchronised and status.participates
         if not (may_send and (at_once or status.copies.get(status.nodeid) == self._sent)):
             return
         unchecked, found = tuple(sorted(copies.unchecked_groups)), tuple(sorted(copies.found_groups))
@@ -65,8 +61,7 @@ class CopyReports:
         self._needs_answers &= bool(unprobed)
         if not unprobed or local.host.mode is not Mode.RUN:
             return set()
-        is_asking = self._needs_answers and self._has_peers_of_this_release
-        if is_asking and not status.table.present <= status.copies.keys():
+        if self._needs_answers and not status.table.present <= status.copies.keys():
             return set()
         blocked = local.copies.unchecked_groups.union(*(one.unchecked for one in status.copies.values()))
         units = {key: local.copies.unit_of(key) for key in unprobed}

@@ -4,8 +4,7 @@ No software on a lost node can stop a file system's writes, so an expired lease 
 An absent node is a *suspect* until it is proven off, cut off from storage or reset by its watchdog, or until
 a member has held the disk without it. docs/internals/amf.md explains why that is enough.
 
-The node that is to start the service decides, and the table is not involved. A member of release 1.5.0
-therefore computes the same table.
+The node that is to start the service decides, and the table is not involved.
 """
 
 from __future__ import annotations

@@ -47,16 +47,6 @@ class Maintenance:
         self.is_stored_as_on, self.stored_groups = maintenance_by_file(table, stored, nodeid)
         return self.is_stored_as_on
 
-    def on_new_ring(self) -> None:
-        """End the maintenance of single services if a member runs release 1.5.0, which does not know it."""
-        table = self._status.table
-        if table.has_previous_release and table.maintained:
-            names = ", ".join(table.cluster.groups[number].label for number in sorted(table.maintained))
-            text = f"The maintenance of {names} has ended, because a member runs a release before 1.6.0"
-            self._context.log(LOG_WARNING, text)
-            table.maintained = frozenset()
-            self.persist()
-
     def _current_confirmation(self, nodeid: int) -> LeaseConfirmed:
         return LeaseConfirmed(self._status.ring_seq, nodeid, self._status.table.admin_time & LOW_32_BITS)
 

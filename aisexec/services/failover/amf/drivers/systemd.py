@@ -55,7 +55,7 @@ def with_start_timeout(env: UnitEnvironment, component: Component) -> Steps:
     """
     times = component.times
     is_default = times.instantiate == DEFAULT_TIMES.instantiate and env.is_service_block
-    if not (component.systemd_unit and is_default) or env.host.table.has_previous_release:
+    if not (component.systemd_unit and is_default):
         return component
     command = Command((*SHOW_START_TIMEOUT, component.systemd_unit), {}, keeps=False)
     result = yield from env.run(component, command, SHOW_TIMEOUT)

@@ -2,7 +2,6 @@
 
 A `service` block counts its failures on each node, and moves at its `migration_threshold`. The OpenAIS
 formats escalate as the SA Forum specifies: restart the component, then restart its unit, then fail over.
-While a member runs release 1.5.0, `service` blocks do that too.
 """
 
 from __future__ import annotations

@@ -254,7 +254,7 @@ class LocalUnit:
     @property
     def counts_failures(self) -> bool:
         """True if the failure count decides when the unit fails over, and not the restart windows."""
-        return self.env.is_service_block and not self.env.host.table.has_previous_release
+        return self.env.is_service_block
 
     @property
     def failures(self) -> int:
@@ -380,8 +380,7 @@ class LocalUnit:
 
     def pending_changes(self, reloadable: Mapping[str, Set[str]]) -> StepChanges:
         """Return what the current amf.conf does to `components`. For `reloadable`, see `step_changes`."""
-        by_step = not self.env.host.context.previous_release
-        return step_changes(self.components, self.config.components, reloadable, by_step=by_step)
+        return step_changes(self.components, self.config.components, reloadable)
 
     @property
     def replica(self) -> Component | None:

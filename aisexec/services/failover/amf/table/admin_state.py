@@ -3,7 +3,7 @@
 The file refers to entities by name, so it stays valid when amf.conf changes. When a file is merged into the
 table, each setting takes the value with the later stamp. A file from release 1.3.4 lacks the JSON key
 `stamps`, so the file's `time` is used as the stamp of all its settings. Services in maintenance have their
-own key, `maintained`, which release 1.5.0 ignores. That release takes every name in `maintenance` for a node.
+own key, `maintained`, because every name in `maintenance` is that of a node.
 """
 
 from __future__ import annotations

@@ -25,12 +25,11 @@ def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
     """
     new = Table(cluster, present=old.present, mismatched=old.mismatched, may_assign=old.may_assign)
     new.attributes, new.all_have_ledger = old.attributes, old.all_have_ledger
-    new.is_splitting, new.has_previous_release = old.is_splitting, old.has_previous_release
+    new.is_splitting = old.is_splitting
     new.phase, new.last_serial, new.admin_time = old.phase, old.last_serial, old.admin_time
     new.maintenance, new.failovers, new.switchovers = old.maintenance, old.failovers, old.switchovers
     new.nodes = {node.nodeid: old.nodes.get(node.nodeid) or NodeState() for node in cluster.nodes}
-    if not old.has_previous_release:
-        new.newcomers = (old.newcomers | (old.present - old.nodes.keys())).intersection(new.nodes)
+    new.newcomers = (old.newcomers | (old.present - old.nodes.keys())).intersection(new.nodes)
     if cluster.any_node:
         new.nodes |= {nodeid: node for nodeid, node in old.nodes.items() if node.ready}
     units = match_units(old.cluster.units, cluster.units, by_nodeid=old.all_have_ledger)

@@ -49,8 +49,7 @@ class Table:
     newcomers: frozenset[int] = frozenset()
     """The members that a reload has added to amf.conf, until each has reported that it is ready for work.
 
-    A new ring empties the set. It stays empty while `has_previous_release`, because such a member would
-    schedule differently.
+    A new ring empties the set.
     """
     may_assign: bool = False
     """True if the coordinator's latest `Go` in this ring allows this partition to assign work."""
@@ -80,10 +79,7 @@ class Table:
     maintenance: set[int] = field(default_factory=set)
     """The nodes on which nothing may be started, stopped or moved. Node 0 stands for the whole cluster."""
     maintained: frozenset[int] = frozenset()
-    """The groups that are in maintenance by themselves. Unlike `maintenance`, this suspends no lease.
-
-    The set is empty while `has_previous_release`, because such a member would schedule differently.
-    """
+    """The groups that are in maintenance by themselves. Unlike `maintenance`, this suspends no lease."""
     plan: Plan = field(default_factory=dict)
     assignments: list[dict[int, Assignment]] = field(default_factory=list)
     """The current assignments, by instance and then by unit."""
@@ -122,8 +118,6 @@ class Table:
     """
     failures: dict[int, int] = field(default_factory=dict)
     """The failure count of each unit that has one. Snapshots omit it, and the nodes report it again."""
-    has_previous_release: bool = False
-    """True if a member runs release 1.5.0, whose table ignores the messages of later releases."""
     dirty_groups: dict[int, None] = field(default_factory=dict)
     """The groups that need scheduling, as an ordered set."""
     dirty_units: set[int] = field(default_factory=set)

@@ -225,7 +225,7 @@ def apply_report(table: Table, report: UnitReport, sender: int, time: int) -> No
             table.troubles.pop(unit, None)
             if reason:
                 table.troubles[unit] = Trouble(reason, report.has_failed, report.is_unknown, time)
-        case FailuresCounted(unit, failures) if not table.has_previous_release:
+        case FailuresCounted(unit, failures):
             table.mark_group(table.cluster.units[unit].group)
             table.failures.pop(unit, None)
             if failures:
@@ -346,7 +346,7 @@ def set_maintenance(table: Table, nodes: set[int], *, restored: bool = False) ->
 
 def set_maintained(table: Table, groups: Iterable[int]) -> None:
     """Set the groups that are in maintenance by themselves."""
-    table.maintained = frozenset(() if table.has_previous_release else groups)
+    table.maintained = frozenset(groups)
     table.mark_all_units()
     table.mark_all_groups()
 

@@ -11,7 +11,7 @@ from aisexec.config.types.options import ExecutiveOptions, Reconfiguration
 from aisexec.config.types.quorum import DeviceOptions, QuorumOptions
 from aisexec.services.configuration.distribution import codec
 from aisexec.services.configuration.distribution.messages import Action, Change, File
-from aisexec.services.configuration.distribution.preview import Rules, dangers, service_changes
+from aisexec.services.configuration.distribution.preview import dangers, service_changes
 from tests.harness.failover import described
 from tests.harness.simulated import FAST
 
@@ -30,7 +30,7 @@ BOTH = "service db {\n run = /bin/db\n check = /bin/ok\n}\nservice web {\n run =
     ],
 )
 def test_effect_on_the_services(old, new, expected):
-    found = service_changes(described(BOTH, 2), described(BOTH.replace(old, new), 2), Rules({}, True))
+    found = service_changes(described(BOTH, 2), described(BOTH.replace(old, new), 2), {})
     assert {one.service: one.action for one in found} == expected
 
 
