@@ -10,7 +10,7 @@ docs/protocol/services.md describes the protocol. The modules are:
     sync, snapshot, partitions, incarnations        the state exchange after a membership change
     merge, merge_messages, merge_delays, transfer   the merge rules, and the transfer of missing contents
     expiry                                          retention times of closed queues
-    persistence, records                            durable queues
+    persistence, records, rollback                  durable queues
     work                                            work queues, whose messages are acknowledged
 """
 
@@ -38,6 +38,7 @@ from aisexec.services.data.msg.persistence import Persistence
 from aisexec.services.data.msg.queries import oldest
 from aisexec.services.data.msg.queue import Queue
 from aisexec.services.data.msg.requests import Requests
+from aisexec.services.data.msg.rollback import roll_back
 from aisexec.services.data.msg.sync import Sync
 from aisexec.services.data.msg.table import Table
 from aisexec.services.data.msg.transfer import Missing, Transfer
@@ -80,6 +81,7 @@ class Msg(Service):
         self._persistence: Persistence | None = None
         if durable is not None:
             self._persistence = Persistence(context, table, durable, self._on_writable)
+            self._persistence.install_queues = self._install_queues
         calls.persistence = calls.reading.persistence = self._persistence
         self._expiry = Expiry(context, table, self._submit_expiry)
         self._transfer = Transfer(context, table)
@@ -105,6 +107,14 @@ class Msg(Service):
         self.work.dispatch_all()
         self.work.delays.resume()
         self._work_calls.workers.resume()
+
+    def _install_queues(self, loaded: Sequence[Queue]) -> None:
+        """Replace the durable queues by those of the journal. The table then has an origin of its own."""
+        groups = self.calls.tracking.groups()
+        roll_back(self.table, loaded)
+        self.calls.reading.forget_replaced(self.table.queues)
+        self.calls.tracking.compare(groups)
+        self._synchronised_ring = 0
 
     @property
     def is_absent(self) -> bool:
@@ -273,7 +283,7 @@ class Msg(Service):
             self.calls.reading.mark_read_elsewhere(merger.was_read)
             merger.install()
             if self._persistence is not None and not merger.is_authoritative:
-                self._persistence.fail_discarded(merger.authority_applied)
+                self._persistence.on_replaced(merger.authority_applied)
             self._to_send, self._transfer.lacking = merger.to_send, merger.lacking
         elif self._transfer.lacking:
             # All members lack the same contents, so none of them can supply any.

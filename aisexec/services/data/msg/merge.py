@@ -43,7 +43,7 @@ class Merger:
         self._own = own = next(one for one in self._partitions if here in one.members)
         self.is_authoritative = own.is_authoritative
         """True if this node's durable queues are up to date, so that the merge uses them."""
-        self._queues, self._moved = _one_for_each_name(_surviving_queues(self._partitions, now))
+        self._queues, self._moved = one_for_each_name(_surviving_queues(self._partitions, now))
         self._messages = MessageMerge(self._partitions, own, here, table.queues, known_as)
 
     @property
@@ -79,8 +79,9 @@ class Merger:
     def authority_applied(self, nodeid: int, serial: int) -> bool:
         """Return True if a partition with up-to-date durable state has applied and accepted an operation."""
         return any(
-            one.is_authoritative and one.has_applied(nodeid, serial) and (nodeid, serial) not in one.refused
-            for one in self._partitions
+            partition.has_applied(nodeid, serial) and (nodeid, serial) not in partition.refused
+            for partition in self._partitions
+            if partition.is_authoritative and not partition.is_from_journal
         )
 
     def install(self) -> None:
@@ -170,7 +171,7 @@ def _first_opener(*openers: Opener | None) -> Opener | None:
     return min(filter(None, openers), key=lambda opener: (opener.time, opener.key), default=None)
 
 
-def _one_for_each_name(queues: Iterable[Queue]) -> tuple[dict[Key, Queue], dict[Key, Key]]:
+def one_for_each_name(queues: Iterable[Queue]) -> tuple[dict[Key, Queue], dict[Key, Key]]:
     """Merge linked queues that have the same name. Return the remaining queues and the new redirections.
 
     The oldest queue absorbs the others. If it absorbs a durable queue and was not durable before, it takes

@@ -66,6 +66,8 @@ class Partition:
         self._is_source = not sources.isdisjoint(members)
         self.is_authoritative = self._is_source or not sources
         """True if this partition's durable queues are up to date, so that the merge uses them."""
+        self.is_from_journal = False
+        """True if the durable queues have just been loaded. The version vector says nothing about them."""
         self.incarnations: dict[int, tuple[SerialRange, ...]] = {}
         """The partition's version vector."""
         self.current: set[int] = set()

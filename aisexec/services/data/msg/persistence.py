@@ -6,8 +6,9 @@ Replication and commit of the journal are the job of aisexec.services.durable.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice
 from typing import ClassVar, Final, NamedTuple
 
@@ -25,6 +26,7 @@ from aisexec.services.data.msg.records import (
     parse_key,
     take_queues,
 )
+from aisexec.services.data.msg.rollback import roll_back
 from aisexec.services.data.msg.table import Table
 from aisexec.services.durable.engine import Durable
 from aisexec.services.durable.owner import Loading
@@ -111,6 +113,10 @@ class Persistence(BasePersistence):
         super().__init__(context, service)
         self._table = table
         self._serve = serve
+        self.install_queues: Callable[[Sequence[Queue]], None] = partial(roll_back, table)
+        """Makes the queues of the journal the table's durable queues."""
+        self._is_copy = False
+        """True from a merge that replaces the durable queues until they are complete, and being written."""
         self._written: dict[Key, WrittenQueue] = {}
         self._compared: set[Key] = set()
         """The queues compared with the journal since the last ring change. They are written incrementally."""
@@ -167,11 +173,15 @@ class Persistence(BasePersistence):
         self._waiting = deque(entry._replace(position=UNDECIDED) for entry in self._waiting)
         self._compared.clear()
 
-    def fail_discarded(self, applied: Callable[[int, int], bool]) -> None:
-        """Fail the waiting operations whose changes a merge has discarded.
+    def on_replaced(self, applied: Callable[[int, int], bool]) -> None:
+        """Handle a merge that has replaced the durable queues: fail the operations that it has discarded.
 
         `applied` returns True if a partition with up-to-date durable state has applied an operation.
         """
+        self._is_copy = True
+        self._fail_unless(applied)
+
+    def _fail_unless(self, applied: Callable[[int, int], bool]) -> None:
         waiting, self._waiting = self._waiting, deque()
         for entry in waiting:
             if applied(self._context.nodeid, entry.serial):
@@ -193,6 +203,10 @@ class Persistence(BasePersistence):
     @property
     def is_complete(self) -> bool:
         """True if this node has the contents of all messages in durable queues."""
+        # While durable state is writable a source is present, and lacks the lost messages too.
+        may_lack_source = self._is_copy and not self._service.is_writable
+        if may_lack_source and any(area.lost for queue in self._durable() for area in queue.areas):
+            return False
         if not self._table.absent:
             return True
         return all(
@@ -220,8 +234,10 @@ class Persistence(BasePersistence):
 
         def install() -> None:
             self._written = written
-            for queue in queues:
-                self._table.load(queue)
+            self._compared.clear()
+            self._is_copy = False
+            self.install_queues(queues)
+            self._fail_unless(lambda nodeid, serial: False)
 
         return install
 
@@ -265,6 +281,7 @@ class Persistence(BasePersistence):
 
     def compare(self) -> Iterator[None]:
         """Bring the journal up to date with the queues, one queue in each step."""
+        self._is_copy = False
         there = {queue.key: queue for queue in self._durable()}
         for key in self._written.keys() - there.keys():
             self._delete(key)

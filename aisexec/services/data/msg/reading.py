@@ -8,7 +8,7 @@ a client that is ready to receive it.
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from itertools import count
 from typing import Final
@@ -348,6 +348,13 @@ class Reading:
         for serial, held in self._held.items():
             removal = Key(self._context.nodeid, serial)
             if held.is_removed and was_read(held.reader.queue.key, held.stored, removal):
+                self._held[serial] = held._replace(read_elsewhere=True)
+
+    def forget_replaced(self, queues: Mapping[Key, Queue]) -> None:
+        """Cancel the removals from queues that are no longer in `queues`. Held responses are read again."""
+        self._taken = {key: reader for key, reader in self._taken.items() if queues.get(key) is reader.queue}
+        for serial, held in self._held.items():
+            if held.reader.queue.durable:
                 self._held[serial] = held._replace(read_elsewhere=True)
 
     def _take_again(self, held: HeldResponse) -> None:

@@ -100,6 +100,9 @@ class Sync:
                 return False
             sources = frozenset[int]() if self._persistence is None else self._persistence.sources
             partitions = [Partition(one.members, one.entries, sources) for one in versions]
+            for partition in partitions:
+                origin = self._exchange.announcements[min(partition.members)].origin
+                partition.is_from_journal = not origin.ring_seq
             self._merger = Merger(partitions, self._table, context.nodeid, context.now)
             self._steps, self._phase = self._merger.steps(), Phase.MERGING
         return all(next(self._steps, self) is self for _ in range(STEPS_PER_VISIT))

@@ -152,13 +152,6 @@ class Table:
             queue.close_time = time
         return self.names.get(name)
 
-    def load(self, queue: Queue) -> None:
-        """Add a durable queue that was read from the journal."""
-        self.has_durable = True
-        self.queues[queue.key] = self.names[queue.name] = queue
-        self.messages += sum(len(area.messages) for area in queue.areas)
-        self.bytes += sum(area.used for area in queue.areas)
-
     def close(self, key: Key, time: int, now: float) -> Queue | None:
         """Close and return the queue that the operation `key` opened; return None if it is not open."""
         queue = self.opened.pop(key, None)

@@ -61,10 +61,11 @@ def attributes(
 class Node:
     """One message engine with its context."""
 
-    def __init__(self, nodeid: int, now: float = 1.0) -> None:
+    def __init__(self, nodeid: int, now: float = 1.0, durable: Any = None) -> None:
         self.nodeid = nodeid
         self.context = MsgContext(nodeid, now)
-        self.msg = Msg(self.context)
+        self.durable = durable
+        self.msg = Msg(self.context, durable=durable)
         self.msg.start()
         self.handlers = self.msg.messages()
         self.requests = self.msg.requests()

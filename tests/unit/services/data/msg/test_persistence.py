@@ -39,6 +39,14 @@ class Service:
         del self.entries[key]
 
 
+def load(owner, entries):
+    def steps():
+        install = yield from owner.load(dict(entries))
+        install()
+
+    list(steps())
+
+
 def stored(serial):
     data = b"message %d" % serial
     return MSG_STORED.pack(MsgStored(0, 0, serial, 1, MsgMessage(0, 0, len(data), 0, 0), 0)) + data
@@ -95,7 +103,7 @@ def test_journal_matches_the_queues_after_random_changes(seed):
         assert {one.key: content(one) for one, _ in load_queues(service.entries)} == there
         assert all(persistence.value_of(key) == value for key, value in service.entries.items())
     again = Persistence(SimpleNamespace(nodeid=1), restored := Table(), service, lambda: None)
-    list(again.load(dict(service.entries)))
+    load(again, service.entries)
     assert {one.key: content(one) for one in restored.queues.values()} == there
     assert all(again.value_of(key) == value for key, value in service.entries.items())
 
