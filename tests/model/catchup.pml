@@ -3,7 +3,8 @@
  *
  * There are three nodes with one vote each, and one change. A view begins with its sources as members. The
  * other nodes of the ring record it, fetch its state, and become members only with the next view. Any node
- * may restart between two rings, so a ring knows only what is on its disks.
+ * may restart between two rings, so a ring knows only what is on its disks. Whenever a ring has no view, the
+ * model also checks what a forced resume would keep.
  *
  * Options:  -DRINGS=n (the number of rings after the first)
  *           -DWITHOUT=RULE (remove that rule)
@@ -15,6 +16,9 @@
 #define RULE(n) (WITHOUT != n)
 
 #define MEMBER 1  /* A copy is complete only if its node is a member of the view that it has recorded. */
+#define KEEP 2    /* A disk keeps its old state until the new one is complete. */
+#define OWN_VIEW 3     /* That old state keeps its own view, and does not pass for one of the recorded view. */
+#define SECOND_DISK 4  /* The only member of a view does not commit a change. It has no quorum by itself. */
 
 #define N 3
 #define ALL 7
@@ -30,6 +34,9 @@ byte view, views = 1;         /* the ring's view, or 0, and the number of the ne
 byte members[VIEWS_MAX + 1];
 byte stored[N];               /* the view on each disk */
 byte complete, having;        /* the disks that have the state of their view, and those that have the change */
+byte state[N];                /* the view of the complete state on each disk, or 0 if there is none */
+byte reached[N];              /* for the invariants: the view of the newest state that each disk has had */
+bit is_mixed;                 /* a member runs the previous release, which commits on one disk */
 bit is_applied, was_written, is_acknowledged;
 
 hidden byte a, newest, sources, recorded_by;
@@ -60,7 +67,18 @@ inline resume() {
 inline save(i, is_complete) {
     stored[i] = view;
     complete = complete & ~BIT(i) | is_complete << i;
-    having = having & ~BIT(i) | (is_complete && is_applied) << i
+    if
+    :: is_complete -> state[i] = view; reached[i] = view; having = having & ~BIT(i) | is_applied << i
+    :: !is_complete && !RULE(KEEP) -> state[i] = 0; having = having & ~BIT(i)
+    :: !is_complete && !RULE(OWN_VIEW) -> state[i] = view
+    :: else
+    fi
+}
+
+/* `newest_holders`. Invariant: `go-on` keeps the newest state that any of these disks has ever had. */
+inline go_on() {
+    newest = 0; EACH(a, ring) newest = (state[a] > newest -> state[a] : newest) END;
+    EACH(a, ring) assert(reached[a] <= newest && (state[a] < newest || reached[a] == newest)) END
 }
 
 /* `Writer.advance`. */
@@ -85,21 +103,28 @@ inline renew() {
 /* `is_change_committed`. */
 inline acknowledge() {
     find_disks(view);
-    is_acknowledged = is_acknowledged ||
-        COVERS(recorded_by) && (!(members[view] & ~having) || COVERS(members[view] & having))
+    if
+    :: COVERS(recorded_by) && ((is_mixed || !RULE(SECOND_DISK)) && !(members[view] & ~having) ||
+                               COVERS(members[view] & having)) ->
+        is_acknowledged = 1;
+        assert(is_mixed || COVERS(having))  /* Invariant: an acknowledged change is on two disks. */
+    :: else
+    fi
 }
 
 #define RING(set) :: d_step { rings < RINGS -> rings++; ring = set; view = 0; is_applied = 0 }
 #define NODE(i)   :: d_step { view && HAS(ring, i) -> advance(i); skip }
 
 active proctype cluster() {
-    d_step { ring = ALL; view = 1; members[1] = ALL; complete = ALL; EACH(a, ALL) stored[a] = 1 END }
+    d_step { ring = ALL; view = 1; members[1] = ALL; complete = ALL; EACH(a, ALL) stored[a] = 1; state[a] = 1; reached[a] = 1 END }
+    if :: is_mixed = 1 :: skip fi;
     do
     RING(3) RING(5) RING(6) RING(7)
     NODE(0) NODE(1) NODE(2)
     :: d_step { !view && views < VIEWS_MAX -> resume(); skip }
     :: d_step { view && views < VIEWS_MAX -> renew(); skip }
     :: d_step { view && !was_written -> was_written = 1; is_applied = 1 }
-    :: d_step { view && is_applied -> acknowledge() }
+    :: d_step { view && is_applied -> acknowledge(); skip }
+    :: d_step { !view -> go_on() }
     od
 }
