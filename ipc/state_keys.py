@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
+from typing import Final, NamedTuple
 
 from aisexec_ipc.steps import Act, Advice, Condition, Fact, act, aisctl, bring_back
 
@@ -28,10 +28,47 @@ LOADING: Final = "loading"
 COPYING: Final = "copying"
 """The node is copying the key-value store from another node."""
 
+KEPT_KEY: Final = "runtime.aisexec.durable_go_on_keeps"
+"""While durable state waits, `KeptState` as a JSON object. Otherwise empty."""
+
 FORCE_RESUME_KEY: Final = "durable.go_on_without"
 """An operator sets this key to the value of AWAITED_KEY to resume without those nodes."""
 
 OTHERS: Final = "others"
+
+SECOND_DISK: Final = "Only one disk has current durable state. Clients wait until a second node has caught up"
+
+
+class KeptState(NamedTuple):
+    """The state with which `aisctl state go-on` would resume."""
+
+    node: str | None = None
+    """The member with the newest complete state, or None if no member has a complete one."""
+    keys: int | None = None
+    checkpoints: int | None = None
+    messages: int | None = None
+    """The numbers are None if that member runs release 1.6.0."""
+    loading: str | None = None
+    """A member that is loading its journal. The choice has to wait for it."""
+    outdated: str | None = None
+    """A member of release 1.6.0, beside which the choice cannot be made."""
+
+    def describe(self) -> str:
+        """Return sentences for an operator."""
+        if self.loading:
+            return f"{self.loading} is still loading its journal, which may have the newest state."
+        if self.outdated:
+            return (
+                f"No member has the current state, and {self.outdated} runs a release that cannot resume from"
+                " an older one. Upgrade that node first."
+            )
+        if self.node is None:
+            return "No member has a complete state, so the result may be empty or lack any part of the data."
+        if self.keys is None:
+            return f"The cluster keeps the state of {self.node}. `aisctl state list` on that node shows it."
+        counts = zip(self[1:4], ("key", "checkpoint", "message"), strict=True)
+        keys, checkpoints, messages = (f"{count} {noun}{'s' * (count != 1)}" for count, noun in counts)
+        return f"The cluster keeps the state of {self.node}: {keys}, {checkpoints} and {messages}."
 
 
 def format_nodes(nodes: str) -> str:

@@ -11,7 +11,7 @@ from typing import Final
 from aisexec.exit_codes import ExitCode
 from aisexec.host.state import JOURNAL_FOLDER, StateError
 from aisexec.journal.records import SECTOR, FormatError, segment_header
-from aisexec.journal.steps import DropSegments, NewSegment, ReadSegment, Stored
+from aisexec.journal.steps import DropSegments, KeepSegments, NewSegment, ReadSegment, Stored
 
 SPARE: Final = "spare"
 """File name of an obsolete segment kept for reuse: overwriting it is faster than allocating a new file."""
@@ -97,12 +97,25 @@ class JournalFiles:
     def drop(self, step: DropSegments) -> None:
         """Delete segments, but keep the largest one as the spare."""
         spare = os.path.join(self.path, SPARE)
-        for number in step.numbers:
+        for number in sorted(step.numbers, reverse=True):
             name = self._name(number)
-            if _size(name) > _size(spare):
+            if _size(name) > _size(spare) and os.lstat(name).st_nlink == 1:  # see `keep`
                 os.rename(name, spare)
             else:
                 _remove(name)
+        with suppress(FileNotFoundError):
+            _sync_folder(self.path)  # an abandoned segment must not return after a later commit
+
+    def keep(self, step: KeepSegments) -> None:
+        """Link segments into a folder. A daemon never writes to the segments that it has found at its start.
+        """
+        folder = os.path.join(self.path, step.folder)
+        os.makedirs(folder, _FOLDER_MODE, exist_ok=True)
+        for number in step.numbers:
+            with suppress(FileExistsError):  # from an attempt that was interrupted
+                os.link(self._name(number), os.path.join(folder, str(number)))
+        _sync_folder(folder)
+        _sync_folder(self.path)
 
     def segment(self, number: int) -> int:
         """Return a file descriptor for writing commits to the segment."""

@@ -10,7 +10,7 @@ from typing import Protocol
 
 from aisexec.host._sync_thread import SyncThread
 from aisexec.host.journal_files import JournalFiles
-from aisexec.journal.steps import Commit, DropSegments, Files, NewSegment, ReadSegment, Step
+from aisexec.journal.steps import Commit, DropSegments, Files, KeepSegments, NewSegment, ReadSegment, Step
 from aisexec.turn._environment import Environment
 
 
@@ -70,7 +70,7 @@ class JournalWriter:
             self._thread = SyncThread(self._done, self._environment)
         return self._thread
 
-    def _file_step(self, step: NewSegment | DropSegments | ReadSegment) -> None:
+    def _file_step(self, step: NewSegment | DropSegments | KeepSegments | ReadSegment) -> None:
         with suppress(PermissionError):  # without root, a daemon that was started with nice cannot undo it
             os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), 0)
         try:
@@ -79,6 +79,8 @@ class JournalWriter:
                 self._files.segment(step.number)  # opening it and closing the last one can block, too
             elif isinstance(step, ReadSegment):
                 self._files.read_part(step)
+            elif isinstance(step, KeepSegments):
+                self._files.keep(step)
             else:
                 self._files.drop(step)
         except OSError as error:

@@ -11,13 +11,17 @@ Each change gets a log sequence number (LSN). Changes made while a commit is in 
 commit, in order. After a power cut the journal holds exactly the changes up to some LSN, which is at least
 `synced`. That LSN is one at which take() or end_batch() was called, so related changes are never separated.
 
+A transaction makes changes atomic that do not fit into one commit. Its commits are provisional: they go into
+segments of their own, which recovery ignores until the last commit is there.
+
 The journal stores keys and sizes in memory, but no values. The owner of a value must report each change
 before the next take(): `value_of` must return the state after exactly the reported changes.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
+from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from aisexec.journal.backlog import Backlog
@@ -50,7 +54,7 @@ from aisexec.journal.records import (
     padded,
     segment_salt,
 )
-from aisexec.journal.steps import Commit, DropSegments, NewSegment, Write
+from aisexec.journal.steps import Commit, DropSegments, KeepSegments, NewSegment, Write
 from aisexec_ipc.layout import Buffer
 
 _PUT: Final = Kind.PUT
@@ -63,8 +67,8 @@ class Start(NamedTuple):
     """The state from which a journal continues after recovery."""
 
     salt: int = 0
-    segments: tuple[int, ...] = ()
-    """The numbers of all existing segments, in ascending order."""
+    segments: Mapping[int, int] = MappingProxyType({})
+    """The size of each existing segment, by number."""
     valid_chain: tuple[int, int] = (NO_SEGMENT, NO_SEGMENT)
     """First and last segment that must be kept until a newer chain replaces them."""
     continues: bool = False
@@ -82,6 +86,14 @@ class Copying(NamedTuple):
     """Number of bytes copied so far."""
     segment: int
     """The segment in which the copy began."""
+
+
+class Tail(NamedTuple):
+    """The unused rest of the valid chain's last segment, while later segments do not count yet."""
+
+    offset: int
+    serial: int
+    """Serial number of the segment's last commit."""
 
 
 class Journal:
@@ -106,20 +118,30 @@ class Journal:
         """
         self._serial = start.serial
         """Serial number of the last commit that was built."""
-        self._segments = list(start.segments)
+        self._segments, self._sizes = sorted(start.segments), dict(start.segments)
+        self._to_keep: KeepSegments | None = None
         self._undropped: set[int] = set()
         """Segments whose deletion failed. It is retried after the next new segment."""
         self._number = max(start.segments, default=NO_SEGMENT)
         """The highest segment number ever used. Numbers are not reused, as old data may still be on disk."""
         self._valid_chain = start.valid_chain
         """First and last segment that recovery would read after a power cut."""
-        self._first, self._current = start.valid_chain if start.continues else (NO_SEGMENT, NO_SEGMENT)
-        """First and last segment of the chain being written. NO_SEGMENT: the next segment starts a chain."""
+        self._first = self._number + 1 if start.continues else NO_SEGMENT
+        """The segments between the valid chain and this one have been abandoned."""
+        self._current = start.valid_chain[1] if start.continues else NO_SEGMENT
+        """Last segment of the chain being written. NO_SEGMENT: the next segment starts a chain."""
         self._end = self._size = 0
         """Offset of the next commit in the current segment, and its size. Both are 0 if it takes no commits.
         """
         self._segment_salt = 0
         self._copying: Copying | None = None
+        self._is_provisional = False
+        """True if the changes that have left the backlog end inside a transaction."""
+        self._tail: Tail | None = None
+        self._urgent: tuple[int, Fields] | None = None
+        """The LSN and the record of the last `put_urgently`, until it is being written to the tail."""
+        self._urgent_in_flight = self.urgent_synced = 0
+        """The LSN of that record while it is in flight, and once it is on disk."""
 
     # Changes.
 
@@ -152,7 +174,47 @@ class Journal:
         self._backlog.close()
         self.batch_is_full = False
 
+    def begin_transaction(self) -> None:
+        """Let the following changes count only from end_transaction() on. An open transaction continues.
+
+        Meanwhile only the batches that end_batch() has closed are written.
+        """
+        if not self._backlog.is_provisional:
+            self.end_batch()
+            self._backlog.is_provisional = True
+
+    def end_transaction(self) -> None:
+        """End the open transaction, if there is one."""
+        self._backlog.is_provisional = False
+
+    def put_urgently(self, key: bytes, value: bytes) -> None:
+        """Put a small value that is true of the old state as well, without waiting for a transaction's end.
+
+        It is on disk when `synced` or `urgent_synced` has reached its LSN. Only one key may be used.
+        """
+        self.put(key, value)
+        self._urgent = self.lsn, (_PUT, key, 0, value)
+        if self._backlog.is_provisional:
+            self.end_batch()
+
+    def keep_files(self) -> str:
+        """Preserve the present files before anything is written. Return the name of their folder."""
+        self._to_keep = KeepSegments(tuple(self._segments))
+        return self._to_keep.folder
+
     # Disk steps.
+
+    @property
+    def has_two_states(self) -> bool:
+        """True if recovery would ignore the segments that are being written."""
+        return self._current != self._valid_chain[1]
+
+    @property
+    def recovery_arguments(self) -> tuple[Mapping[int, int], int, int]:
+        """The arguments of a `Recovery` of what is synced. No step may be in flight."""
+        assert self._in_flight is None
+        # The highest number is listed even if its file is gone, so that no later journal uses it again.
+        return {self._number: 0, **self._sizes}, self._salt, self._valid_chain[1]
 
     @property
     def keys(self) -> int:
@@ -169,11 +231,14 @@ class Journal:
         """Size of the changes that have not been handed to the disk yet."""
         return self._backlog.bytes
 
-    def take(self) -> Write | None:
-        """Return the next disk step, or None if there is none now. Call done() when it has completed."""
+    def take(self, *, may_copy: bool = True) -> Write | None:
+        """Return the next disk step, or None if there is none now. Call done() when it has completed.
+
+        Without `may_copy`, compaction pauses, and `value_of` is not called.
+        """
         if self._in_flight is not None or self.failure:
             return None
-        self._in_flight = step = self._next()
+        self._in_flight = step = self._to_keep or self._next(may_copy)
         return step
 
     def done(self, error: str | None = None) -> None:
@@ -182,11 +247,22 @@ class Journal:
         if isinstance(step, DropSegments):
             if error is None:
                 self._segments = [number for number in self._segments if number not in step.numbers]
+                self._sizes = {number: self._sizes[number] for number in self._segments}
             else:
                 self._undropped.update(step.numbers)
             return
+        if isinstance(step, KeepSegments):
+            self.failure, self._to_keep = ("", None) if error is None else (error, step)
+            return
+        if self._urgent_in_flight:
+            lsn, self._urgent_in_flight = self._urgent_in_flight, 0
+            if error is None:
+                self.urgent_synced = lsn
+                return
+            self._tail = None
         if isinstance(step, NewSegment):
             self._segments.append(step.number)
+            self._sizes[step.number] = step.size
             self._undropped.clear()
         if error is not None:
             self.failure = error
@@ -208,7 +284,7 @@ class Journal:
         if oldest != NO_SEGMENT:
             assert self.synced <= lsn <= self.lsn
             self.synced = lsn
-            self._valid_chain = oldest, segment
+            self._valid_chain, self._tail = (oldest, segment), None
 
     def _start_new_chain(self) -> None:
         """Drop the backlog and start a new chain of segments, into which all live values will be copied.
@@ -216,27 +292,53 @@ class Journal:
         This follows a write with an unknown outcome, or an overflow of the backlog. The old chain stays
         valid, up to `synced`, until the new one is complete.
         """
-        self._backlog, self.batch_is_full = Backlog(), False
+        self._is_provisional = self._backlog.is_provisional
+        self._backlog, self.batch_is_full = Backlog(is_provisional=self._is_provisional), False
         self._index.forget_segments()
         self._first = self._current = NO_SEGMENT
         self._end = self._size = 0
         self._copying = None
 
-    def _next(self) -> Write | None:
+    def _next(self, may_copy: bool) -> Write | None:
         segments, (first, last) = self._segments, self._valid_chain
         has_others = segments and (segments[0] < first or segments[-1] > last)  # they are in ascending order
         if has_others and (unneeded := self._unneeded()):
             return DropSegments(unneeded)
-        copies = self._to_copy() is not None
-        if self.lsn == self.synced and not copies:
-            return None
-        size = self._backlog.next_bytes
+        if self._tail is not None and (urgent := self._commit_to_tail(self._tail)) is not None:
+            return urgent
+        backlog = self._backlog
+        is_provisional = backlog.next_is_provisional
+        if is_provisional and backlog.bytes == backlog.filled:
+            return None  # a short transaction fits into one commit, and then needs no segment of its own
+        copies = may_copy and not is_provisional and self._to_copy() is not None
+        if not (backlog.count or copies):
+            # An empty commit can end a transaction, but a new chain needs its copies.
+            needs_copies = len(self._index) and self._index.oldest(self._current) == NO_SEGMENT
+            if self.lsn == self.synced or (needs_copies and not may_copy):
+                return None
+        size = backlog.next_bytes
         copy_bytes = _copy_bytes(size)
         room = padded(COMMIT_OVERHEAD + size + copy_bytes + RECORD_OVERHEAD + KEY_BYTES_MAX)
         room += SECTOR  # for the confirmation: without it, a full segment would look like a truncated one
-        if self._end + room > self._size:
-            return self._new_segment(room)
+        if self._end + room > self._size or (is_provisional and self._current == last):
+            return self._new_segment(room, is_provisional=is_provisional or self._is_provisional)
+        self._is_provisional = is_provisional
         return self._commit(copy_bytes if copies else 0)
+
+    def _commit_to_tail(self, tail: Tail) -> Commit | None:
+        """Repeat an urgent put in the valid chain. Without room there, it waits for the new segments."""
+        if self._urgent is None or self._undropped:
+            return None
+        (lsn, record), (oldest, segment) = self._urgent, self._valid_chain
+        # While the put is in the backlog, an earlier batch could still end a transaction, and so undo it.
+        if not self.synced < lsn <= self.lsn - self._backlog.count:
+            return None
+        salt, serial = segment_salt(self._salt, segment), tail.serial + 1
+        data = pack_commit(salt, serial, self.synced, oldest, [record])
+        if tail.offset + len(data) + SECTOR > self._sizes[segment]:
+            return None
+        self._tail, self._urgent, self._urgent_in_flight = Tail(tail.offset + len(data), serial), None, lsn
+        return Commit(segment, tail.offset, data, pack_confirmation(salt, serial + 1, self.synced, oldest))
 
     def _to_copy(self) -> bytes | None:
         """Return a key from the oldest segment, unless the live data is large enough to keep that segment."""
@@ -256,13 +358,16 @@ class Journal:
 
         return tuple(n for n in self._segments if not needed(n) and n not in self._undropped)
 
-    def _new_segment(self, room: int) -> NewSegment:
+    def _new_segment(self, room: int, *, is_provisional: bool) -> NewSegment:
+        if self._size and not self.has_two_states:
+            self._tail = Tail(self._end, self._serial)
         self._number += 1
         number, previous = self._number, self._current
         if previous == NO_SEGMENT:
             self._first = number
         self._current, self._end, self._size = number, 0, 0
-        lsn, oldest = self.lsn - self._backlog.count, self._index.oldest(number)
+        lsn = self.lsn - self._backlog.count
+        oldest = NO_SEGMENT if is_provisional else self._index.oldest(number)
         self._pending_result = number, lsn, oldest
         salt = self._segment_salt = segment_salt(self._salt, number)
         versions = FORMAT, FORMAT ^ VERSION_BITS
@@ -283,7 +388,8 @@ class Journal:
         if copy_bytes and not backlog.count:
             records += self._copies(copy_bytes)
         self._serial += 1
-        lsn, oldest = self.lsn - backlog.count, self._index.oldest(current)
+        lsn = self.lsn - backlog.count
+        oldest = NO_SEGMENT if self._is_provisional else self._index.oldest(current)
         self._pending_result = current, lsn, oldest
         data = pack_commit(salt, self._serial, lsn, oldest, records)
         confirmation = pack_confirmation(salt, self._serial + 1, lsn, oldest)

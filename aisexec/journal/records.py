@@ -60,7 +60,7 @@ class CommitHeader(NamedTuple):
     lsn: int
     """LSN of the last change in this commit."""
     oldest: int
-    """The segment at which recovery must start, or NO_SEGMENT while a new chain is incomplete."""
+    """The segment at which recovery must start, or NO_SEGMENT inside a new chain or a transaction."""
 
 
 class Kind(IntEnum):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterator, Mapping
 from typing import NamedTuple
 
 from aisexec.journal.journal import Start
@@ -35,8 +35,10 @@ class Recovered(NamedTuple):
 class Recovery:
     """Replays the newest complete chain of segments. It needs little more memory than the live values."""
 
-    def __init__(self, files: Files) -> None:
-        self._sizes, self._salt = files.sizes, files.salt
+    def __init__(self, sizes: Mapping[int, int], salt: int, newest: int | None = None) -> None:
+        """`sizes` and `salt` are those of `Files`. Segments after `newest` are not read."""
+        self._sizes, self._salt = sizes, salt
+        self._newest = max(sizes, default=NO_SEGMENT) if newest is None else newest
         self._entries: dict[bytes, Value] = {}
         self._segment_of: dict[bytes, int] = {}
         """The segment in which each value begins."""
@@ -44,11 +46,11 @@ class Recovery:
 
     def steps(self) -> Generator[ReadSegment | None, None, Recovered]:
         """Yield each read, and None after each slice of work. Raises FormatError for a newer format."""
-        numbers = tuple(sorted(self._sizes))
+        sizes = self._sizes
         try:
             chain = yield from self._newest_chain()
             if not chain:
-                return Recovered({}, "", Start(self._salt, numbers))
+                return Recovered({}, "", Start(self._salt, sizes))
             following = yield from self._open(chain[0])
             for number in (*chain[1:], None):
                 last = following
@@ -57,14 +59,14 @@ class Recovery:
                     following = yield from self._open(number)
                 yield from last.check_end(None if number is None else following.header.serial)
         except DamageError as error:
-            return Recovered(self._entries, str(error), Start(self._salt, numbers, (numbers[0], numbers[-1])))
+            return Recovered(self._entries, str(error), Start(self._salt, sizes, (min(sizes), max(sizes))))
         index = LiveIndex()
         for count, (key, value) in enumerate(self._entries.items(), 1):
             index.add(key, len(value), self._segment_of[key])
             if count % RECORDS_PER_SLICE == 0:
                 yield None
         self._segment_of = {}
-        start = Start(self._salt, numbers, (chain[0], chain[-1]), True, last.serial, last.lsn, index)
+        start = Start(self._salt, sizes, (chain[0], chain[-1]), True, last.serial, last.lsn, index)
         return Recovered(self._entries, "", start)
 
     def _open(self, number: int) -> Generator[ReadSegment, None, SegmentReader]:
@@ -76,20 +78,21 @@ class Recovery:
 
     def _newest_chain(self) -> Generator[ReadSegment | None, None, list[int]]:
         """Return the segment numbers of the newest complete chain, in order. The list is empty if none is."""
-        number = max(self._sizes, default=NO_SEGMENT)
+        number = self._newest
         while number != NO_SEGMENT:
             first = last = yield from self._open(number)
             yield from self._read(last, replays=False)
+            if last.oldest == NO_SEGMENT:
+                yield from last.check_end(None)  # the commit that completed this chain may have been lost
+                number = last.header.fallback
+                continue
             chain = [number]
             while chain[0] != last.oldest and first.header.previous != NO_SEGMENT:
                 chain.insert(0, first.header.previous)
                 first = yield from self._open(chain[0])
-            if chain[0] == last.oldest:
-                return chain
-            if last.oldest != NO_SEGMENT:
+            if chain[0] != last.oldest:
                 raise DamageError(f"segment {last.oldest} is missing")
-            yield from last.check_end(None)  # the commit that completed this chain may have been lost
-            number = first.header.fallback
+            return chain
         return []
 
     def _read(self, segment: SegmentReader, *, replays: bool) -> Iterator[ReadSegment | None]:
@@ -131,7 +134,7 @@ class Recovery:
 
 def recover(files: Files) -> Recovered:
     """Run a whole `Recovery` at once. Raises FormatError for the format of a newer version."""
-    steps = Recovery(files).steps()
+    steps = Recovery(files.sizes, files.salt).steps()
     while True:
         try:
             step = next(steps)

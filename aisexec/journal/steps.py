@@ -35,9 +35,20 @@ class Commit(NamedTuple):
 
 
 class DropSegments(NamedTuple):
-    """Delete segment files. Missing files are ignored."""
+    """Delete segment files, the newest first. Missing files are ignored."""
 
     numbers: tuple[int, ...]
+
+
+class KeepSegments(NamedTuple):
+    """Preserve segment files for an operator, in a folder that the journal never touches again."""
+
+    numbers: tuple[int, ...]
+
+    @property
+    def folder(self) -> str:
+        """The name of that folder, which lies in the journal's."""
+        return f"incomplete-{max(self.numbers)}"
 
 
 @dataclass(slots=True)
@@ -54,7 +65,7 @@ class ReadSegment:
     """The I/O error at which `data` ends, if the disk has lost the rest."""
 
 
-Write = NewSegment | Commit | DropSegments
+Write = NewSegment | Commit | DropSegments | KeepSegments
 Step = Write | ReadSegment
 
 

@@ -106,7 +106,6 @@ def test_ring_breaks_during_a_transfer_with_calls_waiting(faults, sent, monkeypa
 
 def test_journals_are_compacted_while_a_node_catches_up(monkeypatch):
     monkeypatch.setattr("aisexec.journal.journal.SEGMENT_BYTES_MIN", 16 * 1024)
-    monkeypatch.setattr("aisexec.services.durable.writer.STEP_BYTES", 1000)
     monkeypatch.setattr("aisexec.services.data.kv.persistence.COMPARED_AT_ONCE", 2)
     plan = THREE + "heal 8\n" + client(1, 1, *(f"put p{n} 1500" for n in range(10))) + "2 leave 3\n"
     plan += client(3, 1, *(f"put p{n} 1500" for n in range(5, 20))) + "4 start 3\n4.1 stall 3 0.3\n"
@@ -115,6 +114,8 @@ def test_journals_are_compacted_while_a_node_catches_up(monkeypatch):
     plan += each(7, "unplug") + each(8, "start") + "".join(client(11, node, "read") for node in (1, 2, 3))
     simulation, sent, segments = simulate(plan), [], []
     nodes = simulation.network.nodes.values()
+    for node in nodes:
+        node.machine.pace = node.machine.pace._replace(step_bytes=1000)
     simulation.network.later(7.5, lambda: segments.extend(min(one.disk.read().segments) for one in nodes))
     senders = (len(set(one.executive.services[KeyValue.id]._haves.values())) for one in nodes)
     simulation.network.later(11, lambda: sent.extend(senders))

@@ -19,7 +19,10 @@ from libais import cmap
 from libais._common.sa_types import decode
 
 backup_file = click.Path(dir_okay=False, readable=False)
-file_option = click.option("--file", type=backup_file, help="Read this backup, not the node's state.")
+backup_source = click.Path(readable=False)
+file_option = click.option(
+    "--file", type=backup_source, metavar="FILE", help="Read this backup, not the node's state."
+)
 
 
 @contextmanager
@@ -50,15 +53,20 @@ def go_on() -> None:
     return. It needs quorum.
     """
     with _reporting_failures(), cmap.Handle(retry_for=state.CONNECT_TIMEOUT) as keys:
-        nodes = state.awaited_nodes(keys)
+        kept, nodes = state.kept_state(keys), state.awaited_nodes(keys)
         if not nodes:
             output.result(
                 {"changed": False}, "Durable state is not waiting for any node. Nothing was changed."
             )
             return
         what = state.given_up(keys, nodes)
+        if kept is not None:
+            output.note(kept.describe())
         output.confirm(f"Data that no member has will be lost permanently. Resume without {what}?")
-        output.result({"changed": True}, state.resume_without(keys, nodes))
+        if state.kept_state(keys) != kept:
+            raise stored.Failure("The members have changed, so nothing was done. Run the command again.")
+        shown = kept and {name: getattr(kept, name) for name in ("node", "keys", "checkpoints", "messages")}
+        output.result({"changed": True, "kept": shown}, state.resume_without(keys, nodes))
 
 
 def _summaries(items: Sequence[stored.Item]) -> list[dict[str, Any]]:
@@ -135,7 +143,7 @@ def backup(file: str) -> None:
 
 
 @click.command()
-@click.argument("file", type=backup_file)
+@click.argument("file", type=backup_source)
 @output.yes_option
 @output.json_option
 def restore(file: str) -> None:

@@ -31,7 +31,7 @@ from aisexec.services.data.lck.numbers import FILE as LOCK_NUMBERS
 from aisexec.services.data.msg.items import MSG_STORED
 from aisexec.services.data.msg.records import PREFIX as QUEUES
 from aisexec.services.data.msg.records import load_queues
-from aisexec.services.durable.codec import unpack_record
+from aisexec.services.durable.codec import pack_record, unpack_record
 from aisexec.services.durable.owner import IncompleteError
 from aisexec.services.durable.writer import VIEW
 from aisexec.services.failover.amf.table.admin_state import ADMIN_STATE_FILE
@@ -157,7 +157,9 @@ def read(file: str | None) -> Mapping[bytes, bytes | bytearray]:
 
 
 def read_backup(path: str) -> dict[bytes, bytes | bytearray]:
-    """Return the entries of a backup file. Raises Failure."""
+    """Return the entries of a backup file, or of the folder of an incomplete journal. Raises Failure."""
+    if os.path.isdir(path):
+        return _read_kept_journal(path)
     try:
         with open(path, "rb") as file:
             content = file.read()
@@ -170,6 +172,17 @@ def read_backup(path: str) -> dict[bytes, bytes | bytearray]:
         raise Failure(f"{path} was written by a newer version of aisexec: {error}") from None
     except DamageError as error:
         raise Failure(f"{path} cannot be used: {error}. Use another backup.") from None
+
+
+def _read_kept_journal(path: str) -> dict[bytes, bytes | bytearray]:
+    """Return the entries of a journal's folder as those of a backup, even if they are incomplete."""
+    files = JournalFiles(path)
+    files.path = path
+    entries = read_node(files).entries
+    if VIEW not in entries:
+        raise Failure(f"{path} is a directory without a journal. Name a backup file.")
+    view, position, _ = unpack_record(entries[VIEW])
+    return entries | {VIEW: pack_record(view, position, complete=True)}
 
 
 def read_node(files: JournalFiles) -> Recovered:

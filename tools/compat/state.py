@@ -11,6 +11,7 @@ aisexec-state restore FILE
 from __future__ import annotations
 
 import argparse
+import json
 import sys
 import time
 from collections.abc import Sequence
@@ -22,7 +23,9 @@ from aisexec_ipc.state_keys import (
     CATCHING_UP_KEY,
     DISK_KEY,
     FORCE_RESUME_KEY,
+    KEPT_KEY,
     LOST_KEY,
+    KeptState,
     format_given_up,
 )
 from aisexec_tools.common import stored
@@ -42,6 +45,9 @@ SETTLE_TIMEOUT = 3.0
 
 GO_ON_TIMEOUT = 10.0
 """Seconds to wait for the nodes to resume after `go-on`."""
+
+LOAD_TIMEOUT = 60.0
+"""Seconds for which `go-on` waits for a member that is loading its journal."""
 
 
 def build_parser() -> argparse.ArgumentParser:
@@ -104,9 +110,27 @@ def _read_durable(keys: cmap.Handle) -> DurableHealth:
 
 def go_on(keys: cmap.Handle) -> int:
     """Run `aisexec-state go-on`, and return the exit status."""
-    nodes = awaited_nodes(keys)
+    kept, nodes = kept_state(keys), awaited_nodes(keys)
+    if nodes and kept is not None:
+        print(kept.describe(), file=sys.stderr)
     print(resume_without(keys, nodes) if nodes else NOT_WAITING)
     return OK
+
+
+def kept_state(keys: cmap.Handle) -> KeptState | None:
+    """Return what `go-on` would keep, or None if the daemon does not say. Raises Failure if it cannot run."""
+    deadline = time.monotonic() + LOAD_TIMEOUT
+    while published := _text(keys, KEPT_KEY):
+        fields = json.loads(published)
+        kept = KeptState._make(map(fields.get, KeptState._fields))
+        if kept.outdated:
+            raise stored.Failure(kept.describe())
+        if not kept.loading:
+            return kept
+        if time.monotonic() > deadline:
+            raise stored.Failure(f"{kept.describe()} Run the command again later.")
+        time.sleep(0.1)
+    return None
 
 
 def awaited_nodes(keys: cmap.Handle) -> str:

@@ -90,6 +90,8 @@ class Pace(NamedTuple):
     """The seconds between two such messages, while the store serves."""
     replay_work: int = 40_000
     """The work (aisexec.services.data.kv.work) that a node repeats at a time after it has got the copy."""
+    step_bytes: int = 1024 * 1024
+    """A node that writes a new state pauses when this many bytes are waiting for the disk."""
 
 
 class Machine(Protocol):

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from aisexec.services.durable.messages import DiskProgress, Status
+from aisexec.services.durable.states import newest_holders, node_to_reload
 from aisexec.services.durable.view_change import (
     NO_NODES,
     Decision,
@@ -18,8 +19,10 @@ from aisexec.services.durable.view_change import (
     VoterSet,
     decide,
     is_change_committed,
+    is_first_view_safe,
     is_view_committed,
     needs_renewal,
+    needs_second_disk,
     next_view,
     number_in_epoch,
     renewed,
@@ -41,7 +44,7 @@ class Agreement:
     position: int
     """Position of the last durable change. Positions count the changes over the life of the cluster."""
     on_view: Callable[[View, bool], None]
-    """Called with each new view, and with True if durable state was unavailable before it."""
+    """Called with each new view, and with True if clients could not use durable state before it."""
     unconfigured: frozenset[int] = NO_NODES
     """Members that run aisexec without a quorum provider, and so without this service. They block any view.
     """
@@ -50,6 +53,9 @@ class Agreement:
     has_previous_release: bool = False
     """True if a member runs release 1.6.0. The ring then decides by the rules of that release."""
     sources: frozenset[int] = NO_NODES
+    """The nodes whose state replaces that of the others. Empty if no node has a complete one in memory."""
+    newer_on_disk: int | None = None
+    """A node whose disk has a newer complete state than `sources`, until there is a view."""
     awaited: frozenset[int] = NO_NODES
     """The nodes that durable state is waiting for. They are absent, or have lost their state."""
     view: View | None = None
@@ -62,6 +68,8 @@ class Agreement:
     """The commit position: no partition can resume without the changes up to here. It never decreases."""
     has_disk_quorum: bool = False
     """True if enough disks are working to commit a change."""
+    awaits_second_disk: bool = False
+    """True if the view commits no change because of rule SECOND_DISK."""
 
     @property
     def wanted(self) -> bool:
@@ -78,6 +86,11 @@ class Agreement:
     def waits(self) -> bool:
         """True if durable state is blocked only by absent nodes that may have newer state."""
         return self.wanted and self.quorate and self.view is None and not (self.unconfigured or self.loading)
+
+    @property
+    def reloading(self) -> int | None:
+        """The node that has to load its journal again before an operator may force the ring to resume."""
+        return self.newer_on_disk if self.waits else None
 
     @property
     def lost(self) -> frozenset[int]:
@@ -101,6 +114,16 @@ class Agreement:
         if not decision.may_resume and self._forced:
             return Decision(decision.sources or _newest(self.statuses), NO_NODES, may_resume=True)
         return decision
+
+    def choose_sources(self) -> None:
+        """Choose the state that the ring takes over. If it may not resume, take the newest complete one."""
+        decision = self.decide()
+        self.sources, self.awaited = decision.sources, decision.awaited
+        if not (decision.may_resume or self.has_previous_release):
+            states = {nodeid: status.states for nodeid, status in self.statuses.items()}
+            self.newer_on_disk, holders = node_to_reload(states), newest_holders(states)
+            if holders and not holders & self.sources:
+                self.sources = holders
 
     @property
     def _forced(self) -> bool:
@@ -132,7 +155,8 @@ class Agreement:
         if self.loading and not self._needs_no_loading_votes:
             return
         replicas = {nodeid: one.replica for nodeid, one in self.statuses.items()}
-        decision = decision._replace(sources=self.sources & decision.sources or decision.sources)
+        sources = self.sources & decision.sources or self.sources or decision.sources
+        decision = decision._replace(sources=sources)
         self.position += 1
         view = next_view(self._next_number(), replicas, decision, self._configured)
         if self._forced:
@@ -165,11 +189,17 @@ class Agreement:
                 replica = ReplicaStatus(view, nodeid in view.members, self.position, off=one.replica.off)
                 self.statuses[nodeid] = one._replace(replica=replica)
         self.sources, self.view, self.view_committed = view.members, None, False
+        self.awaits_second_disk = False
         self._update_disk_quorum()
 
     def _begin(self, view: View) -> None:
         assert self.view is None or self.view_committed, "only a committed view is renewed"
-        resumes, self.view, self.view_committed = self.view is None, view, False
+        behind = self.loading | self.statuses.keys() - view.members
+        awaits = needs_second_disk(view, self.present, behind, self._configured)
+        awaits &= not self.has_previous_release
+        resumes = self.view is None or (self.awaits_second_disk and not awaits)
+        self.view, self.view_committed, self.awaits_second_disk = view, False, awaits
+        self.newer_on_disk = None
         self._update_disk_quorum()
         self.on_view(view, resumes)
 
@@ -185,6 +215,8 @@ class Agreement:
             return
         if not self.view_committed:
             self.view_committed = is_view_committed(view, self.recorded_by, frozenset(self.statuses))
+            if view.is_first and not self.has_previous_release:
+                self.view_committed &= is_first_view_safe(view, self.recorded_by)
         if not self.view_committed:
             return
         joined = {n for n, one in self.saved.items() if one.complete and one.number == view.number}
@@ -220,6 +252,8 @@ class Agreement:
         """Advance `stored` to the highest position that is on enough disks."""
         assert self.view is not None
         assert self.view_committed
+        if self.awaits_second_disk:
+            return
         stored, having = self.stored, NO_NODES
         ahead = []
         for nodeid, one in self.saved.items():
@@ -239,6 +273,8 @@ class Agreement:
         self.has_disk_quorum = view is not None and (
             view.is_first or is_change_committed(view, view.members & self.statuses.keys() - self._failing)
         )
+        if self.awaits_second_disk and not self.catching_up:
+            self.has_disk_quorum = False
 
 
 def _newest(statuses: dict[int, Status]) -> frozenset[int]:

@@ -8,6 +8,7 @@ from typing import Annotated, Final, NamedTuple
 
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.durable.messages import SERVICE, DiskProgress, Function, Status
+from aisexec.services.durable.states import CompleteStates, Contents, StateVersion
 from aisexec.services.durable.view_change import ReplicaStatus, View, ViewNumber, VoterSet
 from aisexec_ipc.layout import U32, U64, Buffer, Layout, Nested
 from aisexec_ipc.layouts.calls import BadMessageError
@@ -68,6 +69,9 @@ def pack_status(ring_seq: int, status: Status) -> bytes:
         *_voter_numbers(status.voters),
         *(() if replica.view is None else _view_numbers(replica.view)),
     ]  # fmt: skip
+    if replica.view is not None and (status.states, status.contents) != (CompleteStates(), Contents()):
+        numbers += [number for state in status.states for number in (*state.view, state.position)]
+        numbers += status.contents
     body = _packed(numbers)
     header = ExecHeader(exec_id(SERVICE, Function.STATUS), DURABLE_STATUS.size + len(body))
     return DURABLE_STATUS.pack(_StatusHeader(header, ring_seq)) + body
@@ -82,8 +86,11 @@ def unpack_status(message: bytes) -> tuple[int, Status]:
     voters = _read_voters(read)
     view = _read_view(read) if read.more else None
     replica = ReplicaStatus(view, bool(complete), position, bool(kept_quorum), off - {VERSION_MARKER})
-    flags = quorate, wanted, forced, failing, wanted == WAS_WRITABLE
-    return ring_seq, Status(replica, voters, time, *map(bool, flags))
+    flags = bool(quorate), bool(wanted), bool(forced), bool(failing), wanted == WAS_WRITABLE
+    if not read.more:
+        return ring_seq, Status(replica, voters, time, *flags)
+    states = CompleteStates(_read_version(read), _read_version(read))
+    return ring_seq, Status(replica, voters, time, *flags, states, Contents(*read.some(3)))
 
 
 def pack_record(view: View, position: int, *, complete: bool) -> bytes:
@@ -130,6 +137,11 @@ class _Reader:
 def _listed(numbers: Sequence[int]) -> Iterator[int]:
     yield len(numbers)
     yield from numbers
+
+
+def _read_version(read: _Reader) -> StateVersion:
+    ring_seq, time, position = read.some(3)
+    return StateVersion(ViewNumber(ring_seq, time), position)
 
 
 def _voter_numbers(one: VoterSet) -> Iterator[int]:

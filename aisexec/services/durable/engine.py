@@ -6,6 +6,7 @@ sync, and multicasts its disk progress. A client is answered when its change is 
 partition can resume without it. See docs/protocol/services.md.
 
     view_change             the rules: which nodes may resume, and when a change is committed
+    states                  which state a forced resume keeps
     agreement               the replicated state of one ring
     loader, writer          this node's journal
     owner                   the interface of a service with durable state
@@ -14,6 +15,7 @@ partition can resume without it. See docs/protocol/services.md.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping, Sequence
 from typing import ClassVar, cast
 
@@ -28,6 +30,7 @@ from aisexec.services.durable.agreement import Agreement
 from aisexec.services.durable.loader import Loader
 from aisexec.services.durable.messages import SERVICE, DiskProgress, Function, Status
 from aisexec.services.durable.owner import Owner
+from aisexec.services.durable.states import CompleteStates, Contents
 from aisexec.services.durable.view_change import NO_NODES, ReplicaStatus, View, ViewNumber
 from aisexec.services.durable.voters import current_voters
 from aisexec.services.durable.writer import Writer
@@ -41,9 +44,12 @@ from aisexec_ipc.state_keys import (
     COPYING,
     DISK_KEY,
     FORCE_RESUME_KEY,
+    KEPT_KEY,
     LOADING,
     LOST_KEY,
     OTHERS,
+    SECOND_DISK,
+    KeptState,
     format_given_up,
     format_nodes,
 )
@@ -139,6 +145,11 @@ class Durable(Service):
         return self._agreement.has_disk_quorum and self.context.quorate
 
     @property
+    def awaits_second_disk(self) -> bool:
+        """True if no change is committed until a node that is catching up has become a member of the view."""
+        return self._agreement.awaits_second_disk
+
+    @property
     def is_source(self) -> bool:
         """True if the state that this node brought into the ring is authoritative."""
         return not self._agreement.sources or self.context.nodeid in self._agreement.sources
@@ -158,7 +169,7 @@ class Durable(Service):
         """The `nodes` that must have all data before it changes. Durable state must be writable.
 
         The others copy it in the background. After a power cut one node may be ahead of the other members,
-        and these must not give up their copies while only that node has the data.
+        and it does not serve while only it has the data.
         """
         view = self._agreement.view
         assert view is not None
@@ -241,6 +252,7 @@ class Durable(Service):
             self._loader.continue_later()
         self._publish(AWAITED_KEY, "")
         self._publish(LOST_KEY, "")
+        self._publish(KEPT_KEY, "")
         self._publish(DISK_KEY, "")
         self.context.map.track(FORCE_RESUME_KEY, self._on_go_on_key)
         for key in VOTER_KEYS:  # votes can change without a reload, and the journals have to record them
@@ -251,7 +263,8 @@ class Durable(Service):
 
     def _rejoin(self) -> None:
         """Ask for a new ring if this node can take part in more than it does in this one."""
-        if self._synchronised and self.is_loading and not self._loader.is_loading:
+        loader = self._loader
+        if self._synchronised and (loader.has_reloaded or (self.is_loading and not loader.is_loading)):
             self.context.form_new_ring()
 
     def _publish_catching_up(self) -> None:
@@ -259,7 +272,8 @@ class Durable(Service):
         is_behind = view is not None and self.context.nodeid not in view.members
         # A node whose disk fails never becomes a member, but serves its clients from memory.
         is_copying = is_behind and not (self._writer.failure and all(one.is_complete for one in self._owners))
-        state = LOADING if self.is_loading else COPYING if is_copying else ""
+        is_loading = self.is_loading or self._agreement.reloading == self.context.nodeid
+        state = LOADING if is_loading else COPYING if is_copying else ""
         if self.context.map.text(CATCHING_UP_KEY) == LOADING != state:
             self.context.log(LOG_NOTICE, "Durable state has been loaded")
         self._publish(CATCHING_UP_KEY, state)
@@ -275,6 +289,10 @@ class Durable(Service):
         nodes = self.context.map.text(FORCE_RESUME_KEY)
         self._publish(FORCE_RESUME_KEY, "")  # otherwise repeating the command would not change the key
         if nodes and nodes == self._awaited:
+            kept = self._kept_state()
+            self.context.log(LOG_WARNING, kept.describe())
+            if kept.outdated:
+                return
             self._forced = True
             given_up = format_given_up(nodes, _listed(self._agreement.lost))
             line = f"Resuming durable state without {given_up} (forced by aisctl state go-on)"
@@ -336,6 +354,8 @@ class Durable(Service):
             self._forced,
             bool(writer.failure),
             self._was_writable,
+            writer.states,
+            Contents(**{owner.counted: owner.count for owner in self._owners}),
         )
 
     def _send_status(self) -> None:
@@ -414,6 +434,7 @@ class Durable(Service):
         agreement.on_saved(nodeid, progress)
         if agreement.view_committed and not known:
             self._on_view_committed()
+            self._report()
         if not self._writer.members_recorded:
             self._check_members_recorded()
         if agreement.stored > before:
@@ -433,8 +454,9 @@ class Durable(Service):
             self._lineage = decision.lineage
 
     def _on_view(self, view: View, resumes: bool) -> None:
-        """Start writing for a new view. `resumes` is True if durable state was unavailable before it."""
+        """Start writing for a new view. `resumes` is True if clients had to wait for it."""
         self._forced = False
+        self._loader.end_reload(applies=False)
         if self.context.nodeid not in view.members:
             self._lineage = None  # the members would not wait for this node
         self.behind = (self.behind | self.nodes) - view.members
@@ -449,9 +471,29 @@ class Durable(Service):
     @property
     def _awaited(self) -> str:
         """The value of AWAITED_KEY: the nodes that an operator gives up with `aisctl state go-on`."""
-        if not self._agreement.waits:
+        if not self._agreement.waits or self._agreement.reloading is not None:
             return ""
         return _listed(self._agreement.may_return or self._agreement.lost) or OTHERS
+
+    @property
+    def _awaited_loaders(self) -> frozenset[int]:
+        """The members for whose journals a quorate ring waits."""
+        agreement = self._agreement
+        if agreement.reloading is not None:
+            return frozenset({agreement.reloading})
+        return agreement.loading if self.context.quorate and agreement.view is None else NO_NODES
+
+    def _kept_state(self) -> KeptState:
+        sources, previous = self._agreement.sources, self.context.previous_release
+        name_of = self._ledger.fences.name_of
+        if self._awaited_loaders:
+            return KeptState(loading=name_of(min(self._awaited_loaders)))
+        if not sources:
+            return KeptState(outdated=name_of(min(previous)) if previous else None)
+        if sources <= previous:
+            return KeptState(name_of(min(sources)))
+        source = min(sources - previous)
+        return KeptState(name_of(source), *self._agreement.statuses[source].contents)
 
     def _report(self) -> None:
         """Publish and log why durable state is unavailable, or that it is available again."""
@@ -460,6 +502,10 @@ class Durable(Service):
         self._publish_catching_up()
         agreement, nodes = self._agreement, self._awaited
         lost = _listed(agreement.lost) if nodes else ""
+        if agreement.reloading == self.context.nodeid:
+            self._loader.reload()
+        loaders = self._awaited_loaders
+        self._publish(KEPT_KEY, json.dumps(self._kept_state()._asdict()) if nodes or loaders else "")
         self._publish(LOST_KEY, lost)
         self._publish(AWAITED_KEY, nodes)
         self.reported_wait = "" if nodes == lost else nodes, lost
@@ -469,14 +515,16 @@ class Durable(Service):
         elif agreement.unconfigured and agreement.wanted:
             nodes = format_nodes(_listed(agreement.unconfigured))
             warning = f"Durable state is unavailable until a quorum provider is configured on {nodes}"
-        elif agreement.loading and agreement.quorate and agreement.view is None:
-            nodes = format_nodes(_listed(agreement.loading))
+        elif loaders:
+            nodes = format_nodes(_listed(loaders))
             warning = f"Durable state is unavailable until it has been loaded on {nodes}"
+        elif agreement.awaits_second_disk:
+            warning = SECOND_DISK
         else:
             warning = ""
         if warning and warning != self._last_warning:
             self.context.log(LOG_WARNING, warning)
-        elif self._last_warning and agreement.view is not None:
+        elif self._last_warning and not warning and agreement.view is not None:
             self.context.log(LOG_NOTICE, "Durable state is available again")
         if warning or agreement.view is not None:
             self._last_warning = warning
@@ -495,6 +543,9 @@ class Durable(Service):
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
         self._ring_seq = ring_id.seq
+        if self._loader.has_reloaded:
+            self._lineage = None  # like a restarted node, this one knows only what is on its disk
+        self._loader.end_reload(applies=True)
         self._status_in_flight, self._redundant_at = 0, None
         self._statuses, self._sync_sent, self._unsent_progress, self._sent_status = {}, False, None, None
         self._pause_retention()
@@ -518,10 +569,11 @@ class Durable(Service):
             unconfigured, loading, bool(context.previous_release),
         )  # fmt: skip
         self.behind |= loading
-        decision = self._agreement.decide()
-        self._agreement.sources, self._agreement.awaited = decision.sources, decision.awaited
+        self._agreement.choose_sources()
         if not (self.is_source or self.is_loading):
             self._writer.replaced(position)
+        elif not self.sources:
+            self._writer.merged()
 
     def on_synchronised(self) -> None:
         """Start a view if the ring may resume."""
@@ -542,4 +594,4 @@ def _listed(nodes: frozenset[int]) -> str:
 def _comparable(status: Status) -> Status:
     """Return a status without the fields whose change needs no announcement."""
     replica = ReplicaStatus(kept_quorum=status.replica.kept_quorum, off=status.replica.off)
-    return status._replace(replica=replica, time=0)
+    return status._replace(replica=replica, time=0, states=CompleteStates(), contents=Contents())

@@ -1,23 +1,31 @@
-"""Loads this node's journal in short slices, so that the node can be a member of the ring meanwhile."""
+"""Loads this node's journal in short slices, so that the node can be a member of the ring meanwhile.
+
+A running node loads it again if its source has gone in the middle of a copy. Its memory then has parts of two
+states, and only the journal has a complete one.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from itertools import islice
-from typing import Final, NamedTuple
+from typing import Final, TypeAlias
 
-from aisexec.journal.journal import Journal
+from aisexec.journal.journal import Journal, Start
 from aisexec.journal.limits import READ_BYTES, RECORDS_PER_SLICE
+from aisexec.journal.records import FormatError
 from aisexec.journal.recovery import Recovered, Recovery, Value
-from aisexec.journal.steps import Files, ReadSegment
+from aisexec.journal.steps import ReadSegment
 from aisexec.services.base.service import Context
-from aisexec.services.durable.codec import unpack_record
-from aisexec.services.durable.owner import IncompleteError, Owner
-from aisexec.services.durable.view_change import View
-from aisexec.services.durable.writer import POSITION, RETRY_AFTER, VIEW, Writer
-from aisexec.totem.types import LOG_ERR
+from aisexec.services.durable.codec import pack_record, unpack_record
+from aisexec.services.durable.owner import IncompleteError, Install, Loading, Owner
+from aisexec.services.durable.states import NO_STATE, StateVersion
+from aisexec.services.durable.writer import OWN_KEYS, POSITION, RETRY_AFTER, STATE, VIEW, Record, Writer
+from aisexec.totem.types import LOG_ERR, LOG_WARNING
 
-OWN_KEYS: Final[tuple[bytes, ...]] = VIEW, POSITION
+CLEANED_PER_STEP: Final = 256
+"""After a reload, unused entries are deleted in steps like those of `Owner.compare`."""
+
+Steps: TypeAlias = Iterator[ReadSegment | None]
 
 EPOCH_FILE: Final = "durable_epoch"
 """Release 1.6.0 trusts this file to describe the journal. It is emptied, so that a downgrade cannot find a
@@ -25,12 +33,17 @@ stale one.
 """
 
 
-class Record(NamedTuple):
-    """What the journal says about itself."""
-
-    view: View | None = None
-    position: int = 0
-    complete: bool = False
+def record_of(entries: Mapping[bytes, Value]) -> Record:
+    """Return what a journal's entries say about it. Releases before 1.7.0 write no STATE."""
+    if VIEW not in entries:
+        return Record()
+    last = int.from_bytes(entries.get(POSITION, b""), "little")
+    view, position, complete = unpack_record(entries[VIEW])
+    record = Record(view, max(position, last), complete)
+    if not complete and STATE not in entries:
+        return record
+    view, position, _ = unpack_record(entries[VIEW if complete else STATE])
+    return record._replace(state=StateVersion(view.number, max(position, last)))
 
 
 class Loader:
@@ -43,8 +56,12 @@ class Loader:
         self._owners = owners
         self._writer = writer
         self._on_loaded = on_loaded
-        self._steps: Iterator[ReadSegment | None] = iter(())
+        self._steps: Steps | None = None
+        """The work that is in progress."""
         self.is_loading = False
+        """True from the daemon's start until the owners have their state."""
+        self._reloaded: Install | None = None
+        """The result of `reload`, until the next sync."""
 
     def begin(self) -> None:
         """Load a small journal at once, so that the node needs no second ring. May raise StateError."""
@@ -52,7 +69,7 @@ class Loader:
         files = machine.journal()
         if machine.load(EPOCH_FILE):
             machine.store(EPOCH_FILE, b"")
-        self._steps, self.is_loading = self._load(files), True
+        self._steps, self.is_loading = self._load(Recovery(files.sizes, files.salt)), True
         at_once = machine.pace.slices_at_start if files.sizes else None
         if at_once is not None and sum(files.sizes.values()) > at_once * READ_BYTES:
             return  # it would not finish
@@ -60,21 +77,47 @@ class Loader:
             if step is not None:
                 files.fill(step)
 
+    def reload(self) -> None:
+        """Begin to load the journal again, beside the present state, unless that has been begun."""
+        if self._steps is None and self._reloaded is None:
+            self._steps = self._reload()
+            self.continue_later()
+
+    @property
+    def has_reloaded(self) -> bool:
+        """True if `end_reload` has a result to apply."""
+        return self._reloaded is not None
+
+    def end_reload(self, *, applies: bool) -> None:
+        """Apply or discard the result of `reload`. A reload that has not finished is abandoned."""
+        if not self.is_loading:
+            install, self._reloaded, self._steps = self._reloaded, None, None
+            if applies and install is not None:
+                install()
+
     def continue_later(self) -> None:
         """Run the next slice after a pause. The daemon has real-time priority, and would starve others."""
-        if self.is_loading:
-            self._context.call_later(self._context.machine.pace.load_pause, self._advance)
+        if (steps := self._steps) is not None:
+            self._context.call_later(self._context.machine.pace.load_pause, lambda: self._advance(steps))
 
-    def _advance(self) -> None:
-        if (step := next(self._steps, None)) is not None:
-            self._read(step)
-        elif self.is_loading:
+    def _advance(self, steps: Steps) -> None:
+        if steps is not self._steps:
+            return
+        if (step := next(steps, None)) is not None:
+            self._read(steps, step)
+        elif steps is self._steps:
             self.continue_later()
         else:
             self._on_loaded()
 
-    def _read(self, step: ReadSegment) -> None:
+    def _read(self, steps: Steps, step: ReadSegment) -> None:
         def on_done(error: str | None) -> None:
+            if steps is not self._steps:
+                return
+            if not self.is_loading:  # a ring waits for a reload, so an error ends it, as damage does
+                step.error = error or step.error
+                self.continue_later()
+                return
             if error is not None and error != self._writer.failure:
                 advice = "If that persists, repair the disk and restart the daemon"
                 self._context.log(LOG_ERR, f"Cannot load the journal from {error}. Retrying. {advice}")
@@ -82,57 +125,90 @@ class Loader:
             if error is None:
                 self.continue_later()
             else:
-                self._context.call_later(RETRY_AFTER, lambda: self._read(step))
+                self._context.call_later(RETRY_AFTER, lambda: self._read(steps, step))
 
-        self._context.write_journal(lambda: step, on_done)
+        self._writer.read(step, on_done)
 
-    def _load(self, files: Files) -> Iterator[ReadSegment | None]:
-        found = yield from Recovery(files).steps()
-        entries, record = found.entries, self._record_of(found)
+    def _load(self, recovery: Recovery) -> Steps:
+        found = yield from recovery.steps()
+        keys = [] if found.damage else list(found.entries)
+        record, own, installs = yield from self._convert(found, keys)
+        for install in installs:
+            install()
+            yield None
+        journal = Journal(self._writer.value_of, found.start)
+        if record.state == NO_STATE and any(key not in OWN_KEYS for key in keys):
+            self._context.log(
+                LOG_WARNING,
+                "The journal has no complete state, because an earlier release was interrupted during a copy."
+                f" Its files are kept in journal/{journal.keep_files()} before it changes."
+                " Delete that folder once the cluster has its data",
+            )
+        yield from self._clean(journal, keys, RECORDS_PER_SLICE)
+        self._writer.take_over(journal, own, record)
+        self.is_loading, self._steps = False, None
+
+    def _reload(self) -> Steps:
+        while (old := self._writer.idle_journal) is None:
+            yield None
+        try:
+            found = yield from Recovery(*old.recovery_arguments).steps()
+        except FormatError as error:
+            found = Recovered({}, str(error), Start())
+        keys = list(found.entries)
+        record, own, installs = yield from self._convert(found, keys)
+
+        def install_all() -> None:
+            for install in installs:
+                install()
+            journal = Journal(self._writer.value_of, found.start)
+            self._writer.take_over(journal, own, record, self._clean(journal, keys, CLEANED_PER_STEP))
+
+        self._reloaded = self._writer.forget_disk_state if record.state == NO_STATE else install_all
+        self._steps = None
+
+    def _convert(
+        self, found: Recovered, keys: list[bytes]
+    ) -> Generator[None, None, tuple[Record, dict[bytes, bytes], list[Install]]]:
+        """Empty the entries. Return the journal's record, the writer's entries, and the owners' states."""
+        if found.damage:
+            self._log(f"The journal is damaged: {found.damage}")
+        entries, installs = found.entries, []
+        record = Record() if found.damage else record_of(entries)
         own = {key: bytes(entries[key]) for key in OWN_KEYS if key in entries and record.view is not None}
-        keys = [] if found.damage else list(entries)
-        is_complete = record.complete
-        for owner in self._owners if record.complete else ():
-            is_complete &= yield from self._load_owner(owner, entries, keys)
+        for owner in self._owners if record.state != NO_STATE else ():
+            try:
+                installs.append((yield from _load_owner(owner, entries, keys)))
+            except IncompleteError as error:
+                self._log(f"The journal lacks {error}")
+                record = record._replace(complete=False, state=NO_STATE)
+        if record.complete:
+            own[STATE] = own[VIEW]
+        elif record.view is not None and record.state == NO_STATE:
+            own = {VIEW: pack_record(record.view, record.position, complete=False)}
         while entries:  # freeing them all at once would hold up the token
             for _ in range(min(len(entries), 4 * RECORDS_PER_SLICE)):
                 entries.popitem()
-            yield None
-        journal = Journal(self._writer.value_of, found.start)
-        for count, key in enumerate(keys, 1):
-            if key not in own and self._writer.value_of(key) is None:
-                journal.delete(key)
-            if count % RECORDS_PER_SLICE == 0:
-                yield None
-        # Rule MEMBER: until a view has a node as a member, changes are committed without it.
-        is_complete &= record.view is not None and self._context.nodeid in record.view.members
-        self._writer.take_over(journal, own, record.view, record.position, complete=is_complete)
-        self.is_loading = False
-
-    def _record_of(self, found: Recovered) -> Record:
-        if found.damage:
-            self._log(f"The journal is damaged: {found.damage}")
-        if found.damage or VIEW not in found.entries:
-            return Record()
-        view, position, complete = unpack_record(found.entries[VIEW])
-        position = max(position, int.from_bytes(found.entries.get(POSITION, b""), "little"))
-        return Record(view, position, complete)
-
-    def _load_owner(
-        self, owner: Owner, entries: dict[bytes, Value], keys: list[bytes]
-    ) -> Generator[None, None, bool]:
-        """Move the entries of an owner to it. Return False if they are incomplete."""
-        taken: dict[bytes, Value] = {}
-        for first in range(0, len(keys), 4 * RECORDS_PER_SLICE):
-            some = keys[first : first + 4 * RECORDS_PER_SLICE]
-            taken |= {key: entries.pop(key) for key in some if key.startswith(owner.prefix)}
             yield
-        try:
-            (yield from owner.load(taken))()
-        except IncompleteError as error:
-            self._log(f"The journal lacks {error}")
-            return False
-        return True
+        return record, own, installs
+
+    def _clean(self, journal: Journal, keys: list[bytes], at_once: int) -> Iterator[None]:
+        """Delete the entries that no owner has taken. Together, these deletions do not change the state."""
+        for count, key in enumerate(keys, 1):
+            if key not in OWN_KEYS and self._writer.value_of(key) is None:
+                journal.delete(key)
+            if count % at_once == 0:
+                yield
 
     def _log(self, problem: str) -> None:
         self._context.log(LOG_ERR, f"{problem}. Fetching durable state from the other nodes")
+
+
+def _load_owner(owner: Owner, entries: dict[bytes, Value], keys: list[bytes]) -> Loading:
+    """Move the entries of an owner to it."""
+    taken: dict[bytes, Value] = {}
+    for first in range(0, len(keys), 4 * RECORDS_PER_SLICE):
+        some = keys[first : first + 4 * RECORDS_PER_SLICE]
+        taken |= {key: entries.pop(key) for key in some if key.startswith(owner.prefix)}
+        yield
+    return (yield from owner.load(taken))

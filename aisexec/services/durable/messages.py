@@ -8,6 +8,7 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Final, NamedTuple
 
+from aisexec.services.durable.states import CompleteStates, Contents
 from aisexec.services.durable.view_change import ReplicaStatus, ViewNumber, VoterSet
 
 SERVICE: Final = 15
@@ -38,6 +39,9 @@ class Status(NamedTuple):
     """True if the sender cannot write its journal."""
     was_writable: bool = False
     """True if the sender's last synchronised ring ended with a view."""
+    states: CompleteStates = CompleteStates()
+    contents: Contents = Contents()
+    """What the sender has in memory. Release 1.6.0 neither sends nor reads the last two fields."""
 
 
 class DiskProgress(NamedTuple):

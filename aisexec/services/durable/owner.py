@@ -17,7 +17,7 @@ Loading: TypeAlias = Generator[None, None, Install]
 
 
 class IncompleteError(Exception):
-    """A journal lacks some data, because it was compacted during a state transfer.
+    """A journal lacks some data, because a release before 1.7.0 compacted it during a state transfer.
 
     The exception's text names the missing data.
     """
@@ -71,7 +71,11 @@ class Owner(Protocol):
         """Return the current value of a journal key, or None if the key does not exist."""
 
     def compare(self) -> Iterator[None]:
-        """Bring the journal up to date with the service's state in memory, yielding between steps."""
+        """Bring the journal up to date with the service's state in memory.
+
+        A step handles a few hundred entries. The state may change between two steps, and the writer may
+        abandon the comparison there. The writes reach the disk as one transaction.
+        """
 
     def finish_batch(self) -> None:
         """Write any deferred journal entries. Called just before a journal commit is built."""

@@ -148,6 +148,25 @@ def is_view_committed(view: View, recorded_by: Nodes, present: Nodes) -> bool:
     return not view.others_may_have_quorum(recorded_by) or (present | view.previous) <= recorded_by
 
 
+def is_first_view_safe(view: View, recorded_by: Nodes) -> bool:
+    """Return True if a first view may get a successor, which takes a member without a view for a lost disk.
+
+    After a power cut, the members that have not recorded the first view must be too few to block the others.
+    """
+    unrecorded = view.members - recorded_by
+    return not (unrecorded and all(voters.covers(unrecorded) for voters in view.voter_sets))
+
+
+def needs_second_disk(view: View, ring: Nodes, behind: Nodes, configured: Iterable[VoterSet]) -> bool:
+    """Rule SECOND_DISK: return True if a view's only member has quorum only with the nodes `behind`.
+
+    Those nodes are catching up. The view commits no change, so clients wait until one of them is a member.
+    """
+    if len(view.members) > 1 or not behind:
+        return False
+    return any(voters.of(ring - behind) + voters.device < voters.needed for voters in configured)
+
+
 @lru_cache(maxsize=CACHE_SIZE)
 def is_change_committed(view: View, having: frozenset[int]) -> bool:
     """Return True if a change of a committed view is safe once it is on the disks of `having`.

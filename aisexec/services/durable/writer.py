@@ -1,29 +1,52 @@
-"""Writes views and durable changes to this node's journal, and reports the disk's progress."""
+"""Writes views and durable changes to this node's journal, and reports the disk's progress.
+
+Rule KEEP: the journal holds a complete state at every moment, once it has had one. The owners write nothing
+until they have all of a new state in memory, and then write the difference as one transaction.
+"""
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
-from typing import Final
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Final, NamedTuple
 
 from aisexec.journal.journal import Journal
-from aisexec.journal.steps import DropSegments, Step
+from aisexec.journal.steps import DropSegments, ReadSegment, Step
 from aisexec.services.base.machine import Writes
 from aisexec.services.base.service import Context
+from aisexec.services.base.timers import Alarm
 from aisexec.services.durable.codec import pack_record
 from aisexec.services.durable.messages import DiskProgress
 from aisexec.services.durable.owner import Owner
+from aisexec.services.durable.states import NO_STATE, CompleteStates, StateVersion
 from aisexec.services.durable.view_change import View
+from aisexec.totem.types import LOG_ERR
 from aisexec_ipc.layout import Buffer
 
 VIEW: Final = b"durable/view"
+"""The newest view that the node has recorded, and whether the journal has its state."""
+STATE: Final = b"durable/state"
+"""The last value of VIEW that was complete. It describes the state in the journal."""
 POSITION: Final = b"durable/position"
+"""The position of that state's last change."""
+OWN_KEYS: Final[tuple[bytes, ...]] = VIEW, STATE, POSITION
 
 RETRY_AFTER: Final = 1.0
 """Seconds between attempts to write to a failing disk."""
 
-STEP_BYTES: Final = 1024 * 1024
-"""While a node catches up, it pauses when this many bytes are waiting for the disk."""
+COMPARE_STEPS: Final = 48
+"""The steps of `Owner.compare` that run without a pause."""
+
+
+class Record(NamedTuple):
+    """What a journal says about itself."""
+
+    view: View | None = None
+    position: int = 0
+    complete: bool = False
+    """True if the journal has the state of that view."""
+    state: StateVersion = NO_STATE
+    """The complete state in the journal, which may be that of an earlier view."""
 
 
 class Writer:
@@ -58,6 +81,8 @@ class Writer:
         self._target: View | None = None
         """The ring's current view, which is to be recorded. None during a ring change."""
         self._comparing: Iterator[None] | None = None
+        self._cleaning: Iterator[None] = iter(())
+        self._pause: Alarm | None = None
         self._unfinished = False
         """True if changes have been applied since the owners last finished a batch."""
         self._busy = False
@@ -65,6 +90,12 @@ class Writer:
         self._steps_ended = 0
         self._only_drops = False
         """True if the step in flight only deletes files. That also works on a full disk."""
+        self._read: tuple[ReadSegment, Callable[[str | None], None]] | None = None
+        self._on_read: Callable[[str | None], None] | None = None
+        """A read that waits for the disk, and the callback of the one in flight."""
+        self._in_memory = self._on_disk = NO_STATE
+        self._urgent_progress: tuple[int, DiskProgress] | None = None
+        """The entry of `_progress_queue` for a view record that does not wait for the new state."""
         self._progress_queue: deque[tuple[int, DiskProgress]] = deque()
         """Pairs of a journal LSN and the progress to report once that LSN is synced."""
         self._recorded: tuple[View, bool] | None = None
@@ -74,11 +105,41 @@ class Writer:
         """The ring's position, which is ahead of `position` while this node catches up."""
 
     def take_over(
-        self, journal: Journal, own: dict[bytes, bytes], view: View | None, position: int, *, complete: bool
+        self, journal: Journal, own: dict[bytes, bytes], record: Record, cleaning: Iterable[None] = ()
     ) -> None:
-        """Continue a journal that has been loaded. `own` has its VIEW and POSITION."""
-        self._journal, self._own_entries = journal, own
-        self.view, self.position, self.complete = view, position, complete
+        """Continue a journal that has been loaded. `own` has its VIEW, STATE and POSITION.
+
+        `cleaning` deletes the entries that no owner knows. It runs before the first comparison.
+        """
+        assert not self.writes
+        self._journal, self._own_entries, self._cleaning = journal, own, iter(cleaning)
+        for key in OWN_KEYS:
+            if key in own:
+                journal.put(key, own[key])
+            else:
+                journal.delete(key)
+        self.view, self.position = record.view, record.position
+        # Rule MEMBER: until a view has a node as a member, changes are committed without it.
+        is_member = record.view is not None and self._context.nodeid in record.view.members
+        self.complete = record.complete and is_member
+        self._in_memory = self._on_disk = record.state
+        self._progress_queue.clear()
+
+    @property
+    def states(self) -> CompleteStates:
+        """This node's complete states, as of the last change of the ring or the view."""
+        if self.view is None or self.view.is_first:
+            return CompleteStates()
+        return CompleteStates(self._in_memory, self._on_disk)
+
+    @property
+    def idle_journal(self) -> Journal | None:
+        """The journal, if nothing is being written to it and nothing will be until the next view."""
+        return None if self._busy or self._target is not None else self._journal
+
+    def forget_disk_state(self) -> None:
+        """Note that the state on disk cannot be read."""
+        self._on_disk = NO_STATE
 
     def set_failure(self, failure: str) -> None:
         """Note the disk's current error, which is empty if the disk works."""
@@ -108,7 +169,7 @@ class Writer:
     @property
     def is_behind(self) -> bool:
         """True while a disk step is in flight and progress remains to be reported."""
-        return self._busy and bool(self._progress_queue)
+        return self._busy and self._target is not None and bool(self._progress_queue)
 
     @property
     def disk_writes(self) -> Writes:
@@ -172,28 +233,38 @@ class Writer:
 
     def stop(self) -> None:
         """Pause writing at a ring change, because later changes may be rolled back."""
-        self._finish_batch()
+        self._end_view()
         self.writes = False
         self._target, self._comparing = None, None
-        self._progress_queue.clear()
+
+    def _end_view(self) -> None:
+        self._finish_batch()
+        if self.writes and self._recorded is not None:
+            self._in_memory = StateVersion(self._recorded[0].number, self._latest)
+        self._recorded = self._urgent_progress = None
 
     def begin(self, view: View, position: int) -> None:
         """Start recording a new view that begins at `position`."""
-        self._finish_batch()
-        self._target, self._recorded = view, None
+        self._end_view()
+        self._target = view
         self.members_recorded = False
         self._latest = position
         if self._context.nodeid not in view.members:
             self.complete = False
+            if not self.writes:
+                self._in_memory = NO_STATE
         self.advance()
 
     def replaced(self, position: int) -> None:
         """Mark this node's state as incomplete: state that has reached `position` is replacing it."""
-        self.complete, self.position = False, position
+        self.complete, self.position, self._in_memory = False, position, NO_STATE
+
+    def merged(self) -> None:
+        """Note that the state in memory is being merged with other nodes' incomplete states."""
+        self._in_memory = NO_STATE
 
     def on_members_recorded(self) -> None:
-        """Note that the members have recorded the view. Only now may a non-member overwrite its older state.
-        """
+        """Note that the members have recorded the view. Only now may a non-member record it."""
         self.members_recorded = True
         self.advance()
 
@@ -215,24 +286,43 @@ class Writer:
         self._pump()
 
     def _catch_up(self, view: View) -> None:
+        journal, pace = self._journal, self._context.machine.pace
+        assert journal is not None
         if not self.writes:
+            journal.begin_transaction()
             self.writes, self._comparing = True, self._compare()
         is_member = self._context.nodeid in view.members
-        for _ in self._comparing or ():
-            if not is_member and self.bytes_waiting > STEP_BYTES:
+        for steps, _ in enumerate(self._comparing or (), 1):
+            if journal.bytes_waiting > pace.step_bytes:
+                journal.end_batch()
                 return
+            if steps == COMPARE_STEPS:
+                if self._pause is None or not self._pause.pending:
+                    self._pause = self._context.call_later(pace.part_pause, self.advance)
+                return
+        journal.end_transaction()
         self._comparing = None
         self.view, self.complete, self.position = view, self.complete or is_member, self._latest
         self._record(view, complete=True)
 
     def _compare(self) -> Iterator[None]:
+        for _ in self._cleaning:  # with `yield from`, an abandoned comparison would close it
+            yield
         for owner in self._owners:
             yield from owner.compare()
 
     def _record(self, view: View, *, complete: bool) -> None:
+        assert self._journal is not None
         self._recorded = view, complete
-        self._put_own(VIEW, pack_record(view, self.position, complete=complete))
+        record = self._own_entries[VIEW] = pack_record(view, self.position, complete=complete)
+        if complete:
+            self._journal.put(VIEW, record)
+            self._put_own(STATE, record)
+        else:
+            self._journal.put_urgently(VIEW, record)
         self._queue_progress()
+        if not complete:
+            self._urgent_progress = self._progress_queue[-1]
 
     def _queue_progress(self) -> None:
         assert self._journal is not None
@@ -243,42 +333,75 @@ class Writer:
 
     # Disk steps.
 
+    def read(self, step: ReadSegment, on_done: Callable[[str | None], None]) -> None:
+        """Perform a read for the loader. The disk takes one step at a time."""
+        self._read = step, on_done
+        self._pump()
+
     def _pump(self) -> None:
         if not self._busy:
             self._busy = True
             self._context.write_journal(self._next_step, self._on_step_done)
 
     def _next_step(self) -> Step | None:
-        """Return the next disk step. There is none before the view is recorded, as owners may differ from the
-        journal until then.
-        """
+        """Return the next disk step. Compaction waits while the owners may differ from the journal."""
+        if self._read is not None:
+            (read, self._on_read), self._read = self._read, None
+            return read
         self._finish_batch()
-        is_consistent = self._target is not None and self._recorded is not None
-        step = self._journal.take() if is_consistent and self._journal is not None else None
+        journal = self._journal if self.writes or self._recorded is not None else None
+        step = None if journal is None else journal.take(may_copy=self.writes and self._comparing is None)
         self._busy, self._only_drops = step is not None, isinstance(step, DropSegments)
         return step
 
     def _on_step_done(self, error: str | None) -> None:
+        self._busy = False
+        self._steps_ended += 1
+        if self._on_read is not None:
+            on_read, self._on_read = self._on_read, None
+            on_read(error)
+            self._pump()
+            return
         journal = self._journal
         assert journal is not None
         journal.done(error)
-        self._busy = False
-        self._steps_ended += 1
-        if not self._only_drops:
-            self.set_failure(journal.failure)
+        if journal.failure != self.failure and not self._only_drops:
+            self._on_failure_changed(journal)
         if journal.failure:
             self._context.call_later(RETRY_AFTER, self._retry)
             return
-        saved: DiskProgress | None = None
-        while self._progress_queue and self._progress_queue[0][0] <= journal.synced:
-            saved = self._progress_queue.popleft()[1]
+        saved = self._take_progress(journal)
         if self._comparing is not None:
             self.advance()
         self._pump()
-        if saved is not None:
+        if saved is not None and self._target is not None and saved.number == self._target.number:
             self._on_progress(saved)
+
+    def _take_progress(self, journal: Journal) -> DiskProgress | None:
+        """Return the newest progress that has reached the disk since the last call."""
+        saved: DiskProgress | None = None
+        while self._progress_queue and self._progress_queue[0][0] <= journal.synced:
+            saved = self._progress_queue.popleft()[1]
+            if saved.complete:
+                self._on_disk = tuple.__new__(StateVersion, saved[:2])
+        if self._urgent_progress is not None and self._urgent_progress[0] <= journal.urgent_synced:
+            (_, saved), self._urgent_progress = self._urgent_progress, None
+        return saved
+
+    def _on_failure_changed(self, journal: Journal) -> None:
+        if not self.complete and journal.has_two_states:
+            if not journal.failure:
+                return  # a disk without room for both states takes a part of the new one at each attempt
+            self._context.log(
+                LOG_ERR,
+                f"Cannot write the cluster's durable state beside this node's old state: {journal.failure}."
+                " The node keeps the old state and retries. Make room for both, or repair the disk",
+            )
+        self.set_failure(journal.failure)
 
     def _retry(self) -> None:
         assert self._journal is not None
         self._journal.retry()
+        if self._comparing is not None:
+            self.advance()
         self._pump()

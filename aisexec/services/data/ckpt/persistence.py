@@ -37,6 +37,8 @@ PART: Final = 4
 
 COMPARED_AT_ONCE: Final = 256
 """Number of sections that `compare` handles between two checks of the disk's backlog."""
+LONG_SECTION: Final = 4096
+"""It also checks after each section with more bytes than this."""
 
 
 class Waiting(NamedTuple):
@@ -173,7 +175,7 @@ class Persistence(BasePersistence):
         """Make a checkpoint durable."""
         checkpoint.durable = True
         if self._service.journal is not None and not self._outbox.transitional:
-            for _ in self._compare(checkpoint):
+            for _ in self._compare(checkpoint.id):
                 pass
         self.changed(checkpoint)
 
@@ -246,6 +248,8 @@ class Persistence(BasePersistence):
         def install() -> None:
             self._registry.replace_durable(loaded)
             self._heads, self._written, self._changed = heads, written, {}
+            self._outbox.closed = True  # until the sync has ended
+            self._outbox.decide({checkpoint.id: checkpoint.version for checkpoint in self._registry.table})
 
         return install
 
@@ -290,25 +294,33 @@ class Persistence(BasePersistence):
         self._readers = deque((min(at, position), client) for at, client in self._readers)
 
     def compare(self) -> Iterator[None]:
-        for ident in list(self._written.keys() | self._heads.keys()):
-            checkpoint = self._registry.table.get(ident)
-            if checkpoint is None or not checkpoint.durable:
-                self._forget(ident)
-                yield
-        for checkpoint in self._registry.table:
-            if checkpoint.durable:
-                yield from self._compare(checkpoint)
+        table, examined = self._registry.table, 0
+        for ident in sorted({*self._written, *self._heads, *(known.id for known in table if known.durable)}):
+            for has_written in self._compare(ident):
+                examined += 1
+                if has_written or examined % COMPARED_AT_ONCE == 0:
+                    yield
 
-    def _compare(self, checkpoint: Checkpoint) -> Iterator[None]:
-        written = self._written.setdefault(checkpoint.id, {})
-        for number, key in enumerate([*checkpoint.sections, *written]):
+    def _compare(self, ident: CheckpointId) -> Iterator[bool]:
+        """Examine one entry in each step, and yield True after a long write. A client may delete the
+        checkpoint between two steps.
+        """
+        checkpoint = self._registry.table.get(ident)
+        if checkpoint is None or not checkpoint.durable:
+            self._forget(ident)
+            yield True
+            return
+        written = self._written.setdefault(ident, {})
+        for key in [*checkpoint.sections, *written]:
             section = checkpoint.sections.get(key)
-            if section is None or written.get(key) != (section.revision, section.expiration):
+            differs = section is None or written.get(key) != (section.revision, section.expiration)
+            if differs:
                 self._write_section(checkpoint, key)
-            if number % COMPARED_AT_ONCE == COMPARED_AT_ONCE - 1:
-                yield
+            yield differs and section is not None and section.size > LONG_SECTION
+            if self._registry.table.get(ident) is not checkpoint:
+                return
         self._write_head(checkpoint)
-        yield
+        yield False
 
     # Journal writes.
 

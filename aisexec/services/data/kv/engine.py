@@ -222,7 +222,8 @@ class KeyValue(KeyValueSocket):
             self._sender.send_calls(self.replica.store)
 
     def _on_lease_due(self, lease: int, renewal: int) -> None:
-        if self.context.nodeid == self.replica.coordinator:
+        # No renewal is answered without a second disk. `on_resumed` then gives each lease its full time.
+        if self.context.nodeid == self.replica.coordinator and not self._durable.awaits_second_disk:
             self._sender.add_expiry(lease, renewal)
             self._sender.send_expiries(self.replica.store)
 

@@ -31,7 +31,7 @@ from aisexec.services.history.engine import History
 from aisexec.services.ledger.charter import Use
 from aisexec.services.notices.engine import Notices
 from aisexec_ipc.health import ClusterHealth, DurableHealth, Health, Release, durable_health
-from aisexec_ipc.state_keys import DISK_KEY
+from aisexec_ipc.state_keys import DISK_KEY, SECOND_DISK
 from aisexec_ipc.steps import WAIT, Act, Advice, act
 
 WARNING_KEYS: Final = (WARNING_KEY, POLICY_WARNING_KEY)
@@ -216,6 +216,8 @@ class Observer:
             reason = "The members have not yet agreed on durable state."
             return DurableHealth(Health.UNKNOWN, reason, advice=WAIT | Advice.of(act(Act.READ_LOG)))
         is_open = durable.accepts_changes if durable.is_writable else not durable.is_unavailable
+        if is_open and durable.awaits_second_disk:
+            return DurableHealth(Health.DEGRADED, f"{SECOND_DISK}.", advice=WAIT)
         return durable_health(
             awaited,
             disk_error,

@@ -1,0 +1,52 @@
+"""Ranks the nodes' complete states, so that a forced resume keeps the newest one.
+
+A node that catches up records the ring's view at once, but keeps its old state until it has all of the new
+one. That old state has its own view and position. Only `aisctl state go-on` resumes from it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from aisexec.services.durable.view_change import ViewNumber
+
+
+class StateVersion(NamedTuple):
+    """Identifies a complete state. A newer state compares higher."""
+
+    view: ViewNumber = ViewNumber(0, 0)
+    position: int = 0
+
+
+NO_STATE = StateVersion()
+
+
+class Contents(NamedTuple):
+    """The size of a state, as it is shown to operators."""
+
+    keys: int = 0
+    checkpoints: int = 0
+    messages: int = 0
+
+
+class CompleteStates(NamedTuple):
+    """The complete states of one node."""
+
+    in_memory: StateVersion = NO_STATE
+    """NO_STATE from the time when another node's state begins to replace it, until all of that is here."""
+    on_disk: StateVersion = NO_STATE
+
+
+def newest_holders(states: Mapping[int, CompleteStates]) -> frozenset[int]:
+    """Return the nodes with the newest complete state in memory. There may be none."""
+    newest = max((state.in_memory for state in states.values()), default=NO_STATE)
+    return frozenset(nodeid for nodeid, state in states.items() if NO_STATE != state.in_memory == newest)
+
+
+def node_to_reload(states: Mapping[int, CompleteStates]) -> int | None:
+    """Return the node whose disk has the newest complete state, unless some node has that state in memory."""
+    nodeid = max(sorted(states), key=lambda nodeid: states[nodeid].on_disk, default=None)
+    if nodeid is None or any(state.in_memory >= states[nodeid].on_disk for state in states.values()):
+        return None
+    return nodeid
