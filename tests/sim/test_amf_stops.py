@@ -176,7 +176,7 @@ def test_storage_fencing_is_not_used_for_a_member_that_cannot_stop():
     assert where(cluster, "web") == ["alpha"]
     for name in NAMES[:3]:
         assert "only cut off storage" in cluster.why("db", at=name)[-1]
-        assert "power it off" in cluster.why("db", at=name)[-1]
+        assert "power alpha off" in cluster.why("db", at=name)[-1].lower()
     cluster.node("alpha").power_off()
     seconds_until_taken_over(cluster, "db", cluster.now)
 
