@@ -904,3 +904,15 @@ def test_event_queued_in_a_broken_ring_may_be_delivered_in_the_next() -> None:
         one_moment.check(history)
     history.records.insert(2, Synchronised(2.5, A, LAST))
     one_moment.check(history)
+
+
+def test_job_may_be_early_only_by_what_the_clock_gains_when_it_is_read() -> None:
+    def early_by(seconds: float) -> History:
+        history = good()
+        worker(A, "delayed", 4.0, 0.2 + seconds, 7)(history)
+        worker(B, "job", 1, 7, (1, 100), 1)(history)
+        return history
+
+    msg.not_early.check(early_by(0.000003))
+    with pytest.raises(Violation, match="gets a job at"):
+        msg.not_early.check(early_by(0.002))

@@ -18,6 +18,9 @@ from aisexec_tools.sim.services.msg.one_worker import may_grant_jobs
 
 PROPERTY = "jobs not early"
 
+CLOCK_LEAD = 0.001
+"""The seconds by which a node's clock may run ahead, because it gains a microsecond at each read."""
+
 
 def check(history: History) -> None:
     """Compare each delivery with the delays of its job."""
@@ -39,7 +42,7 @@ def check(history: History) -> None:
 
 def _is_during(history: History, delivery: Delivery, delay: Notified) -> bool:
     since, seconds = delay.content[:2]
-    return bool(since < delivery.event.at < since + seconds * (1 - history.drift))
+    return bool(since < delivery.event.at < since + seconds * (1 - history.drift) - CLOCK_LEAD)
 
 
 def _follows(other: Delivery, one: Delivery, nack: Notified) -> bool:
