@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from aisexec.services.base.lease import RENEWAL, Lease
+from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.pause_recovery import PauseRecovery
 from aisexec.services.failover.amf.cluster.readoption import Readoption
 from aisexec.services.failover.amf.cluster.status import NodeStatus
@@ -53,6 +54,8 @@ class ServiceLease:
             self._extend_guard_lease,
         )
         self._guard_lease_end = 0.0
+        self._guard_expiry: Alarm | None = None
+        """Fires when the guard's lease ends during re-adoption, in which `lease` might not be running."""
         self.is_unlimited = False
         """True if the last lease that this daemon has given the guard has no end."""
         self._inherited_end: float | None = None
@@ -148,6 +151,7 @@ class ServiceLease:
             # for example between a component's stop and its restart. So tell the units directly not to
             # restart their components.
             self._local.give_up()
+            self._on_guard_lease_over()
 
     def _update_limit(self) -> None:
         """Suspend the lease when maintenance begins on this node, and reinstate it when maintenance ends."""
@@ -180,6 +184,17 @@ class ServiceLease:
         self.is_unlimited = not self._takeover.may_be_replaced
         extra = UNLIMITED_LEASE if self.is_unlimited else 0.0
         self._context.machine.programs.lease(until + extra, outlives=self._takeover.services_survive_daemon)
+        if self._guard_expiry is not None:
+            self._guard_expiry.cancel()
+            self._guard_expiry = None
+        if self._readoption.is_pending and not self.is_unlimited:
+            left = max(0.0, until - self._context.now)
+            self._guard_expiry = self._context.call_later(left, self._on_guard_lease_over)
+
+    def _on_guard_lease_over(self) -> None:
+        """Give up re-adoption. The guard is stopping everything, and reports that only when it is done."""
+        if self._readoption.is_pending and self._runs_services and not self.lease.is_running:
+            self._stop_services()
 
     def _on_lease_over(self) -> None:
         if not self._takeover.may_be_replaced:
