@@ -7,13 +7,18 @@ import subprocess
 
 import pytest
 
+from aisexec.host.journal_files import JournalFiles
 from aisexec.host.state import JOURNAL_FOLDER
+from aisexec.journal.backup import pack_backup
+from aisexec.journal.recovery import recover
+from aisexec.services.durable.codec import pack_record, unpack_record
+from aisexec.services.durable.writer import VIEW
 from aisexec_ipc import kv as wire
 from libais import ckpt, kv, msg
 from tests.cluster.test_stored_state import run
 from tests.harness.full_store import served
 from tests.harness.inside import inside
-from tests.harness.node import TIMEOUT
+from tests.harness.node import TIMEOUT, wait_until
 from tests.released.stored import BACKUP, RELEASES, archive_of
 from tests.released.stored_client import LARGE, LEASE, TTL
 
@@ -63,3 +68,27 @@ def test_state_of_a_release_opens_whole(new_cluster, tmp_path, version, source):
         check_state(node, version)
         assert node.stop() == 0
     assert "damaged" not in node.log.text()
+
+
+def test_journal_from_the_middle_of_a_copy_keeps_its_files_which_can_be_restored(new_cluster, tmp_path):
+    """Release 1.6.0 marks its view as incomplete when a copy begins, and does not describe its old state."""
+    cluster = new_cluster("a")
+    node = cluster[1]
+    subprocess.run(["tar", "-xf", archive_of("1.6.0"), "-C", tmp_path, JOURNAL_FOLDER], check=True)
+    entries = recover(JournalFiles(tmp_path).read()).entries
+    entries[VIEW] = pack_record(*unpack_record(entries[VIEW])[:2], complete=False)
+    journal, content = node.state_dir / JOURNAL_FOLDER, b"".join(pack_backup(entries, 1))
+    journal.mkdir()
+    (journal / "1").write_bytes(content)
+    cluster.start()
+    wait_until(lambda: "resumed" in run(node, "go-on"), TIMEOUT, "go-on")
+    wait_until(lambda: not (journal / "1").exists(), TIMEOUT, "the deletion of the old segment")
+    assert node.stop() == 0
+    assert "No member has a complete state" in node.log.text()
+    assert "kept in journal/incomplete-1" in node.log.text()
+    assert (journal / "incomplete-1" / "1").read_bytes() == content
+    assert not (journal / "spare").exists()  # the next segment would overwrite it
+
+    run(node, "restore", shutil.move(journal, tmp_path / "aside") / "incomplete-1")
+    cluster.start()
+    check_state(node, "1.6.0")

@@ -180,3 +180,16 @@ def test_both_halves_rank_a_loading_leader_last_in_a_fence_race():
     seen = [sample(simulation, at, ranks) for at in (4.9, 13.5, 19.5)]
     checked(simulation)
     assert seen == [[[[0, -1], [0, -1]]]] * 2 + [[[[0, 0], [0, 0]]]]
+
+
+def test_no_lease_expires_while_renewals_wait_for_a_second_disk():
+    steps = "2 slow-data 2 0.05\n3 lose 3\n3.1 start 3\n5 leave 1\n2 slow-data 1 0.05\n"
+    simulation = simulate(THREE + FILLED + steps + client(4.5, 2, "lease l 2 0") + "heal 25\n")
+
+    def look():
+        is_waiting = executive(simulation, 2).services[Durable.id].awaits_second_disk
+        return is_waiting, len(store_of(simulation, 2).replica.store.leases)
+
+    seen = [sample(simulation, at, look) for at in (8, 24)]
+    checked(simulation)
+    assert seen == [[(True, 1)], [(False, 0)]]

@@ -34,8 +34,12 @@ def test_nodes_that_cannot_know_may_wait(plan):
 
 @pytest.mark.tier("ci")
 def test_one_of_two_disks_may_lack_an_acknowledged_change(monkeypatch):
-    """Node 1 ends with the same view as after NEW_DISK alone, but node 2 has committed a later one."""
-    plan = TWO.replace("seed 1", "seed 2") + (  # with this seed, the power cut loses the unsynced write
+    """Node 1 ends with the same view as after NEW_DISK alone, but node 2 has committed a later one.
+
+    It does so on one disk because it runs the previous release, which node 1 cannot know afterwards.
+    """
+    mixed = TWO.replace("0 start 2", "0 release 2 previous\n0 start 2")
+    plan = mixed.replace("seed 1", "seed 2") + (  # with this seed, the power cut loses the unsynced write
         "1 use 2 11 ckpt\n1 ckpt.open 2 11 one end\n1 ckpt.create 2 11 a 20 end\n"
         "2 stall 1 0.9\n2.1 ckpt.overwrite 2 11 a 1 20\n2.5 unplug 1\n3 start 1\n3 stall 1 4.5\n"
         "5.5 use 2 13 ckpt\n5.5 ckpt.open 2 13 one end\n5.5 ckpt.create 2 13 b 20 end\n"
