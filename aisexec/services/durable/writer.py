@@ -318,6 +318,8 @@ class Writer:
         if complete:
             self._journal.put(VIEW, record)
             self._put_own(STATE, record)
+            # A view that this node never completed may have left a higher position.
+            self._put_own(POSITION, self.position.to_bytes(8, "little"))
         else:
             self._journal.put_urgently(VIEW, record)
         self._queue_progress()
