@@ -33,7 +33,7 @@ from aisexec.services.data.msg.records import PREFIX as QUEUES
 from aisexec.services.data.msg.records import load_queues
 from aisexec.services.durable.codec import pack_record, unpack_record
 from aisexec.services.durable.owner import IncompleteError
-from aisexec.services.durable.writer import VIEW
+from aisexec.services.durable.writer import STATE, VIEW
 from aisexec.services.failover.amf.table.admin_state import ADMIN_STATE_FILE
 from aisexec.services.failover.amf.table.attributes import ATTRIBUTES_FILE
 from aisexec.services.failover.amf.table.restored import restored_attributes
@@ -323,7 +323,10 @@ def backup(path: str, query_daemon: Callable[[], DaemonStatus], warn: Callable[[
     if status.stale_because:
         warn(f"the backup may be stale: this node {status.stale_because}")
     if VIEW in entries and not unpack_record(entries[VIEW])[2]:
-        raise Failure("This node is still synchronising durable state. Run the backup on another node.")
+        if STATE not in entries:
+            raise Failure("This node is still synchronising durable state. Run the backup on another node.")
+        warn("the backup may be stale: it has the state from before this node began to catch up")
+        entries[VIEW] = entries[STATE]
     for name in SMALL_FILES:
         with suppress(FileNotFoundError), open(os.path.join(state_dir, name), "rb") as file:
             entries[FILE_PREFIX + name.encode()] = file.read()
