@@ -228,10 +228,12 @@ def _serve(
     startup.succeeded()
     notifier.status(f"node {config.network.nodeid}, looking for other nodes")
     garbage.start()
-    # The daemon limits its own wait for the services, so systemd's timeout need only catch a hung daemon.
-    while not driver.finished.wait(STOP_PROGRESS_INTERVAL):
+    driver.stop_requested.wait()
+    # The daemon limits its own waits, so systemd's timeout need only catch a hung daemon.
+    while not driver.finished.is_set():
         if driver.is_leaving:
             notifier.extend_timeout(3 * STOP_PROGRESS_INTERVAL)
+        driver.finished.wait(STOP_PROGRESS_INTERVAL)
     notifier.stopping("left the ring")
     conflicts.close()
     programs.close()

@@ -117,8 +117,9 @@ class Driver:
         executive.statistics.source = Statistics(self.counters, runner)
         self._stopwatches: list[Watcher] = []
         self._started = False
-        self._leaving = self._stopping = False
+        self._stopping = False
         self.exit_code = 0
+        self.stop_requested = gevent.event.Event()
         self.finished = gevent.event.Event()
 
     @property
@@ -157,9 +158,13 @@ class Driver:
         self._timing.wakes()  # reading the journal and waiting for an address were no gap of the loop
 
     def shut_down(self, reason: str, exit_code: int = 0, *, leave: bool = True) -> None:
-        """Log `reason`, leave the ring unless `leave` is False, close the clients and set `finished`."""
-        if self._stopping or self._leaving:
+        """Log `reason`, leave the ring unless `leave` is False, close the clients and set `finished`.
+
+        Only a call without `leave` cuts a shutdown short, because systemd sends two signals for each restart.
+        """
+        if self._stopping or (leave and self.stop_requested.is_set()):
             return
+        self.stop_requested.set()
         self.exit_code = exit_code
         self.log("MAIN", LOG_NOTICE, reason)
         if not self._started:
@@ -167,15 +172,14 @@ class Driver:
             self.finished.set()
             return
         if leave:
-            self._leaving = True
-            self.runner.leave(self._end)
+            self.runner.leave(self._end, awaits_transfers=not exit_code)
             return
         self._end()
 
     @property
     def is_leaving(self) -> bool:
-        """True while a shutdown waits for the services to stop."""
-        return self._leaving and not self._stopping
+        """True while a shutdown waits for a transfer, or for the services to stop."""
+        return self.stop_requested.is_set() and not self._stopping
 
     def _end(self) -> None:
         self._stopping = self.runner.stopped = True

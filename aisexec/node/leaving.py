@@ -1,10 +1,11 @@
-"""The steps before a node leaves the ring: the services send final messages and stop their processes."""
+"""The steps before a node leaves the ring: transfers end, and the services stop and send final messages."""
 
 from __future__ import annotations
 
 from math import inf
 
 from aisexec.node.executive import Executive
+from aisexec.node.last_copy import LastCopy
 
 PROGRAMS_END_TIMEOUT = 60.0
 """The seconds that local processes get to stop at shutdown. The services of amf.conf that are still stopping
@@ -25,18 +26,38 @@ LEAVE_POLL = 0.01
 class Leaving:
     """A shutdown in progress. The driver calls `Executive.leave` once it is over."""
 
-    def __init__(self, executive: Executive, now: float, programs_end_timeout: float | None = None) -> None:
+    def __init__(
+        self,
+        executive: Executive,
+        now: float,
+        programs_end_timeout: float | None = None,
+        *,
+        awaits_transfers: bool = True,
+    ) -> None:
         """A simulation can set `programs_end_timeout`, which no stop timeout then extends."""
         self._executive = executive
-        self._sends = executive.prepare_leave(now)
-        self._programs_until = now + (programs_end_timeout or PROGRAMS_END_TIMEOUT)
+        self._last_copy = LastCopy(executive, now) if awaits_transfers else None
+        self._programs_end_timeout = programs_end_timeout or PROGRAMS_END_TIMEOUT
         self._may_extend = programs_end_timeout is None
-        self._flush_until = now + LEAVE_FLUSH_TIMEOUT
-        self._catch_up_until = inf
+        self._is_announced = self._sends = self._waits = False
+        self._programs_until = self._flush_until = self._catch_up_until = inf
+
+    def advance(self, now: float) -> None:
+        """Announce the shutdown, unless a transfer needs this node. Until then, the node works as usual.
+
+        A transfer can also come to need the node afterwards, as when the other holder stops at the same time.
+        """
+        self._waits = self._last_copy is not None and self._last_copy.must_wait(now)
+        if self._waits:
+            self._flush_until, self._catch_up_until = now + LEAVE_FLUSH_TIMEOUT, inf
+        elif not self._is_announced:
+            self._is_announced, self._sends = True, self._executive.prepare_leave(now)
+            self._programs_until = now + self._programs_end_timeout
+            self._flush_until = now + LEAVE_FLUSH_TIMEOUT
 
     def over(self, now: float) -> bool:
-        """Return True if the node may leave."""
-        if not self._has_sent_all(now):
+        """Return True if the node may leave. The effects of `advance` must have been carried out."""
+        if self._waits or not self._has_sent_all(now):
             return False
         self._catch_up_until = min(self._catch_up_until, now + CATCH_UP_TIMEOUT)
         is_behind = self._executive.machine.is_restarting and not self._executive.totem.is_up_to_date

@@ -135,13 +135,23 @@ class Runner:
         self.executive.start(self._now())
         self.carry_out()
 
-    def leave(self, then: Callable[[], object], programs_end_timeout: float | None = None) -> None:
+    def leave(
+        self,
+        then: Callable[[], object],
+        programs_end_timeout: float | None = None,
+        *,
+        awaits_transfers: bool = True,
+    ) -> None:
         """Hand over what the other nodes need from this one, leave the ring, and then call `then`."""
-        leaving = Leaving(self.executive, self._now(), programs_end_timeout)
-        self.carry_out()
+        now = self._now()
+        leaving = Leaving(self.executive, now, programs_end_timeout, awaits_transfers=awaits_transfers)
         self._leave_when_over(leaving, then)
 
     def _leave_when_over(self, leaving: Leaving, then: Callable[[], object]) -> None:
+        if self.stopped:
+            return
+        leaving.advance(self._now())
+        self.carry_out()
         if not leaving.over(self._now()):
             self._loop.timer(LEAVE_POLL).start(lambda: self._leave_when_over(leaving, then))
             return

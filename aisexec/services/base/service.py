@@ -5,7 +5,7 @@ Services do no I/O. They act only through the `Context` that they are given.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
 from typing import ClassVar, NamedTuple, Protocol
 
@@ -18,6 +18,7 @@ from aisexec.services.base.machine import Machine
 from aisexec.services.base.messages import ExecHeader, exec_id
 from aisexec.services.base.newest_quorum import NewestQuorum
 from aisexec.services.base.programs import ProgramEvent
+from aisexec.services.base.replicas import Replicas
 from aisexec.services.base.timers import Alarm
 from aisexec.totem.limits import MESSAGE_SIZE_MAX
 from aisexec.totem.types import Configuration, RingId
@@ -387,6 +388,15 @@ class Service:
 
     def on_guard_event(self, event: ProgramEvent) -> None:
         """Handle the result of a request to `Context.machine.programs`."""
+
+    def replicas(self) -> Iterator[Replicas]:
+        """Yield which members have the service's data, if there is any. See aisexec.node.last_copy."""
+        return iter(())
+
+    @property
+    def is_settling(self) -> bool:
+        """True during a short exchange after a synchronisation or transfer, which a shutdown should await."""
+        return False
 
     def on_leaving(self) -> bool:
         """Prepare to leave the ring. Return True if final messages were sent, which the node must wait for.

@@ -16,13 +16,14 @@ partition can resume without it. See docs/protocol/services.md.
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import ClassVar, cast
 
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.icmap import Change, text
 from aisexec.services.base.machine import Writes
 from aisexec.services.base.messages import EXEC_HEADER
+from aisexec.services.base.replicas import Replicas
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.corosync.votequorum.view import KEYS as VOTER_KEYS
 from aisexec.services.durable import codec
@@ -67,6 +68,7 @@ class Durable(Service):
         super().__init__(context)
         self._ledger = ledger
         ledger.subscribe(self._on_ledger_changed)
+        ledger.fences.durable = self
         self._owners: list[Owner] = []
         self._writer = Writer(context, self._owners, self._on_disk_progress, self._on_disk_changed)
         self._loader = Loader(context, self._owners, self._writer, self._rejoin_later)
@@ -305,6 +307,21 @@ class Durable(Service):
             Function.SAVED: Message(self._on_saved, codec.DURABLE_SAVED.size),
             Function.LEAVE: Message(self._on_leave, EXEC_HEADER.size),
         }
+
+    def replicas(self) -> Iterator[Replicas]:
+        if self._agreement.wanted:
+            holders = self.view_members if self.is_writable else self.sources
+            yield Replicas("durable state", holders, self.catching_up)
+
+    @property
+    def is_settling(self) -> bool:
+        """True until the view is committed. Before that, a new member could not go on without this node."""
+        return self.is_writable and not self._agreement.view_committed
+
+    @property
+    def is_unconfirmed(self) -> bool:
+        """True if other nodes may count this one as `behind`, although it does not do so itself."""
+        return self._agreement.wanted and self._lineage is None and self.context.nodeid not in self.behind
 
     def counters(self) -> Mapping[str, int]:
         agreement, writer = self._agreement, self._writer

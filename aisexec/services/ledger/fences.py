@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Set
 from math import inf
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from aisexec.config.types.lease_length import takeover_time
 from aisexec.services.base.lease import separate_lease
@@ -32,6 +32,15 @@ class FailedTests(NamedTuple):
     """True if no fence level works from the node that would have to fence the member."""
 
 
+class DurableState(Protocol):
+    """The attributes of the durable-state service that decide a fence race."""
+
+    behind: frozenset[int]
+
+    @property
+    def is_unconfirmed(self) -> bool: ...
+
+
 class Fences:
     """Fences the nodes that the ledger waits for.
 
@@ -57,6 +66,9 @@ class Fences:
         self._member_fences = MemberFences(context, self.fencing, update)
         self.store_rank: Callable[[int, str], int] = lambda nodeid, name: 0
         """Returns True if the key-value store has the named node as its leader, which wins a fence race."""
+        self.durable: DurableState | None = None
+        self._ranks_by_state: set[int] = set()
+        """The nodes known to consider durable state in a fence race, which release 1.6.0 does not."""
         self.is_two_node = self.is_leaving = False
         self.known_off: set[int] = set()
         """The nodes that this node knows to be off, but whose `ConfirmOff` has not yet been delivered."""
@@ -107,6 +119,11 @@ class Fences:
     def on_configuration(self, change: Configuration) -> None:
         self.power_status.cancel()
         self.lost_at.update(dict.fromkeys(change.left, self._context.ring_ended_at))
+        # A daemon can stay a member for several rings after it has announced its restart.
+        for nodeid in self._restart_deadlines.keys() & change.left:
+            self._await_restart(nodeid, self._context.ring_ended_at)
+        for nodeid in change.joined:
+            self._restart_deadlines.pop(nodeid, None)
         ring = self._facts.ring
         for nodeid in ring.statuses.keys() & change.left:
             if Use.SERVICES in ring.left.get(nodeid, Use.NONE):
@@ -120,8 +137,14 @@ class Fences:
         self._confirmed_early.clear()
         for nodeid in members:
             self.lost_at.pop(nodeid, None)
-            self._restart_deadlines.pop(nodeid, None)
             self.fencing.cancel(nodeid)
+
+    def on_releases_known(self) -> None:
+        """Remember how the members rank nodes, because both halves of a split must do so alike."""
+        context = self._context
+        self._ranks_by_state -= self._facts.ring.members
+        if not context.previous_release:
+            self._ranks_by_state |= context.aisexec_members
 
     def on_term(self, *, continues: bool) -> None:
         """Announce again, in the new term, the fences whose `ConfirmOff` has not been delivered.
@@ -146,8 +169,11 @@ class Fences:
 
     def on_restart_announced(self, nodeid: int) -> None:
         """Postpone fencing by one lease for a member whose daemon is about to restart."""
-        lease = self._facts.memory.charters.awaited_lease
-        self._restart_deadlines[nodeid] = self._context.now + takeover_time(lease)
+        self._await_restart(nodeid, self._context.now)
+
+    def _await_restart(self, nodeid: int, since: float) -> None:
+        deadline = since + takeover_time(self._facts.memory.charters.awaited_lease)
+        self._restart_deadlines[nodeid] = max(deadline, self._restart_deadlines.get(nodeid, -inf))
 
     def is_restarting(self, nodeid: int) -> bool:
         """Return True if a node has announced a restart of its daemon, and still has time to return."""
@@ -303,16 +329,30 @@ class Fences:
 
     def race_delay(self, fencer: int, target: int) -> float:
         """Return the seconds for which `fencer` waits in a two-node fence race."""
-        wins = self._rank(fencer) > self._rank(target)
-        return self.fencing.config.delay if self.is_two_node and not wins else 0.0
+        return self.fencing.config.delay * self._place_in_race(fencer, target) if self.is_two_node else 0.0
 
-    def _rank(self, nodeid: int) -> tuple[int, int, int]:
+    def _place_in_race(self, fencer: int, target: int) -> int:
+        """Return how many fence delays `fencer` waits.
+
+        Between nodes of equal rank, current durable state decides, and then the lower node id.
+        """
+        own, other, durable = self._rank(fencer), self._rank(target), self.durable
+        if own != other:
+            return int(own < other)
+        if durable is None or not {fencer, target} <= self._ranks_by_state:
+            return int(fencer > target)
+        if fencer == self._context.nodeid < target and durable.is_unconfirmed:
+            # The target may have missed the end of this node's catch-up, and so may take either place.
+            return 2
+        return int((fencer in durable.behind, fencer) > (target in durable.behind, target))
+
+    def _rank(self, nodeid: int) -> tuple[int, int]:
         """Return a node's priority in a fence race, where the higher value wins.
 
-        The store's leader comes first, then the node with more active services, then the lower node id.
+        The store's leader comes first, and then the node with more active services.
         """
         in_store = self.store_rank(nodeid, self.name_of(nodeid))
-        return in_store, self._facts.services.workload.get(nodeid, 0), -nodeid
+        return in_store, self._facts.services.workload.get(nodeid, 0)
 
     def _power_status_candidates(self) -> dict[int, str]:
         """Return the members whose fence devices may be asked for their power status if the ring breaks.

@@ -96,6 +96,8 @@ class Network(Agenda):
         self.recording = False
         """True if some frames are kept for the `replay` fault."""
         self.nodes = {n: self.node_type(self, n, settings, options, self._clock()) for n in nodeids}
+        for node in self.nodes.values():
+            node.peers = self.nodes
         names = {node.nodeid: node.name for node in options.amf.nodes} | dict(options.names)
         self.fence_devices = FenceDevices(self.nodes, names)
         self.names = {n: f"node{n}" for n in nodeids}

@@ -52,6 +52,7 @@ from aisexec_tools.sim.cluster.releases import (
     corosync_services,
     own_files,
 )
+from aisexec_tools.sim.cluster.shutdowns import Exited, only_copies
 from aisexec_tools.sim.cluster.sizes import sizes
 from aisexec_tools.sim.cluster.sockets import JOURNAL
 from aisexec_tools.sim.cluster.token_watch import TokenWatch
@@ -106,6 +107,8 @@ class Node:
         self._planned = self._usual = settings
         self.options = replace(options, learned={nodeid: f"node{nodeid}"}) if options.unlisted else options
         self._learned: Mapping[int, str] = {}
+        self.peers: Mapping[int, Node] = {}
+        """All nodes of the simulated network."""
         self.config_files = ConfigFiles()
         self.is_corosync = False
         self.is_previous_release = False
@@ -279,9 +282,23 @@ class Node:
 
         def leave() -> None:
             self._lingers_until = self.world.now + lingering
-            self.runner.leave(lambda: self._end("leave"), self.programs_end_timeout)
+            can_wait = not isinstance(self.executive, PreviousExecutive)
+            end = partial(self._on_left, self.local(self.now)) if can_wait else partial(self._end, "leave")
+            self.runner.leave(end, self.programs_end_timeout, awaits_transfers=can_wait)
 
         self.process.do(leave)
+
+    def _on_left(self, asked_at: float) -> None:
+        """Record what the remaining members lack, if all of them still work in this node's ring."""
+        own = self.executive
+        peers = [self.peers[nodeid] for nodeid in own.totem.members if nodeid in self.peers]
+        staying = [peer for peer in peers if not peer.leaving]
+        ring = own.totem.ring_id
+        is_intact = all(peer.serving and peer.executive.totem.ring_id == ring for peer in peers)
+        if staying and is_intact:
+            lost = only_copies(own, [peer.executive for peer in peers if peer is not self])
+            own.record_shutdown(Exited(tuple(lost), self.process.now() - asked_at))
+        self._end("leave")
 
     def restart(self, away: float) -> None:
         """Restart a running daemon cleanly. The next one starts `away` seconds after its exit."""
@@ -323,6 +340,7 @@ class Node:
         if self._starts_again:
             self.start()
         elif away is not None and how == "leave":
+            self._boots_at = self.world.now + away  # a wait can delay the restart beyond the plan's end
             self.world.later(away, start)
 
     def power_off(self, ring_ids_lost: int = 0) -> None:
@@ -350,7 +368,7 @@ class Node:
 
     @property
     def may_be_reset(self) -> bool:
-        """True while a failed stop or a starved watchdog may remove a node, and until it has booted."""
+        """True while a failed stop or a starved watchdog may remove a node, and while it restarts."""
         if not self.up:
             return self.world.now <= self._boots_at
         return self._watchdog.is_starving or self.guard.has_failed_stop or self.executive.is_fencing_a_member

@@ -35,6 +35,7 @@ from aisexec_tools.sim.cluster.ledger_snapshot import LEDGER, snapshot_of
 from aisexec_tools.sim.cluster.machine import SimulatedMachine
 from aisexec_tools.sim.cluster.notice_sample import NOTICES, levels
 from aisexec_tools.sim.cluster.programs import SimulatedPrograms
+from aisexec_tools.sim.cluster.shutdowns import SHUTDOWNS, watch_fences
 from aisexec_tools.sim.cluster.snapshot import take_snapshot
 from aisexec_tools.sim.cluster.world import World
 from aisexec_tools.sim.services.registry import SERVICES, multicast_of
@@ -141,6 +142,13 @@ class WatchedExecutive(Executive):
         notices = self.services.get(Notices.id)
         if isinstance(notices, Notices) and {"kv", "msg"}.intersection(node.world.services):
             notices.check = partial(self._check_notices, notices)  # type: ignore[method-assign]
+        if isinstance(ledger := self.services.get(Ledger.id), Ledger):
+            watch_fences(ledger, self.record_shutdown)
+
+    def record_shutdown(self, content: object) -> None:
+        """Record an observation of `aisexec_tools.sim.cluster.shutdowns`."""
+        node, world = self.node, self.node.world
+        world.record(Snapshot(world.now, node.incarnation, SHUTDOWNS, "sample", self._installed, content))
 
     def _check_notices(self, notices: Notices) -> None:
         """Record the levels at each check, because they can change between two checks unnoticed."""

@@ -13,12 +13,16 @@ from typing import Any
 from aisexec.node import sync
 from aisexec.node.arrival import Arrival
 from aisexec.node.executive import Executive
+from aisexec.node.last_copy import LastCopy
 from aisexec.services.base import newest_quorum
 from aisexec.services.corosync.cpg import engine as cpg
 from aisexec.services.corosync.votequorum import counting as votequorum_counting
 from aisexec.services.corosync.votequorum import state as votequorum_state
+from aisexec.services.data.ckpt.engine import Ckpt
+from aisexec.services.data.msg.engine import Msg
 from aisexec.services.failover.amf.cluster.supervisor import Supervisor
 from aisexec.services.failover.amf.engine import Amf
+from aisexec.services.ledger.fences import Fences
 from aisexec.totem import commit, core, early_consensus, interrupted, operational, recovery, ring, stack, wire
 from aisexec.totem._flow_control import FlowControl
 from aisexec.totem._visit import token_arrived
@@ -611,6 +615,27 @@ def _admin_state_forgotten() -> Patches:
         self.table.admin.clear()
 
     return [(Amf, "on_synchronised", forget)]
+
+
+@mutation("stop-never-waits", "a node stops with the only current copy", "rolling restart", profile="kv")
+def _stop_never_waits() -> Patches:
+    return [(LastCopy, "must_wait", lambda self, now: False)]
+
+
+@mutation("stop-drops-volatile", "a stop waits only for durable state", "rolling restart", profile="ckpt")
+def _stop_drops_volatile() -> Patches:
+    return [(service, "replicas", lambda self: ()) for service in (Ckpt, Msg)]
+
+
+@mutation("restart-forgotten", "a new ring erases an announced restart", "rolling restart", profile="amf")
+def _restart_forgotten() -> Patches:
+    on_new_ring = Fences.on_new_ring
+
+    def forget(self: Fences) -> None:
+        on_new_ring(self)
+        self._restart_deadlines.clear()
+
+    return [(Fences, "on_new_ring", forget)]
 
 
 @mutation("told-early", "clients see a membership before all services have synchronised", "one moment",

@@ -23,6 +23,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import ClassVar, cast
 
 from aisexec.config.types.options import ExecutiveOptions
+from aisexec.services.base.replicas import Replicas
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Request, Service
 from aisexec.services.data.ckpt import codec
 from aisexec.services.data.ckpt._overwrites import OverwriteMessages, OverwriteRequests
@@ -111,6 +112,10 @@ class Ckpt(Service):
     @property
     def is_absent(self) -> bool:
         return self._persistence is not None and self._persistence.is_absent
+
+    def replicas(self) -> Iterator[Replicas]:
+        for missing_on in {checkpoint.missing_on for checkpoint in self.registry.table}:
+            yield Replicas("checkpoints", self.context.members_with(SERVICE) - missing_on, missing_on)
 
     def counters(self) -> Mapping[str, int]:
         return {

@@ -7,10 +7,11 @@ synchronisation. docs/protocol/services.md describes the protocol.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import ClassVar
 
 from aisexec.config.types.options import ExecutiveOptions
+from aisexec.services.base.replicas import Replicas
 from aisexec.services.base.service import Client, Context, Message, Request, Service
 from aisexec.services.data.evt import codec
 from aisexec.services.data.evt._events import EventMessages, EventRequests, EventTaking
@@ -59,6 +60,12 @@ class Evt(Service):
         self._ring_seq = 0
         self._synchronised = False
         """False from a transitional configuration until synchronisation ends."""
+
+    def replicas(self) -> Iterator[Replicas]:
+        if len(self.retained):
+            members = self.context.members_with(self.id)
+            holders = {self.context.nodeid} if self._transfer.unfinished else members
+            yield Replicas("retained events", holders, members - holders)
 
     def counters(self) -> Mapping[str, int]:
         return {

@@ -16,7 +16,7 @@ docs/protocol/services.md describes the protocol. The modules are:
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from enum import Enum, auto
 from functools import partial
 from typing import ClassVar, cast
@@ -24,6 +24,7 @@ from typing import ClassVar, cast
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.services.base.exchange import STATE_HEAD, Origin
 from aisexec.services.base.outbox import Outbox
+from aisexec.services.base.replicas import Replicas
 from aisexec.services.base.serials import Key
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Pipeline, Request, Service
 from aisexec.services.data.evt.engine import Evt
@@ -119,6 +120,15 @@ class Msg(Service):
     @property
     def is_absent(self) -> bool:
         return self._persistence is not None and self._persistence.is_absent
+
+    def replicas(self) -> Iterator[Replicas]:
+        if self.table.queues or self.table.groups:
+            # Members that wait for quorum do not announce that they have received everything.
+            lacking = {} if self._outbox.closed and not self._transfer.unfinished else self._transfer.lacking
+            # After a merge, each old partition may have contents that the others lack.
+            own = lacking.get(self.context.nodeid)
+            receivers = {nodeid for nodeid, partition in lacking.items() if partition != own}
+            yield Replicas("queues", self.context.members_with(SERVICE) - receivers, receivers)
 
     def counters(self) -> Mapping[str, int]:
         table, calls, workers = self.table, self.calls, self._work_calls.workers

@@ -298,6 +298,12 @@ class Amf(Service):
         self._self_fencing.after_guard_event(event)
         self._supervisor.after_guard_event()
 
+    @property
+    def is_settling(self) -> bool:
+        """True while a restart would stop the services only because a member's hello is still to come."""
+        keeps_services = self.context.machine.is_restarting and self.local.is_busy
+        return keeps_services and not self._supervisor.readoption.has_all_hellos
+
     def on_leaving(self) -> bool:
         with self._handling():
             return self._supervisor.leave()

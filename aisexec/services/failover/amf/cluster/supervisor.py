@@ -86,6 +86,7 @@ class Supervisor:
 
         The message must be repeated in a new ring.
         """
+        self._has_announced_restart = False
         self._lease_expired_at = float("-inf")
         self._report_delay: Alarm | None = None
         self._unfencing = takeover.ledger.fences.unfencing
@@ -274,6 +275,9 @@ class Supervisor:
         self._report_holdings()
         self.copy_reports.send_if_due(at_once=True)
         self._send(self._handshake.make_hello(unsure=self._is_unsure, busy=self._local.is_busy))
+        if self._has_announced_restart:
+            # A new member has missed the announcement, and release 1.6.0 forgets it in each new ring.
+            self._send(DaemonRestarting())
 
     def on_hello(self, nodeid: int, hello: Hello) -> None:
         """Record a member's hello. Re-adoption waits for all hellos before it sends `NodeRunning`."""
@@ -405,6 +409,7 @@ class Supervisor:
             self._context.log(LOG_NOTICE, "Leaving services running while the daemon restarts")
             self._context.machine.programs.leave_running()
             self._send(DaemonRestarting())
+            self._has_announced_restart = True
             return True
         # With a quorum provider, even an idle node must send `NodeLeaving`. Otherwise the other nodes would
         # treat it as lost: they would wait for it and fence it.

@@ -1,0 +1,100 @@
+"""Delays a shutdown while this node has the only copy of data that another member is still receiving."""
+
+from __future__ import annotations
+
+from math import inf
+from typing import Final, cast
+
+from aisexec.node.executive import Executive
+from aisexec.services.base.replicas import Replicas
+from aisexec.services.durable.engine import Durable
+from aisexec.services.ledger.engine import Ledger
+from aisexec.totem.types import LOG_NOTICE, LOG_WARNING, Log
+from aisexec_ipc.state_keys import format_nodes
+
+TRANSFER_TIMEOUT: Final = 300.0
+"""The seconds after the request to stop at which a node stops waiting for transfers."""
+
+SYNC_TIMEOUT: Final = 30.0
+"""The seconds to wait for a synchronisation to show whether any member lacks data."""
+
+SETTLE_TIMEOUT: Final = 2.0
+"""The seconds to wait for `Service.is_settling`, which a failing disk can prolong for ever."""
+
+
+class LastCopy:
+    """Decides whether a stopping node has to stay in the ring for the sake of its data."""
+
+    def __init__(self, executive: Executive, now: float) -> None:
+        self._executive = executive
+        self._deadline = now + TRANSFER_TIMEOUT
+        self._sync_deadline = self._settle_deadline = inf
+        self._transfers = ""
+        """A description of the transfers that were awaited when the ring was last synchronised."""
+        self._leaving: set[int] = set()
+        """The members that have announced their shutdown. The ledger forgets them in each new ring."""
+
+    def must_wait(self, now: float) -> bool:
+        """Return True if the node has to stay for now. Log when a wait begins and ends."""
+        executive = self._executive
+        if now >= self._deadline:
+            self._give_up()
+            return False
+        services = [service for service in executive.services.values() if not service.is_absent]
+        data = [replicas for service in services for replicas in service.replicas()]
+        if not data or len(executive.totem.members) < 2:
+            self._note("")
+            return False
+        if executive.sync.running:
+            self._sync_deadline, self._settle_deadline = min(self._sync_deadline, now + SYNC_TIMEOUT), inf
+            return bool(self._transfers) or now < self._sync_deadline
+        self._note(self._describe_transfers(data))
+        if self._transfers:
+            self._sync_deadline = self._settle_deadline = inf
+            return True
+        self._settle_deadline = min(self._settle_deadline, now + SETTLE_TIMEOUT)
+        return now < self._settle_deadline and any(service.is_settling for service in services)
+
+    def _describe_transfers(self, data: list[Replicas]) -> str:
+        """Name the data that no staying member has yet, and its receivers. Return "" if there is none."""
+        executive = self._executive
+        if ledger := cast("Ledger | None", executive.services.get(Ledger.id)):
+            self._leaving.update(ledger.facts.ring.left)
+        self._leaving.intersection_update(executive.totem.members)
+        staying = set(executive.totem.members) - self._leaving - {executive.nodeid}
+        # A loading member is absent from some services, which therefore do not know that it lacks their data.
+        durable = cast("Durable | None", executive.services.get(Durable.id))
+        loading = durable.catching_up - durable.nodes if durable else frozenset()
+        names, awaited = set[str](), set[int]()
+        for name, holders, receivers in data:
+            is_last = executive.nodeid in holders and staying.isdisjoint(holders)
+            if is_last and (lacking := staying & (receivers | loading)):
+                names.add(name)
+                awaited |= lacking
+        if not names:
+            return ""
+        return f"{', '.join(sorted(names))} to {format_nodes(' '.join(map(str, sorted(awaited))))}"
+
+    def _note(self, transfers: str) -> None:
+        if transfers and not self._transfers:
+            self._log(
+                LOG_NOTICE,
+                f"Shutdown waits up to {TRANSFER_TIMEOUT:.0f} s for the transfer of {transfers},"
+                " because this node has the only current copy",
+            )
+        elif self._transfers and not transfers:
+            self._log(LOG_NOTICE, "Shutdown continues, because no transfer depends on this node any more")
+        self._transfers = transfers
+
+    def _give_up(self) -> None:
+        if self._transfers:
+            self._log(
+                LOG_WARNING,
+                f"Stopping after {TRANSFER_TIMEOUT:.0f} s without finishing the transfer of"
+                f" {self._transfers}. Volatile data that only this node has is lost, and durable state may be"
+                " unavailable until you start this node again",
+            )
+        self._transfers = ""
+
+    def _log(self, priority: int, text: str) -> None:
+        self._executive.emit(Log("MAIN", priority, text))

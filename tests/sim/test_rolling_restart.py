@@ -1,0 +1,231 @@
+"""Nodes stop and restart without pauses while another node catches up, and race to fence each other."""
+
+import pytest
+
+from aisexec.node import last_copy
+from aisexec.services.data.ckpt.engine import Ckpt
+from aisexec.services.data.kv.engine import KeyValue
+from aisexec.services.data.msg.engine import Msg
+from aisexec.services.durable.engine import Durable
+from aisexec.services.ledger.engine import Ledger
+from aisexec_ipc.state_keys import CATCHING_UP_KEY, COPYING
+from aisexec_tools.sim.checkers import rolling_restart
+from aisexec_tools.sim.cluster.history import Ended, Notified
+from aisexec_tools.sim.cluster.node import Node
+from tests.conftest import variant
+from tests.sim.test_kv_faults import checked, client, simulate
+
+pytestmark = pytest.mark.tier("test")
+
+FENCED = "seed 3\ntimeouts seqno_unchanged_const=3\n"
+"""Every third seed has fence devices."""
+TWO = FENCED + "nodes 1 2\nquorum provider=1 two_node=1\n0 start 1\n0 start 2\n"
+THREE = FENCED + "nodes 1 2 3\nquorum provider=1\n0 start 1\n0 start 2\n0 start 3\n"
+CLUSTERS = {"two": TWO, "three": THREE}
+STORE = client(1, 1, "put y 20000", "put z 20000")
+VOLATILE = """
+1 use 1 11 ckpt
+1 ckpt.open 1 11 one end
+1 ckpt.create 1 11 a 60000 end
+1 ckpt.create 1 11 b 60000 end
+1 use 1 12 msg
+1 msg.open 1 12 q 1000000 end
+1 msg.send 1 12 q 5 30000 0
+"""
+SERVICES = "1 use 2 13 amf\n"
+LOADS = "2 slow-data 1 0.2\n5 restart 1 0.1\n"
+"""Node 1 is loading its journal at 6 s."""
+COPIES = "2 slow-data 2 0.02\n5 leave 1\n" + client(5.3, 2, "put a 20000") + "5.7 start 1\n"
+ALL_DATA = 2, 2, 5
+POLL = 0.001
+
+
+@pytest.fixture
+def log(monkeypatch):
+    lines = []
+    monkeypatch.setattr(Node, "_log", lambda node, subsystem, priority, text: lines.append(text))
+    return lines
+
+
+def when(simulation, condition, action, since=0.0):
+    def poll():
+        if condition():
+            action()
+        else:
+            simulation.network.later(POLL, poll)
+
+    simulation.network.later(since, poll)
+
+
+def data_at(simulation, at, nodeid):
+    """Return a list that gets the numbers of a node's served keys, complete sections and messages."""
+    found = []
+
+    def look():
+        services = simulation.network.nodes[nodeid].executive.services
+        store, queues = services[KeyValue.id], services[Msg.id].table
+        complete = [checkpoint for checkpoint in services[Ckpt.id].registry.table if not checkpoint.incoming]
+        keys = len(store.replica.store.entries) if store.is_complete else None
+        sections = sum(len(checkpoint.sections) for checkpoint in complete)
+        found.append((keys, sections, queues.messages - queues.absent))
+
+    simulation.network.later(at, look)
+    return found
+
+
+def exits(simulation):
+    """Return the time of each node's last clean exit."""
+    ends = (record for record in simulation.network.history.records if isinstance(record, Ended))
+    return {record.incarnation[0]: record.at for record in ends if record.how == "leave"}
+
+
+def fenced(simulation):
+    devices = simulation.network.fence_devices
+    return {devices.nodeid_of(name) for name, _ in devices.switched}
+
+
+def roll(simulation, nodeids, pause):
+    """Restart each node `pause` seconds after the one before it has become ready."""
+    if nodeids:
+        network, node = simulation.network, simulation.network.nodes[nodeids[0]]
+        old = node.executive
+        node.restart(0.1)
+        when(
+            simulation,
+            lambda: node.executive is not old and node.executive.ready,
+            lambda: network.later(pause, lambda: roll(simulation, nodeids[1:], pause)),
+        )
+
+
+@pytest.mark.parametrize("pause", [0.0, *(variant(step / 50, tier="all") for step in range(1, 26))])
+@pytest.mark.parametrize("services", ["", SERVICES], ids=["idle", "services"])
+@pytest.mark.parametrize("cluster", CLUSTERS)
+def test_restart_right_after_the_previous_node_is_ready(cluster, services, pause):
+    nodeids = (1, 2) if cluster == "two" else (1, 2, 3)
+    slow = "".join(f"2 slow-data {nodeid} 0.02\n" for nodeid in nodeids)
+    simulation = simulate(CLUSTERS[cluster] + STORE + VOLATILE + services + slow + "heal 14\n")
+    simulation.network.later(6, lambda: roll(simulation, nodeids, pause))
+    found = [data_at(simulation, 13.9, nodeid) for nodeid in nodeids]
+    checked(simulation)
+    assert set(exits(simulation)) == set(nodeids)
+    assert (found, fenced(simulation)) == ([[ALL_DATA]] * len(nodeids), set())
+
+
+def test_volatile_data_alone_delays_a_restart():
+    simulation = simulate(TWO + VOLATILE + "heal 8\n")
+    simulation.network.later(5, lambda: roll(simulation, (1, 2), 0.0))
+    found = data_at(simulation, 7.9, 2)
+    checked(simulation)
+    assert found[0][1:] == ALL_DATA[1:]
+
+
+def test_services_keep_running_during_a_wait_of_several_leases(log):
+    steps = "2 slow-data 1 1\n5 restart 1 0.1\n6 restart 2 0.1\nheal 16\n"
+    simulation = simulate(TWO + STORE + SERVICES + steps)
+    checked(simulation)
+    assert exits(simulation)[2] > 13
+    assert log.count("Leaving services running while the daemon restarts") == 2
+    events = (record for record in simulation.network.history.records if isinstance(record, Notified))
+    stops = [record.at for record in events if record.event == "ended" and record.incarnation[0] == 2]
+    assert not [at for at in stops if 6 < at < exits(simulation)[2]]
+
+
+@pytest.mark.tier("all")
+def test_waiting_node_feeds_its_watchdog():
+    steps = "keys amf.self_fence=yes\n2 slow-data 1 3\n5 restart 1 0.1\n8 restart 2 0.1\nheal 25\n"
+    simulation = simulate(TWO + STORE + SERVICES + steps)
+    watchdog, starving = simulation.network.nodes[2]._watchdog, []
+    simulation.network.later(24, lambda: starving.append(watchdog.is_starving))
+    checked(simulation)
+    assert starving == [False]
+    assert exits(simulation)[2] > 24
+
+
+@pytest.mark.parametrize(("cluster", "stopping"), [("two", (2,)), ("three", (2, 3))])
+def test_plain_stop_of_all_holders_leaves_the_data_behind(cluster, stopping):
+    stops = "".join(f"6 leave {nodeid}\n15 start {nodeid}\n" for nodeid in stopping)
+    simulation = simulate(CLUSTERS[cluster] + STORE + VOLATILE + LOADS + stops + "heal 18\n")
+    alone, together = data_at(simulation, 14, 1), data_at(simulation, 17.9, 1)
+    checked(simulation)
+    assert (together, fenced(simulation)) == ([ALL_DATA], set())
+    assert alone == [ALL_DATA if cluster == "two" else (None, *ALL_DATA[1:])]
+
+
+@pytest.mark.parametrize(
+    ("plan", "by"),
+    [
+        pytest.param(THREE, 6.3, id="another node has a copy"),
+        pytest.param(TWO + "6 leave 1\n12 start 1\n", 6.5, id="all stop at once"),
+        pytest.param(TWO + "7 leave 1\n12 start 1\n", 7.5, id="the receiver stops"),
+        pytest.param(TWO + "7 unplug 1\n12 start 1\n", 10, id="the receiver dies"),
+    ],
+)
+def test_stop_waits_for_no_transfer_that_does_not_need_it(plan, by):
+    steps = "2 slow-data 1 1\n5 restart 1 0.1\n6 leave 2\n12 start 2\nheal 13\n"
+    simulation = simulate(plan + STORE + VOLATILE + steps)
+    checked(simulation)
+    assert exits(simulation)[2] < by
+
+
+def test_stop_does_not_wait_for_a_failing_disk():
+    steps = "5.5 full 1 20\n6 leave 2\n26 start 2\nheal 27\n"
+    simulation = simulate(TWO + STORE + VOLATILE + LOADS + steps)
+    found = data_at(simulation, 20, 1)
+    checked(simulation)
+    assert exits(simulation)[2] < 15
+    assert found[0][1:] == ALL_DATA[1:]
+
+
+def test_wait_ends_at_its_bound_and_logs_the_consequence(monkeypatch, log):
+    for module in (last_copy, rolling_restart):
+        monkeypatch.setattr(module, "TRANSFER_TIMEOUT", 3.0)
+    steps = "2 slow-data 1 1\n5 restart 1 0.1\n6 restart 2 0.1\nheal 12\n"
+    simulation = simulate(TWO + STORE + steps)
+    checked(simulation)
+    assert 8.9 < exits(simulation)[2] < 9.3
+    expected = "Stopping after 3 s without finishing the transfer of durable state to node 1. Volatile data"
+    assert sum(line.startswith(expected) for line in log) == 1
+
+
+def test_announced_restart_outlasts_new_rings_and_counts_from_the_exit():
+    simulation = simulate(TWO + SERVICES + "heal 20\n")
+    network, node = simulation.network, simulation.network.nodes[2]
+
+    def restart():
+        node.machine.is_restarting = True
+        node.leave(lingering=8.0)
+
+    network.later(6, restart)
+    network.later(7, lambda: network.nodes[1].executive.services[Ledger.id].context.form_new_ring())
+    network.later(15, node.start)
+    checked(simulation)
+    assert exits(simulation)[2] > 13.9
+    assert not fenced(simulation)
+
+
+@pytest.mark.parametrize("behind", [LOADS, COPIES], ids=["loading", "copying"])
+@pytest.mark.parametrize(("previous", "loser"), [(None, 1), (1, 2), (2, 2)])
+def test_current_store_wins_a_fence_race_unless_a_node_cannot_know_that(behind, previous, loser):
+    head = TWO.replace("0 start 1", f"0 release {previous} previous\n0 start 1") if previous else TWO
+    simulation = simulate(head + STORE + behind + "6.2 partition 1/2 12\nheal 19\n")
+    found = data_at(simulation, 17, 2)
+    checked(simulation)
+    assert fenced(simulation) == {loser}
+    assert previous or found[0][0]
+
+
+def test_halves_never_choose_the_same_delay_while_a_catch_up_ends():
+    simulation = simulate(TWO + STORE + COPIES + "heal 14\n")
+    nodes, seen = simulation.network.nodes, []
+
+    def look():
+        fences = {nodeid: nodes[nodeid].executive.services[Ledger.id].fences for nodeid in (1, 2)}
+        seen.append((fences[1].race_delay(1, 2), fences[2].race_delay(2, 1)))
+        durable = nodes[1].executive.services[Durable.id]
+        if durable.behind or durable.is_unconfirmed:
+            simulation.network.later(POLL / 10, look)
+
+    when(simulation, lambda: nodes[1].executive.map.text(CATCHING_UP_KEY) == COPYING, look, since=6)
+    checked(simulation)
+    assert (seen[0], seen[-1]) == ((5, 0), (0, 5))
+    assert all(first != second for first, second in seen)

@@ -1,0 +1,89 @@
+"""Observes clean stops and announced restarts for the checker "rolling restart"."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Final, NamedTuple
+
+from aisexec.node.executive import Executive
+from aisexec.services.data.ckpt.engine import Ckpt
+from aisexec.services.data.kv.engine import KeyValue
+from aisexec.services.data.msg.engine import Msg
+from aisexec.services.ledger.engine import Ledger
+from aisexec_ipc.state_keys import CATCHING_UP_KEY, DISK_KEY
+
+SHUTDOWNS: Final = "shutdowns"
+"""The `Snapshot.service` of these observations."""
+
+
+class Exited(NamedTuple):
+    """The node has left cleanly, `waited` seconds of its own clock after it was told to."""
+
+    only_copies: tuple[str, ...]
+    waited: float
+
+
+class Announced(NamedTuple):
+    """The node has learned that another daemon restarts."""
+
+    nodeid: int
+    lease: float
+
+
+class Targeted(NamedTuple):
+    """The node has decided to fence a node that once announced a restart."""
+
+    nodeid: int
+
+
+def watch_fences(ledger: Ledger, record: Callable[[object], None]) -> None:
+    """Record each announced restart, and the first decision to fence that node afterwards."""
+    fences, announced = ledger.fences, set[int]()
+    announce, set_targets = fences.on_restart_announced, fences.fencing.set_targets
+
+    def on_announced(nodeid: int) -> None:
+        announced.add(nodeid)
+        record(Announced(nodeid, ledger.decision.lease))
+        announce(nodeid)
+
+    def on_targets(names: Mapping[int, str], delay: Callable[[int], float]) -> None:
+        for nodeid in sorted(announced.intersection(names)):
+            announced.remove(nodeid)
+            record(Targeted(nodeid))
+        set_targets(names, delay)
+
+    fences.on_restart_announced = on_announced  # type: ignore[method-assign]
+    fences.fencing.set_targets = on_targets  # type: ignore[method-assign]
+
+
+def only_copies(own: Executive, others: Sequence[Executive]) -> Iterator[str]:
+    """Name the data that `own` has completely, and that all `others` have yet to receive."""
+    for number, service in own.services.items():
+        peers = [other.services.get(number) for other in others]
+        if service.is_absent:
+            continue
+        if isinstance(service, Ckpt):
+            for checkpoint in service.registry.table:
+                ident = checkpoint.id
+                if checkpoint.incoming is None and all(_lacks_checkpoint(peer, ident) for peer in peers):
+                    yield f"checkpoint {checkpoint.name.decode()}"
+        elif isinstance(service, Msg) and service.table.messages and not service.table.absent:
+            if all(isinstance(peer, Msg) and (peer.is_absent or peer.table.absent) for peer in peers):
+                yield "queues"
+        elif isinstance(service, KeyValue) and service._is_serving:
+            is_last = service.is_complete and all(map(_lacks_store, peers))
+            if is_last:
+                yield "the store"
+
+
+def _lacks_checkpoint(service: object, ident: tuple[int, int]) -> bool:
+    if not isinstance(service, Ckpt):
+        return False
+    copy = service.registry.table.get(ident)
+    return service.is_absent or (copy is not None and copy.incoming is not None and not copy.incoming.is_done)
+
+
+def _lacks_store(service: object) -> bool:
+    if not isinstance(service, KeyValue) or service.is_complete:
+        return False
+    return bool(service.context.map.text(CATCHING_UP_KEY)) and not service.context.map.text(DISK_KEY)
