@@ -51,6 +51,8 @@ class Function(IntEnum):
     TAKEN = 15
     STATE = 16
     CONTENTS = 17
+    BLOCKS = 23
+    SUPPLIED = 24
 
 
 def _header(function: Function, size: int) -> ExecHeader:
@@ -282,12 +284,12 @@ def _removals(message: bytes) -> Iterator[m.Removal]:
 
 
 def pack_contents(contents: m.Contents) -> bytes:
+    pack = MSG_CONTENT.struct.pack
     body = b"".join(
-        MSG_CONTENT.pack(MsgContent(queue.serial, position, queue.nodeid, priority, len(stored))) + stored
+        pack(queue.serial, position, queue.nodeid, priority, len(stored)) + stored
         for queue, priority, position, stored in contents.contents
     )
-    header = _header(Function.CONTENTS, MSG_CONTENTS.size + len(body))
-    return MSG_CONTENTS.pack(MsgContents(header, contents.ring_seq)) + body
+    return _pack_for_ring(Function.CONTENTS, contents.ring_seq, body)
 
 
 def unpack_contents(message: bytes) -> m.Contents:
@@ -305,6 +307,35 @@ def _contents(message: bytes) -> Iterator[m.Content]:
         queue = Key(head.queue_nodeid, head.queue_serial)
         yield m.Content(queue, head.priority, head.position, payload(message, at, head.size))
         at += head.size
+
+
+# SUPPLIED and BLOCKS. Both begin as CONTENTS does.
+
+
+def _pack_for_ring(function: Function, ring_seq: int, body: bytes) -> bytes:
+    return MSG_CONTENTS.pack(MsgContents(_header(function, MSG_CONTENTS.size + len(body)), ring_seq)) + body
+
+
+def pack_supplied(supplied: m.Supplied) -> bytes:
+    return _pack_for_ring(Function.SUPPLIED, *supplied)
+
+
+def unpack_supplied(message: bytes) -> m.Supplied:
+    return m.Supplied(MSG_CONTENTS.unpack(message).ring_seq, message[MSG_CONTENTS.size :])
+
+
+def pack_block_list(listed: m.BlockList) -> bytes:
+    return _pack_for_ring(Function.BLOCKS, listed.ring_seq, bytes([listed.is_last]) + b"".join(listed.ids))
+
+
+def unpack_block_list(message: bytes) -> m.BlockList:
+    """Decode a BLOCKS message. A damaged id matches no block, so that its messages are listed singly."""
+    body = message[MSG_CONTENTS.size :]
+    return m.BlockList(MSG_CONTENTS.unpack(message).ring_seq, body[:1] != b"\0", _block_ids(body[1:]))
+
+
+def _block_ids(packed: bytes) -> list[bytes]:
+    return [packed[at : at + m.BLOCK_ID_SIZE] for at in range(0, len(packed), m.BLOCK_ID_SIZE)]
 
 
 # STATE. The header is defined in aisexec.services.base.exchange. This service uses its `quorate_ring` field
@@ -440,6 +471,9 @@ def pack_entry(entry: m.Entry) -> bytes:
             kind, body = Kind.QUEUE, pack_queue(entry)
         case m.HeadsEntry(key, priority, body):
             kind = Kind.HEADS
+        case m.SharedEntry(key, priority, ids):
+            # If this is delivered in a later ring, the previous release must not find it malformed.
+            kind, body, detail = Kind.HEADS, b"".join(ids), 1
         case m.DelaysEntry(key, body):
             kind = Kind.DELAYS
         case m.MovesEntry(ring_seq, number):
@@ -491,6 +525,8 @@ def _unpack_entry(head: EntryHead, body: bytes) -> m.Entry:
             return m.RefusedEntry(key)
         case Kind.QUEUE:
             return unpack_queue(key, body)
+        case Kind.HEADS if head.detail:
+            return m.SharedEntry(key, head.priority, _block_ids(body))
         case Kind.HEADS:
             return m.HeadsEntry(key, head.priority, body)
         case Kind.DELAYS:

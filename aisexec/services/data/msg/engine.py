@@ -8,9 +8,10 @@ docs/protocol/services.md describes the protocol. The modules are:
     messages, codec                                 what nodes multicast, and its encoding
     operations, table, queue, groups, items         the replicated state machine
     sync, snapshot, partitions, incarnations        the state exchange after a membership change
+    blocks                                          the search for messages that all members have
     merge, merge_messages, merge_delays, transfer   the merge rules, and the transfer of missing contents
     expiry                                          retention times of closed queues
-    persistence, records, rollback                  durable queues
+    persistence, records, written, rollback         durable queues
     work                                            work queues, whose messages are acknowledged
 """
 
@@ -195,6 +196,8 @@ class Msg(Service):
         handlers[Function.REPLY] = Message(self._on_reply, codec.MSG_SEND.size)
         handlers[Function.TAKEN] = Message(self._on_taken, codec.MSG_TAKEN.size)
         handlers[Function.CONTENTS] = Message(self._on_contents, codec.MSG_CONTENTS.size)
+        handlers[Function.SUPPLIED] = Message(self._on_supplied, codec.MSG_CONTENTS.size)
+        handlers[Function.BLOCKS] = Message(self._on_block_list, codec.MSG_CONTENTS.size)
         handlers[Function.STATE] = Message(self._on_state, STATE_HEAD.size)
         for function in work_messages.Function:
             handlers[function] = Message(partial(self._on_work, function), work_messages.WORK_HEAD.size)
@@ -228,7 +231,7 @@ class Msg(Service):
     def _on_contents(self, nodeid: int, message: bytes) -> None:
         """Replace placeholders with transferred messages, and serve the readers waiting for them."""
         ring_seq, contents = codec.unpack_contents(message)
-        if ring_seq == self._sync.ring_seq:
+        if ring_seq == self._sync.ring_seq and self.table.absent:
             for content in contents:
                 self.table.fill(*content)
         self.calls.reading.serve_all(is_complete=not self.table.absent)
@@ -237,6 +240,19 @@ class Msg(Service):
         if nodeid == self.context.nodeid:
             self._transfer.on_delivered()
         self._announce_if_complete()
+
+    def _on_supplied(self, nodeid: int, message: bytes) -> None:
+        ring_seq, name = codec.unpack_supplied(message)
+        if ring_seq != self._sync.ring_seq:
+            return
+        if donors := self._transfer.donors.get(name):
+            donors.discard(nodeid)
+            if not donors:
+                del self._transfer.donors[name]
+                self.work.on_supplied(name)
+                self._work_calls.confirm()
+        if nodeid == self.context.nodeid:
+            self._transfer.on_delivered()
 
     def _announce_if_complete(self) -> None:
         lacked = self.context.nodeid in self._transfer.lacking
@@ -284,17 +300,24 @@ class Msg(Service):
             raise AnomalyError("queue snapshot from a node that is not a member with the message service")
         self._sync.on_state(nodeid, message)
 
+    def _on_block_list(self, nodeid: int, message: bytes) -> None:
+        if nodeid not in self.context.members_with(SERVICE):
+            raise AnomalyError("list of blocks from a node that is not a member with the message service")
+        self._sync.on_block_list(nodeid, message)
+
     def sync_activate(self) -> None:
         """Install the merged table, and close the queues of departed nodes."""
         context, table = self.context, self.table
         groups = self.calls.tracking.groups()
-        self._to_send = ()
+        self._to_send, self._transfer.donors = (), {}
         if merger := self._sync.take_merger():
             self.calls.reading.mark_read_elsewhere(merger.was_read)
             merger.install()
             if self._persistence is not None and not merger.is_authoritative:
                 self._persistence.on_replaced(merger.authority_applied)
             self._to_send, self._transfer.lacking = merger.to_send, merger.lacking
+            if not context.previous_release:
+                self._transfer.donors = merger.donors
         elif self._transfer.lacking:
             # All members lack the same contents, so none of them can supply any.
             table.mark_absent_lost()

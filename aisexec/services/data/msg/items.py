@@ -52,6 +52,9 @@ IDENT_SIZE: Final = 12
 
 STORED_IDENT_AT: Final = MSG_STORED.offset_of("serial")
 
+IDENT: Final = slice(STORED_IDENT_AT, STORED_IDENT_AT + IDENT_SIZE)
+"""The bytes of a complete message that identify it."""
+
 _stored_head = struct.Struct("<16xQI8xI4xI").unpack_from  # of MSG_STORED: serial, nodeid, data_size, copies
 _SIZE_AT = MSG_STORED.offset_of("message") + MSG_MESSAGE.offset_of("data_size")
 _COPIES_AT = MSG_STORED.offset_of("copies")

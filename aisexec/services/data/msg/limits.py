@@ -44,6 +44,18 @@ MSG_PART_BYTES: Final = 32 * 1024
 MSG_HEADS_MAX: Final = 1024
 """Maximum number of messages listed in one snapshot entry, and handled in one step of a merge."""
 
+MSG_BLOCK_BYTES: Final = 8192
+"""Average size of the blocks by which members compare their messages. It is part of the protocol."""
+
+MSG_SHARED_MAX: Final = 128
+"""Maximum number of blocks listed in one snapshot entry, and handled in one step of a merge."""
+
+MSG_SCANNED_MAX: Final = 32_768
+"""Number of messages after which a step that only scans or copies them ends."""
+
+MSG_WRITTEN_MAX: Final = 256
+"""Number of records after which a step of the comparison with the journal ends."""
+
 MSG_LISTED_MAX: Final = 128
 """Maximum number of queues or group members in one response to LIST or LIST_GROUPS."""
 

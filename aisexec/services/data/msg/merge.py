@@ -18,6 +18,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 
 from aisexec.services.base.serials import Key
+from aisexec.services.data.msg.blocks import Blocks
 from aisexec.services.data.msg.groups import Group
 from aisexec.services.data.msg.incarnations import united
 from aisexec.services.data.msg.merge_delays import merge_delays
@@ -32,7 +33,9 @@ from aisexec.services.data.msg.transfer import Missing
 class Merger:
     """Computes the merge of all partitions' queues. Run `steps` to the end, and then call `install`."""
 
-    def __init__(self, partitions: Iterable[Partition], table: Table, here: int, now: float) -> None:
+    def __init__(
+        self, partitions: Iterable[Partition], table: Table, here: int, now: float, blocks: Blocks
+    ) -> None:
         """Prepare a merge into this node's `table`. `here` is this node's id, `now` the monotonic time."""
         self._partitions = sorted(partitions, key=lambda one: (-len(one.members), min(one.members)))
         known_as = unions(pair for one in self._partitions for pair in one.moved.items())
@@ -44,12 +47,17 @@ class Merger:
         self.is_authoritative = own.is_authoritative
         """True if this node's durable queues are up to date, so that the merge uses them."""
         self._queues, self._moved = one_for_each_name(_surviving_queues(self._partitions, now))
-        self._messages = MessageMerge(self._partitions, own, here, table.queues, known_as)
+        self._messages = MessageMerge(self._partitions, own, here, table.queues, known_as, blocks)
 
     @property
     def to_send(self) -> Sequence[Missing]:
         """The messages whose contents this node must send after the merge."""
         return self._messages.to_send
+
+    @property
+    def donors(self) -> dict[bytes, set[int]]:
+        """The nodes that must send contents of each work queue, by its name."""
+        return self._messages.donors
 
     @property
     def lacking(self) -> dict[int, int]:
@@ -64,7 +72,8 @@ class Merger:
     def steps(self) -> Iterator[None]:
         """Merge the messages, in steps that are short enough not to hold up the token."""
         yield from self._messages.merge(self._queues, self._moved)
-        yield from merge_delays(self._partitions, self._own, self._queues.values(), self._now)
+        reused = self._messages.reused_delayed
+        yield from merge_delays(self._partitions, self._own, self._queues.values(), reused, self._now)
 
     def was_read(self, queue: Key, stored: bytes, removal: Key) -> bool:
         """Return True if a client in another partition may also have read this message.
@@ -96,7 +105,7 @@ class Merger:
         }
         current = frozenset[int]().union(*(one.current & one.members for one in partitions))
         groups = _groups(partitions, self._queues, self._moved)
-        table.replace(self._queues.values(), groups, awaited, self._messages.absent)
+        table.replace(self._queues.values(), groups, awaited)
         table.set_applied(united(one.incarnations for one in partitions), current)
         table.moves = max(one.moves for one in partitions)
         table.refused.clear()

@@ -6,7 +6,6 @@ moment after it has received the snapshot. A merge can therefore lengthen a dela
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, islice
 from math import ceil
@@ -42,11 +41,12 @@ def _remaining(queue: Queue, now: float) -> Iterator[bytes]:
 
 
 def merge_delays(
-    partitions: Sequence[Partition], own: Partition, queues: Iterable[Queue], now: float
+    partitions: Sequence[Partition], own: Partition, queues: Iterable[Queue], reused: set[bytes], now: float
 ) -> Iterator[None]:
     """Set the times at which the delayed jobs of the merged queues are due, in short steps.
 
-    The partitions count in the order in which `MessageMerge` has placed their jobs.
+    The partitions count in the order in which `MessageMerge` has placed their jobs. `reused` are the local
+    copies that it took without comparing them, and that may date from before their delay.
     """
     remaining: dict[bytes, tuple[int, bool]] = {}
     for partition in sorted(partitions, key=lambda one: one.moves, reverse=True):
@@ -59,21 +59,11 @@ def merge_delays(
         area = queue.areas[DELAYED]
         if not queue.is_work_queue:
             continue
-        # The old table may share the deque, and must stay intact in case the merge is abandoned.
-        items, area.messages = iter(area.messages), deque()
-        while some := list(islice(items, MSG_HEADS_MAX)):
-            area.messages.extend(_timed(queue, item, remaining, now) for item in some)
-            yield
-        for head in area.lost:
-            _timed(queue, head, remaining, now)
-
-
-def _timed(queue: Queue, item: bytes, remaining: dict[bytes, tuple[int, bool]], now: float) -> bytes:
-    """Note when a job is due, and return the job with a stored delay that is at least the remaining one."""
-    ident = head_of(item)[:IDENT_SIZE]
-    if ident not in remaining:
-        return item
-    left, is_own = remaining[ident]
-    queue.due[ident] = now + left / 1000
-    # A merge reuses this node's copy of a job, which may date from before the delay.
-    return item if is_own or not content_of(item) else delayed(undelayed(item), left)
+        for index, item in enumerate(chain(area.messages, area.lost)):
+            if found := remaining.get(ident := head_of(item)[:IDENT_SIZE]):
+                left, is_own = found
+                queue.due[ident] = now + left / 1000
+                if not is_own and item in reused:
+                    area.messages[index] = delayed(undelayed(item), left)
+            if index % MSG_HEADS_MAX == 0:
+                yield

@@ -4,30 +4,29 @@ A message survives unless a partition that has the message's queue has removed t
 ordered by partition, and keep their order within each partition. A job may be listed in different places, so
 for work queues the partition that has last delayed, woken or requeued a job comes first.
 
+A block that every member has survives as a whole, so only the other messages are looked at singly.
+
 The work is done in small steps (generators), so that it never delays the token.
 """
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import islice
 
 from aisexec.services.base.serials import Key
+from aisexec.services.data.msg._message_list import MessageList, split_heads
+from aisexec.services.data.msg.blocks import Blocks
 from aisexec.services.data.msg.items import (
     ABSENT,
     COPY,
     HEAD,
-    IDENT_SIZE,
+    IDENT,
     SIZE,
-    STORED_IDENT_AT,
-    content_of,
     cut,
     head_of,
 )
-from aisexec.services.data.msg.limits import MSG_HEADS_MAX
-from aisexec.services.data.msg.partitions import Partition, ident_of
-from aisexec.services.data.msg.queue import Area, Queue
+from aisexec.services.data.msg.partitions import Chunk, Partition, ident_of
+from aisexec.services.data.msg.queue import DELAYED, Area, Queue
 from aisexec.services.data.msg.table import Moves
 from aisexec.services.data.msg.transfer import Missing
 
@@ -42,6 +41,7 @@ class MessageMerge:
         here: int,
         before: Mapping[Key, Queue],
         known_as: Mapping[Key, Key],
+        blocks: Blocks,
     ) -> None:
         """Prepare the merge. `before` holds this node's queues from before the merge.
 
@@ -53,15 +53,19 @@ class MessageMerge:
         self._is_donor = here == min(own.members)
         self._before = before
         self._known_as = known_as
+        self._blocks = blocks
+        self._placed_blocks: set[bytes] = set()
         self._contents: dict[bytes, bytes] = {}
-        """The complete messages on this node, by identity."""
+        """The complete messages on this node outside the shared blocks, by identity."""
         self._placed: set[bytes] = set()
         self.lacking: set[int] = set()
         """Indexes of the partitions that lack the contents of some messages."""
         self.to_send: list[Missing] = []
         """The messages whose contents this node must send."""
-        self.absent = 0
-        """The number of messages whose contents this node must receive."""
+        self.donors: dict[bytes, set[int]] = {}
+        """The nodes that must send contents of each work queue, by its name."""
+        self.reused_delayed: set[bytes] = set()
+        """This node's copies of delayed jobs that another partition may have delayed differently."""
 
     def merge(self, queues: Mapping[Key, Queue], moved: Mapping[Key, Key]) -> Iterator[None]:
         """Fill `queues` with the surviving messages. `moved` maps absorbed queues to their successors."""
@@ -90,9 +94,9 @@ class MessageMerge:
                 if queue is None:
                     continue
                 if partition is not self._own:
-                    yield from self._add_placeholders(chunks, queue.areas[priority])
+                    yield from self._add_placeholders(partition, chunks, queue, priority)
                 elif key in self._before:  # may be missing only if a frame was corrupted
-                    self._keep(self._before[key].areas[priority], queue, priority)
+                    yield from self._keep(key, queue, priority)
 
     def _readers(self, partition: Partition, queue: Key) -> list[Partition]:
         """Return the other partitions that still have `queue`, and so may have read messages from it."""
@@ -102,7 +106,7 @@ class MessageMerge:
         """Return True if another partition has removed this message without having applied `removal`."""
         serial, nodeid, size = HEAD.unpack(head_of(stored))
         name = self._known_as.get(queue, queue)
-        ident = ident_of(stored[STORED_IDENT_AT : STORED_IDENT_AT + IDENT_SIZE], size, name)
+        ident = ident_of(stored[IDENT], size, name)
         return any(
             one.has_removed(nodeid, serial, ident) and not one.has_applied(*removal)
             for one in self._partitions
@@ -112,43 +116,71 @@ class MessageMerge:
     def _index_local(self) -> Iterator[None]:
         for before, queue in self._before.items():
             key = self._known_as.get(before, before)
-            for area in queue.areas:
-                items = iter(area.messages)
-                while some := list(islice(items, MSG_HEADS_MAX)):
-                    for item in filter(content_of, some):
-                        ident = item[STORED_IDENT_AT : STORED_IDENT_AT + IDENT_SIZE]
+            for priority, area in enumerate(queue.areas):
+                for run in self._blocks.runs(before, priority, area) if area.messages else ():
+                    if not isinstance(run, range):
+                        continue
+                    for item in area.messages.split(run.start, run.stop)[0]:
+                        ident = item[IDENT]
                         if HEAD.unpack(head_of(item))[2] & COPY:
                             ident = ident_of(ident, COPY, key)
                         self._contents[ident] = item
                     yield
 
-    def _keep(self, own: Area, queue: Queue, priority: int) -> None:
-        """Keep this node's messages unchanged. Used when no other partition has a copy of the queue."""
-        area = queue.areas[priority]
-        area.messages, area.lost, area.used = own.split_by_presence()
-        if self._is_donor:
-            self.to_send.append(Missing(queue.key, priority, range(len(area.messages))))
+    def _note_donor(self, partition: Partition, queue: Queue) -> None:
+        if queue.is_work_queue and queue.linked:
+            self.donors.setdefault(queue.name, set()).add(min(partition.members))
 
-    def _add_placeholders(self, chunks: Sequence[bytes], area: Area) -> Iterator[None]:
-        """Add placeholders for another partition's messages. Used when only that partition has messages."""
-        for chunk in chunks:
-            for head in cut(chunk):
-                size = HEAD.unpack(head)[2]
-                if size & ABSENT:
-                    area.lost.append(head)
-                else:
-                    area.messages.append(head)
-                    area.used += size & SIZE
+    def _keep(self, key: Key, queue: Queue, priority: int) -> Iterator[None]:
+        """Keep this node's messages unchanged. Used when no other partition has a copy of the queue."""
+        own, area = self._before[key].areas[priority], queue.areas[priority]
+        area.lost += own.lost
+        for run in self._blocks.runs(key, priority, own):
+            if isinstance(run, range):
+                complete, placeholders, used = own.messages.split(run.start, run.stop)
+                if complete:
+                    self._note_donor(self._own, queue)
+                    if self._is_donor:
+                        positions = range(area.end, area.end + len(complete))
+                        self.to_send.append(Missing(queue.key, priority, positions))
+                area.messages.extend(complete)
+                area.lost += placeholders
+                area.used += used
+            else:
+                self._blocks.append_to(area, run.ids)
             yield
-        self.absent += len(area.messages)
+
+    def _add_placeholders(
+        self, partition: Partition, chunks: Sequence[Chunk], queue: Queue, priority: int
+    ) -> Iterator[None]:
+        """Add placeholders for another partition's messages. Used when only that partition has messages."""
+        area = queue.areas[priority]
+        for chunk in chunks:
+            if isinstance(chunk, bytes):
+                placeholders, lost, used = split_heads(chunk)
+                if placeholders:
+                    self._note_donor(partition, queue)
+                area.messages.extend(placeholders)
+                area.absent += len(placeholders)
+                area.lost += lost
+                area.used += used
+            else:
+                self._blocks.append_to(area, chunk.ids)
+            yield
 
     def _add_surviving(
-        self, partition: Partition, key: Key, priority: int, chunks: Sequence[bytes], queue: Queue
+        self, partition: Partition, key: Key, priority: int, chunks: Sequence[Chunk], queue: Queue
     ) -> Iterator[None]:
         """Append a partition's messages, except duplicates and those that another partition has removed."""
         area, readers, positions = queue.areas[priority], self._readers(partition, key), list[int]()
         name = self._known_as.get(key, key)
         for chunk in chunks:
+            if not isinstance(chunk, bytes):
+                unplaced = [block_id for block_id in chunk.ids if block_id not in self._placed_blocks]
+                self._placed_blocks.update(unplaced)
+                self._blocks.append_to(area, unplaced)
+                yield
+                continue
             for head in cut(chunk):
                 serial, nodeid, size = HEAD.unpack(head)
                 ident = ident_of(head, size, name)
@@ -165,12 +197,16 @@ class MessageMerge:
                     continue
                 if len(having) < len(self._partitions):
                     self.lacking.update(set(range(len(self._partitions))).difference(having))
+                    self._note_donor(self._partitions[having[0]], queue)
                     if self._is_donor and self._partitions[having[0]] is self._own:
                         positions.append(len(area.messages))
                 if size & ABSENT:
                     self._unsorted[queue.key, priority] = area
                 content = self._contents.get(ident)
-                self.absent += content is None
+                if content is None:
+                    area.absent += 1
+                elif priority == DELAYED:
+                    self.reused_delayed.add(content)
                 area.messages.append(content or HEAD.pack(serial, nodeid, size & ~ABSENT))
                 area.used += size & SIZE
             yield
@@ -189,7 +225,7 @@ class MessageMerge:
             by_node.setdefault(nodeid, []).append((serial, position))
         pairs = (pair for some in by_node.values() for pair in zip(sorted(some), some, strict=True))
         moved = {old: new for (_, old), (_, new) in pairs}
-        area.messages = deque(items[old] for old in sorted(moved, key=moved.__getitem__))
+        area.messages = MessageList(items[old] for old in sorted(moved, key=moved.__getitem__))
         for index, (key, its_priority, positions) in enumerate(self.to_send):
             if (key, its_priority) == (queue, priority):
                 self.to_send[index] = Missing(

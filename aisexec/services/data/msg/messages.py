@@ -7,7 +7,7 @@ of the operation that created it. `open_serial` is the serial number of the send
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from aisexec.services.base.serials import Key
@@ -187,6 +187,23 @@ class Contents(NamedTuple):
     contents: Iterable[Content]
 
 
+class Supplied(NamedTuple):
+    """Announces that the sender has sent all of its share of the contents of the work queue `name`."""
+
+    ring_seq: int
+    name: bytes
+
+
+class BlockList(NamedTuple):
+    """A part of the list of the sender's blocks of messages (see `blocks`)."""
+
+    ring_seq: int
+    is_last: bool
+    ids: Sequence[bytes]
+
+
+BLOCK_ID_SIZE: Final = 16
+
 # The entries of a snapshot, which STATE messages carry.
 
 
@@ -234,6 +251,14 @@ class HeadsEntry(NamedTuple):
     queue: Key
     priority: int
     heads: bytes
+
+
+class SharedEntry(NamedTuple):
+    """Takes the place of a HeadsEntry for consecutive blocks of messages that every member has."""
+
+    queue: Key
+    priority: int
+    ids: Sequence[bytes]
 
 
 class DelaysEntry(NamedTuple):
@@ -291,5 +316,5 @@ class EndEntry(NamedTuple):
 
 Entry = (
     AppliedEntry | MovedEntry | RefusedEntry | QueueEntry | HeadsEntry | DelaysEntry | MovesEntry
-    | GroupEntry | MemberEntry | UnlinkedEntry | AwaitedEntry | EndEntry
+    | SharedEntry | GroupEntry | MemberEntry | UnlinkedEntry | AwaitedEntry | EndEntry
 )  # fmt: skip

@@ -12,6 +12,13 @@ from aisexec.services.data.msg.items import ABSENT, COPY, HEAD, HEAD_SIZE, IDENT
 from aisexec.services.data.msg.limits import MSG_REFUSED_MAX
 from aisexec.services.data.msg.table import AwaitedReply, Moves, age
 
+Chunk = bytes | m.SharedEntry
+"""Consecutive messages in a snapshot: their heads, or blocks that every member has."""
+
+
+def _heads_in(chunks: Iterable[Chunk]) -> list[bytes]:
+    return [chunk for chunk in chunks if isinstance(chunk, bytes)]
+
 
 def ident_of(head: bytes, size: int, queue: Key) -> bytes:
     """Return a message's identity. `size` is the size field of its head, including the flags.
@@ -78,8 +85,8 @@ class Partition:
         self._of_union: dict[Key, Key] = {}
         """For each set of merged queues, maps the oldest one to the one that is linked in this partition."""
         self.queues: dict[Key, m.QueueEntry] = {}
-        self.messages: defaultdict[tuple[Key, int], list[bytes]] = defaultdict(list)
-        """Chunks of message heads, by queue and priority."""
+        self.messages: defaultdict[tuple[Key, int], list[Chunk]] = defaultdict(list)
+        """The listed messages, by queue and priority."""
         self.delays: list[m.DelaysEntry] = []
         self.moves = Moves()
         self.groups: dict[bytes, m.GroupEntry] = {}
@@ -93,7 +100,7 @@ class Partition:
         self.discarded_messages: list[Key] = []
         """The latest non-broadcast messages in the `discarded` queues. Senders may await their results."""
         self.listed: dict[bytes, bool] = {}
-        """For each queued message, by identity: True if this partition has the message's content."""
+        """For each message outside the shared blocks, by identity: True if the partition has its content."""
         for entry in entries:
             self._add(entry)
 
@@ -109,6 +116,8 @@ class Partition:
                 self.queues[entry.key] = entry
             case m.HeadsEntry(queue, priority, heads):
                 self.messages[queue, priority].append(heads)
+            case m.SharedEntry(queue, priority):
+                self.messages[queue, priority].append(entry)
             case m.DelaysEntry():
                 self.delays.append(entry)
             case m.MovesEntry():
@@ -136,7 +145,7 @@ class Partition:
         """Build the `listed` index, yielding after each chunk. `known_as` is the result of `unions`."""
         for (key, _), chunks in self.messages.items():
             queue = known_as.get(key, key)
-            for chunk in chunks:
+            for chunk in _heads_in(chunks):
                 for head in cut(chunk):
                     size = HEAD.unpack(head)[2]
                     self.listed[ident_of(head, size, queue)] = not size & ABSENT
@@ -146,7 +155,8 @@ class Partition:
         """Drop this partition's messages in these queues. The queues stay open for their clients."""
         self.discarded.update(queues)
         for area_key in [area_key for area_key in self.messages if area_key[0] in self.discarded]:
-            heads = map(HEAD.unpack, cut(self.messages.pop(area_key)[-1][-MSG_REFUSED_MAX * HEAD_SIZE :]))
+            last = b"".join(_heads_in(self.messages.pop(area_key))[-1:])
+            heads = map(HEAD.unpack, cut(last[-MSG_REFUSED_MAX * HEAD_SIZE :]))
             self.discarded_messages += (Key(node, serial) for serial, node, size in heads if not size & COPY)
 
     def has_applied(self, nodeid: int, serial: int) -> bool:

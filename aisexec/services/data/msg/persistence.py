@@ -6,34 +6,34 @@ Replication and commit of the journal are the job of aisexec.services.durable.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from itertools import islice
 from typing import ClassVar, Final, NamedTuple
 
 from aisexec.journal.recovery import Value
 from aisexec.services.base.serials import Key
 from aisexec.services.base.service import Context
-from aisexec.services.data.msg.items import IDENT_SIZE, STORED_IDENT_AT, content_of
-from aisexec.services.data.msg.queue import Area, Queue
+from aisexec.services.data.msg.limits import MSG_SCANNED_MAX, MSG_WRITTEN_MAX
+from aisexec.services.data.msg.queue import Queue
 from aisexec.services.data.msg.records import (
     PREFIX,
     MessageKey,
     head_key,
-    message_key,
     pack_head,
     parse_key,
     take_queues,
 )
 from aisexec.services.data.msg.rollback import roll_back
 from aisexec.services.data.msg.table import Table
+from aisexec.services.data.msg.written import WrittenArea, WrittenQueue
 from aisexec.services.durable.engine import Durable
 from aisexec.services.durable.owner import Loading
 from aisexec.services.durable.persistence import UNDECIDED, BasePersistence
+from aisexec.services.durable.writer import Writer
 from aisexec_ipc.layout import Buffer
 
-IDENT: Final = slice(STORED_IDENT_AT, STORED_IDENT_AT + IDENT_SIZE)
+QUEUE_COST: Final = 8
+"""Comparing an empty queue takes about as long as writing this many records."""
 
 Answer = Callable[[bool], None]
 """A callback that answers a client. Its argument is True if the change was, or may have been, lost."""
@@ -46,59 +46,6 @@ class Waiting(NamedTuple):
     serial: int
     """Serial number of the local operation that made the change."""
     answer: Answer
-
-
-class Items:
-    """A queue of messages with access by index in constant time, which compaction needs and a deque lacks."""
-
-    __slots__ = ("_items", "_removed")
-
-    def __init__(self, items: Iterable[bytes]) -> None:
-        self._items = list(items)
-        self._removed = 0
-
-    def __len__(self) -> int:
-        return len(self._items) - self._removed
-
-    def __iter__(self) -> Iterator[bytes]:
-        return islice(self._items, self._removed, None)
-
-    def __getitem__(self, index: int) -> bytes:
-        return self._items[self._removed + index]
-
-    def __setitem__(self, index: int, item: bytes) -> None:
-        self._items[self._removed + index] = item
-
-    def append(self, item: bytes) -> None:
-        self._items.append(item)
-
-    def popleft(self) -> None:
-        self._items[self._removed] = b""
-        self._removed += 1
-        if 2 * self._removed > len(self._items):
-            del self._items[: self._removed]
-            self._removed = 0
-
-
-class WrittenArea:
-    """The messages of one queue and priority, as last written to the journal."""
-
-    __slots__ = ("first", "items", "queue_position")
-
-    def __init__(self, first: int = 0, items: Iterable[bytes] = (), queue_position: int = 0) -> None:
-        self.first = first
-        """Journal record number of the first message."""
-        self.items = Items(items)
-        self.queue_position = queue_position
-        """Position of the first message in the queue."""
-
-
-@dataclass(slots=True)
-class WrittenQueue:
-    """A queue's attributes and messages, as last written to the journal."""
-
-    head: bytes
-    areas: list[WrittenArea]
 
 
 class Persistence(BasePersistence):
@@ -118,8 +65,8 @@ class Persistence(BasePersistence):
         self._is_copy = False
         """True from a merge that replaces the durable queues until they are complete, and being written."""
         self._written: dict[Key, WrittenQueue] = {}
-        self._compared: set[Key] = set()
-        """The queues compared with the journal since the last ring change. They are written incrementally."""
+        self._compared: set[Key] | None = None
+        """The queues that `compare` has finished, or None if it has finished all. It writes the others."""
         self._waiting: deque[Waiting] = deque()
         self.changes = 0
         """Counts the changes to durable queues that this node has applied."""
@@ -153,10 +100,10 @@ class Persistence(BasePersistence):
         self.changes += 1
         if not self._table.synchronised:
             return
-        if self._service.journal is not None:
-            self._write(queue)
+        if (journal := self._service.journal) is not None:
+            self._write(journal, queue)
             if other is not None:
-                self._write(other)
+                self._write(journal, other)
         self._service.changed()
 
     def wait(self, serial: int, answer: Answer) -> None:
@@ -171,7 +118,7 @@ class Persistence(BasePersistence):
     def stop(self) -> None:
         """Handle a ring change: the outcome of uncommitted changes is now unknown until the merge."""
         self._waiting = deque(entry._replace(position=UNDECIDED) for entry in self._waiting)
-        self._compared.clear()
+        self._compared = set()
 
     def on_replaced(self, applied: Callable[[int, int], bool]) -> None:
         """Handle a merge that has replaced the durable queues: fail the operations that it has discarded.
@@ -209,9 +156,7 @@ class Persistence(BasePersistence):
             return False
         if not self._table.absent:
             return True
-        return all(
-            content_of(item) for queue in self._durable() for area in queue.areas for item in area.messages
-        )
+        return not any(area.absent for queue in self._durable() for area in queue.areas)
 
     @property
     def count(self) -> int:
@@ -226,15 +171,18 @@ class Persistence(BasePersistence):
                 yield
                 continue
             queue, firsts = found
-            areas = [
-                WrittenArea(first, area.messages) for first, area in zip(firsts, queue.areas, strict=True)
-            ]
+            areas = [WrittenArea(queue.key, priority, first) for priority, first in enumerate(firsts)]
+            for area, copy in zip(queue.areas, areas, strict=True):
+                for start in range(0, len(area.messages), MSG_SCANNED_MAX):
+                    if start:
+                        yield
+                    copy.items.extend(area.messages.between(start, start + MSG_SCANNED_MAX))
             written[queue.key] = WrittenQueue(pack_head(queue), areas)
             queues.append(queue)
 
         def install() -> None:
             self._written = written
-            self._compared.clear()
+            self._compared = set()
             self._is_copy = False
             self.install_queues(queues)
             self._fail_unless(lambda nodeid, serial: False)
@@ -280,86 +228,73 @@ class Persistence(BasePersistence):
             waiting.popleft().answer(False)
 
     def compare(self) -> Iterator[None]:
-        """Bring the journal up to date with the queues, one queue in each step."""
+        """Bring the journal up to date in short steps. The queues may change between the steps."""
+        journal, work = self._service.journal, 0
+        assert journal is not None
         self._is_copy = False
-        there = {queue.key: queue for queue in self._durable()}
-        for key in self._written.keys() - there.keys():
-            self._delete(key)
-            yield
-        for queue in there.values():
-            self._write(queue)
-            yield
+        self._compared = compared = set[Key]()
+        while keys := {*self._written, *(queue.key for queue in self._durable())} - compared:
+            for key in sorted(keys):
+                for more in self._compare_queue(journal, key, compared):
+                    work += more
+                    if work >= MSG_WRITTEN_MAX:
+                        work = 0
+                        yield
+        self._compared = None
+
+    def _compare_queue(self, journal: Writer, key: Key, compared: set[Key]) -> Iterator[int]:
+        """Write the differences of one queue, and yield the work of each step."""
+        queue = self._table.queues.get(key)
+        if queue is not None and self._is_stored(queue):
+            pairs = list(zip(queue.areas, self._write_head(journal, queue).areas, strict=True))
+            for area, written in pairs:
+                yield from written.begin_comparing(area)
+            end = sum(area.end for area in queue.areas)
+            while self._is_stored(queue):
+                # A step also pays for the messages added since the last one, or senders could outrun it.
+                before, end = end, sum(area.end for area in queue.areas)
+                most, work = MSG_WRITTEN_MAX + 2 * (end - before), 0
+                for area, written in pairs:
+                    work += written.compare_some(journal, area, most - work)
+                if work < most:
+                    self._write_head(journal, queue)
+                    compared.add(key)
+                    yield work + QUEUE_COST
+                    return
+                yield work
+        yield from self._delete(journal, key)
 
     # Writing the journal.
 
-    def _write(self, queue: Queue) -> None:
-        """Journal the difference between a queue and its last written state."""
-        journal = self._service.journal
-        assert journal is not None
-        if not (queue.durable and queue.linked and queue.key in self._table.queues):
-            self._delete(queue.key)
+    def _is_stored(self, queue: Queue) -> bool:
+        return queue.durable and queue.linked and queue.key in self._table.queues
+
+    def _write(self, journal: Writer, queue: Queue) -> None:
+        """Journal the changes to a queue since it was last written."""
+        if self._compared is not None and queue.key not in self._compared:
             return
+        if self._is_stored(queue):
+            for area, written in zip(queue.areas, self._write_head(journal, queue).areas, strict=True):
+                written.write_changes(journal, area)
+        else:
+            for _ in self._delete(journal, queue.key):
+                pass
+
+    def _write_head(self, journal: Writer, queue: Queue) -> WrittenQueue:
         head, written = pack_head(queue), self._written.get(queue.key)
         if written is None:
-            written = self._written[queue.key] = WrittenQueue(b"", [WrittenArea() for _ in queue.areas])
+            areas = [WrittenArea(queue.key, priority) for priority in range(len(queue.areas))]
+            written = self._written[queue.key] = WrittenQueue(b"", areas)
         if head != written.head:
             written.head = head
             journal.put(head_key(queue.key), head)
-        if queue.key not in self._compared:
-            self._compared.add(queue.key)
-            for priority, area in enumerate(queue.areas):
-                written.areas[priority] = self._compare(queue.key, priority, area, written.areas[priority])
-            return
-        for priority, area in enumerate(queue.areas):
-            self._write_area(queue.key, priority, area, written.areas[priority])
+        return written
 
-    def _write_area(self, queue: Key, priority: int, area: Area, written: WrittenArea) -> None:
-        """Write a priority area's changes to the journal: those removed, replaced and appended."""
-        journal = self._service.journal
-        assert journal is not None
-        while written.items and written.queue_position < area.first:
-            written.items.popleft()
-            journal.delete(message_key(queue, priority, written.first))
-            written.first += 1
-            written.queue_position += 1
-        if not written.items:
-            written.queue_position = area.first
-        for position in sorted(area.replaced):
-            index = position - area.first
-            if 0 <= index < len(written.items):
-                written.items[index] = area.messages[index]
-                journal.put(message_key(queue, priority, written.first + index), area.messages[index])
-        area.replaced.clear()
-        for index in range(len(written.items) - len(area.messages), 0):
-            number = written.first + len(written.items)
-            written.items.append(area.messages[index])
-            journal.put(message_key(queue, priority, number), area.messages[index])
-
-    def _compare(self, queue: Key, priority: int, area: Area, written: WrittenArea) -> WrittenArea:
-        """Write a priority area to the journal after a merge, which may have changed it at any position."""
-        journal = self._service.journal
-        assert journal is not None
-        first, old, new = written.first, written.items, area.messages
-        while old and not (new and old[0][IDENT] == new[0][IDENT]):
-            old.popleft()
-            journal.delete(message_key(queue, priority, first))
-            first += 1
-        known = list(old)
-        area.replaced.clear()
-        result = WrittenArea(first, new, area.first)
-        for index, item in enumerate(new):
-            if index >= len(known) or known[index] != item:
-                journal.put(message_key(queue, priority, first + index), item)
-        for number in range(first + len(new), first + len(known)):
-            journal.delete(message_key(queue, priority, number))
-        return result
-
-    def _delete(self, key: Key) -> None:
-        journal, written = self._service.journal, self._written.pop(key, None)
-        assert journal is not None
-        self._compared.discard(key)
-        if written is not None:
-            for priority, area in enumerate(written.areas):
-                for number in range(area.first, area.first + len(area.items)):
-                    journal.delete(message_key(key, priority, number))
+    def _delete(self, journal: Writer, key: Key) -> Iterator[int]:
+        if key in self._written:
+            for area in self._written[key].areas:
+                while area.items:
+                    yield area.delete_first(journal, MSG_WRITTEN_MAX)
+            del self._written[key]
             journal.delete(head_key(key))
+            yield QUEUE_COST

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from aisexec.services.base.serials import Key
-from aisexec.services.data.msg.items import content_of, size_of
+from aisexec.services.data.msg._message_list import MessageList
+from aisexec.services.data.msg.items import HEAD_SIZE, size_of
 from aisexec_ipc.layouts.msg import MsgAttributes, MsgCreationFlag, MsgThresholds, MsgUsage
 
 WORK_QUEUE: Final = 1 << 16
@@ -20,13 +20,15 @@ DELAYED: Final = 3
 class Area:
     """The messages of one priority, in the order in which they will be read."""
 
-    __slots__ = ("available", "first", "lost", "messages", "reached", "replaced", "size", "used")
+    __slots__ = ("absent", "available", "first", "lost", "messages", "reached", "replaced", "size", "used")
 
     def __init__(self, size: int) -> None:
         self.size = size
         """Capacity in bytes of message data."""
         self.used = 0
-        self.messages: deque[bytes] = deque()
+        self.messages = MessageList()
+        self.absent = 0
+        """The number of placeholders among the messages."""
         self.first = 0
         """The position of the first message. It is the same on all nodes, and only a merge can reset it."""
         self.reached = size
@@ -51,19 +53,16 @@ class Area:
         taken = [messages.popleft() for _ in range(min(upto, self.end) - self.first)]
         self.first += len(taken)
         self.used -= sum(map(size_of, taken))
+        if self.absent:
+            self.absent -= sum(len(item) == HEAD_SIZE for item in taken)
         return taken
 
-    def split_by_presence(self) -> tuple[deque[bytes], list[bytes], int]:
-        """Separate complete messages from placeholders.
-
-        Return the complete messages, the heads of the placeholders and lost messages, and the complete ones'
-        data size.
-        """
-        if all(map(content_of, self.messages)):
-            return self.messages, self.lost, self.used
-        here = deque(item for item in self.messages if content_of(item))
-        missing = [item for item in self.messages if not content_of(item)]
-        return here, self.lost + missing, sum(map(size_of, here))
+    def mark_absent_lost(self) -> None:
+        """Move the placeholders to `lost`."""
+        if self.absent:
+            complete, placeholders, self.used = self.messages.split(0, len(self.messages))
+            self.messages, self.absent = MessageList(complete), 0
+            self.lost += placeholders
 
     def fits(self, size: int, limit: int) -> bool:
         """Return whether a message of `size` bytes fits, given a maximum of `limit` messages."""

@@ -11,6 +11,7 @@ from aisexec.journal.recovery import Value
 from aisexec.services.base.serials import Key
 from aisexec.services.data.msg.codec import pack_queue, unpack_queue
 from aisexec.services.data.msg.items import size_of
+from aisexec.services.data.msg.limits import MSG_HEADS_MAX
 from aisexec.services.data.msg.queue import Queue
 from aisexec.services.data.msg.snapshot import stored_entry
 from aisexec.services.durable.owner import Slices
@@ -64,26 +65,29 @@ def take_queues(entries: dict[bytes, Value]) -> Iterator[tuple[Queue, list[int]]
     None ends a slice of work.
     """
     queues: dict[Key, Queue] = {}
-    messages: defaultdict[tuple[Key, int], dict[int, bytes]] = defaultdict(dict)
+    # The messages are sorted in pages, because sorting or rehashing all of them would be one long step.
+    areas: defaultdict[tuple[Key, int], dict[int, dict[int, bytes]]] = defaultdict(lambda: defaultdict(dict))
     slices = Slices()
-    for key in list(entries):
-        parsed, value = parse_key(key), bytes(entries.pop(key))
+    while entries:
+        key, found = entries.popitem()
+        parsed, value = parse_key(key), bytes(found)
         if isinstance(parsed, MessageKey):
-            messages[parsed.queue, parsed.priority][parsed.number] = value
+            areas[parsed.queue, parsed.priority][parsed.number // MSG_HEADS_MAX][parsed.number] = value
         else:
             queues[parsed] = _load_head(parsed, value)
         if slices.is_over(0):
             yield None
-    for queue in queues.values():
+    for queue in reversed(queues.values()):
         firsts = []
         for priority, area in enumerate(queue.areas):
-            items = messages.pop((queue.key, priority), {})
-            firsts.append(min(items, default=0))
-            for number in sorted(items):
-                area.messages.append(items[number])
-                area.used += size_of(items[number])
-                if slices.is_over(0):
-                    yield None
+            pages = areas.pop((queue.key, priority), {})
+            firsts.append(min(pages[min(pages)]) if pages else 0)
+            for page in sorted(pages):
+                for _, item in sorted(pages.pop(page).items()):
+                    area.messages.append(item)
+                    area.used += size_of(item)
+                    if slices.is_over(0):
+                        yield None
         yield queue, firsts
 
 

@@ -34,8 +34,7 @@ def roll_back(table: Table, loaded: Sequence[Queue]) -> None:
             if queue := queues.get(moved.get(key, key)):
                 group.insert(inserted, queue)
         group.next %= len(group.members) or 1
-    absent = sum(len(item) == HEAD.size for q in queues.values() for a in q.areas for item in a.messages)
-    table.replace(queues.values(), table.groups, table.awaited, absent)
+    table.replace(queues.values(), table.groups, table.awaited)
     table.remember_moved(chain(table.moved.items(), moved.items()))
     for queue in loaded:
         table.unlinked.pop(queue.key, None)
@@ -54,4 +53,5 @@ def _append_messages(absorbed: Queue, queue: Queue) -> None:
     for area, more in zip(queue.areas, absorbed.areas, strict=True):
         area.messages.extend(more.messages)
         area.lost += more.lost
+        area.absent += more.absent
         area.used += more.used

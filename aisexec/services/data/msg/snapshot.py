@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from itertools import chain, islice
 
+from aisexec.services.base.serials import Key
 from aisexec.services.data.msg import messages as m
-from aisexec.services.data.msg.items import head_of
+from aisexec.services.data.msg._message_list import MessageList
+from aisexec.services.data.msg.blocks import Blocks
 from aisexec.services.data.msg.limits import MSG_HEADS_MAX
 from aisexec.services.data.msg.merge_delays import delay_entries
-from aisexec.services.data.msg.queue import Queue
+from aisexec.services.data.msg.queue import Area, Queue
 from aisexec.services.data.msg.table import Table
 from aisexec_ipc.layouts.msg import MsgAttributes
 from aisexec_ipc.layouts.sa import TIME_END
 
 
-def snapshot(table: Table, now: float) -> Iterator[m.Entry]:
+def snapshot(table: Table, now: float, blocks: Blocks | None = None) -> Iterator[m.Entry]:
     """Yield the snapshot entries that describe a table. `now` is the monotonic time."""
     for nodeid, ranges in table.incarnations.items():
         for serials in ranges:
@@ -25,9 +26,8 @@ def snapshot(table: Table, now: float) -> Iterator[m.Entry]:
     for queue in table.queues.values():
         yield _live_entry(queue, now)
         for priority, area in enumerate(queue.areas):
-            heads = map(head_of, chain(area.lost, area.messages))
-            while chunk := b"".join(islice(heads, MSG_HEADS_MAX)):
-                yield m.HeadsEntry(queue.key, priority, chunk)
+            if area.messages or area.lost:
+                yield from _message_entries(queue.key, priority, area, blocks or Blocks())
     yield from delay_entries(table, now)
     for group in table.groups.values():
         yield m.GroupEntry(group.key, group.name, group.policy, group.next)
@@ -36,6 +36,17 @@ def snapshot(table: Table, now: float) -> Iterator[m.Entry]:
     yield from map(m.UnlinkedEntry, table.unlinked)
     yield from (m.AwaitedEntry(sender_id, *reply) for sender_id, reply in table.awaited.items())
     yield m.EndEntry()
+
+
+def _message_entries(queue: Key, priority: int, area: Area, blocks: Blocks) -> Iterator[m.Entry]:
+    for start in range(0, len(area.lost), MSG_HEADS_MAX):
+        lost = MessageList(area.lost[start : start + MSG_HEADS_MAX])
+        yield m.HeadsEntry(queue, priority, lost.heads(0, len(lost)))
+    for run in blocks.runs(queue, priority, area):
+        if isinstance(run, range):
+            yield m.HeadsEntry(queue, priority, area.messages.heads(run.start, run.stop))
+        else:
+            yield run
 
 
 def is_complete(received: Sequence[m.Entry]) -> bool:

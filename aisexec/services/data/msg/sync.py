@@ -10,6 +10,7 @@ from aisexec.services.base.exchange import Exchange, Origin
 from aisexec.services.base.messages import exec_id
 from aisexec.services.base.service import AnomalyError, Context
 from aisexec.services.data.msg import codec
+from aisexec.services.data.msg.blocks import Blocks
 from aisexec.services.data.msg.merge import Merger
 from aisexec.services.data.msg.messages import SERVICE
 from aisexec.services.data.msg.partitions import Partition
@@ -20,7 +21,7 @@ from aisexec.services.data.msg.table import Table
 from aisexec_ipc.layouts.sa import TIME_END
 
 STEPS_PER_VISIT: Final = 4
-"""The number of merge steps per token visit. A step handles up to MSG_HEADS_MAX messages."""
+"""The number of merge steps per token visit. A step handles up to one snapshot entry."""
 
 
 class Phase(Enum):
@@ -28,11 +29,12 @@ class Phase(Enum):
 
     FLUSHING = auto()
     """This node is resending the pending removals of messages that its clients have read."""
+    ANNOUNCING = auto()
+    """The members compare where their tables come from. If all have the same origin, no phase follows."""
+    COMPARING = auto()
+    """The members find the blocks of messages that all of them have."""
     EXCHANGING = auto()
-    """The members compare where their tables come from, and exchange snapshots only if that differs.
-
-    If all tables have the same origin, this is the last phase.
-    """
+    """One member of each origin sends a snapshot."""
     MERGING = auto()
 
 
@@ -64,11 +66,12 @@ class Sync:
         )
         self._malformed: set[int] = set()
         """The nodes that sent a malformed STATE message. The merge uses what has arrived from them."""
+        self._blocks = Blocks()
         self._merger: Merger | None = None
         self._steps: Iterator[None] = iter(())
 
     def _packed_snapshot(self) -> Iterator[bytes]:
-        return map(codec.pack_entry, snapshot(self._table, self._context.now))
+        return map(codec.pack_entry, snapshot(self._table, self._context.now, self._blocks))
 
     @property
     def wall_time(self) -> int:
@@ -83,19 +86,35 @@ class Sync:
             self._malformed.add(nodeid)
             raise
 
+    def on_block_list(self, nodeid: int, message: bytes) -> None:
+        listed = codec.unpack_block_list(message)
+        if listed.ring_seq == self.ring_seq:
+            self._blocks.on_list(nodeid, listed)
+
     def process(self) -> bool:
         """Do the work for one visit of the token, and return True when this node has finished."""
-        context = self._context
+        context, members = self._context, self._context.members_with(SERVICE)
         if self._phase is Phase.FLUSHING:
             if not self._reading.flush_removals():
                 return False
+            self._phase = Phase.ANNOUNCING
+        if self._phase is Phase.ANNOUNCING:
+            if not members <= self._exchange.announcements.keys():
+                self._exchange.send_next(members, context.multicast)
+                return False
+            if len(self._exchange.versions()) == 1:
+                return True
+            if not context.previous_release:
+                self._steps = self._blocks.exchange(self._table, self.ring_seq, members, context.multicast)
+            self._phase = Phase.COMPARING
+        if self._phase is Phase.COMPARING:
+            if not self._run_steps(1):
+                return False
             self._phase = Phase.EXCHANGING
         if self._phase is Phase.EXCHANGING:
-            if not self._exchange.send_next(context.members_with(SERVICE), context.multicast):
+            if not self._exchange.send_next(members, context.multicast):
                 return False
             versions = self._exchange.versions()
-            if len(versions) == 1:
-                return True
             if not all(is_complete(one.entries) or one.members & self._malformed for one in versions):
                 return False
             sources = frozenset[int]() if self._persistence is None else self._persistence.sources
@@ -103,11 +122,16 @@ class Sync:
             for partition in partitions:
                 origin = self._exchange.announcements[min(partition.members)].origin
                 partition.is_from_journal = not origin.ring_seq
-            self._merger = Merger(partitions, self._table, context.nodeid, context.now)
+            self._merger = Merger(partitions, self._table, context.nodeid, context.now, self._blocks)
             self._steps, self._phase = self._merger.steps(), Phase.MERGING
-        return all(next(self._steps, self) is self for _ in range(STEPS_PER_VISIT))
+        return self._run_steps(STEPS_PER_VISIT)
+
+    def _run_steps(self, most: int) -> bool:
+        """Continue the work of this phase, and return True if it has ended."""
+        return any(next(self._steps, self) is self for _ in range(most))
 
     def take_merger(self) -> Merger | None:
         """Hand over the finished merge, or return None if all members had the same table."""
         merger, self._merger = self._merger, None
+        self._blocks = Blocks()  # the blocks would keep the messages of the old table in memory
         return merger

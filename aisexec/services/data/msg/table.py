@@ -372,18 +372,14 @@ class Table:
     # Synchronisation.
 
     def replace(
-        self,
-        queues: Iterable[Queue],
-        groups: dict[bytes, Group],
-        awaited: dict[int, AwaitedReply],
-        absent: int,
+        self, queues: Iterable[Queue], groups: dict[bytes, Group], awaited: dict[int, AwaitedReply]
     ) -> None:
         """Replace the table's contents with the result of a merge."""
         self.queues = {queue.key: queue for queue in queues}
         self.has_durable |= any(queue.durable for queue in self.queues.values())
         self.names = {queue.name: queue for queue in self.queues.values() if queue.linked}
         self.opened = {queue.opener.key: queue for queue in self.queues.values() if queue.opener is not None}
-        self.groups, self.awaited, self.absent = groups, awaited, absent
+        self.groups, self.awaited = groups, awaited
         self._count()
 
     def set_applied(self, incarnations: Incarnations, present: Collection[int]) -> None:
@@ -404,6 +400,7 @@ class Table:
         index = position - area.first
         if 0 <= index < len(area.messages) and not content_of(area.messages[index]):
             area.messages[index] = stored
+            area.absent -= 1
             self.absent -= 1
 
     def mark_absent_lost(self) -> None:
@@ -413,14 +410,14 @@ class Table:
         """
         for queue in self.queues.values() if self.absent else ():
             for area in queue.areas:
-                area.messages, area.lost, area.used = area.split_by_presence()
-        self.absent = 0
+                area.mark_absent_lost()
         self._count()
 
     def _count(self) -> None:
         areas = [area for queue in self.queues.values() for area in queue.areas]
         self.messages = sum(len(area.messages) for area in areas)
         self.bytes = sum(area.used for area in areas)
+        self.absent = sum(area.absent for area in areas)
 
     def drop_departed(self, present: Collection[int], time: int, now: float) -> None:
         """Close the queues and drop the awaited replies of nodes that are not in `present`."""

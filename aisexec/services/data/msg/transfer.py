@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from aisexec.services.base.part_sender import PartSender
 from aisexec.services.base.serials import Key
 from aisexec.services.base.service import Context
-from aisexec.services.data.msg.codec import MSG_CONTENT, pack_contents
+from aisexec.services.data.msg.codec import MSG_CONTENT, pack_contents, pack_supplied
 from aisexec.services.data.msg.items import content_of
 from aisexec.services.data.msg.limits import MSG_PART_BYTES
-from aisexec.services.data.msg.messages import Content, Contents
+from aisexec.services.data.msg.messages import Content, Contents, Supplied
 from aisexec.services.data.msg.table import Table
 
 
 class Missing(NamedTuple):
-    """The positions, in one queue and priority, of the messages whose contents other nodes lack."""
+    """The ascending positions, in one queue and priority, of messages whose contents other nodes lack."""
 
     queue: Key
     priority: int
@@ -31,22 +32,40 @@ class Transfer(PartSender):
         self._table = table
         self.lacking: dict[int, int] = {}
         """Maps each member that still lacks message contents to the lowest node of its old partition."""
+        self.donors: dict[bytes, set[int]] = {}
+        """The nodes that have yet to send contents of a work queue, by its name. All members agree on it."""
 
     def start(self, missing: Iterable[Missing], ring_seq: int) -> None:
         """Start sending the contents of these messages, skipping any that are read in the meantime."""
         self.stop()
-        self.enqueue(_parts(self._contents(missing), ring_seq))
+        self.enqueue(self._messages(missing, ring_seq))
+
+    def _messages(self, missing: Iterable[Missing], ring_seq: int) -> Iterator[Sequence[bytes]]:
+        """Yield the shortest transfers first, so that a long queue holds up no other."""
+        by_queue: dict[Key, list[Missing]] = {}
+        for entry in missing:
+            by_queue.setdefault(entry.queue, []).append(entry)
+        awaited = {self._table.names[name].key: name for name in self.donors if name in self._table.names}
+        unsent: list[Missing] = []
+        for key in sorted(by_queue, key=lambda key: sum(len(entry.positions) for entry in by_queue[key])):
+            unsent += by_queue[key]
+            if key in awaited:
+                yield from _parts(self._contents(unsent), ring_seq)
+                yield [pack_supplied(Supplied(ring_seq, awaited[key]))]
+                unsent = []
+        yield from _parts(self._contents(unsent), ring_seq)
 
     def _contents(self, missing: Iterable[Missing]) -> Iterator[Content]:
         for key, priority, positions in missing:
-            for position in positions:
-                queue = self._table.queues.get(key)
-                if queue is None:
-                    break
-                area = queue.areas[priority]
-                if area.first <= position < area.end and (
-                    stored := content_of(area.messages[position - area.first])
-                ):
+            queue = self._table.queues.get(key)
+            if queue is None:
+                continue
+            area, at = queue.areas[priority], 0
+            while at < len(positions):
+                position = positions[at]
+                index = position - area.first
+                at = at + 1 if index >= 0 else bisect_left(positions, area.first, at)
+                if 0 <= index < len(area.messages) and (stored := content_of(area.messages[index])):
                     yield Content(key, priority, position, stored)
 
 

@@ -16,11 +16,11 @@ from aisexec.services.base.deadlines import Deadlines
 from aisexec.services.base.serials import Key
 from aisexec.services.base.service import Context
 from aisexec.services.data.msg.expiry import LONGEST_WAIT
-from aisexec.services.data.msg.items import size_of
+from aisexec.services.data.msg.items import IDENT, size_of
 from aisexec.services.data.msg.limits import MSG_HEADS_MAX, MSG_MOVES_MAX
 from aisexec.services.data.msg.queue import DELAYED, Queue
 from aisexec.services.data.msg.table import Table
-from aisexec.services.data.msg.work.jobs import IDENT, PRIORITY, delay_of, delayed, undelayed, work_queue
+from aisexec.services.data.msg.work.jobs import PRIORITY, delay_of, delayed, undelayed, work_queue
 from aisexec.services.data.msg.work.messages import Wake
 
 PAUSE: Final = 0.001

@@ -10,11 +10,11 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from aisexec.services.base.serials import Key
-from aisexec.services.data.msg.items import content_of, size_of
+from aisexec.services.data.msg.items import IDENT, content_of, size_of
 from aisexec.services.data.msg.limits import MSG_HELD_MAX, MSG_JOBS_MAX
 from aisexec.services.data.msg.queue import DELAYED, Area, Queue
 from aisexec.services.data.msg.table import Table
-from aisexec.services.data.msg.work.jobs import IDENT, PRIORITY, with_failures, work_queue
+from aisexec.services.data.msg.work.jobs import PRIORITY, with_failures, work_queue
 from aisexec.services.data.msg.work.messages import Settle, Worker
 from aisexec_ipc.layouts.msg_work import BATCH_BYTES_MAX, WorkOutcome
 
@@ -83,11 +83,8 @@ class Holds:
             if queue := work_queue(self._table, name):
                 line = self.lines[name] = Line(queue)
                 area = queue.areas[PRIORITY]
-                for position, job in enumerate(area.messages, area.first):
-                    if (holder := workers.pop(job[IDENT], None)) is not None:
-                        line.held[job[IDENT]] = Hold(holder, position)
-                    if not workers:
-                        break
+                for ident, index in area.messages.find(workers, 0, len(area.messages)).items():
+                    line.held[ident] = Hold(workers[ident], area.first + index)
 
     def want(self, worker: Worker, most: int) -> None:
         """Record that a worker waits for up to `most` jobs, or with 0 that it no longer waits."""

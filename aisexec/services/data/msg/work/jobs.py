@@ -7,16 +7,13 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from aisexec.services.base.serials import Key
-from aisexec.services.data.msg.items import IDENT_SIZE, MSG_STORED, STORED_IDENT_AT, data_size
+from aisexec.services.data.msg.items import MSG_STORED, data_size
 from aisexec.services.data.msg.queue import WORK_QUEUE, Queue
 from aisexec.services.data.msg.table import Table
 from aisexec_ipc.layouts.msg_work import DELAY_MAX
 
 PRIORITY: Final = 2
 """The only priority that a work queue accepts. It is the default of libais.msg."""
-
-IDENT: Final = slice(STORED_IDENT_AT, STORED_IDENT_AT + IDENT_SIZE)
-"""The bytes of a stored job that identify it."""
 
 FAILURES_MAX: Final = 2**31
 """The count of failed deliveries stops here, below every sender id."""

@@ -1,8 +1,8 @@
 """The replicated state machine of work queues.
 
-In each ring the members first agree on the holds. A member says hello once it has quorum and no member lacks
-message contents, and the newest record among the hellos replaces all others. Until every member has said
-hello, no node sends another message.
+In each ring the members first agree on the holds. A member says hello once it has quorum, and the newest
+record among the hellos replaces all others. Until every member has said hello, no node sends another message.
+A queue whose contents are being transferred takes new jobs, but its jobs and holds do not change.
 
 Holds change only in the regular configuration. The records of two nodes that part are therefore prefixes of
 one history, and the longer one has every grant that any worker has received.
@@ -17,6 +17,7 @@ from typing import Protocol
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.serials import Key
 from aisexec.services.base.service import Context
+from aisexec.services.data.msg.items import IDENT
 from aisexec.services.data.msg.messages import SERVICE
 from aisexec.services.data.msg.persistence import Answer, Persistence
 from aisexec.services.data.msg.queue import WORK_QUEUE, Queue
@@ -26,7 +27,7 @@ from aisexec.services.data.msg.work import messages as m
 from aisexec.services.data.msg.work.confirmations import Confirmations
 from aisexec.services.data.msg.work.delays import Delays
 from aisexec.services.data.msg.work.holds import Holds, has_room
-from aisexec.services.data.msg.work.jobs import IDENT, PRIORITY, stored_jobs, work_queue
+from aisexec.services.data.msg.work.jobs import PRIORITY, stored_jobs, work_queue
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.msg import PRIORITIES, MsgAttributes, MsgCreationFlag
 from aisexec_ipc.layouts.msg_work import PREFETCH_MAX
@@ -38,6 +39,9 @@ class LocalWorkers(Protocol):
 
     def on_agreed(self) -> None:
         """Handle the members' agreement on the holds in a new ring."""
+
+    def on_supplied(self, name: bytes) -> None:
+        """Handle the end of the transfer of a queue's contents, if it follows the agreement."""
 
     def on_granted(self, worker: m.Worker, jobs: Sequence[bytes]) -> None:
         """Handle a grant to a local worker."""
@@ -91,7 +95,7 @@ class Replica:
         return self.is_agreed and self.has_quorum and not self._outbox.closed
 
     def _may_wake(self, name: bytes) -> bool:
-        if not self.is_available or self.is_blocked(name):
+        if not self.is_available or self.is_paused(name):
             return False
         return self._context.nodeid == min(self._context.members_with(SERVICE))
 
@@ -99,9 +103,26 @@ class Replica:
         """Return whether the queue of this name is durable and may not change now."""
         return self._persistence is not None and self._persistence.blocks(self._table.names.get(name))
 
+    def is_incomplete(self, name: bytes) -> bool:
+        """Return whether a member may still have placeholders in the queue of this name."""
+        return name in self._transfer.donors
+
+    def is_paused(self, name: bytes) -> bool:
+        """Return whether the jobs of a queue may be neither granted nor moved now."""
+        if name in self._transfer.donors:
+            return True
+        return self._persistence is not None and self._persistence.blocks(self._table.names.get(name))
+
+    def on_supplied(self, name: bytes) -> None:
+        """Resume a queue whose contents all members now have."""
+        if self.is_agreed:
+            self.workers.on_supplied(name)
+            self.dispatch(name)
+            self.delays.watch(name)
+
     def offers(self, name: bytes, jobs: Sequence[bytes]) -> bool:
         """Return whether a worker may still be given jobs that it holds. A purge may have removed them."""
-        if not self.is_available or self.is_blocked(name):
+        if not self.is_available or self.is_paused(name):
             return False
         return all(self.holds.job(name, job[IDENT]) for job in jobs)
 
@@ -134,7 +155,9 @@ class Replica:
     def say_hello(self, *, is_needed: bool = False) -> None:
         """Send this node's record of holds, if work queues are in use and the ring is ready for them."""
         self._is_needed |= is_needed
-        is_ready = self._table.synchronised and self.has_quorum and not self._transfer.lacking
+        # The previous release cannot pause a single queue.
+        awaits_contents = self._transfer.lacking and self._context.previous_release
+        is_ready = self._table.synchronised and self.has_quorum and not awaits_contents
         if self._is_needed and is_ready and not self._has_said_hello:
             self._has_said_hello, version = True, m.Version(self._agreed_in, self._changes)
             for worker, idents in self.holds.by_worker().items():
@@ -206,7 +229,7 @@ class Replica:
 
     def _wake(self, wake: m.Wake) -> None:
         queue, was_applied = work_queue(self._table, wake.name), False
-        if queue is not None and not self.is_blocked(wake.name) and self.delays.wake(queue, wake):
+        if queue is not None and not self.is_paused(wake.name) and self.delays.wake(queue, wake):
             was_applied = True
             self._count_move()
             self._changed(queue)
@@ -233,7 +256,7 @@ class Replica:
             return CsError.NOT_EXIST, 0
         if queue is dead or queue.durable != dead.durable:
             return CsError.BAD_OPERATION, 0  # a merge must keep or undo both ends of the move
-        if self.is_blocked(requeue.name):
+        if self.is_paused(requeue.name) or self.is_paused(requeue.dead_letter):
             return CsError.TRY_AGAIN, 0
         moved = self.holds.requeue(key, dead, queue, requeue.most)
         if moved is None:
@@ -249,7 +272,7 @@ class Replica:
         self, nodeid: int, settle: m.Settle, postpone: Callable[[Queue, bytes], None] | None = None
     ) -> None:
         worker, missed = settle.worker, None
-        if not self.is_blocked(worker.name):
+        if not self.is_paused(worker.name):
             missed = self.holds.settle(settle, postpone)
             self._changes += 1
         if settle.most:
@@ -263,7 +286,7 @@ class Replica:
     def dispatch(self, name: bytes) -> None:
         """Grant the free jobs of a queue to its waiting workers."""
         queue = work_queue(self._table, name) if name in self.holds.lines else None
-        if queue is not None and self.is_agreed and not self.is_blocked(name):
+        if queue is not None and self.is_agreed and not self.is_paused(name):
             for worker, jobs in self.holds.grant(queue):
                 self._changes += 1
                 if worker.key.nodeid == self._context.nodeid:

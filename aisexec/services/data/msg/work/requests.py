@@ -209,10 +209,15 @@ class WorkRequests:
             notify(self._context, client, WorkNotice.RESULT, call=call, error=error, number=number)
 
     def confirm(self) -> None:
-        """Answer the calls that succeeded as the ring broke, if the members of a new ring have agreed."""
-        while self._unconfirmed and self._replica.is_agreed:
-            serial, number = self._unconfirmed.pop(0)
-            self._on_result(serial, CsError.OK, number)
+        """Answer the calls that succeeded as the ring broke, if all members of a new ring have the jobs."""
+        if self._unconfirmed and self._replica.is_agreed:
+            waiting, self._unconfirmed = self._unconfirmed, []
+            for serial, number in waiting:
+                session = self.workers.sessions.get(self._pending.get(serial, (0, 0))[0])
+                if session is not None and self._replica.is_incomplete(session.worker.name):
+                    self._unconfirmed.append((serial, number))
+                else:
+                    self._on_result(serial, CsError.OK, number)
 
     def resume(self) -> None:
         """Continue after a change of quorum, or of the members that lack message contents."""

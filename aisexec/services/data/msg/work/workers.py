@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import count
 from math import inf
@@ -11,8 +11,9 @@ from typing import Final, NamedTuple
 from aisexec.services.base.deadlines import Deadlines
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
+from aisexec.services.data.msg.items import IDENT
 from aisexec.services.data.msg.messages import SERVICE
-from aisexec.services.data.msg.work.jobs import IDENT, data_of, failures_of
+from aisexec.services.data.msg.work.jobs import data_of, failures_of
 from aisexec.services.data.msg.work.messages import Settle, Want, Worker
 from aisexec.services.data.msg.work.replica import Replica
 from aisexec_ipc.errors import CsError
@@ -206,7 +207,7 @@ class Workers:
     def _send(self, unsettled: Unsettled, most: int = 0) -> None:
         """Send a Settle if that is possible now, and ask for `most` jobs for its worker."""
         replica, settle = self._replica, unsettled.settle
-        if replica.is_available and not unsettled.in_flight and not replica.is_blocked(settle.worker.name):
+        if replica.is_available and not unsettled.in_flight and not replica.is_paused(settle.worker.name):
             unsettled.in_flight = True
             if most:
                 settle, most = Settle(*settle[:-1], most), 0
@@ -264,7 +265,7 @@ class Workers:
             deadline = max(self._context.now + seconds, -inf if may_shorten else job.deadline)
             session.jobs[tag] = job._replace(deadline=deadline)
             self._start_timer(session, deadline)
-            if not replica.is_available:
+            if not replica.is_available or replica.is_incomplete(session.worker.name):
                 error = CsError.TRY_AGAIN
             elif not replica.holds.job(session.worker.name, job.ident):
                 job = None  # it has been purged
@@ -363,24 +364,32 @@ class Workers:
             unsettled.in_flight = False
 
     def on_agreed(self) -> None:
-        """Take away the jobs that local workers have lost, and return those that no worker has any more.
-
-        The node with the lowest id does the latter for the nodes that have left.
-        """
-        here, present = self._context.nodeid, self._context.members_with(SERVICE)
+        """Take away the jobs that local workers have lost, and return those that no worker has any more."""
         holds = self._replica.holds.by_worker()
-        known = {(one.settle.worker, job[0]) for one in self._unsettled.values() for job in one.settle.jobs}
         for session in self.sessions.values():
             held = set(holds.get(session.worker, ()))
             self._take_away(session, [tag for tag, job in session.jobs.items() if job.ident not in held])
+        self._return_orphans(lambda name: not self._replica.is_incomplete(name))
+
+    def on_supplied(self, name: bytes) -> None:
+        self._return_orphans(lambda other: other == name)
+
+    def _return_orphans(self, is_meant: Callable[[bytes], bool]) -> None:
+        """Return the held jobs of some queues that no worker has, and resume.
+
+        The node with the lowest id does so for the nodes that have left.
+        """
+        here, present = self._context.nodeid, self._context.members_with(SERVICE)
+        known = {(one.settle.worker, job[0]) for one in self._unsettled.values() for job in one.settle.jobs}
+        for session in self.sessions.values():
             known.update((session.worker, job.ident) for job in session.jobs.values())
-        for worker, idents in holds.items():
+        for worker, idents in self._replica.holds.by_worker().items():
             nodeid = worker.key.nodeid
-            if nodeid == here or (nodeid not in present and here == min(present)):
+            if is_meant(worker.name) and (nodeid == here or (nodeid not in present and here == min(present))):
                 self._abandon(worker, (ident for ident in idents if (worker, ident) not in known))
         self.resume()
 
     def _abandon(self, worker: Worker, idents: Iterable[bytes]) -> None:
-        holds = self._replica.holds
-        jobs = [(ident, failures_of(holds.job(worker.name, ident)) + 1) for ident in idents]
+        stored = {ident: self._replica.holds.job(worker.name, ident) for ident in idents}  # empty if purged
+        jobs = [(ident, failures_of(job) + 1 if job else 0) for ident, job in stored.items()]
         self._settle(worker, WorkOutcome.ABANDONED, jobs)

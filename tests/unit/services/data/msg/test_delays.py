@@ -7,13 +7,14 @@ from types import SimpleNamespace
 import pytest
 
 from aisexec.services.base.serials import Key
+from aisexec.services.data.msg.items import IDENT
 from aisexec.services.data.msg.persistence import Persistence
 from aisexec.services.data.msg.queue import DELAYED
 from aisexec.services.data.msg.records import load_queues
 from aisexec.services.data.msg.table import Table
 from aisexec.services.data.msg.work import messages as m
 from aisexec.services.data.msg.work.delays import Delays
-from aisexec.services.data.msg.work.jobs import IDENT, delay_of, stored_jobs
+from aisexec.services.data.msg.work.jobs import delay_of, stored_jobs
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import msg_work as work
 from aisexec_ipc.layouts.msg import MsgAttributes, MsgRequest

@@ -9,12 +9,13 @@ import pytest
 from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.serials import Key
 from aisexec.services.base.service import AnomalyError
+from aisexec.services.data.msg.items import IDENT
 from aisexec.services.data.msg.persistence import Persistence
 from aisexec.services.data.msg.records import load_queues
 from aisexec.services.data.msg.table import Table
 from aisexec.services.data.msg.work import messages as m
 from aisexec.services.data.msg.work.holds import Holds
-from aisexec.services.data.msg.work.jobs import IDENT, PRIORITY, stored_jobs
+from aisexec.services.data.msg.work.jobs import PRIORITY, stored_jobs
 from aisexec.services.data.msg.work.workers import EARLY_TIME, LOOP_MIN
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import msg_work as work
