@@ -26,9 +26,11 @@ from tests.bench.store_capacity import (
 )
 from tests.harness.full_store import TIMEOUT
 from tests.harness.inside import inside
+from tests.harness.node import ROOT
 from tests.harness.wait import wait_until
 
 MEASURES = ("restart", "absence", "join")
+CACHE = ROOT / "build" / "queue-capacity"
 JOB = bytes(20)
 BATCH = 1000
 TURNOVER = 10
@@ -51,12 +53,6 @@ def statistic(node, name):
 
 def bytes_sent(cluster):
     return sum(statistic(cluster[n], "bytes_sent_to_joined_nodes") for n in cluster.nodes.keys() - {SUBJECT})
-
-
-def clear_statistics(cluster):
-    for nodeid in cluster.nodes.keys() - {SUBJECT}:
-        with map_of(cluster[nodeid], cmap.Map.STATS) as stats:
-            stats.set("stats.clear.all", 1)
 
 
 @contextmanager
@@ -82,6 +78,21 @@ def add_jobs(queue, jobs, delay):
         queue.put_many([JOB] * BATCH, delay=delay, timeout=TIMEOUT)
 
 
+def prepare(options):
+    """Have a client fill a cluster, and return a cached copy of a node's journal."""
+    place = CACHE / f"{options.jobs}-{options.delay:g}"
+    if not place.exists():
+        with running(0) as cluster:
+            with queue_on(cluster[1], "long") as queue:
+                add_jobs(queue, options.jobs, options.delay)
+            report_holds("fill", cluster)
+            cluster[1].stop()
+            CACHE.mkdir(parents=True, exist_ok=True)
+            shutil.rmtree(CACHE / "partial", ignore_errors=True)
+            shutil.move(cluster[1].state_dir / JOURNAL_FOLDER, CACHE / "partial").rename(place)
+    return place
+
+
 def measure_return(measure, cluster, queue, options):
     node, sent = cluster[SUBJECT], bytes_sent(cluster)
     if measure != "restart":
@@ -92,7 +103,6 @@ def measure_return(measure, cluster, queue, options):
         for _ in range(options.jobs // TURNOVER // BATCH):
             add_jobs(queue, BATCH, 0)
             queue.ack_many([queue.get(TIMEOUT) for _ in range(BATCH)], timeout=TIMEOUT)
-    clear_statistics(cluster)
     with other_queue(measure, cluster[2]):
         if measure == "restart":
             node.signal(signal.SIGRTMIN)
@@ -114,9 +124,8 @@ def main():
     parser.add_argument("--jobs", type=int, default=1_000_000, help="the number of jobs of 20 bytes")
     parser.add_argument("--delay", type=float, default=0, help="the seconds for which the jobs are delayed")
     options = parser.parse_args()
-    with running(0) as cluster, queue_on(cluster[1], "long", prefetch=BATCH) as queue:
-        add_jobs(queue, options.jobs, options.delay)
-        report_holds("fill", cluster)
+    with running(0, prepare(options)) as cluster, queue_on(cluster[1], "long", prefetch=BATCH) as queue:
+        report_holds("start", cluster)
         for measure in options.only:
             measure_return(measure, cluster, queue, options)
 

@@ -21,7 +21,7 @@ from tests.sanitize.tree import ROOT
 
 KEPT: Final = ROOT / ".sanitize"
 
-SHORT: Final = ("tests/unit/*/test_twin_*.py", "tests/unit/ipc/test_ring.py")
+SHORT: Final = ("tests/unit/**/test_twin_*.py", "tests/unit/ipc/test_ring.py")
 SHORT_TARGETS: Final = (
     "ipc_ring",
     "ipc_event_batch",

@@ -1,13 +1,17 @@
 """A node that returns fetches only what it lacks, works in short steps, and can go back to its journal."""
 
+import sys
+
 import pytest
 
+from aisexec.services.data.msg.codec import Function
 from aisexec.services.data.msg.records import load_queues
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.msg import MsgOpenFlag, MsgRequest
 from tests.unit.services.data.msg.support import FakeClient, Node, Ring, send_request
 from tests.unit.services.data.msg.test_persistence import Service, content, load
+from tests.unit.services.data.msg.test_work import Worker
 
 pytestmark = pytest.mark.tier("test")
 
@@ -108,3 +112,131 @@ def test_rollback_unites_a_queue_with_the_volatile_queue_that_has_taken_its_name
     node.durable.load(journal)
     finish(merge({1}, node))
     assert [client.get(2)[1] for _ in range(2)] == [b"durable", b"volatile"]
+
+
+JOBS = 20_000
+NEIGHBOURS = 1024
+"""The most unchanged jobs that these tests allow to be fetched with the blocks that have changed."""
+
+
+def push(worker, jobs):
+    for _ in range(jobs // 250):
+        worker.push(*[b"j"] * 250)
+
+
+def filled(size, jobs=JOBS, **options):
+    """Return the nodes of a cluster with a long durable work queue, and a worker on the first."""
+    nodes = cluster(size)
+    for node in nodes:
+        node.durable.owner.is_durable = lambda name: name != b"volatile"
+    worker = Worker(nodes[0], **options)
+    push(worker, jobs)
+    assert nodes[-1].durable.owner.count == jobs
+    return nodes, worker
+
+
+def test_restarted_node_fetches_nothing_and_keeps_all_jobs_if_its_source_dies():
+    (source, node), _ = filled(2)
+    finish(merge({1}, source))
+    node = started(2, node.durable.entries)
+    merge({1}, source, node)
+    assert (node.msg.table.absent, source.msg.counters()["bytes_sent_to_joined_nodes"]) == (0, 0)
+    finish(merge({2}, node))
+    assert (node.durable.owner.count, node.durable.writes) == (JOBS, 0)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_returning_node_fetches_and_writes_only_what_has_changed(restarts):
+    (source, node), worker = filled(2, prefetch=250)
+    FakeClient(source).open(name=b"volatile")
+    assert FakeClient(source).put(b"on both nodes", b"volatile") == CsError.OK
+    merge({2}, node)
+    finish(merge({1}, source))
+    assert Worker(source).take(), "this job stays at the front"
+    for _ in range(8):
+        worker.settle(worker.take())
+    push(worker, 1000)
+    if restarts:
+        node = started(2, node.durable.entries)
+    node.durable.writes = 0
+    ring = merge({1}, source, node)
+    assert 1000 <= node.msg.table.absent <= 1000 + NEIGHBOURS
+    finish(ring)
+    assert node.durable.writes == 2000 + 1000 + 1
+
+
+def test_returning_node_learns_of_failed_deliveries():
+    (source, node), worker = filled(2, 2000)
+    finish(merge({1}, source))
+    assert worker.take()
+    worker.exit()
+    node = started(2, node.durable.entries)
+    finish(merge({1}, source, node))
+    assert [job[2] for job in Worker(node).take()] == [2]
+
+
+def test_members_compare_no_blocks_beside_the_previous_release():
+    (source, node), _ = filled(2, 2000)
+    finish(merge({1}, source))
+    node = started(2, node.durable.entries)
+    for member in source, node:
+        member.context.previous_release = frozenset({2})
+        del member.handlers[Function.BLOCKS], member.handlers[Function.SUPPLIED]
+    ring = merge({1}, source, node)
+    assert node.msg.table.absent == 2000
+    finish(ring)
+
+
+def test_transfer_pauses_only_its_own_queue_and_keeps_the_holds():
+    (source, lost), worker = filled(2)
+    held, other = worker.take(), Worker(source, name=b"other")
+    assert Worker(lost).take()
+    other.push(b"short")
+    ring = merge({1}, source, new := started(3))
+    ring.run = lambda: [ring.step() for _ in range(4)]
+    ring.run()
+    assert [job[1] for job in other.take()] == [b"short"]
+    waiting = Worker(source)
+    assert (waiting.take(), bool(new.msg.table.absent)) == ([], True)
+    del ring.run
+    finish(ring)
+    assert waiting.jobs()
+    assert [job[2] for job in Worker(new).take()] == [2], "the job of the lost node has come back"
+    worker.settle(held)
+    assert new.durable.owner.count == JOBS
+
+
+def lines_run(action):
+    """Return the result of a call and the number of Python lines that it ran, which no load can change."""
+    lines, before = 0, sys.gettrace()
+
+    def count(frame, event, argument):
+        nonlocal lines
+        lines += 1
+        return count
+
+    sys.settrace(count)
+    try:
+        return action(), lines
+    finally:
+        sys.settrace(before)
+
+
+@pytest.mark.parametrize("has_journal", [False, True])
+def test_synchronisation_runs_no_python_for_each_job(has_journal):
+    (source, node), _ = filled(2, 3 * JOBS)
+    assert lines_run(lambda: (merge({1}, source).run(), list(source.durable.owner.compare())))[1] < JOBS / 4
+    node = started(2, node.durable.entries if has_journal else ())
+    assert lines_run(lambda: merge({1}, source, node))[1] < 3 * JOBS
+
+
+def test_steps_of_a_load_do_not_grow_with_the_queue():
+    def longest_step(jobs):
+        (node,), _ = filled(1, jobs)
+        steps, longest, has_ended = node.durable.owner.load(node.durable.entries), 0, False
+        while not has_ended:
+            has_ended, lines = lines_run(lambda: next(steps, True))
+            longest = max(longest, lines)
+        return longest
+
+    assert longest_step(JOBS) < 1.1 * longest_step(JOBS // 4)

@@ -2,6 +2,7 @@
 
 import random
 import sys
+from itertools import islice
 from types import SimpleNamespace
 
 import pytest
@@ -10,6 +11,7 @@ from aisexec.journal.journal import Journal
 from aisexec.journal.steps import Commit
 from aisexec.services.base.serials import Key
 from aisexec.services.data.msg.items import MSG_STORED, MsgStored
+from aisexec.services.data.msg.limits import MSG_WRITTEN_MAX
 from aisexec.services.data.msg.persistence import Persistence
 from aisexec.services.data.msg.records import load_queues
 from aisexec.services.data.msg.table import Table
@@ -21,7 +23,7 @@ pytestmark = pytest.mark.tier("test")
 class Service:
     """A writable durable service whose journal is a dictionary."""
 
-    is_writable, stored, position = True, 0, 0
+    is_writable, stored, position, writes = True, 0, 0, 0
 
     def __init__(self):
         self.entries, self.journal = {}, self
@@ -34,9 +36,11 @@ class Service:
 
     def put(self, key, value):
         self.entries[key] = bytes(value)
+        self.writes += 1
 
     def delete(self, key):
         del self.entries[key]
+        self.writes += 1
 
 
 def load(owner, entries):
@@ -144,3 +148,39 @@ def calls_per_message(count):
 def test_work_for_a_durable_queue_grows_in_proportion_to_its_length():
     """Only the long queue fills segments of the journal, whose compaction adds a bounded share."""
     assert calls_per_message(100_000) < 1.3 * calls_per_message(10_000)
+
+
+@pytest.mark.tier("ci", from_seed=3)
+@pytest.mark.parametrize("seed", range(20))
+def test_comparison_takes_short_steps_while_queues_change_and_may_be_abandoned(seed):
+    draw, table, service, serials = random.Random(seed), Table(), Service(), iter(range(10, 10**6))
+    persistence = Persistence(SimpleNamespace(nodeid=1), table, service, lambda: None)
+
+    def add(queue, count):
+        for _ in range(count):
+            table.add(queue, Key(1, 1), draw.randrange(2), stored(next(serials)), 10)
+        persistence.changed(queue)
+
+    for name in b"a", b"b", b"c":
+        add(new_queue(table, name, next(serials)), 1500)
+    for most_steps in draw.randrange(20), draw.randrange(20), None:
+        persistence.stop()
+        imitate_merge(draw, table)
+        service.writes = 0
+        for _ in islice(persistence.compare(), most_steps):
+            assert service.writes <= 2 * MSG_WRITTEN_MAX + 50
+            service.writes, queue = 0, draw.choice(list(table))
+            area = queue.areas[draw.randrange(2)]
+            area.take(area.first + draw.randrange(20))
+            if area.messages:
+                position = draw.randrange(area.first, area.end)
+                queue.replace(queue.areas.index(area), position, stored(next(serials)))
+            add(queue, draw.randrange(20))
+            assert service.writes <= 40
+            if draw.random() < 0.05:
+                table.unlink(queue)
+                persistence.changed(queue)
+                add(new_queue(table, queue.name, next(serials)), 500)
+            service.writes = 0
+        assert all(persistence.value_of(key) == value for key, value in service.entries.items())
+    assert sorted(content(queue) for queue, _ in load_queues(service.entries)) == sorted(map(content, table))

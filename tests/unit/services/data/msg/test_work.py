@@ -29,11 +29,11 @@ pytestmark = pytest.mark.tier("test")
 
 
 class Worker(FakeClient):
-    """A client that has opened the work queue `q`."""
+    """A client that has opened a work queue."""
 
-    def __init__(self, node, *, prefetch=1, most=0, size=0):
+    def __init__(self, node, *, prefetch=1, most=0, size=0, name=b"q"):
         super().__init__(node)
-        names = pack_name(b"q"), pack_name(b"dead" if most else b"")
+        names = pack_name(name), pack_name(b"dead" if most else b"")
         self._open = pack(
             work.WORK_OPEN_REQUEST, WorkRequest.OPEN, 1, size, 30 * SECOND, most, prefetch, 0, *names
         )
