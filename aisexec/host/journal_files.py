@@ -112,8 +112,12 @@ class JournalFiles:
         folder = os.path.join(self.path, step.folder)
         os.makedirs(folder, _FOLDER_MODE, exist_ok=True)
         for number in step.numbers:
-            with suppress(FileExistsError):  # from an attempt that was interrupted
-                os.link(self._name(number), os.path.join(folder, str(number)))
+            kept = os.path.join(folder, str(number))
+            _remove(kept)  # an earlier attempt may have been interrupted
+            try:
+                os.link(self._name(number), kept)
+            except OSError:  # some file systems have no hard links
+                _copy(self._name(number), kept)
         _sync_folder(folder)
         _sync_folder(self.path)
 
@@ -202,6 +206,15 @@ def _write(file: int, data: bytes, offset: int) -> None:
         if not written:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         rest, offset = rest[written:], offset + written
+
+
+def _copy(source: str, target: str) -> None:
+    file = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL | _FLAGS, _FILE_MODE)
+    try:
+        _write(file, b"".join(_read(source, 0, _size(source), syncs=False)), 0)
+        os.fsync(file)
+    finally:
+        os.close(file)
 
 
 def _size(path: str) -> int:

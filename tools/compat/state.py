@@ -128,7 +128,7 @@ def kept_state(keys: cmap.Handle) -> KeptState | None:
         if not kept.loading:
             return kept
         if time.monotonic() > deadline:
-            raise stored.Failure(f"{kept.describe()} Run the command again later.")
+            raise stored.Failure(f"{kept.describe()} Check its disk, and run the command again.")
         time.sleep(0.1)
     return None
 

@@ -589,7 +589,7 @@ class Durable(Service):
         self._agreement.choose_sources()
         if not (self.is_source or self.is_loading):
             self._writer.replaced(position)
-        elif not self.sources:
+        elif not (self.sources or self.is_loading):
             self._writer.merged()
 
     def on_synchronised(self) -> None:

@@ -201,7 +201,11 @@ class Loader:
                 yield
 
     def _log(self, problem: str) -> None:
-        self._context.log(LOG_ERR, f"{problem}. Fetching durable state from the other nodes")
+        if self.is_loading:
+            self._context.log(LOG_ERR, f"{problem}. Fetching durable state from the other nodes")
+        else:
+            advice = "Before `aisctl state go-on`, copy the journal, check the disk and restart the daemon"
+            self._context.log(LOG_ERR, f"{problem}. It had the newest complete state. {advice}")
 
 
 def _load_owner(owner: Owner, entries: dict[bytes, Value], keys: list[bytes]) -> Loading:

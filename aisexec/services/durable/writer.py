@@ -34,6 +34,12 @@ OWN_KEYS: Final[tuple[bytes, ...]] = VIEW, STATE, POSITION
 RETRY_AFTER: Final = 1.0
 """Seconds between attempts to write to a failing disk."""
 
+RETRY_BYTES_PER_SECOND: Final = 16 * 1024 * 1024
+"""Each attempt to write a second state can fill the disk, so the pause grows with the size of the state."""
+
+PROGRESS_MAX: Final = 4096
+"""The reports that wait for a failing disk. The oldest is dropped, since each later one includes it."""
+
 COMPARE_STEPS: Final = 48
 """The steps of `Owner.compare` that run without a pause."""
 
@@ -96,7 +102,7 @@ class Writer:
         self._in_memory = self._on_disk = NO_STATE
         self._urgent_progress: tuple[int, DiskProgress] | None = None
         """The entry of `_progress_queue` for a view record that does not wait for the new state."""
-        self._progress_queue: deque[tuple[int, DiskProgress]] = deque()
+        self._progress_queue: deque[tuple[int, DiskProgress]] = deque(maxlen=PROGRESS_MAX)
         """Pairs of a journal LSN and the progress to report once that LSN is synced."""
         self._recorded: tuple[View, bool] | None = None
         self.members_recorded = False
@@ -370,7 +376,8 @@ class Writer:
         if journal.failure != self.failure and not self._only_drops:
             self._on_failure_changed(journal)
         if journal.failure:
-            self._context.call_later(RETRY_AFTER, self._retry)
+            pause = 0.0 if self.complete else journal.live_bytes / RETRY_BYTES_PER_SECOND
+            self._context.call_later(max(RETRY_AFTER, pause), self._retry)
             return
         saved = self._take_progress(journal)
         if self._comparing is not None:

@@ -1,0 +1,26 @@
+"""Segments that were kept for an operator stay as they are, whatever the journal does afterwards."""
+
+import errno
+import os
+
+import pytest
+
+from aisexec.host.journal_files import JournalFiles
+from aisexec.journal.steps import DropSegments, KeepSegments, NewSegment
+
+
+def refuse_link(source, target):
+    raise OSError(errno.EPERM, os.strerror(errno.EPERM))
+
+
+@pytest.mark.parametrize("link", [os.link, refuse_link])
+def test_kept_segment_is_not_reused(tmp_path, monkeypatch, link):
+    monkeypatch.setattr(os, "link", link)
+    files = JournalFiles(str(tmp_path))
+    files.new_segment(NewSegment(1, b"a" * 512, 512))
+    for _ in range(2):  # the step is repeated after a crash
+        files.keep(KeepSegments((1,)))
+    files.drop(DropSegments((1,)))
+    files.new_segment(NewSegment(2, b"b" * 512, 512))
+    assert (tmp_path / "journal" / "incomplete-1" / "1").read_bytes() == b"a" * 512
+    assert list(files.open().sizes) == [2]
