@@ -40,6 +40,8 @@ from aisexec_tools.sim.checkers import (
     virtual_synchrony,
 )
 from aisexec_tools.sim.cluster.history import History
+from aisexec_tools.sim.durable import complete_state, go_on, two_disks
+from aisexec_tools.sim.services import ckpt, kv, msg
 from aisexec_tools.sim.services.amf import fenced, maintained, one_active, one_mount
 from aisexec_tools.sim.services.lck import exclusion
 from aisexec_tools.sim.services.registry import SERVICES
@@ -67,6 +69,9 @@ ALL: tuple[Checker, ...] = (
     group_delivery.check,
     *guard_rules.CHECKERS,
     *(check for service in SERVICES.values() for check in service.checkers),
+    go_on.check,
+    complete_state.check,
+    two_disks.check,
     true_health.check,
     next_steps.check,
     notices.check,
@@ -85,6 +90,18 @@ ALL: tuple[Checker, ...] = (
 )
 """Checkers of basic properties run first, because a wrong configuration makes messages look wrong too."""
 
+WITHOUT_LOSS: tuple[Checker, ...] = (
+    kv.kept.check,
+    kv.linearizable.check,
+    kv.leases.check,
+    kv.watches.check,
+    ckpt.power.check,
+    msg.power.check,
+    msg.once.check,
+    msg.jobs_kept.check,
+)
+"""The checkers that "go-on bound" replaces in a run in which `go-on` has given up newer data."""
+
 WITH_OPERATOR: tuple[Checker, ...] = (
     transitional_configuration.check,
     configuration_agreement.check,
@@ -97,6 +114,8 @@ WITH_OPERATOR: tuple[Checker, ...] = (
     one_mount.check,
     fenced.check,
     maintained.check,
+    go_on.check,
+    complete_state.check,
     next_steps.check,
     true_health.check,
 )

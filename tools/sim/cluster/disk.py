@@ -43,6 +43,8 @@ class Disk:
 
     def __init__(self, clock: Clock, seed: str) -> None:
         self.ring_seq = 0
+        self.is_corrupted = False
+        """True once a fault has changed synced data."""
         self._clock = clock
         self._random = random.Random(seed)
         self._synced: dict[int, bytearray] = {}
@@ -83,6 +85,7 @@ class Disk:
     def rot(self) -> None:
         """Corrupt some synced bytes of a random segment."""
         if self._synced:
+            self.is_corrupted = True
             data = self._synced[self._random.choice(sorted(self._synced))]
             at = self._random.randrange(len(data))
             data[at : at + ROT_BYTES] = bytes(byte ^ 0xFF for byte in data[at : at + ROT_BYTES])
@@ -96,6 +99,7 @@ class Disk:
             raise ValueError(f"a lost block reads as one of {', '.join(BLOCK_FAULTS)}")
         if not self._synced:
             return
+        self.is_corrupted = True
         number = max(self._synced)
         at = max(0, (self._used[number] - 1) // BLOCK - from_end) * BLOCK
         if reads_as == "error":

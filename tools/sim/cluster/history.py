@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from aisexec.icmap import Value, text
 from aisexec.totem.types import RingId
+from aisexec_tools.sim.durable.samples import DiskSample
 from aisexec_tools.sim.operations.logbook import Entry
 
 Incarnation = tuple[int, int]
@@ -442,6 +443,8 @@ class History:
     """The nodes that are running at the end."""
     disks_lost: set[int] = field(default_factory=set)
     """The nodes whose disks lost data that had been synced."""
+    disks: list[DiskSample] = field(default_factory=list)
+    """What the disks held: periodically, whenever a daemon started or ended, and at each `go-on`."""
     clocks_set: bool = False
     """True if the plan stepped a node's wall clock."""
     index: object = field(default=None, repr=False, compare=False)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
 from greenlet import getcurrent, greenlet
@@ -19,6 +19,7 @@ from aisexec_tools.sim.cluster.fence_devices import FenceDevices
 from aisexec_tools.sim.cluster.history import History, Incarnation, Mark, Sizes
 from aisexec_tools.sim.cluster.node import Node
 from aisexec_tools.sim.cluster.programs import SimulatedPrograms
+from aisexec_tools.sim.durable.sampler import Sampler
 from aisexec_tools.sim.plans.plan import NetworkProfile
 from aisexec_tools.sim.programs.program import Program
 
@@ -78,6 +79,7 @@ class Network(Agenda):
         self.services: tuple[str, ...] = ()
         """The services other than CPG that the plan's clients use."""
         self.history = History()
+        self._sampler = Sampler()
         self.faults: list[Fault] = []
         self.arbiter = Arbiter()
         self.record = self.history.records.append
@@ -112,6 +114,11 @@ class Network(Agenda):
         """Add an annotation to the trace."""
         if self.traced:
             self.history.marks.append((len(self.history.records), Mark(self.now, incarnation, kind, text)))
+
+    def sample_disks(self, forced_with: Collection[int] = ()) -> None:
+        """Record what the disks hold. `forced_with` has the members of a ring that has just got `go-on`."""
+        disks = {nodeid: node.disk for nodeid, node in self.nodes.items()}
+        self.history.disks.append(self._sampler.sample(self.now, disks, forced_with))
 
     def intern(self, message: bytes) -> int:
         """Return the number of a message, assigning one if its bytes are new."""
@@ -289,7 +296,8 @@ class Network(Agenda):
         self._starter = None
 
     def sample(self) -> None:
-        """Record the queue and table sizes of all running nodes."""
+        """Record the queue and table sizes of all running nodes, and what the disks hold."""
+        self.sample_disks()
         for node in self.nodes.values():
             if node.up:
                 sizes: Sizes = node.sizes()

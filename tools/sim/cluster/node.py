@@ -21,6 +21,7 @@ from aisexec.services.base.programs import ProgramEvent
 from aisexec.services.configuration.reload import Reload
 from aisexec.services.corosync.watchdog.engine import SELF_FENCE_KEY
 from aisexec.services.durable.engine import Durable
+from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.storage import LEDGER_FILE
 from aisexec.totem.core import State
 from aisexec.totem.limits import RING_SEQ_SKIP
@@ -29,7 +30,7 @@ from aisexec.totem.types import Log, StoreRingId
 from aisexec.turn.runner import Runner
 from aisexec_ipc.server.connection import Connection
 from aisexec_ipc.server.server import Handler, Server
-from aisexec_ipc.state_keys import CATCHING_UP_KEY
+from aisexec_ipc.state_keys import AWAITED_KEY, CATCHING_UP_KEY, FORCE_RESUME_KEY
 from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.sim.cluster._process import Process
 from aisexec_tools.sim.cluster._virtual import Virtual, VirtualTransport
@@ -205,6 +206,8 @@ class Node:
         with corosync_services() if self.is_corosync else files:
             self.executive = kind(self, self.settings, self.disk.ring_seq, self.options)
         self._token_watch = TokenWatch(self.world, self.incarnation, self.executive.totem.core)
+        self.executive.map.track(FORCE_RESUME_KEY, self._on_go_on)
+        self.world.sample_disks()
         self._make_process()
         self.guard.on_executive_started()
         self.process.do(self.runner.start)
@@ -316,6 +319,7 @@ class Node:
         if not self.up:
             return
         if how == "lost":
+            self.world.sample_disks()
             self.disk = self._new_disk()
             self.world.history.disks_lost.add(self.nodeid)
         self._end(how)
@@ -331,6 +335,7 @@ class Node:
         if self.powered and how != "lost":
             self.world.arbiter.disconnect(self.nodeid, self.world.now)
         self.world.record(Ended(self.world.now, self.incarnation, how))
+        self.world.sample_disks()
         away, self._away, ended = self._away, None, self.incarnation
 
         def start() -> None:
@@ -430,6 +435,31 @@ class Node:
 
         if self.up and incarnation == self.incarnation:
             self.process.do(read)
+
+    # The operator's commands.
+
+    @property
+    def members(self) -> tuple[int, ...]:
+        """The members of the daemon's ring."""
+        return self.executive.totem.core.memb
+
+    def confirm_off(self, nodeid: int) -> None:
+        """Act as `aisctl node confirm-off` does, if that node is powered off and has left the ring."""
+        is_off = self.world.programs(nodeid).is_off
+        if is_off and self.serving and not self.is_corosync and nodeid not in self.members:
+            cast("Ledger", self.executive.services[Ledger.id]).fences.confirm_off(nodeid)
+            self.carry_out()
+
+    def go_on(self) -> None:
+        """Act as `aisctl state go-on` does, if durable state is waiting for nodes."""
+        if self.serving and (awaited := self.executive.map.text(AWAITED_KEY)):
+            self.executive.map.set(FORCE_RESUME_KEY, icmap.text(awaited))
+            self.carry_out()
+
+    def _on_go_on(self, change: icmap.Change) -> None:
+        awaited = self.executive.map.text(AWAITED_KEY)
+        if awaited and change.new == icmap.text(awaited):
+            self.world.sample_disks(self.members)
 
     # Configuration.
 

@@ -19,7 +19,7 @@ from aisexec.services.corosync.watchdog.engine import SELF_FENCE_KEY, TIMEOUT
 from aisexec.totem.settings import Settings
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.votes import TieBreaker
-from aisexec_tools.sim.checkers.registry import ALL, WITH_OPERATOR
+from aisexec_tools.sim.checkers.registry import ALL, WITH_OPERATOR, WITHOUT_LOSS
 from aisexec_tools.sim.cluster._agenda import TooManyEventsError
 from aisexec_tools.sim.cluster.arbiter import Arbiter
 from aisexec_tools.sim.cluster.history import Answered, History, Regular, Violation
@@ -27,6 +27,7 @@ from aisexec_tools.sim.cluster.knet import KnetNetwork, address
 from aisexec_tools.sim.cluster.network import Network
 from aisexec_tools.sim.cluster.sealed import SealedNetwork
 from aisexec_tools.sim.cluster.sizes import limits
+from aisexec_tools.sim.durable.go_on import has_given_up_data
 from aisexec_tools.sim.plans.plan import Plan, Votes, lifetime
 from aisexec_tools.sim.plans.steps import StepRunner
 from aisexec_tools.sim.services.registry import SERVICES
@@ -147,6 +148,8 @@ def run(
         simulation = simulation_of(plan, trace=trace, events_max=events_max)
         result = simulation.run()
         simulation.network.end()
+    if has_given_up_data(result.history):
+        checkers = [check for check in checkers if check not in WITHOUT_LOSS]
     if not result.failed:
         for check in checkers:
             try:

@@ -70,6 +70,8 @@ VERBS: dict[str, tuple[int, str]] = {
     "stall": (2, "NODE SECONDS: block all disk syncs"),
     "full": (2, "NODE SECONDS: fill the disk, so that no file can be created"),
     "slow-data": (2, "NODE DELAY: load and copy durable data in small steps, each of which takes DELAY"),
+    "confirm-off": (2, "NODE MEMBER: run `aisctl node confirm-off` on NODE, if MEMBER is powered off"),
+    "go-on": (1, "NODE: run `aisctl state go-on`, if the node advises it and all absent nodes are down"),
     "rot": (1, "NODE: corrupt data that was already synced"),
     "start": (1, "NODE: start or restart the node"),
     "leave": (1, "NODE: shut the daemon down cleanly"),

@@ -140,6 +140,20 @@ class StepRunner:
 
         return act
 
+    def _confirm_off(self, step: Step) -> Callable[[], None]:
+        nodeid, absent = map(self._node, step.arguments)
+        return lambda: self.network.nodes[nodeid].confirm_off(absent)
+
+    def _go_on(self, step: Step) -> Callable[[], None]:
+        nodes = self.network.nodes
+        node = nodes[self._node(step.arguments[0])]
+
+        def act() -> None:
+            if node.up and set(node.members) == {nodeid for nodeid in nodes if nodes[nodeid].up}:
+                node.go_on()
+
+        return act
+
     def _leave(self, step: Step) -> Callable[[], None]:
         node, lingering = self.network.nodes[self._node(step.arguments[0])], float((*step.arguments, "0")[1])
         return lambda: node.leave(lingering)
@@ -371,6 +385,8 @@ _ACTIONS: dict[str, Callable[[StepRunner, Step], Callable[[], None]]] = {
     "stall": StepRunner._disk,
     "slow-data": StepRunner._disk,
     "full": StepRunner._disk,
+    "confirm-off": StepRunner._confirm_off,
+    "go-on": StepRunner._go_on,
     "rot": StepRunner._disk,
     "leave": StepRunner._leave,
     "stop": StepRunner._leave,

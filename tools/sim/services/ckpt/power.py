@@ -36,21 +36,21 @@ def check(history: History) -> None:
         return  # all disks were lost, so no node can know of the earlier state
     writes = Writes(history)
     answered = sorted(writes.by_call.values(), key=lambda write: write.call.until)
-    removals = [call for program in using for call in program.calls.values() if _may_remove(call)]
+    removals = [call for program in using for call in program.calls.values() if may_remove(call)]
     for record, since in snapshots_since(history, "ckpt"):
         if record.content.is_writable:
-            kept = [write for write in answered if not _is_removed(write, removals, record.at)]
+            kept = [write for write in answered if not is_removed(write, removals, record.at)]
             _check(record, since, kept, writes)
 
 
-def _may_remove(call: Call) -> bool:
+def may_remove(call: Call) -> bool:
     """Return True if a call may remove a whole checkpoint. `Writes` accounts for the removal of sections."""
     is_refused = call.answer is not None and call.answer.error == CsError.NOT_EXIST
     shortens = call.request == "ckpt.retain" and call.about[2] != FOREVER
     return (call.request == "ckpt.unlink" or shortens) and not is_refused
 
 
-def _is_removed(write: Write, removals: list[Call], at: float) -> bool:
+def is_removed(write: Write, removals: list[Call], at: float) -> bool:
     """Return True if the checkpoint that was written may have been removed by the time `at`."""
     handle = write.call.about[0]
     opened = min(call.called.at for call in write.program.calls.values() if call.about[0] == handle)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Iterable
 
 from aisexec_ipc import kv
 from aisexec_tools.sim.cluster.history import History
@@ -17,6 +18,14 @@ def check(history: History) -> None:
     judge(observed(history))
 
 
+def removable_keys(seen: Observed, keys: Iterable[bytes]) -> set[bytes]:
+    """Return the keys that have had a lease, and those of `keys` that a client has asked to delete."""
+    asked = {one for call in seen.calls for one in operations(call.request)}
+    deletions = [one for one in asked if isinstance(one, kv.Delete)]
+    leased = {one.key for one in asked if isinstance(one, kv.Put) and one.lease}
+    return leased | {key for key in keys if any(covers(one, key) for one in deletions)}
+
+
 def judge(seen: Observed) -> None:
     """Raise Violation if an acknowledged put is lost."""
     puts: dict[bytes, list[tuple[float, int, Call]]] = defaultdict(list)
@@ -25,10 +34,7 @@ def judge(seen: Observed) -> None:
             if isinstance(one, kv.Put):
                 puts[one.key].append((call.ended, call.header.revision, call))
     newest = {key: Highest(found) for key, found in puts.items()}
-    asked = {one for call in seen.calls for one in operations(call.request)}
-    deletions = [one for one in asked if isinstance(one, kv.Delete)]
-    removable = {one.key for one in asked if isinstance(one, kv.Put) and one.lease}
-    removable |= {key for key in puts if any(covers(one, key) for one in deletions)}
+    removable = removable_keys(seen, puts)
     for call in seen.served:
         read = call.request
         if not isinstance(read, kv.Range) or read.revision or read.limit or read.count_only or call.error:
