@@ -46,7 +46,8 @@ def test_go_on_keeps_the_state_from_before_the_copy(new_cluster):
     source.kill()
 
     late.start()
-    late.run([AISCTL, "node", "confirm-off", "1", "--yes"])
+    confirm_off = [AISCTL, "node", "confirm-off", "1", "--yes"]
+    wait_until(lambda: late.popen(confirm_off).wait(TIMEOUT) == 0, TIMEOUT, "the daemon accepts confirm-off")
     wait_until(lambda: "is waiting" in state(late)[1], TIMEOUT, "durable state is waiting")
     output = late.run([AISCTL, "state", "go-on", "--yes"])
     with inside(late), libais.connect(timeout=TIMEOUT) as handle:

@@ -40,6 +40,7 @@ from aisexec.turn import polling
 from aisexec_ipc.layouts.cpg import Reason
 from aisexec_ipc.server.connection import Connection
 from aisexec_tools.sim.cluster.watched import WatchedExecutive
+from aisexec_tools.sim.durable.mutations import MUTATIONS as DURABLE_MUTATIONS
 from aisexec_tools.sim.guard.mutations import MUTATIONS as GUARD_MUTATIONS
 from aisexec_tools.sim.operations.mutations import MUTATIONS as OPERATOR_MUTATIONS
 from aisexec_tools.sim.plans import ledger_faults
@@ -51,6 +52,7 @@ mutation = MUTATIONS.add
 for _service in SERVICES.values():
     MUTATIONS.update(_service.mutations)
 MUTATIONS.update(ledger_faults.MUTATIONS)
+MUTATIONS.update(DURABLE_MUTATIONS)
 MUTATIONS.update(GUARD_MUTATIONS)
 MUTATIONS.update(OPERATOR_MUTATIONS)
 
