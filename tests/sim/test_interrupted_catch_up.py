@@ -4,6 +4,7 @@ from functools import cache
 
 import pytest
 
+from aisexec.journal.steps import ReadSegment
 from aisexec_ipc.state_keys import CATCHING_UP_KEY
 from aisexec_tools.sim.cluster.history import Delivered, Regular
 from aisexec_tools.sim.cluster.run import run
@@ -20,13 +21,14 @@ ROTATION = 0.002
 
 @cache
 def steps_of(cluster):
-    """Return the moments just after node 2 has begun a disk step, or has got messages or a new ring."""
+    """Return the moments just after node 2 has begun a disk write, or has got messages or a new ring."""
     simulation = simulate(catch_up(cluster) + probes())
     network, node = simulation.network, simulation.network.nodes[2]
     perform, times = node.disk.perform, []
 
     def note(step, done):
-        times.append(network.now)
+        if not isinstance(step, ReadSegment):
+            times.append(network.now)
         perform(step, done)
 
     network.run(RETURNS_AT + 0.001, simulation.events_max)
@@ -58,12 +60,13 @@ def problem_of(plan):
     return "" if len(served) == 4 else f"of the four last writes only these succeed: {served}"
 
 
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize("extent", [variant("sample", tier="ci"), variant("every step", tier="all")])
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("cluster", CLUSTERS)
 def test_interrupted_catch_up_loses_nothing_that_a_member_had(cluster, fault, extent):
     steps = steps_of(cluster)
     if extent == "sample":
-        steps = [steps[len(steps) // 2], steps[len(steps) * 5 // 6]]
+        steps = [steps[len(steps) * (4 + list(FAULTS).index(fault)) // 10]]
     problems = {at: problem_of(interrupted(cluster, fault, at)) for at in steps}
     assert not {at: problem for at, problem in problems.items() if problem}

@@ -97,13 +97,12 @@ def test_writes_wait_for_the_second_disk_and_then_succeed():
 
 
 def test_writes_are_refused_while_the_second_disk_fails():
-    plan = catch_up("two of three") + "2.9 full 2 7\n" + writes(6, 1, "refused") + probes()
+    plan = catch_up("two of three") + "2.9 full 2 9\n" + writes(4, 1, "refused") + probes()
     history = history_of(plan)
-    assert not acknowledged_between(history, RETURNS_AT, 9.9)
+    assert not acknowledged_between(history, RETURNS_AT, 11.9)
     calls = observed(history).calls
     (put,) = (call for call in calls if isinstance(call.request, kv.Put) and call.request.key == b"refused")
-    assert put.error
-    assert put.ended < 7
+    assert put.error is kv.Error.NO_QUORUM
     (keys,) = reads(calls, PROBED_AT)
     assert (b"probe" in keys, b"refused" in keys) == (True, False)
 

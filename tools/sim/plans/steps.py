@@ -33,7 +33,7 @@ TOKEN_FACTOR_MAX = 10.0
 """The largest factor of the `token` step."""
 
 SLOW_PART_BYTES = 512
-"""The size of the parts in which a node with `slow-data` sends the store."""
+"""The size of the parts in which a node with `slow-data` sends the store, and writes a copy."""
 
 
 class StepRunner:
@@ -131,7 +131,7 @@ class StepRunner:
                 case "stall":
                     node.disk.stall(seconds)
                 case "slow-data":
-                    node.machine.pace = Pace(0, seconds, SLOW_PART_BYTES, seconds, 1)
+                    node.machine.pace = Pace(0, seconds, SLOW_PART_BYTES, seconds, 1, SLOW_PART_BYTES)
                 case "full":
                     node.disk.fill(seconds)
                 case "rot":
