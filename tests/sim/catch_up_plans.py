@@ -97,3 +97,8 @@ LONG_COPY = (
 """Node 3 stops while node 2 copies to a new disk."""
 
 ONLY_SOURCE_IS_LOST = LONG_COPY + "4.6 lose 1\n6 start 3\n" + ADVICE + probes()
+
+JOBS = 600
+PLAIN_RESTART = (
+    CLUSTERS["two"] + client(1, 1, "msg", "work jobs 1 60 0", *["put 20 1000"] * (JOBS // 20))
+) + f"2.5 leave 2\n{RETURN}"

@@ -10,6 +10,7 @@ from aisexec_tools.sim.checkers.registry import Checker
 from aisexec_tools.sim.plans.faults import make_plan
 from aisexec_tools.sim.plans.mutations import MUTATIONS
 from aisexec_tools.sim.plans.plan import Plan, parse
+from tests.sim import catch_up_plans
 
 SEEDS = 60
 """A mutation without a small plan must be detected within this many seeds."""
@@ -702,6 +703,9 @@ SHOWS: dict[str, Plan] = {
     "lck-goodbye-at-once": parse(LCK_STOPPED),
     "lck-granted-after-goodbye": parse(LCK_WHILE_LEAVING),
     "lck-stays-after-leave": parse(LCK_STOPPED),
+    "durable-copy-in-place": parse(catch_up_plans.catch_up("two") + "heal 4"),
+    "durable-old-state-unread": parse(catch_up_plans.BOTH_LOSE_POWER),
+    "durable-one-disk": parse(catch_up_plans.ONLY_SOURCE_IS_LOST),
     "lck-ghosts": parse(LCK_CANCELLED),
     "lck-own-numbers": parse(LCK_TWO_LOCKS),
     "lck-lets-go": parse(LCK_PARTNER_DIES),

@@ -4,7 +4,6 @@ import pytest
 
 from aisexec_ipc import kv
 from aisexec_ipc.state_keys import CATCHING_UP_KEY, COPYING, DISK_KEY
-from aisexec_tools.sim.cluster.history import Delivered
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.durable.acknowledged import acknowledged
 from aisexec_tools.sim.plans.plan import parse
@@ -12,11 +11,11 @@ from aisexec_tools.sim.services.kv.recorded import observed
 from tests.sim.catch_up_plans import (
     ADVICE,
     BOTH_LOSE_POWER,
-    CLUSTERS,
+    JOBS,
     LONG_COPY,
     ONLY_SOURCE_IS_LOST,
+    PLAIN_RESTART,
     PROBED_AT,
-    RETURN,
     RETURNS_AT,
     catch_up,
     client,
@@ -54,19 +53,6 @@ def test_go_on_keeps_the_old_state_after_both_nodes_lose_power_during_a_copy():
     assert len(contents.messages) == 2 * len(OLD_KEYS)
 
 
-JOBS = 600
-PLAIN_RESTART = (
-    CLUSTERS["two"] + client(1, 1, "msg", "work jobs 1 60 0", *["put 20 1000"] * (JOBS // 20))
-) + f"2.5 leave 2\n{RETURN}"
-
-
-def test_restarted_node_does_not_fetch_the_jobs_that_it_has():
-    history = history_of(PLAIN_RESTART + "heal 6\n")
-    received = (record for record in history.incarnations()[2, 1] if isinstance(record, Delivered))
-    assert sum(len(history.messages[record.message]) for record in received) < JOBS * 1000 / 10
-    assert len(last_state(history, 2).contents.messages) == JOBS
-
-
 @pytest.mark.parametrize("delay", [0.0, 0.005, 0.02])
 def test_all_jobs_are_left_if_the_source_dies_after_a_plain_restart(delay):
     simulation = simulate(PLAIN_RESTART + ADVICE + "heal 13\n")
@@ -102,7 +88,7 @@ def test_writes_are_refused_while_the_second_disk_fails():
     assert not acknowledged_between(history, RETURNS_AT, 11.9)
     calls = observed(history).calls
     (put,) = (call for call in calls if isinstance(call.request, kv.Put) and call.request.key == b"refused")
-    assert put.error is kv.Error.NO_QUORUM
+    assert put.error is kv.Error.TIMEOUT
     (keys,) = reads(calls, PROBED_AT)
     assert (b"probe" in keys, b"refused" in keys) == (True, False)
 

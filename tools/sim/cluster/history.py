@@ -444,7 +444,7 @@ class History:
     disks_lost: set[int] = field(default_factory=set)
     """The nodes whose disks lost data that had been synced."""
     disks: list[DiskSample] = field(default_factory=list)
-    """What the disks held: periodically, whenever a daemon started or ended, and at each `go-on`."""
+    """What the disks held: periodically, at a daemon's start and end, during catch-ups and at `go-on`."""
     clocks_set: bool = False
     """True if the plan stepped a node's wall clock."""
     index: object = field(default=None, repr=False, compare=False)

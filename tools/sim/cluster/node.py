@@ -30,7 +30,7 @@ from aisexec.totem.types import Log, StoreRingId
 from aisexec.turn.runner import Runner
 from aisexec_ipc.server.connection import Connection
 from aisexec_ipc.server.server import Handler, Server
-from aisexec_ipc.state_keys import AWAITED_KEY, CATCHING_UP_KEY, FORCE_RESUME_KEY
+from aisexec_ipc.state_keys import AWAITED_KEY, CATCHING_UP_KEY, COPYING, FORCE_RESUME_KEY
 from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.sim.cluster._process import Process
 from aisexec_tools.sim.cluster._virtual import Virtual, VirtualTransport
@@ -593,6 +593,8 @@ class Node:
             case NodesLearned(addresses):
                 self._learned = addresses
             case WriteJournal(step):
+                if self.machine.pace != Pace() and self.executive.map.text(CATCHING_UP_KEY) == COPYING:
+                    self.world.sample_disks()  # as if the power failed before each step of a slow catch-up
                 self.disk.perform(step, partial(self._journal_written, self.incarnation))
             case Shutdown(reason, _, _):
                 self.world.mark(self.incarnation, "fault", f"shut down: {reason}")

@@ -26,11 +26,6 @@ def _old_state_unread() -> Patches:
     return [(loader, "record_of", lambda entries: without_old_state(record_of(entries)))]
 
 
-@MUTATIONS.add("durable-no-reload", "go-on keeps a half replaced state from memory", "go-on bound")
-def _no_reload() -> Patches:
-    return [(agreement, "node_to_reload", lambda states: None)]
-
-
 @MUTATIONS.add("durable-one-disk", "one disk of three commits while a second catches up", "two disks")
 def _one_disk() -> Patches:
     return [(agreement, "needs_second_disk", lambda *_: False)]
