@@ -30,10 +30,9 @@ class LiveIndex:
     def __iter__(self) -> Iterator[bytes]:
         return iter(self._sizes)
 
-    def add(self, key: bytes, size: int, segment: int) -> None:
-        """Add a recovered key, whose value begins in `segment`."""
-        self._sizes[key], self._segment_of[key] = size, segment
-        self._keys[segment][key] = None
+    def add(self, key: bytes, size: int) -> None:
+        """Add a recovered key. `move` then gives it its segment."""
+        self._sizes[key] = size
         self.bytes += RECORD_OVERHEAD + len(key) + size
 
     def on_change(self, record: Fields) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Generator, Iterator, Mapping
 from typing import NamedTuple
 
@@ -14,6 +15,8 @@ from aisexec.journal.segment_reader import SegmentReader
 from aisexec.journal.steps import Files, ReadSegment
 
 Value = bytes | bytearray
+
+SHARDS = 256
 
 _PUT, _DELETE = Kind.PUT, Kind.DELETE  # a global is faster than an enum attribute
 
@@ -40,8 +43,8 @@ class Recovery:
         self._sizes, self._salt = sizes, salt
         self._newest = max(sizes, default=NO_SEGMENT) if newest is None else newest
         self._entries: dict[bytes, Value] = {}
-        self._segment_of: dict[bytes, int] = {}
-        """The segment in which each value begins."""
+        self._segment_of: defaultdict[int, dict[bytes, int]] = defaultdict(dict)
+        """The segment in which each value begins. It is sharded, or it would be rehashed with `_entries`."""
         self._work = 0
 
     def steps(self) -> Generator[ReadSegment | None, None, Recovered]:
@@ -61,11 +64,16 @@ class Recovery:
         except DamageError as error:
             return Recovered(self._entries, str(error), Start(self._salt, sizes, (min(sizes), max(sizes))))
         index = LiveIndex()
+        # Rehashing a dictionary of a million keys takes 50 ms, so the index fills one after the other.
         for count, (key, value) in enumerate(self._entries.items(), 1):
-            index.add(key, len(value), self._segment_of[key])
-            if count % RECORDS_PER_SLICE == 0:
+            index.add(key, len(value))
+            if count % (2 * RECORDS_PER_SLICE) == 0:
                 yield None
-        self._segment_of = {}
+        for count, key in enumerate(self._entries, 1):
+            index.move(key, self._segment_of[hash(key) % SHARDS].pop(key))
+            if count % (2 * RECORDS_PER_SLICE) == 0:
+                yield None
+        self._segment_of.clear()
         start = Start(self._salt, sizes, (chain[0], chain[-1]), True, last.serial, last.lsn, index)
         return Recovered(self._entries, "", start)
 
@@ -112,15 +120,15 @@ class Recovery:
 
     def _apply(self, record: Record, segment: int) -> None:
         kind, key, offset, data = record
-        entries = self._entries
+        entries, segment_of = self._entries, self._segment_of[hash(key) % SHARDS]
         if kind is _DELETE:
             entries.pop(key, None)
-            self._segment_of.pop(key, None)
+            segment_of.pop(key, None)
             return
         if kind is _PUT or (not offset and key not in entries):
-            entries[key], self._segment_of[key] = data, segment
+            entries[key], segment_of[key] = data, segment
             return
-        self._segment_of.setdefault(key, segment)
+        segment_of.setdefault(key, segment)
         value = entries.get(key, b"")
         if not offset and len(data) >= len(value):
             entries[key] = data

@@ -20,7 +20,6 @@ from tests.bench.store_capacity import (
     map_of,
     repeating,
     report,
-    report_holds,
     running,
     wait_caught_up,
 )
@@ -55,6 +54,17 @@ def bytes_sent(cluster):
     return sum(statistic(cluster[n], "bytes_sent_to_joined_nodes") for n in cluster.nodes.keys() - {SUBJECT})
 
 
+def report_stalls(measure, cluster):
+    """Report for how long each daemon has left its sockets unread since its start, by cause."""
+    prefix = "stats.loop.gap_us_longest."
+    for nodeid, node in cluster.nodes.items():
+        with map_of(node, cmap.Map.STATS) as stats:
+            keys = [entry.key for entry in stats.iteration(prefix)]
+            found = {key.removeprefix(prefix): stats.get(key).plain for key in keys}
+        stalls = ", ".join(f"{cause} {us / 1e6:.3f} s" for cause, us in found.items() if us)
+        report(measure, f"longest stalls of node {nodeid} so far: {stalls}")
+
+
 @contextmanager
 def other_queue(measure, node):
     """Pass jobs through another durable queue, and then report the longest time that one took."""
@@ -85,7 +95,7 @@ def prepare(options):
         with running(0) as cluster:
             with queue_on(cluster[1], "long") as queue:
                 add_jobs(queue, options.jobs, options.delay)
-            report_holds("fill", cluster)
+            report_stalls("fill", cluster)
             cluster[1].stop()
             CACHE.mkdir(parents=True, exist_ok=True)
             shutil.rmtree(CACHE / "partial", ignore_errors=True)
@@ -115,7 +125,7 @@ def measure_return(measure, cluster, queue, options):
         assert statistic(node, "messages") >= options.jobs // BATCH * BATCH
         took = time.monotonic() - began
     report(measure, f"caught up after {took:.1f} s; {bytes_sent(cluster) - sent} bytes of messages fetched")
-    report_holds(measure, cluster)
+    report_stalls(measure, cluster)
 
 
 def main():
@@ -125,7 +135,7 @@ def main():
     parser.add_argument("--delay", type=float, default=0, help="the seconds for which the jobs are delayed")
     options = parser.parse_args()
     with running(0, prepare(options)) as cluster, queue_on(cluster[1], "long", prefetch=BATCH) as queue:
-        report_holds("start", cluster)
+        report_stalls("start", cluster)
         for measure in options.only:
             measure_return(measure, cluster, queue, options)
 
