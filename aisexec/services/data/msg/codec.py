@@ -27,6 +27,9 @@ from aisexec_ipc.layouts.sa import NAME_MAX
 PROTOCOL_VERSION: Final = 3
 """The version of the merge rules."""
 
+OFFERS_BLOCKS: Final = 1 << 32
+"""A flag beside the version: the sender has messages, and can compare them by blocks."""
+
 PID_MAX: Final = 2**32 - 1
 
 
@@ -342,9 +345,14 @@ def _block_ids(packed: bytes) -> list[bytes]:
 # for the protocol version, and its `latest` field for the sender's wall clock.
 
 
-def state_head(ring_seq: int, wall_time: int, origin: Origin) -> State:
+def state_head(ring_seq: int, wall_time: int, origin: Origin, *, offers_blocks: bool = False) -> State:
     """Return the header for this node's STATE messages."""
-    return State(ring_seq, PROTOCOL_VERSION, wall_time, origin)
+    return State(ring_seq, PROTOCOL_VERSION | OFFERS_BLOCKS * offers_blocks, wall_time, origin)
+
+
+def all_offer_blocks(exchange: Exchange[m.Entry]) -> bool:
+    """Return whether the members may have blocks in common."""
+    return all(state.quorate_ring & OFFERS_BLOCKS for state in exchange.announcements.values())
 
 
 def newest_wall_time(exchange: Exchange[m.Entry]) -> int:

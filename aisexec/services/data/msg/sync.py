@@ -60,7 +60,7 @@ class Sync:
         self._exchange = Exchange(
             context.nodeid,
             exec_id(SERVICE, codec.Function.STATE),
-            codec.state_head(ring_seq, context.wall_time, origin),
+            codec.state_head(ring_seq, context.wall_time, origin, offers_blocks=table.messages > 0),
             self._packed_snapshot,
             codec.unpack_entries,
         )
@@ -104,7 +104,7 @@ class Sync:
                 return False
             if len(self._exchange.versions()) == 1:
                 return True
-            if not context.previous_release:
+            if codec.all_offer_blocks(self._exchange) and not context.previous_release:
                 self._steps = self._blocks.exchange(self._table, self.ring_seq, members, context.multicast)
             self._phase = Phase.COMPARING
         if self._phase is Phase.COMPARING:

@@ -58,7 +58,7 @@ def test_histories_detect_a_message_lost_by_overtaking(monkeypatch: pytest.Monke
         return True
 
     monkeypatch.setattr(MsgContext, "multicast", multicast)
-    world = World(13, 3, guarantee="agreed", removal="later", partition="go")
+    world = World(88, 3, guarantee="agreed", removal="later", partition="go")
     world.run(STEPS)
     with pytest.raises(AssertionError, match="lost"):
         world.check()
