@@ -4,6 +4,7 @@ import pytest
 
 from aisexec_ipc import kv
 from aisexec_ipc.state_keys import CATCHING_UP_KEY, COPYING, DISK_KEY
+from aisexec_tools.sim.cluster.history import Delivered
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.durable.acknowledged import acknowledged
 from aisexec_tools.sim.plans.plan import parse
@@ -51,6 +52,13 @@ def test_go_on_keeps_the_old_state_after_both_nodes_lose_power_during_a_copy():
     contents = last_state(history, 2).contents
     assert sorted(key for _, key in contents.sections) == OLD_KEYS
     assert len(contents.messages) == 2 * len(OLD_KEYS)
+
+
+def test_restarted_node_does_not_fetch_the_jobs_that_it_has():
+    history = history_of(PLAIN_RESTART + "heal 6\n")
+    received = (record for record in history.incarnations()[2, 1] if isinstance(record, Delivered))
+    assert sum(len(history.messages[record.message]) for record in received) < JOBS * 1000 / 10
+    assert len(last_state(history, 2).contents.messages) == JOBS
 
 
 @pytest.mark.parametrize("delay", [0.0, 0.005, 0.02])
