@@ -4,7 +4,7 @@ from functools import cache
 
 import pytest
 
-from aisexec.journal.steps import ReadSegment
+from aisexec.journal.steps import NewSegment, ReadSegment
 from aisexec_ipc.state_keys import CATCHING_UP_KEY
 from aisexec_tools.sim.cluster.history import Delivered, Regular
 from aisexec_tools.sim.cluster.run import run
@@ -24,16 +24,18 @@ def steps_of(cluster):
     """Return the moments just after node 2 has begun a disk write, or has got messages or a new ring."""
     simulation = simulate(catch_up(cluster) + probes())
     network, node = simulation.network, simulation.network.nodes[2]
-    perform, times = node.disk.perform, []
+    perform, times, segments = node.disk.perform, [], []
 
     def note(step, done):
         if not isinstance(step, ReadSegment):
             times.append(network.now)
+        if isinstance(step, NewSegment):
+            segments.append(step.number)
         perform(step, done)
 
     network.run(RETURNS_AT + 0.001, simulation.events_max)
     node.disk.perform = note
-    while node.executive.map.text(CATCHING_UP_KEY):
+    while not segments or node.executive.map.text(CATCHING_UP_KEY):
         assert network.now < 5, "the catch-up ends before the plan's next steps"
         network.run(network.now + ROTATION, simulation.events_max)
     network.run(network.now + 5 * ROTATION, simulation.events_max)  # the view with node 2 is recorded
@@ -42,7 +44,7 @@ def steps_of(cluster):
     for record in network.history.incarnations()[node.incarnation]:
         if isinstance(record, Delivered | Regular) and record.at > last + ROTATION:
             times.append(last := record.at)
-    assert len(times) > 20
+    assert len(segments) > 1, "the new state takes several commits, in a segment of its own"
     return sorted({round(time + 1e-6, 6) for time in times})
 
 

@@ -316,6 +316,7 @@ class Writer:
             yield
         for owner in self._owners:
             yield from owner.compare()
+            yield  # the owner's last writes may have filled a commit
 
     def _record(self, view: View, *, complete: bool) -> None:
         assert self._journal is not None
