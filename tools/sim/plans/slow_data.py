@@ -13,7 +13,7 @@ PROFILES: Final = frozenset({"power", "queues", "jobs"})
 """The profiles with durable data. The profile `kv` applies `with_slow_data` by itself."""
 
 SLOW_CHANCE: Final = 0.5
-LOST_SOURCE_CHANCE: Final = 0.4
+LOST_SOURCE_CHANCE: Final = 0.25
 STEP_TIMES: Final = (0.005, 0.02, 0.05, 0.15)
 """The seconds for one step. Loading takes about a dozen steps, and copying up to some hundred."""
 
@@ -33,6 +33,7 @@ def with_slow_data(plan: Plan) -> Plan:
             steps += _fault(draw, plan, nodes, back + step_time * draw.uniform(0.0, 40.0))
     if len(nodes) > 1 and draw.random() < LOST_SOURCE_CHANCE:
         steps += _lost_sources(draw, plan, nodes, step_time)
+        plan = replace(plan, heal=max(plan.heal, steps[-1].at))
     timely = [step for step in steps if step.at < plan.heal or step.verb == "start"]
     timely = [step._replace(at=min(step.at, plan.heal)) for step in timely]
     return replace(plan, steps=tuple(sorted((*timely, *plan.steps), key=lambda step: step.at)))
@@ -42,16 +43,18 @@ def _lost_sources(draw: random.Random, plan: Plan, nodes: list[str], step_time: 
     """Let a node catch up in a bare majority, whose other members then fail. The operator gives those up."""
     late, *others = draw.sample(nodes, len(nodes))
     sources, away = others[: len(nodes) // 2], others[len(nodes) // 2 :]
-    token, left = plan.timeouts["token"], draw.uniform(0.15, 0.4) * plan.heal
-    back = left + token * draw.choice((0.3, 1.0))
-    failed = back + step_time * draw.uniform(5.0, 40.0)
+    token, left = plan.timeouts["token"], draw.uniform(0.6, 1.0) * plan.heal
+    back = plan.heal + token  # after the other faults, which would seldom leave a majority
+    failed = back + step_time * draw.uniform(8.0, 25.0)
     steps = [_at(left, "leave", late), _at(back, "start", late), *(_at(back, "leave", node) for node in away)]
     steps += [_at(failed, draw.choice(("unplug", "unplug", "leave", "lose")), node) for node in sources]
     if draw.random() < 0.5:
         steps.append(_at(failed, "unplug", late))
     steps += [_at(failed + 0.1, "start", node) for node in (late, *away)]
-    steps += [_at(failed + token * rounds, "go-on", late) for rounds in (1.5, 3.0, 4.5)]
-    return steps + [_at(failed + 5.5 * token, "start", node) for node in sources]
+    advised = failed + 3.0 * token + 40.0 * step_time
+    steps += [_at(advised, "confirm-off", late, node) for node in sources]
+    steps.append(_at(advised + token, "go-on", late))
+    return steps + [_at(advised + 2.0 * token, "start", node) for node in sources]
 
 
 def _fault(draw: random.Random, plan: Plan, nodes: list[str], at: float) -> list[Step]:
