@@ -129,7 +129,7 @@ def _msg_read_on_both_sides() -> Patches:
 
 
 @mutation("msg-durable-answers-early", "changes to durable queues are acknowledged before they are on disk",
-          "durable messages", profile="queues")  # fmt: skip
+          "durable messages", "complete state", profile="queues")  # fmt: skip
 def _msg_durable_answers_early() -> Patches:
     return [(Persistence, "wait", lambda self, serial, answer: answer(False))]
 
@@ -182,7 +182,7 @@ def _msg_extension_ignored() -> Patches:
 
 
 @mutation("msg-requeue-drops", "the dead letters that a requeue leaves behind are deleted",
-          "jobs at least once", profile="jobs")  # fmt: skip
+          "jobs at least once", "two disks", profile="jobs")  # fmt: skip
 def _msg_requeue_drops() -> Patches:
     requeue = Holds.requeue
 
