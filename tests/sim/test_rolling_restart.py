@@ -98,9 +98,9 @@ def roll(simulation, nodeids, pause):
 
 
 @pytest.mark.parametrize("pause", [0.0, *(variant(step / 50, tier="all") for step in range(1, 26))])
-@pytest.mark.parametrize("services", ["", SERVICES], ids=["idle", "services"])
-@pytest.mark.parametrize("cluster", CLUSTERS)
-def test_restart_right_after_the_previous_node_is_ready(cluster, services, pause):
+@pytest.mark.parametrize("kind", ["two idle", "two busy", "three idle", variant("three busy", tier="all")])
+def test_restart_right_after_the_previous_node_is_ready(kind, pause):
+    cluster, services = kind.split()[0], SERVICES if "busy" in kind else ""
     nodeids = (1, 2) if cluster == "two" else (1, 2, 3)
     slow = "".join(f"2 slow-data {nodeid} 0.02\n" for nodeid in nodeids)
     simulation = simulate(CLUSTERS[cluster] + STORE + VOLATILE + services + slow + "heal 14\n")
