@@ -5,6 +5,7 @@ The answer depends only on the definitions, so that all nodes agree on it, whate
 
 from __future__ import annotations
 
+import posixpath
 from typing import Final
 
 from aisexec.config.types.cluster import Cluster, Component, Group, Kind
@@ -16,8 +17,11 @@ DISK_REMEDY: Final = (
     " (two_node needs one)"
 )
 
-_TAGS: Final = ("UUID=", "LABEL=", "PARTUUID=", "PARTLABEL=", "ID=", "-U", "-L")
-"""The prefixes that name a device without a path, in mount(8) and in the Filesystem agent."""
+_TAGS: Final = {
+    "UUID=": "uuid", "LABEL=": "label", "PARTUUID=": "partuuid", "PARTLABEL=": "partlabel", "ID=": "id",
+    "-U": "uuid", "-L": "label",
+}  # fmt: skip
+"""The prefixes that name a device in mount(8) and in the Filesystem agent, each with its /dev/disk/by-*."""
 
 _HARMLESS_TYPES: Final = frozenset(
     {
@@ -44,15 +48,25 @@ def is_disk(component: Component) -> bool:
 
     A step that also runs on standby nodes mounts a replica's own disk.
     """
-    if component.standby:
-        return False
-    if component.kind is Kind.MOUNT:
-        device, _, kind, options = component.mount
-        return _writes_to_device(device, kind, options)
+    return not component.standby and _writes_to_device(*_source_of(component))
+
+
+def _source_of(component: Component) -> tuple[str, str, str]:
+    """Return the device, type and options of what a step mounts. They are empty if it mounts nothing."""
+    device, _, kind, options = component.mount
     if component.kind is Kind.AGENT and component.instantiate[0].endswith(FILESYSTEM_AGENT):
         values, names = dict(component.env), ("device", "fstype", "options")
-        return _writes_to_device(*(values.get(f"OCF_RESKEY_{name}", "") for name in names))
-    return False
+        device, kind, options = (values.get(f"OCF_RESKEY_{name}", "") for name in names)
+    return device, kind, options
+
+
+def device_of(component: Component) -> str:
+    """Return the device that a step mounts, in one spelling where the text alone shows two to be equal."""
+    device = _source_of(component)[0]
+    for tag, directory in _TAGS.items():
+        if device.startswith(tag):
+            return f"/dev/disk/by-{directory}/" + device.removeprefix(tag).strip(" \"'")
+    return posixpath.normpath(device) if device.startswith("/") else device
 
 
 def has_exclusive_disk(cluster: Cluster, group: Group) -> bool:
