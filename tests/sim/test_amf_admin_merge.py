@@ -4,12 +4,12 @@ import json
 
 import pytest
 
-from aisexec.services.failover.amf import codec
 from aisexec.services.failover.amf.admin.operations import apply_command
 from aisexec.services.failover.amf.messages import AdminCommand
 from aisexec.services.failover.amf.names import find_entity
 from aisexec.services.failover.amf.table.admin_state import has_news, pack_admin_state, restore_admin_state
 from aisexec.services.failover.amf.table.reload import migrate
+from aisexec.services.failover.amf.table.snapshot import restore, snapshot
 from aisexec.services.failover.amf.table.stamps import STAMPS_MAX, Setting, Stamps
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Entity, Operation
@@ -88,7 +88,7 @@ def test_command_does_not_overwrite_stored_settings_that_the_table_lacks():
 def test_stamps_survive_a_snapshot_and_a_reload():
     table = table_after((Operation.LOCK, "web", 7), (Operation.MAINTENANCE_ON, "beta", 9))
     copy = table_after()
-    codec.restore(copy, codec.snapshot(table))
+    restore(copy, snapshot(table))
     assert copy.admin_stamps == table.admin_stamps
     new = migrate(table, described(WEB, 2), has_all_hellos=True)
     assert new.admin_stamps.of(Setting(False, *find_entity(new.cluster, "web"))) == 7

@@ -15,7 +15,7 @@ from aisexec.config.types.cluster import Cluster
 from aisexec.services.base.exchange import STATE_HEAD, Origin, State, pack_state
 from aisexec.services.base.messages import EXEC_HEADER, exec_id
 from aisexec.services.base.programs import Clean, Ended, Ran, Started, Stopped
-from aisexec.services.failover.amf.codec import AMF_ENTRY, AMF_OP, Function, encode, pack_entry, snapshot
+from aisexec.services.failover.amf.codec import AMF_ENTRY, AMF_OP, Function, encode, pack_entry
 from aisexec.services.failover.amf.messages import (
     SERVICE,
     AdminCommand,
@@ -35,6 +35,7 @@ from aisexec.services.failover.amf.messages import (
     UnitFailed,
 )
 from aisexec.services.failover.amf.names import EntityRef
+from aisexec.services.failover.amf.table.snapshot import snapshot
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layout import Layout
 from aisexec_ipc.layouts import amf

@@ -35,7 +35,7 @@ from aisexec.services.failover.amf.cluster.old_guards import OldGuards
 from aisexec.services.failover.amf.cluster.replica_keeper import ReplicaKeeper
 from aisexec.services.failover.amf.cluster.self_fencing import SelfFencing
 from aisexec.services.failover.amf.cluster.status import NodeStatus
-from aisexec.services.failover.amf.cluster.supervisor import RESTARTED, Supervisor
+from aisexec.services.failover.amf.cluster.supervisor import Supervisor
 from aisexec.services.failover.amf.cluster.sync import TableSync
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.codec import Function
@@ -56,21 +56,16 @@ from aisexec.services.failover.amf.messages import (
     FitnessReport,
     Go,
     Hello,
-    Keep,
-    LeaseConfirmed,
     MismatchIdle,
     NodeIdle,
     NodeLeaving,
     NodeRunning,
-    NodeStopping,
     NotifyAgents,
     OldGuardMounts,
-    OrphansStopped,
     ReleaseNode,
     ReleaseUnit,
     ReloadApplied,
     RenewLease,
-    ReplicaReport,
     RestoreAttribute,
     SetAttribute,
     SnapshotEntry,
@@ -80,15 +75,12 @@ from aisexec.services.failover.amf.messages import (
 from aisexec.services.failover.amf.names import describe_entity, in_words, units_of
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.node_fitness import NodeFitness
-from aisexec.services.failover.amf.table import updates
+from aisexec.services.failover.amf.table import events
 from aisexec.services.failover.amf.table.admin_state import restore_admin_state
-from aisexec.services.failover.amf.table.assignments import require_confirmations_again
-from aisexec.services.failover.amf.table.fitness import apply_fitness, forget_fitness
-from aisexec.services.failover.amf.table.preferences import forget_preferences
 from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.failover.amf.table.reload import migrate
 from aisexec.services.failover.amf.table.scheduler import schedule
-from aisexec.services.failover.amf.table.stamps import Stamps
+from aisexec.services.failover.amf.table.snapshot import restore
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.history.engine import History
 from aisexec.services.ledger.charter import Use
@@ -375,7 +367,7 @@ class Amf(Service):
                 self._send(Continue())
             if table.phase is not phase:
                 self._coordinator.restart_startup_timer()
-            changed, table.dirty_units = table.dirty_units, set()
+            changed = table.take_dirty_units()
             self._changed_units |= changed
         if changed or table.events:
             self._tracking.notify_changes()
@@ -397,29 +389,29 @@ class Amf(Service):
                 self._supervisor.on_report_delivered(message)
 
     def _apply(self, sender: int, message: AmfMessage, time: int) -> None:
-        """Pass a message to its handler. `Continue` has none."""
+        """Apply a message to the table, and then pass it to the parts of this node that react to it."""
+        if isinstance(message, Go):
+            self._supervisor.holdings.record()
+        ring = events.Ring(self.status.ring_seq, self.status.all_report)
+        events.on_message(self.table, ring, sender, message, time)
         match message:
             case RenewLease() if sender == self.context.nodeid:
                 self._service_lease.lease.on_renewed(message.serial)
-            case Keep() if message.ring == self.status.ring_seq:
-                updates.retain(self.table, message.instances)
             case DisksFree():
                 self._takeover.disks.on_free(message)
             case OldGuardMounts():
                 self._old_guards.on_report(sender, message)
             case Go():
-                self._supervisor.holdings.record()
                 self._coordinator.on_go(sender, message)
             case EnterPhase():
-                self._coordinator.on_enter_phase(message)
+                self._coordinator.restart_startup_timer()
             case ReleaseNode():
-                self._outages.lost_at = self._coordinator.on_release_node(message, time)
+                self._outages.lost_at = self._coordinator.on_release_node(message)
             case ReleaseUnit():
-                self._outages.lost_at = self._coordinator.on_release_unit(message, time)
+                self._outages.lost_at = self._coordinator.on_release_unit(message)
             case NodeIdle() | NodeLeaving() | NodeRunning() if message.ring == self.status.ring_seq:
-                self._on_node_report(sender, message, time)
+                self._on_node_report(sender, message)
             case _ if isinstance(message, UnitReport):
-                updates.apply_report(self.table, message, sender, time)
                 self.local.on_report_delivered(sender, message)
                 if isinstance(message, UnitFailed) and sender == self.context.nodeid:
                     self._fitness.on_unit_failed(message.unit)
@@ -431,52 +423,39 @@ class Amf(Service):
         match message:
             case Hello():
                 self._supervisor.on_hello(sender, message)
-            case NodeStopping() if message.ring == self.status.ring_seq:
-                updates.set_node_stopping(self.table, sender)
             case DaemonRestarting():
                 self._ledger.fences.on_restart_announced(sender)
-            case LeaseConfirmed():
-                self._maintenance.on_lease_confirmed(sender, message)
             case ReloadApplied():
                 self._supervisor.barrier.on_applied(sender)
             case CopyReport():
                 self._supervisor.copy_reports.on_report(sender, message)
-            case OrphansStopped():
-                updates.clear_orphans(self.table, message.instance, sender)
             case FitnessReport():
-                apply_fitness(self.table, message, sender, time)
                 self._fitness.on_delivered(sender, message)
             case AdminCommand():
                 self._on_admin_command(sender, message, time)
             case AdminState():
                 self._on_admin_state(sender, message)
             case SetAttribute() | RestoreAttribute():
-                self._attributes.on_delivered(sender, message, time)
-            case ReplicaReport():
-                self._replicas.on_report(sender, message)
+                self._attributes.on_delivered(sender, message)
             case NotifyAgents():
                 self.local.on_notify_agents(message)
             case AgentNotified():
                 self.local.on_agent_notified(sender, message)
 
-    def _on_node_report(self, sender: int, message: NodeIdle | NodeLeaving | NodeRunning, time: int) -> None:
+    def _on_node_report(self, sender: int, message: NodeIdle | NodeLeaving | NodeRunning) -> None:
         is_own = sender == self.context.nodeid
         if is_own:
             self._supervisor.on_report_delivered(message)
         match message:
             case NodeLeaving():
                 self._ledger.leave(sender, Use.SERVICES)
-                updates.release_node(self.table, sender, time, "node left")
             case NodeIdle():
-                updates.set_node_idle(self.table, sender, time, message.reason or RESTARTED)
                 self._dlm_fencing.on_node_idle(sender)
                 if is_own:
                     # `NodeIdle` has erased the registrations of this node's external components from the
                     # table.
                     self.local.resend_reports()
             case NodeRunning():
-                retains = not self.status.all_report
-                updates.adopt_running(self.table, sender, message.units, time, retains=retains)
                 if is_own:
                     self.local.on_claim_delivered()
                     # `NodeRunning` has erased this node's transient attributes from the table.
@@ -583,7 +562,7 @@ class Amf(Service):
         # From the transitional configuration on, members may deliver different messages. The local units
         # therefore stop following the table until the next ring is synchronised.
         self.status.synchronised = self._service_lease.lease.valid = self._awaits_ledger = False
-        self.table.is_splitting = change.transitional and bool(change.left) and self.table.all_have_ledger
+        events.on_configuration(self.table, is_losing_members=change.transitional and bool(change.left))
         if change.joined:  # hosts in the other partition may have stale ARP entries for our addresses
             self.context.machine.programs.announce()
         self._supervisor.recheck()
@@ -610,47 +589,36 @@ class Amf(Service):
 
     def _install_table(self) -> None:
         status, table = self.status, self.table
-        winner, merged, table.present, status.participates = self.sync.agree()
-        status.all_report = self._ledger.all_report(table.present)
-        table.all_have_ledger = table.present <= self.context.members_with(Ledger.id)
-        if merged:
-            table.failures.clear()
+        winner, merged, present, mismatched, status.participates = self.sync.agree()
+        status.all_report = self._ledger.all_report(present)
+        all_have_ledger = present <= self.context.members_with(Ledger.id)
+        events.on_members(table, present, mismatched, all_have_ledger=all_have_ledger)
         if merged and winner is not None:
             self._merge(winner)
-        if not table.all_have_ledger:
-            table.admin_stamps = Stamps(table.admin_time)
-            forget_preferences(table)
-        if merged or not table.all_have_ledger:
-            forget_fitness(table)
         self._fitness.forget_reports()
         self.sync.finish()
         may_be_stale = self.sync.quorate_ring and table.cluster.units and (merged or not table.may_assign)
         awaited = table.present | table.mismatched if may_be_stale else set()
         self._handshake.start(awaited)
-        table.may_assign, table.stopping, table.newcomers = False, frozenset(), frozenset()
+        events.on_new_ring(table, all_report=status.all_report)
         self.local.host.notifier.on_membership(table.present)
         self._replicas.on_new_ring()
-        updates.lift_retention(table)
-        if status.all_report:
-            table.retained = frozenset()
-        self._supervisor.mismatch.on_agreement()
         if not status.participates:
+            events.on_mismatch(table)
             self._supervisor.void_assignments("amf.conf mismatch")
             self._attributes.fail_pending_writes()
-        may_run_services = {nodeid for nodeid, node in table.nodes.items() if node.ready}
-        may_run_services.update(*table.orphans.values())
-        lost = (may_run_services | (set() if merged else self._takeover.lost)) - table.present
-        if not self._ledger.has_provider:
-            for nodeid in sorted(lost):
-                updates.release_node(table, nodeid, self.context.wall_time, "node lost")
-        self._takeover.on_new_ring(lost if self._ledger.has_provider else set())
+        if self._ledger.has_provider:
+            self._takeover.on_new_ring(table.lost | (set() if merged else self._takeover.lost - present))
+        else:
+            events.release_lost(table, self.context.wall_time)
+            self._takeover.on_new_ring(set())
 
     def _merge(self, winner: Version[SnapshotEntry]) -> None:
         """Adopt the winning table if it is not this node's own, and resend the reports that it might lack."""
         status, adopts = self.status, self.context.nodeid not in winner.members
         if status.participates and adopts:
             try:
-                codec.restore(self.table, winner.entries)
+                restore(self.table, winner.entries)
             except (ValueError, LookupError) as error:
                 status.participates = False
                 text = f"Cannot use the service state received from the other nodes: {error!r}"
@@ -658,10 +626,7 @@ class Amf(Service):
             self._supervisor.on_table_adopted()
         if status.participates:
             self._maintenance.send_newer_admin_state()
-        require_confirmations_again(self.table)
-        # A table snapshot omits the trouble reports. To keep the tables equal, every node clears them, even
-        # if it has kept its own table, and the units send them again.
-        self.table.troubles.clear()
+        events.on_merge(self.table)
         self.local.resend_reports()
 
     def on_synchronised(self) -> None:

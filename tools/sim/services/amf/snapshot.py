@@ -8,11 +8,11 @@ from types import MappingProxyType
 from typing import NamedTuple
 
 from aisexec.config.types.cluster import Group, Instance, Unit
-from aisexec.services.failover.amf.codec import snapshot
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.failover.amf.health.service import service_health
 from aisexec.services.failover.amf.messages import EntryKind, SnapshotEntry
 from aisexec.services.failover.amf.table.records import Phase
+from aisexec.services.failover.amf.table.snapshot import snapshot
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.history.entries import Entry
 from aisexec_ipc.health import ServiceHealth

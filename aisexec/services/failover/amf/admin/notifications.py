@@ -33,8 +33,7 @@ class Notifications:
         Only one node sets `publish`, so that each event is published once. `time` is that of the message
         that has just been delivered, so that all nodes record equal entries.
         """
-        events, table.events = table.events, []
-        for event in events:
+        for event in table.take_events():
             unit = table.cluster.units[event.unit]
             name, subject = table.cluster.groups[unit.group].label, ""
             if event.entity is Entity.INSTANCE:

@@ -6,38 +6,28 @@ validates the command again and applies it.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Unit
 from aisexec.services.failover.amf.admin.service_maintenance import (
     disturbed_maintenance,
     obstacle_to_maintenance,
-    service_of,
 )
 from aisexec.services.failover.amf.messages import AdminCommand
 from aisexec.services.failover.amf.names import EntityRef, in_words, units_of
-from aisexec.services.failover.amf.table import updates
+from aisexec.services.failover.amf.table.commands import (
+    MAINTENANCE,
+    STATE_CHANGES,
+    carry_out,
+    service_of,
+    units_to_swap,
+)
 from aisexec.services.failover.amf.table.fitness import assess, shortfalls
-from aisexec.services.failover.amf.table.preferences import follower_problems, note_operator_move
-from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
-from aisexec.services.failover.amf.table.replica_record import record_key
-from aisexec.services.failover.amf.table.stamps import Setting, Stamps
+from aisexec.services.failover.amf.table.preferences import follower_problems
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.layouts.amf import NO_OP, Admin, Entity, Operation
+from aisexec_ipc.layouts.amf import NO_OP, Entity, Operation
 from aisexec_ipc.steps import Advice, aisctl, confirm_off
-
-_STATE_CHANGES: Mapping[Operation, tuple[frozenset[Admin], Admin]] = {
-    Operation.UNLOCK: (frozenset({Admin.LOCKED, Admin.SHUTTING_DOWN}), Admin.UNLOCKED),
-    Operation.LOCK: (frozenset({Admin.UNLOCKED, Admin.SHUTTING_DOWN}), Admin.LOCKED),
-    Operation.LOCK_INSTANTIATION: (frozenset({Admin.LOCKED}), Admin.LOCKED_INSTANTIATION),
-    Operation.UNLOCK_INSTANTIATION: (frozenset({Admin.LOCKED_INSTANTIATION}), Admin.LOCKED),
-    Operation.SHUTDOWN: (frozenset({Admin.UNLOCKED}), Admin.SHUTTING_DOWN),
-}
-"""For each operation, the administrative states in which it is allowed and the state that it leads to."""
-
-_MAINTENANCE: Final = (Operation.MAINTENANCE_ON, Operation.MAINTENANCE_OFF)
 
 
 class Verdict(NamedTuple):
@@ -73,8 +63,8 @@ def validate(table: Table, command: AdminCommand) -> Verdict:
 
 def _validate_operation(table: Table, command: AdminCommand) -> Verdict:
     operation, target, _ = command
-    if operation in _STATE_CHANGES:
-        state, (allowed_in, result) = table.admin_state(*target), _STATE_CHANGES[operation]
+    if operation in STATE_CHANGES:
+        state, (allowed_in, result) = table.admin_state(*target), STATE_CHANGES[operation]
         if state not in allowed_in:
             return Verdict(NO_OP if state is result else CsError.BAD_OPERATION, f"it is {in_words(state)}")
     elif operation is Operation.SI_SWAP:
@@ -87,7 +77,7 @@ def _validate_operation(table: Table, command: AdminCommand) -> Verdict:
         if target.entity is Entity.NODE:
             faults.append(table.nodes[target.number].fault)
         return _OK if any(faults) else Verdict(NO_OP, "there is no failure to clear")
-    elif operation in _MAINTENANCE:
+    elif operation in MAINTENANCE:
         return _validate_maintenance(table, target, turns_on=operation is Operation.MAINTENANCE_ON)
     return _OK
 
@@ -106,7 +96,7 @@ def _validate_maintenance(table: Table, target: EntityRef, *, turns_on: bool) ->
 def _validate_swap(table: Table, command: AdminCommand) -> Verdict:
     if command.target.entity is not Entity.INSTANCE:
         return Verdict(CsError.INVALID_PARAM, "only services can be moved")
-    source, destination = _swap_units(table, command)
+    source, destination = units_to_swap(table, command)
     if source is None:
         return Verdict(CsError.BAD_OPERATION, "it is not active on any node")
     if destination is None:
@@ -169,58 +159,9 @@ def _validate_promotion(table: Table, command: AdminCommand) -> Verdict:
     return Verdict(CsError.BAD_OPERATION, reason) if reason else _OK
 
 
-def _swap_units(table: Table, command: AdminCommand) -> tuple[int | None, int | None]:
-    """Return the units that SI_SWAP moves an instance from and to."""
-    instance, nodeid = command.target.number, command.destination
-    plan, cluster = table.plan[instance], table.cluster
-    active = next((unit for unit, role in plan.items() if role is ACTIVE), None)
-    units = cluster.groups[cluster.instances[instance].group].units
-    if nodeid:
-        return active, next((unit for unit in units if cluster.units[unit].nodeid == nodeid), None)
-    standby = next((unit for unit, role in plan.items() if role is STANDBY), None)
-    if standby is not None:
-        return active, standby
-    free = (unit for unit in units if unit not in plan and table.is_in_service(cluster.units[unit]))
-    return active, next(free, None)
-
-
 def apply_command(table: Table, command: AdminCommand, time: int) -> bool:
     """Apply a delivered command. Return False if it has become invalid since it was sent."""
     if validate(table, command).error is not CsError.OK:
         return False
-    operation, target, _ = command
-    if operation in _MAINTENANCE and (service := service_of(table, target)) is not None:
-        target = EntityRef(Entity.GROUP, service.number)
-    if operation in _STATE_CHANGES or operation in _MAINTENANCE:
-        table.admin_time = max(table.admin_time + 1, time)
-        changed = Stamps(0, {Setting(operation in _MAINTENANCE, *target): table.admin_time})
-        table.admin_stamps = table.admin_stamps.join(changed)
-    if operation in _STATE_CHANGES:
-        updates.set_admin_state(table, target, _STATE_CHANGES[operation][1])
-    elif operation is Operation.SI_SWAP:
-        source, destination = _swap_units(table, command)
-        assert source is not None
-        assert destination is not None
-        updates.swap_units(table, source, destination)
-        note_operator_move(table, table.cluster.units[destination])
-    elif operation is Operation.PROMOTE_WITH_DATA_LOSS:
-        group = table.cluster.groups[table.cluster.instances[target.number].group]
-        record = table.replica_record(group).overridden(command.destination, time)
-        table.attributes.put(record_key(group), record.text, record.version)
-        table.mark_group(group.number)
-    elif operation is Operation.SG_ADJUST:
-        for unit in units_of(table.cluster, target):
-            updates.clear_plan(table, table.cluster.units[unit].group)
-    elif operation is Operation.REPAIRED:
-        for unit in units_of(table.cluster, target):
-            table.units[unit].has_failed = False
-            table.failures.pop(unit, None)
-            updates.repair_unit(table, unit)
-        if target.entity is Entity.NODE:
-            updates.set_node_fault(table, target.number, "")
-    elif operation in _MAINTENANCE and target.entity is Entity.GROUP:
-        # `validate` has refused a command that changes nothing, so this one reverses the setting.
-        updates.set_maintained(table, table.maintained ^ {target.number})
-    elif operation in _MAINTENANCE:
-        updates.set_maintenance(table, table.maintenance ^ {target.number})
+    carry_out(table, command, time)
     return True

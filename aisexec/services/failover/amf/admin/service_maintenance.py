@@ -5,20 +5,13 @@ from __future__ import annotations
 from aisexec.config.types.cluster import Group
 from aisexec.services.failover.amf.health.targets import end_service_maintenance
 from aisexec.services.failover.amf.messages import AdminCommand
-from aisexec.services.failover.amf.names import EntityRef, units_of
+from aisexec.services.failover.amf.names import units_of
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
 from aisexec.services.failover.amf.table.state import Table
-from aisexec_ipc.layouts.amf import Entity, Operation, Presence
+from aisexec_ipc.layouts.amf import Operation, Presence
 
 _DISTURBING = (Operation.LOCK, Operation.SHUTDOWN, Operation.RESTART, Operation.SI_SWAP, Operation.SG_ADJUST)
 """The operations that may stop a unit."""
-
-
-def service_of(table: Table, target: EntityRef) -> Group | None:
-    """Return the group that `target` is, or that it is an instance of."""
-    if target.entity is Entity.INSTANCE:
-        return table.cluster.groups[table.cluster.instances[target.number].group]
-    return table.cluster.groups[target.number] if target.entity is Entity.GROUP else None
 
 
 def obstacle_to_maintenance(table: Table, group: Group) -> str:

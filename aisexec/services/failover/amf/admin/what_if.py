@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Set
-from copy import copy
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from aisexec.config.types.cluster import Group, Instance, Unit
 from aisexec.config.types.failover_time import failover_times
@@ -14,16 +13,12 @@ from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.observer import Observer
 from aisexec.services.failover.amf.health.targets import reachable
 from aisexec.services.failover.amf.health.view import View
-from aisexec.services.failover.amf.table.preferences import decide
-from aisexec.services.failover.amf.table.records import ACTIVE, NodeState, Plan
-from aisexec.services.failover.amf.table.scheduler import candidates
+from aisexec.services.failover.amf.table.forecast import plan_without
+from aisexec.services.failover.amf.table.records import ACTIVE, Plan
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.ledger.charter import Use
 from aisexec_ipc.health import Release
 from aisexec_ipc.layouts.amf import Entity, Row
-
-ROUNDS_MAX: Final = 8
-"""The maximum number of planning passes over all groups. Services that displace others need several."""
 
 
 class Move(NamedTuple):
@@ -43,7 +38,7 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
         yield from (Row(Entity.INSTANCE, one.name, one.label, "unknown", note) for one in cluster.instances)
         return
     groups = sorted(cluster.groups, key=lambda group: table.ties.order[group.number])
-    then = _plan_without(table, groups, lost if may_act else table.present)
+    then = plan_without(table, groups, lost if may_act else table.present)
     moves = list(_moves(table, groups, then))
     if not may_act:
         note = "nobody: there is no quorum"
@@ -134,21 +129,3 @@ def _actives(table: Table, plan: Plan, instance: Instance) -> list[Unit]:
         if not any(ACTIVE in plan[one].values() for one in groups[needed].instances):
             return []
     return [table.cluster.units[unit] for unit, role in plan[instance.number].items() if role is ACTIVE]
-
-
-def _plan_without(table: Table, groups: list[Group], lost: Set[int]) -> Plan:
-    """Return the plan that the scheduler would reach once the `lost` and the absent nodes are released."""
-    trial = copy(table)
-    trial.present, trial.plan = table.present.difference(lost), dict(table.plan)
-    trial.nodes = {one: node if one in trial.present else NodeState() for one, node in table.nodes.items()}
-    trial.replica_reports = {one: has for one, has in table.replica_reports.items() if one in trial.present}
-    trial.retained = None
-    for _ in range(ROUNDS_MAX):
-        earlier = dict(trial.plan)
-        for group in groups:
-            units = candidates(trial, group) if trial.present else []
-            plan = decide(trial, group, units, {one: trial.plan[one] for one in group.instances}).plan
-            trial.plan |= {one: plan.get(one, {}) for one in group.instances}
-        if trial.plan == earlier:
-            break
-    return trial.plan

@@ -14,7 +14,6 @@ from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.limits import ATTRIBUTE_BYTES_MAX
 from aisexec.services.failover.amf.messages import RestoreAttribute, Send, SetAttribute
 from aisexec.services.failover.amf.names import decode_name
-from aisexec.services.failover.amf.table import updates
 from aisexec.services.failover.amf.table.attributes import (
     ATTRIBUTES_FILE,
     Attribute,
@@ -96,13 +95,9 @@ class AttributeRequests:
         else:
             self._respond(client.id, CsError.TRY_AGAIN)
 
-    def on_delivered(self, sender: int, message: SetAttribute | RestoreAttribute, time: int) -> None:
-        """Apply a delivered write, and acknowledge it if a local client is waiting for it."""
-        key, table = AttributeKey(message.nodeid, message.name, message.persistent), self._status.table
-        if isinstance(message, RestoreAttribute):
-            updates.put_attribute(table, key, message.value, message.time, if_newer=True)
-        else:
-            updates.put_attribute(table, key, message.value, time, if_newer=False)
+    def on_delivered(self, sender: int, message: SetAttribute | RestoreAttribute) -> None:
+        """Save a write that the table has applied, and acknowledge it if a local client is waiting for it."""
+        key = AttributeKey(message.nodeid, message.name, message.persistent)
         if key.persistent:
             self._persist()
         is_own = sender == self._context.nodeid

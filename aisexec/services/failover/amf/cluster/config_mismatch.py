@@ -25,13 +25,6 @@ class ConfigMismatch:
         """Allow this node to report again that it is idle."""
         self._has_sent_idle = False
 
-    def on_agreement(self) -> None:
-        """Discard the table if this node is mismatched."""
-        table = self._status.table
-        if not self._status.participates:
-            table.reset()
-            table.retained, table.admin_time = frozenset(), 0
-
     def send_idle(self) -> None:
         """Report, once in each ring, that this mismatched node runs nothing."""
         if not self._has_sent_idle:

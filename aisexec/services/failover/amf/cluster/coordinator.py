@@ -14,14 +14,12 @@ from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.sync import TableSync
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.messages import EnterPhase, Go, ReleaseNode, ReleaseUnit, Send
-from aisexec.services.failover.amf.table import updates
-from aisexec.services.failover.amf.table.assignments import release
 from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.ledger.decision import Claim
 
 
 class Coordinator:
-    """Sends `Go` and `EnterPhase` while this node is the coordinator, and applies them on every node."""
+    """Sends `Go` and `EnterPhase` while this node is the coordinator, and reacts to them on every node."""
 
     def __init__(
         self,
@@ -65,46 +63,30 @@ class Coordinator:
         self._enter_due_phase()
 
     def on_go(self, sender: int, message: Go) -> None:
-        """Apply the coordinator's announcement of what this partition may run."""
+        """React to the coordinator's announcement of what this partition may run."""
         status, table = self._status, self._status.table
         if message.ring != status.ring_seq or sender != table.coordinator:
             return
-        table.may_assign = message.claim != Claim.NOTHING
         if table.may_assign and self._ledger.has_provider:
             self._sync.quorate_ring = self._context.newest_quorum.of(status.ring_seq)
-        if status.all_report and message.claim != Claim.EVERYTHING:
-            table.retained = table.retained or frozenset()
-        elif message.claim == Claim.OWN:
-            updates.retain_active(table)
-        elif table.retained is not None:
-            updates.lift_retention(table)
         self.restart_startup_timer()
 
-    def on_release_node(self, message: ReleaseNode, time: int) -> float | None:
-        """Free a lost node's assignments. Return the time when it was lost, if that is known."""
+    def on_release_node(self, message: ReleaseNode) -> float | None:
+        """Stop waiting for a lost node. Return the time when it was lost, if that is known."""
         table, nodeid = self._status.table, message.nodeid
         if message.ring != self._status.ring_seq or nodeid in table.present:
             return None
-        updates.release_node(table, nodeid, time, "node lost")
         self._takeover.lost.discard(nodeid)
         self.restart_startup_timer()
         return self._ledger.fences.lost_at.get(nodeid)
 
-    def on_release_unit(self, message: ReleaseUnit, time: int) -> float | None:
-        """Free the assignments of one unit of a lost node. Return the time when it was lost, if known."""
+    def on_release_unit(self, message: ReleaseUnit) -> float | None:
+        """Return the time when the released unit's node was lost, if that is known."""
         table = self._status.table
         unit = table.cluster.units[message.unit]
         if message.ring != self._status.ring_seq or unit.nodeid in table.present:
             return None
-        release(table, unit, time, "node lost")
-        table.mark_group(unit.group)
         return self._ledger.fences.lost_at.get(unit.nodeid)
-
-    def on_enter_phase(self, message: EnterPhase) -> None:
-        """Advance the cluster's startup."""
-        if message.phase in tuple(Phase):
-            updates.enter_phase(self._status.table, Phase(message.phase))
-        self.restart_startup_timer()
 
     def restart_startup_timer(self) -> None:
         """Set the timeout after which the startup advances even though nodes or units are missing."""

@@ -9,13 +9,14 @@ from __future__ import annotations
 
 from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.cluster.status import NodeStatus
-from aisexec.services.failover.amf.messages import LOW_32_BITS, AdminState, LeaseConfirmed, Send
+from aisexec.services.failover.amf.messages import AdminState, LeaseConfirmed, Send
 from aisexec.services.failover.amf.table.admin_state import (
     ADMIN_STATE_FILE,
     has_news,
     maintenance_by_file,
     pack_admin_state,
 )
+from aisexec.services.failover.amf.table.events import lease_confirmation
 from aisexec.totem.types import LOG_WARNING
 
 
@@ -47,9 +48,6 @@ class Maintenance:
         self.is_stored_as_on, self.stored_groups = maintenance_by_file(table, stored, nodeid)
         return self.is_stored_as_on
 
-    def _current_confirmation(self, nodeid: int) -> LeaseConfirmed:
-        return LeaseConfirmed(self._status.ring_seq, nodeid, self._status.table.admin_time & LOW_32_BITS)
-
     def confirm_lease(self) -> None:
         """Send `LeaseConfirmed` if the table marks this node as unleased.
 
@@ -57,18 +55,10 @@ class Maintenance:
         """
         table, nodeid = self._status.table, self._status.nodeid
         if nodeid in table.unleased & table.present and not table.is_in_maintenance(nodeid):
-            confirmation = self._current_confirmation(nodeid), table.cluster.digest
+            confirmation = lease_confirmation(table, self._status.ring_seq, nodeid), table.cluster.digest
             if confirmation != self._confirmed:
                 self._confirmed = confirmation
                 self._send(confirmation[0])
-
-    def on_lease_confirmed(self, sender: int, message: LeaseConfirmed) -> None:
-        """Mark the sender as bound by a lease again.
-
-        The message is ignored if the ring or the administrative state has changed since it was sent.
-        """
-        if message == self._current_confirmation(sender) and sender in self._status.table.nodes:
-            self._status.table.nodes[sender].unleased = False
 
     def send_newer_admin_state(self) -> None:
         """Multicast this node's state file if it has newer settings than the table.

@@ -58,7 +58,6 @@ class ReloadBarrier:
 
     def on_applied(self, nodeid: int) -> None:
         """Record that `nodeid` has the same amf.conf as this node, and has stopped all removed units."""
-        self._status.table.leftovers.discard(nodeid)
         self._awaited.discard(nodeid)
 
     def release(self, lost: Set[int], barred: Set[str]) -> bool:

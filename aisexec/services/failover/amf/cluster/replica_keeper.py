@@ -92,18 +92,9 @@ class ReplicaKeeper:
 
     def on_new_ring(self) -> None:
         """Start collecting reports again: a new member may bring a newer record."""
-        self._status.table.replica_reports.clear()
         self.on_reload()
         if not self._status.participates:
             self._certain.clear()
-
-    def on_report(self, sender: int, report: ReplicaReport) -> None:
-        """Apply a member's report."""
-        table = self._status.table
-        if report.ring == self._status.ring_seq and sender in table.present:
-            table.replica_reports[sender] = report
-            for group in self._groups:
-                table.mark_group(group.number)
 
     def on_data_loss_accepted(self, instance: int) -> None:
         """Treat the record that an operator has forced as the newest one, and write it to disk."""
@@ -264,7 +255,7 @@ class ReplicaKeeper:
         seen = is_recorded, table.data_state(group, self._status.nodeid), table.has_primary(group), primaries
         if seen != self._seen.get(group.label):
             self._seen[group.label] = seen
-            table.dirty_units.update(group.units)
+            table.mark_units(group.units)
 
     def _advance(self, group: Group) -> bool:
         """On the primary's node, send the next version of the record if one is needed.

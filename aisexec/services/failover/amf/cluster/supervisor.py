@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Set
-from typing import Final
 
 from aisexec.services.base.lease import RENEWAL
 from aisexec.services.base.programs import Clean, Resumed
@@ -31,12 +30,10 @@ from aisexec.services.failover.amf.messages import (
     Send,
 )
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.table.events import RESTARTED
 from aisexec.services.fencing.unfencing import LocalServices
 from aisexec.services.ledger.decision import Claim
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
-
-RESTARTED: Final = "node restarted"
-"""The default reason why nothing runs on a node."""
 
 
 class Supervisor:

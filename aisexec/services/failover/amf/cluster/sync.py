@@ -14,8 +14,9 @@ from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.corosync.cmap.runtime_keys import FORCE_GATHER
 from aisexec.services.failover.amf.cluster.status import NodeStatus
-from aisexec.services.failover.amf.codec import Function, pack_entry, snapshot, unpack_entries
+from aisexec.services.failover.amf.codec import Function, pack_entry, unpack_entries
 from aisexec.services.failover.amf.messages import SERVICE, SnapshotEntry
+from aisexec.services.failover.amf.table.snapshot import snapshot
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 
 MISMATCH_GRACE_TIME: Final = 1.0
@@ -31,6 +32,8 @@ class Agreement(NamedTuple):
     """True if the members arrived with different versions of the table."""
     present: frozenset[int]
     """The members that have the winner's amf.conf."""
+    mismatched: frozenset[int]
+    """The members that have another amf.conf."""
     participates: bool
     """True if this node has the winner's amf.conf."""
 
@@ -103,15 +106,16 @@ class TableSync:
         self._exchange.on_state(nodeid, message)
 
     def agree(self) -> Agreement:
-        """Choose the winning table and amf.conf, and record in the table which members have another file."""
+        """Choose the winning table and amf.conf, and log which members have another file."""
         digests = {nodeid: state.latest for nodeid, state in self._exchange.announcements.items()}
         versions = self._exchange.versions()
         candidates = self._candidates(versions, digests)
         winner = min(candidates, key=lambda version: _precedence(version, digests), default=None)
         agreed = digests[min(winner.members)] if winner is not None else self._digest
         present = frozenset(one for one in self._context.members_with(SERVICE) if digests.get(one) == agreed)
-        self._record_mismatches(digests, agreed)
-        return Agreement(winner, len(versions) > 1, present, self._digest == agreed)
+        mismatched = frozenset(nodeid for nodeid, digest in digests.items() if digest != agreed)
+        self._log_mismatches(digests, mismatched)
+        return Agreement(winner, len(versions) > 1, present, mismatched, self._digest == agreed)
 
     def _candidates(
         self, versions: Sequence[Version[SnapshotEntry]], digests: Mapping[int, int]
@@ -135,11 +139,9 @@ class TableSync:
             self.request_comparison()
         self._origin = Origin(status.ring_seq, 0) if status.participates else Origin(0, status.nodeid)
 
-    def _record_mismatches(self, digests: Mapping[int, int], agreed: int) -> None:
-        table, names = self._status.table, self._context.options.names
-        others = frozenset(nodeid for nodeid, digest in digests.items() if digest != agreed)
-        before, table.mismatched = table.mismatched, others
-        if others and others != before:
+    def _log_mismatches(self, digests: Mapping[int, int], others: frozenset[int]) -> None:
+        names = self._context.options.names
+        if others and others != self._status.table.mismatched:
             differing, agreeing = (
                 " ".join(names.get(nodeid, str(nodeid)) for nodeid in sorted(some))
                 for some in (others, digests.keys() - others)

@@ -186,11 +186,6 @@ class Takeover:
     def on_new_ring(self, lost: Set[int]) -> None:
         """Start waiting for the `lost` nodes, which no longer take part in AMF but may still run services."""
         table = self._status.table
-        if not table.all_have_ledger:
-            table.leftovers.clear()
-        if not self.ledger.has_provider:
-            # Without a quorum provider, lost nodes are released at once.
-            table.leftovers &= table.present
         self._without_ledger = (self._without_ledger | table.present) - self.ledger.members
         self.lost = {*lost, *(table.leftovers - table.present)}
         self.idle, self._releasing, self._planned_for = set(), set(), None

@@ -1,4 +1,4 @@
-"""The replicated table and the queries on it. updates.py and scheduler.py change it.
+"""The replicated table and the queries on it. Only the modules of this package change it.
 
 The central invariant: in a group that allows one active unit, a unit is assigned ACTIVE for an instance only
 while no other unit has `may_be_active` set for that instance.
@@ -6,7 +6,7 @@ while no other unit has `may_be_active` set for that instance.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -173,6 +173,20 @@ class Table:
     def mark_all_units(self) -> None:
         """Make the runner reconcile every unit."""
         self.dirty_units |= set(range(len(self.units)))
+
+    def mark_units(self, units: Iterable[int]) -> None:
+        """Make this node's runner reconcile some units."""
+        self.dirty_units.update(units)
+
+    def take_dirty_units(self) -> set[int]:
+        """Return the units that the runner has to reconcile, and forget them."""
+        units, self.dirty_units = self.dirty_units, set()
+        return units
+
+    def take_events(self) -> list[HistoryEvent]:
+        """Return the queued events, and forget them."""
+        events, self.events = self.events, []
+        return events
 
     def record(self, event: HistoryEvent) -> None:
         """Queue an event for the log and the history."""
@@ -404,6 +418,12 @@ class Table:
         """
         ready = {nodeid for nodeid, node in self.nodes.items() if node.ready}
         return ready.union(self.leftovers, *self.orphans.values())
+
+    @property
+    def lost(self) -> set[int]:
+        """The nodes that do not participate, but might still run an instance of this amf.conf."""
+        ready = {nodeid for nodeid, node in self.nodes.items() if node.ready}
+        return ready.union(*self.orphans.values()) - self.present
 
     @property
     def unreported(self) -> set[int]:

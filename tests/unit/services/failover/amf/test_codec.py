@@ -12,8 +12,6 @@ from aisexec.services.failover.amf.codec import (
     decode_stamp,
     encode,
     pack_entry,
-    restore,
-    snapshot,
     unpack_entries,
 )
 from aisexec.services.failover.amf.messages import (
@@ -63,6 +61,7 @@ from aisexec.services.failover.amf.messages import (
     UnitPresence,
 )
 from aisexec.services.failover.amf.names import EntityRef
+from aisexec.services.failover.amf.table.snapshot import restore, snapshot
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Entity, Operation, Presence
 from tests.harness.failover import described

@@ -1,0 +1,89 @@
+"""The changes that administrative commands make to the table. admin/operations.py validates them first."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from aisexec.config.types.cluster import Group
+from aisexec.services.failover.amf.messages import AdminCommand
+from aisexec.services.failover.amf.names import EntityRef, units_of
+from aisexec.services.failover.amf.table import updates
+from aisexec.services.failover.amf.table.preferences import note_operator_move
+from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
+from aisexec.services.failover.amf.table.replica_record import record_key
+from aisexec.services.failover.amf.table.stamps import Setting, Stamps
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import Admin, Entity, Operation
+
+STATE_CHANGES: Mapping[Operation, tuple[frozenset[Admin], Admin]] = {
+    Operation.UNLOCK: (frozenset({Admin.LOCKED, Admin.SHUTTING_DOWN}), Admin.UNLOCKED),
+    Operation.LOCK: (frozenset({Admin.UNLOCKED, Admin.SHUTTING_DOWN}), Admin.LOCKED),
+    Operation.LOCK_INSTANTIATION: (frozenset({Admin.LOCKED}), Admin.LOCKED_INSTANTIATION),
+    Operation.UNLOCK_INSTANTIATION: (frozenset({Admin.LOCKED_INSTANTIATION}), Admin.LOCKED),
+    Operation.SHUTDOWN: (frozenset({Admin.UNLOCKED}), Admin.SHUTTING_DOWN),
+}
+"""For each operation, the administrative states in which it is allowed and the state that it leads to."""
+
+MAINTENANCE: Final = (Operation.MAINTENANCE_ON, Operation.MAINTENANCE_OFF)
+
+
+def service_of(table: Table, target: EntityRef) -> Group | None:
+    """Return the group that `target` is, or that it is an instance of."""
+    if target.entity is Entity.INSTANCE:
+        return table.cluster.groups[table.cluster.instances[target.number].group]
+    return table.cluster.groups[target.number] if target.entity is Entity.GROUP else None
+
+
+def units_to_swap(table: Table, command: AdminCommand) -> tuple[int | None, int | None]:
+    """Return the units that SI_SWAP moves an instance from and to."""
+    instance, nodeid = command.target.number, command.destination
+    plan, cluster = table.plan[instance], table.cluster
+    active = next((unit for unit, role in plan.items() if role is ACTIVE), None)
+    units = cluster.groups[cluster.instances[instance].group].units
+    if nodeid:
+        return active, next((unit for unit in units if cluster.units[unit].nodeid == nodeid), None)
+    standby = next((unit for unit, role in plan.items() if role is STANDBY), None)
+    if standby is not None:
+        return active, standby
+    free = (unit for unit in units if unit not in plan and table.is_in_service(cluster.units[unit]))
+    return active, next(free, None)
+
+
+def carry_out(table: Table, command: AdminCommand, time: int) -> None:
+    """Apply a command that has passed validation against this table."""
+    operation, target, _ = command
+    if operation in MAINTENANCE and (service := service_of(table, target)) is not None:
+        target = EntityRef(Entity.GROUP, service.number)
+    if operation in STATE_CHANGES or operation in MAINTENANCE:
+        table.admin_time = max(table.admin_time + 1, time)
+        changed = Stamps(0, {Setting(operation in MAINTENANCE, *target): table.admin_time})
+        table.admin_stamps = table.admin_stamps.join(changed)
+    if operation in STATE_CHANGES:
+        updates.set_admin_state(table, target, STATE_CHANGES[operation][1])
+    elif operation is Operation.SI_SWAP:
+        source, destination = units_to_swap(table, command)
+        assert source is not None
+        assert destination is not None
+        updates.swap_units(table, source, destination)
+        note_operator_move(table, table.cluster.units[destination])
+    elif operation is Operation.PROMOTE_WITH_DATA_LOSS:
+        group = table.cluster.groups[table.cluster.instances[target.number].group]
+        record = table.replica_record(group).overridden(command.destination, time)
+        table.attributes.put(record_key(group), record.text, record.version)
+        table.mark_group(group.number)
+    elif operation is Operation.SG_ADJUST:
+        for unit in units_of(table.cluster, target):
+            updates.clear_plan(table, table.cluster.units[unit].group)
+    elif operation is Operation.REPAIRED:
+        for unit in units_of(table.cluster, target):
+            table.units[unit].has_failed = False
+            table.failures.pop(unit, None)
+            updates.repair_unit(table, unit)
+        if target.entity is Entity.NODE:
+            updates.set_node_fault(table, target.number, "")
+    elif operation in MAINTENANCE and target.entity is Entity.GROUP:
+        # `validate` has refused a command that changes nothing, so this one reverses the setting.
+        updates.set_maintained(table, table.maintained ^ {target.number})
+    elif operation in MAINTENANCE:
+        updates.set_maintenance(table, table.maintenance ^ {target.number})
