@@ -153,10 +153,9 @@ def active_and_standby():
 
 def hold_reports(cluster, monkeypatch):
     """Keep alpha's unit reports in flight. Return a list of them, and a function that sends one."""
-    local, held = cluster.engine("alpha").local, []
-    send = local._send
-    monkeypatch.setattr(local, "_send", held.append)
-    return held, send
+    outbox, held = cluster.engine("alpha")._outbox, []
+    monkeypatch.setattr(outbox, "submit", lambda parts, safe: held.append(parts))
+    return held, lambda parts: outbox.submit(parts, safe=True)
 
 
 @pytest.mark.parametrize("times", [1, 2])

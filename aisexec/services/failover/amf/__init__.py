@@ -31,6 +31,7 @@ Each layer imports only layers that are listed before it:
     messages                             one type for each message between nodes
     table/                               the replicated table and the placement of services
     codec                                the wire format of messages and table snapshots
+    reports                              sends this node's reports, also after a reload or a new ring
     drivers/                             how each kind of component is started, checked and stopped
     runner/                              brings this node's units to the state that the table assigns
     cluster/                             state exchange, hello, takeover, fencing, leases, maintenance, reload

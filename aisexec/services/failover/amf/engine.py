@@ -73,6 +73,7 @@ from aisexec.services.failover.amf.messages import (
     UnitReport,
 )
 from aisexec.services.failover.amf.names import describe_entity, in_words, units_of
+from aisexec.services.failover.amf.reports import Reports
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.node_fitness import NodeFitness
 from aisexec.services.failover.amf.table import events
@@ -133,8 +134,9 @@ class Amf(Service):
         self._changed_units: set[int] = set()
         self._outbox = Outbox(context, AMF_UNSENT_MAX, AMF_UNSENT_BYTES_MAX)
         self.status = status = NodeStatus(context.nodeid, Table(context.options.amf))
+        self._reports = reports = Reports(self._multicast, status.table.cluster.digest)
         self.local = local = LocalUnits(
-            context, status.table, send, self.settle, lambda: status.is_guard_ready, history
+            context, status.table, reports, self.settle, lambda: status.is_guard_ready, history
         )
         self._fitness = NodeFitness(
             local.host, local.neighbours, lambda: status.synchronised and status.participates
@@ -153,7 +155,6 @@ class Amf(Service):
         self._coordinator = Coordinator(context, status, send, sync, takeover, handshake)
         self._replicas = ReplicaKeeper(
             status,
-            send,
             local,
             ledger,
             lambda: self._attributes.save(),
@@ -162,7 +163,7 @@ class Amf(Service):
         self._attributes: AttributeRequests = AttributeRequests(context, status, send, self._replicas)
         self._tracking = Tracking(context, status)
         self._requests = Requests(context, local, self._tracking, send)
-        self._old_guards = OldGuards(status, send, local)
+        self._old_guards = OldGuards(status, local)
         self.health = Observer(
             context, status, takeover, quorum, durable, local, self._old_guards, disks, history, notices
         )
@@ -196,7 +197,7 @@ class Amf(Service):
             "assignments": sum(map(len, table.assignments)),
             "components": sum(len(runner.unit.running) for runner in self.local.runners.values()),
             "units_failed": sum(bool(unit.fault) for unit in table.units),
-            "restarts": self.local.restarts,
+            "restarts": self.local.host.restarts,
             "failovers": table.failovers,
             "switchovers": table.switchovers,
             "commands_failed": self.local.commands_failed,
@@ -231,6 +232,7 @@ class Amf(Service):
     def _settle_once(self) -> None:
         if self._awaits_ledger and not self._ledger.decision.is_deciding:
             self._begin_ring()
+        self._reports.send_due()
         self._replicas.update()
         units, self._changed_units = self._changed_units, set()
         has_new_mode = self._supervisor.settle(units)
@@ -311,8 +313,12 @@ class Amf(Service):
     # Sending.
 
     def _send(self, message: AmfMessage) -> None:
+        self._multicast(message)
+
+    def _multicast(self, message: AmfMessage) -> bytes:
         data = codec.encode(message, self.context.wall_time, self.table.cluster.digest)
         self._outbox.submit([data], safe=True)
+        return data
 
     @property
     def wants_token(self) -> bool:
@@ -331,6 +337,8 @@ class Amf(Service):
 
     def _on_message(self, function: Function, sender: int, data: bytes) -> None:
         time, digest = codec.decode_stamp(data)
+        if sender == self.context.nodeid:
+            self._reports.on_delivered(bytes(data))
         same_file, is_present = self.sync.on_delivered(sender, digest), sender in self.table.present
         if function is Function.CLEAN and not (self.status.participates and is_present):
             self._on_report_across_mismatch(sender, codec.decode(function, data))
@@ -430,7 +438,7 @@ class Amf(Service):
             case CopyReport():
                 self._supervisor.copy_reports.on_report(sender, message)
             case FitnessReport():
-                self._fitness.on_delivered(sender, message)
+                self._fitness.on_delivered(message)
             case AdminCommand():
                 self._on_admin_command(sender, message, time)
             case AdminState():
@@ -438,7 +446,7 @@ class Amf(Service):
             case SetAttribute() | RestoreAttribute():
                 self._attributes.on_delivered(sender, message)
             case NotifyAgents():
-                self.local.on_notify_agents(message)
+                self.local.on_notify_agents(sender, message)
             case AgentNotified():
                 self.local.on_agent_notified(sender, message)
 
@@ -454,7 +462,7 @@ class Amf(Service):
                 if is_own:
                     # `NodeIdle` has erased the registrations of this node's external components from the
                     # table.
-                    self.local.resend_reports()
+                    self.local.on_table_replaced()
             case NodeRunning():
                 if is_own:
                     self.local.on_claim_delivered()
@@ -514,8 +522,8 @@ class Amf(Service):
     def _reload(self, cluster: Cluster, *, is_agreed: bool = False) -> None:
         """Switch to another amf.conf, at the same position in the message order on all nodes.
 
-        Messages that are still in flight carry the old digest, so every node will drop them. Their senders
-        therefore have to send them again.
+        Messages that are still in flight carry the old digest, so every node will drop them. `Reports`
+        repeats those that are still needed.
         """
         status, supervisor, has_all_hellos = self.status, self._supervisor, self._handshake.has_all_hellos
         status.table = table = migrate(self.table, cluster, has_all_hellos=has_all_hellos or is_agreed)
@@ -528,14 +536,17 @@ class Amf(Service):
         self._attributes.fail_pending_writes()
         self.commands.pending.on_reload()
         self.local.load(table)
+        self._reports.on_reload(cluster.digest)
+        self.local.host.notifier.on_new_table(table)
         self._takeover.disks.on_reload()
         self._old_guards.on_new_table()
         self._takeover.stop_times.read()
         self._fitness.load()
         self._replicas.on_reload()
-        supervisor.on_reload()
+        supervisor.copy_reports.on_reload()
+        self._reports.send_due()
         self._outages.clear()
-        self.local.resend_reports()
+        self.local.on_table_replaced()
         if not status.participates or table.mismatched:
             self.sync.request_comparison()
         self._coordinator.restart_startup_timer()
@@ -562,6 +573,7 @@ class Amf(Service):
         # From the transitional configuration on, members may deliver different messages. The local units
         # therefore stop following the table until the next ring is synchronised.
         self.status.synchronised = self._service_lease.lease.valid = self._awaits_ledger = False
+        self._reports.on_ring_ended()
         events.on_configuration(self.table, is_losing_members=change.transitional and bool(change.left))
         if change.joined:  # hosts in the other partition may have stale ARP entries for our addresses
             self.context.machine.programs.announce()
@@ -571,10 +583,8 @@ class Amf(Service):
         self._outbox.closed = True
         self.status.ring_seq = ring_id.seq
         self._supervisor.holdings.record()
-        self._supervisor.holdings.on_new_table()
         self._coordinator.on_new_table()
         self._supervisor.readoption.on_new_ring()
-        self._supervisor.mismatch.on_new_ring()
         self._handshake.on_new_ring()
         self._takeover.disks.on_new_ring(members)
         self._old_guards.on_new_table()
@@ -595,13 +605,14 @@ class Amf(Service):
         events.on_members(table, present, mismatched, all_have_ledger=all_have_ledger)
         if merged and winner is not None:
             self._merge(winner)
-        self._fitness.forget_reports()
+        self._fitness.forget_rechecks()
         self.sync.finish()
         may_be_stale = self.sync.quorate_ring and table.cluster.units and (merged or not table.may_assign)
         awaited = table.present | table.mismatched if may_be_stale else set()
         self._handshake.start(awaited)
         events.on_new_ring(table, all_report=status.all_report)
-        self.local.host.notifier.on_membership(table.present)
+        # Release 1.6.0 would run a repeated notification twice.
+        self.local.host.notifier.on_new_table(table, repeats=merged and not self.context.previous_release)
         self._replicas.on_new_ring()
         if not status.participates:
             events.on_mismatch(table)
@@ -627,7 +638,7 @@ class Amf(Service):
         if status.participates:
             self._maintenance.send_newer_admin_state()
         events.on_merge(self.table)
-        self.local.resend_reports()
+        self.local.on_table_replaced()
 
     def on_synchronised(self) -> None:
         self._awaits_ledger = True
@@ -636,7 +647,8 @@ class Amf(Service):
     def _begin_ring(self) -> None:
         """Send the hello and the queued messages, now that the ledger knows whether the ring has a term."""
         self._awaits_ledger, self.status.synchronised, self._outbox.closed = False, True, False
-        # The fitness reports must precede the hello, because the hello lets the coordinator assign work.
+        # The reports must precede the hello, because the hello lets the coordinator assign work.
+        self._reports.on_new_ring()
         self._fitness.report_all()
         self._supervisor.update_lease()
         if self.table.cluster.units:

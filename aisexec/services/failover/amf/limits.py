@@ -63,3 +63,6 @@ PROBES_AT_ONCE_MAX: Final = 8
 
 STOP_RETRY_INTERVAL: Final = 5.0
 """Seconds between attempts to stop a component that has failed to stop."""
+
+NOTIFICATIONS_REMEMBERED_MAX: Final = 4096
+"""The most agent notifications that a node remembers in order to run each once. It forgets the oldest."""

@@ -244,7 +244,7 @@ class ComponentPresence(NamedTuple):
     component: int
     registered: bool
     serial: int = 0
-    """Lets the sender recognise its latest report. The table ignores it."""
+    """Lets a sender with release 1.6.0 recognise its latest report. The table ignores it."""
 
 
 class UnitFailed(NamedTuple):
@@ -426,9 +426,10 @@ class NotifyAgents(NamedTuple):
 
 
 class AgentNotified(NamedTuple):
-    """The sender has run its agent's notify action for a `NotifyAgents` message from `unit`."""
+    """The sender has run its agent's notify action for a `NotifyAgents` message."""
 
     unit: int
+    """Any unit of the node that sent the notification. It serves only to name that node."""
     request: int
 
 
@@ -481,5 +482,3 @@ class SnapshotEntry(NamedTuple):
     number: int = 0
     since: int = 0
     text: str = ""
-
-

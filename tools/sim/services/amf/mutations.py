@@ -48,7 +48,7 @@ from aisexec.services.fencing.unfencing import Unfencing
 from aisexec.services.history.engine import History
 from aisexec.services.ledger.decision import Claim
 from aisexec.services.ledger.fences import Fences
-from aisexec_ipc.layouts.amf import HaState
+from aisexec_ipc.layouts.amf import HaState, Presence
 from aisexec_tools.sim.plans.ledger_faults import keeps_nothing, no_lease, trusts_the_table
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
 
@@ -109,7 +109,17 @@ def _amf_stopped_when_told() -> Patches:
 
 @mutation("amf-standby-forgotten", "a unit reports only once that it is running", "failover repairs")
 def _amf_standby_forgotten() -> Patches:
-    return [(UnitReporter, "on_presence_delivered", lambda self, presence: None)]
+    send, known = UnitReporter.send_presence, UnitReporter._known_presence
+    sent: dict[UnitReporter, Presence] = {}
+
+    def remembering(self: UnitReporter, presence: Presence, note: str = "") -> None:
+        sent[self] = presence
+        send(self, presence, note)
+
+    return [
+        (UnitReporter, "send_presence", remembering),
+        (UnitReporter, "_known_presence", lambda self: sent.get(self) or known(self)),
+    ]
 
 
 @mutation("amf-waits-for-the-dead", "a unit keeps waiting for a dead component's answer", "failover repairs")

@@ -9,27 +9,21 @@ from __future__ import annotations
 
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
-from aisexec.services.failover.amf.messages import MismatchIdle, Send
+from aisexec.services.failover.amf.messages import MismatchIdle
+from aisexec.services.failover.amf.reports import Reports
 
 
 class ConfigMismatch:
     """Handles a configuration mismatch, on the mismatched node as well as on the others."""
 
-    def __init__(self, status: NodeStatus, send: Send, takeover: Takeover) -> None:
+    def __init__(self, status: NodeStatus, reports: Reports, takeover: Takeover) -> None:
         self._status = status
-        self._send = send
+        self._reports = reports
         self._takeover = takeover
-        self._has_sent_idle = False
-
-    def on_new_ring(self) -> None:
-        """Allow this node to report again that it is idle."""
-        self._has_sent_idle = False
 
     def send_idle(self) -> None:
-        """Report, once in each ring, that this mismatched node runs nothing."""
-        if not self._has_sent_idle:
-            self._has_sent_idle = True
-            self._send(MismatchIdle(self._status.ring_seq))
+        """Report that this mismatched node runs nothing."""
+        self._reports.send(MismatchIdle, MismatchIdle(self._status.ring_seq))
 
     def on_idle(self, nodeid: int, message: MismatchIdle) -> bool:
         """Release the services of a mismatched node. Return False if the message is outdated."""

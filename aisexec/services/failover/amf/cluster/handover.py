@@ -13,7 +13,7 @@ from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX
-from aisexec.services.failover.amf.messages import NodeStopping, Send
+from aisexec.services.failover.amf.messages import NodeStopping
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.table.records import Phase
 
@@ -24,11 +24,9 @@ class Handover:
     Calls `on_overdue` after HANDOVER_WAIT_MAX, so that the supervisor calls `update` again.
     """
 
-    def __init__(
-        self, status: NodeStatus, send: Send, local: LocalUnits, on_overdue: Callable[[], None]
-    ) -> None:
+    def __init__(self, status: NodeStatus, local: LocalUnits, on_overdue: Callable[[], None]) -> None:
         self._status = status
-        self._send = send
+        self._reports = local.reports
         self._local = local
         self._on_overdue = on_overdue
         self._deadline: Alarm | None = None
@@ -54,22 +52,32 @@ class Handover:
             return
         if status.all_report and host.mode is Mode.RUN and self._local.is_busy and self._can_proceed:
             self._deadline = host.context.call_later(HANDOVER_WAIT_MAX, self._on_overdue)
-            self._send(NodeStopping(status.ring_seq))
+            self._reports.state(NodeStopping, self._report)
 
-    def update(self, mode: Mode) -> None:
-        """End the handover if it is complete or stuck.
+    def _report(self) -> NodeStopping | None:
+        return NodeStopping(self._status.ring_seq) if self.is_running else None
 
-        `mode` is the mode that would apply without the shutdown.
+    def update(self, mode: Mode, *, has_term: bool) -> Mode:
+        """End the handover if it is complete or stuck, and return the mode of a node that is shutting down.
+
+        `mode` is the mode that would apply without the shutdown. The handover outlasts the HOLD of a reload
+        or a new ring, unless that ring may not run services.
         """
         if self._deadline is None:
-            return
+            return Mode.STOP
+        status = self._status
         units = [unit for unit in self._local.neighbours.units.values() if unit.config.nodeid]
-        is_overdue = not self._deadline.pending and any(unit.is_assigned_active for unit in units)
+        is_waiting = mode is Mode.HOLD or any(unit.is_assigned_active or unit.is_held_back for unit in units)
+        is_overdue = is_waiting and not self._deadline.pending
         is_complete = not any(unit.assignments for unit in units)
-        if is_complete or is_overdue or mode is not Mode.RUN or not self._can_proceed:
-            self.end()
+        is_cut_off = status.synchronised and not (has_term and status.all_report)
+        if is_complete or is_overdue or is_cut_off or mode is Mode.STOP or not self._can_proceed:
+            self._end()
+            return Mode.STOP
+        # Until the table shows the shutdown, the scheduler may assign work that this node must not start.
+        return mode if status.nodeid in status.table.stopping else Mode.HOLD
 
-    def end(self) -> None:
+    def _end(self) -> None:
         """End the handover permanently, so that the node stops its remaining services itself (mode STOP).
 
         Resuming the handover would make the units follow their assignments again, and so restart those that
@@ -87,6 +95,7 @@ class Handover:
 
     @property
     def _can_proceed(self) -> bool:
-        table, neighbours = self._status.table, self._local.neighbours
-        is_frozen = table.is_in_maintenance(self._status.nodeid) or bool(neighbours.new or neighbours.barred)
+        table, units = self._status.table, self._local.neighbours.units.values()
+        is_held_back = any(unit.is_held_back and unit.is_busy for unit in units)
+        is_frozen = is_held_back or table.is_in_maintenance(self._status.nodeid)
         return table.phase is Phase.WORKING and not is_frozen

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from aisexec.services.failover.amf.cluster.status import NodeStatus
-from aisexec.services.failover.amf.messages import Keep, Send
+from aisexec.services.failover.amf.messages import Keep
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.table.state import is_adoptable
 
@@ -18,9 +18,9 @@ from aisexec.services.failover.amf.table.state import is_adoptable
 class Holdings:
     """Tracks and reports the instances that are active on this node, or were assigned to it during a term."""
 
-    def __init__(self, status: NodeStatus, send: Send, local: LocalUnits) -> None:
+    def __init__(self, status: NodeStatus, local: LocalUnits) -> None:
         self._status = status
-        self._send = send
+        self._reports = local.reports
         self._local = local
         self._assigned: set[str] = set()
         """The names of the instances that were assigned to this node during a term.
@@ -28,7 +28,6 @@ class Holdings:
         Invariant: no other partition can have taken these instances over, because none has seen this node
         give them up, and this node's lease has not expired since they were assigned.
         """
-        self._reported: set[int] = set()
 
     def record(self) -> None:
         """Remember the instances that are assigned active to this node and that this partition may run.
@@ -50,10 +49,6 @@ class Holdings:
         """Give up all assignments, because other nodes may have taken them over."""
         self._assigned = set()
 
-    def on_new_table(self) -> None:
-        """Allow the report to be repeated, in a new ring or after a reload."""
-        self._reported = set()
-
     def report(self, *, is_void: bool) -> None:
         """Send `Keep` for the held instances that have not been reported in this ring.
 
@@ -65,9 +60,10 @@ class Holdings:
         status, table = self._status, self._status.table
         assigned = (one.number for one in table.cluster.instances if one.name in self._assigned)
         active = () if is_void else self._active()
-        if missing := {*assigned, *active} - self._reported - (table.retained or set()):
-            self._reported |= missing
-            self._send(Keep(status.ring_seq, tuple(sorted(missing))))
+        missing = {*assigned, *active} - (table.retained or set())
+        sent = self._reports.sent(self)
+        if missing.difference(sent.instances if isinstance(sent, Keep) else ()):
+            self._reports.send(self, Keep(status.ring_seq, tuple(sorted(missing))))
 
     def _active(self) -> Iterator[int]:
         """Yield the instances that are active here under the guard's lease.

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.cluster.status import NodeStatus
-from aisexec.services.failover.amf.messages import AdminState, LeaseConfirmed, Send
+from aisexec.services.failover.amf.messages import AdminState, LeaseConfirmed
+from aisexec.services.failover.amf.reports import Reports
 from aisexec.services.failover.amf.table.admin_state import (
     ADMIN_STATE_FILE,
     has_news,
@@ -23,12 +24,10 @@ from aisexec.totem.types import LOG_WARNING
 class Maintenance:
     """Confirms this node's lease after maintenance, and keeps its administrative state file up to date."""
 
-    def __init__(self, context: Context, status: NodeStatus, send: Send) -> None:
+    def __init__(self, context: Context, status: NodeStatus, reports: Reports) -> None:
         self._context = context
         self._status = status
-        self._send = send
-        self._confirmed: tuple[LeaseConfirmed, int] | None = None
-        """The latest confirmation that this node has sent, and its configuration digest at that time."""
+        self._reports = reports
         self._persisted: object = None
         self.is_stored_as_on = False
         """True if the state file says that this node is in maintenance.
@@ -55,10 +54,7 @@ class Maintenance:
         """
         table, nodeid = self._status.table, self._status.nodeid
         if nodeid in table.unleased & table.present and not table.is_in_maintenance(nodeid):
-            confirmation = lease_confirmation(table, self._status.ring_seq, nodeid), table.cluster.digest
-            if confirmation != self._confirmed:
-                self._confirmed = confirmation
-                self._send(confirmation[0])
+            self._reports.send(LeaseConfirmed, lease_confirmation(table, self._status.ring_seq, nodeid))
 
     def send_newer_admin_state(self) -> None:
         """Multicast this node's state file if it has newer settings than the table.
@@ -67,7 +63,7 @@ class Maintenance:
         """
         content = self._context.machine.load(ADMIN_STATE_FILE)
         if has_news(self._status.table, content):
-            self._send(AdminState(content))
+            self._reports.post(AdminState, lambda: AdminState(content))
 
     @property
     def _version(self) -> object:

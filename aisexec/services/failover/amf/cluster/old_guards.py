@@ -11,7 +11,7 @@ from typing import Final
 
 from aisexec.config.types.cluster import Kind
 from aisexec.services.failover.amf.cluster.status import NodeStatus
-from aisexec.services.failover.amf.messages import OldGuardMounts, Send
+from aisexec.services.failover.amf.messages import OldGuardMounts
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 
 FIRST_SAFE_RELEASE: Final = (1, 6)
@@ -25,11 +25,10 @@ def _is_old(release: str) -> bool:
 class OldGuards:
     """Reports this node's mounts while its guard is old, and collects the members' reports for the status."""
 
-    def __init__(self, status: NodeStatus, send: Send, local: LocalUnits) -> None:
+    def __init__(self, status: NodeStatus, local: LocalUnits) -> None:
         self._status = status
-        self._send = send
+        self._reports = local.reports
         self._local = local
-        self._sent: tuple[int, ...] = ()
         self._groups: dict[int, tuple[int, ...]] = {}
         """The groups in each member's latest report."""
 
@@ -46,9 +45,8 @@ class OldGuards:
                 for unit in self._local.neighbours.units.values()
                 if any(one.kind is Kind.MOUNT and one.name in unit.running for one in unit.components)
             )
-        if groups != self._sent and status.synchronised and status.participates:
-            self._sent = groups
-            self._send(OldGuardMounts(status.ring_seq, groups))
+        if (groups or self._reports.sent(OldGuardMounts)) and status.synchronised and status.participates:
+            self._reports.send(OldGuardMounts, OldGuardMounts(status.ring_seq, groups))
 
     def on_report(self, sender: int, message: OldGuardMounts) -> None:
         """Record a member's report, unless it was sent for an earlier ring."""
@@ -57,4 +55,4 @@ class OldGuards:
 
     def on_new_table(self) -> None:
         """Forget all reports, in a new ring or after a reload. The members repeat them."""
-        self._sent, self._groups = (), {}
+        self._groups = {}

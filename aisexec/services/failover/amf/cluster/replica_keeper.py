@@ -15,7 +15,7 @@ from aisexec.services.base.timers import Alarm
 from aisexec.services.durable.voters import current_voters, voters
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.drivers.environment import Mode
-from aisexec.services.failover.amf.messages import RecordStatus, ReplicaReport, RestoreAttribute, Send
+from aisexec.services.failover.amf.messages import RecordStatus, ReplicaReport, RestoreAttribute
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.table.attributes import ATTRIBUTES_FILE, unpack_attributes
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
@@ -41,7 +41,6 @@ class ReplicaKeeper:
     def __init__(
         self,
         status: NodeStatus,
-        send: Send,
         local: LocalUnits,
         ledger: Ledger,
         save: Callable[[], None],
@@ -49,7 +48,7 @@ class ReplicaKeeper:
     ) -> None:
         self._context = context = local.host.context
         self._status = status
-        self._send = send
+        self._reports = local.reports
         self._local = local
         self._ledger = ledger
         self._save = save
@@ -71,23 +70,16 @@ class ReplicaKeeper:
         """The version of each service's record on this node's disk."""
         self._committed: dict[str, ReplicaRecord] = {}
         """For each service, the latest record that has passed `_is_committed`."""
-        self._proposed: dict[str, int] = {}
-        """The version that this node has sent last for each service."""
         self._seen: dict[str, object] = {}
-        self._report: ReplicaReport | None = None
         self._timer: Alarm | None = None
         self._start_timer: Alarm | None = None
         self._interval = POLL_INTERVAL_MIN
         self.on_reload()
 
     def on_reload(self) -> None:
-        """Forget which report and record changes this node has sent, so that `update` sends them again.
-
-        Any that are still in flight carry the digest from before the reload, so all nodes will drop them.
-        """
+        """Find the services that have one primary, and have `update` decide anew which to promote."""
         cluster = self._status.table.cluster
         self._groups = [group for group in cluster.groups if has_one_primary(cluster, group)]
-        self._report, self._proposed = None, {}
         self._local.host.recorded_primaries.clear()
 
     def on_new_ring(self) -> None:
@@ -169,9 +161,7 @@ class ReplicaKeeper:
             stored = self._on_disk.get(group.label, 0)
             records.append(RecordStatus(group.number, stored, is_certain, name in self._remembered))
         report = ReplicaReport(self._status.ring_seq, term.time if term else 0, tuple(records))
-        if report != self._report:
-            self._report = report
-            self._send(report)
+        self._reports.send(ReplicaReport, report)
 
     def _is_certain(self, group: Group, term: int) -> bool:
         """Return True if no absent node can have a newer record of this group than the members have."""
@@ -245,7 +235,8 @@ class ReplicaKeeper:
     # Changing the record.
 
     def _is_proposing(self, group: Group) -> bool:
-        return self._proposed.get(group.label, 0) > self._status.table.replica_record(group).version
+        sent, record = self._reports.sent(record_key(group)), self._status.table.replica_record(group)
+        return isinstance(sent, RestoreAttribute) and sent.time > record.version
 
     def _update_group(self, group: Group) -> None:
         table, host = self._status.table, self._local.host
@@ -284,8 +275,8 @@ class ReplicaKeeper:
             return False
         advanced = record.advanced(here, _followers(table, group))
         if advanced != record:
-            self._proposed[group.label] = advanced.version
-            self._send(RestoreAttribute(*record_key(group), advanced.text, advanced.version))
+            key = record_key(group)
+            self._reports.send(key, RestoreAttribute(*key, advanced.text, advanced.version))
         return advanced == record
 
     def _withdraw_records(self) -> None:
@@ -299,8 +290,8 @@ class ReplicaKeeper:
                 self._certain[group.label] = self._ledger.decision.lineage
             key = record_key(group)
             if table.attributes.value(key) is not None and not self._is_proposing(group):
-                self._proposed[group.label] = version = table.replica_record(group).version + 1
-                self._send(RestoreAttribute(*key, None, version))
+                version = table.replica_record(group).version + 1
+                self._reports.send(key, RestoreAttribute(*key, None, version))
 
 
 def _followers(table: Table, group: Group) -> set[int]:

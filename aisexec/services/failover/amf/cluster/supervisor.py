@@ -55,17 +55,17 @@ class Supervisor:
     ) -> None:
         self._context = context = local.host.context
         self._status = status
-        self._send = send
+        self._reports = reports = local.reports
         self._local = local
         self._sync = sync
         self._takeover = takeover
         self._handshake = handshake
         self._on_change = on_change
         self._are_all_units_due = False
-        self.holdings = Holdings(status, send, local)
-        self._handover = Handover(status, send, local, self.recheck)
-        self.maintenance = Maintenance(context, status, send)
-        self.mismatch = ConfigMismatch(status, send, takeover)
+        self.holdings = Holdings(status, local)
+        self._handover = Handover(status, local, self.recheck)
+        self.maintenance = Maintenance(context, status, reports)
+        self.mismatch = ConfigMismatch(status, reports, takeover)
         self.barrier = ReloadBarrier(status, send, local, self.recheck)
         self.copy_reports = CopyReports(status, send, local)
         self.readoption = Readoption(context, status, local, self._on_readoption_refused)
@@ -76,14 +76,11 @@ class Supervisor:
         """True if this node's assignments are invalid, so it must stop its units and report that it is idle.
         """
         self._idle_reason = RESTARTED
-        self._report_in_ring: int | None = None
-        """The ring in which this node has sent a report that has not been delivered yet."""
         self._left_in_ring: int | None = None
         """The ring in which this node's `NodeLeaving` was delivered.
 
         The message must be repeated in a new ring.
         """
-        self._has_announced_restart = False
         self._lease_expired_at = float("-inf")
         self._report_delay: Alarm | None = None
         self._unfencing = takeover.ledger.fences.unfencing
@@ -112,9 +109,8 @@ class Supervisor:
         else:
             host.mode = Mode.HOLD
         host.is_back_late &= host.mode is not Mode.RUN
-        self._handover.update(host.mode)
-        if status.is_leaving and not self._handover.is_running:
-            host.mode = Mode.STOP
+        if status.is_leaving:
+            host.mode = self._handover.update(host.mode, has_term=self._takeover.claim is not Claim.NOTHING)
         is_barred = self._unfencing.is_pending or self.maintenance.is_stored_as_on
         host.is_supervising = host.mode is Mode.HOLD and not is_barred
         host.stored_maintenance = self.maintenance.stored_groups
@@ -271,10 +267,8 @@ class Supervisor:
         """Send the reports that must precede this node's hello, if they are due, and then the hello."""
         self._report_holdings()
         self.copy_reports.send_if_due(at_once=True)
-        self._send(self._handshake.make_hello(unsure=self._is_unsure, busy=self._local.is_busy))
-        if self._has_announced_restart:
-            # A new member has missed the announcement, and release 1.6.0 forgets it in each new ring.
-            self._send(DaemonRestarting())
+        hello = self._handshake.make_hello(unsure=self._is_unsure, busy=self._local.is_busy)
+        self._reports.send(Hello, hello, again=True)
 
     def on_hello(self, nodeid: int, hello: Hello) -> None:
         """Record a member's hello. Re-adoption waits for all hellos before it sends `NodeRunning`."""
@@ -285,7 +279,7 @@ class Supervisor:
 
     @property
     def _is_reporting(self) -> bool:
-        return self._report_in_ring == self._status.ring_seq
+        return self._reports.in_flight(self) is not None
 
     def _report_if_due(self) -> None:
         """Report what runs on this node, if the table is out of date and the guard has said what runs."""
@@ -297,8 +291,7 @@ class Supervisor:
             if local.runs_nothing:
                 self.mismatch.send_idle()
                 if status.is_leaving and not self._is_reporting and self._left_in_ring != status.ring_seq:
-                    self._report_in_ring = status.ring_seq
-                    self._send(NodeLeaving(status.ring_seq, self._idle_reason))
+                    self._reports.send(self, NodeLeaving(status.ring_seq, self._idle_reason))
             return
         has_to_leave = status.is_leaving and not self._handover.is_running
         is_due = self._must_report_idle or has_to_leave or (status.has_units and not status.is_ready)
@@ -328,15 +321,13 @@ class Supervisor:
             self._report(NodeRunning(self._status.ring_seq, tuple(units)))
 
     def _report(self, message: NodeIdle | NodeLeaving | NodeRunning) -> None:
-        self._report_in_ring = message.ring
         # The report can make this node eligible for work. Its state file may hold administrative settings
         # that the table lacks, such as an operator's lock on a unit, so those must reach the table first.
         self.maintenance.send_newer_admin_state()
-        self._send(message)
+        self._reports.send(self, message, again=True)
 
     def on_report_delivered(self, message: NodeIdle | NodeLeaving | NodeRunning) -> None:
         """Note that this node's own report has been delivered."""
-        self._report_in_ring = None
         if isinstance(message, NodeRunning):
             self.readoption.on_claim_delivered()
             return
@@ -344,16 +335,6 @@ class Supervisor:
         if isinstance(message, NodeLeaving):
             self._left_in_ring = message.ring
             self._status.advance(LifecycleEvent.LEAVE_DELIVERED)
-
-    def on_reload(self) -> None:
-        """Allow this node's reports to be sent again.
-
-        Those in flight carry the digest of the old amf.conf, so all nodes will drop them.
-        """
-        self._report_in_ring = None
-        self.holdings.on_new_table()
-        self.copy_reports.on_reload()
-        self._handover.end()
 
     def on_table_adopted(self) -> None:
         """Start re-adopting the local services, because the table received in a merge might not show them."""
@@ -405,8 +386,7 @@ class Supervisor:
         if not self._local.runs_nothing and self._may_leave_services_running():
             self._context.log(LOG_NOTICE, "Leaving services running while the daemon restarts")
             self._context.machine.programs.leave_running()
-            self._send(DaemonRestarting())
-            self._has_announced_restart = True
+            self._reports.state(DaemonRestarting, DaemonRestarting)
             return True
         # With a quorum provider, even an idle node must send `NodeLeaving`. Otherwise the other nodes would
         # treat it as lost: they would wait for it and fence it.

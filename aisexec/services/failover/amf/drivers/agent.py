@@ -14,6 +14,7 @@ from aisexec.services.failover.amf.drivers.environment import Mode, UnitEnvironm
 from aisexec.services.failover.amf.drivers.ocf import Action
 from aisexec.services.failover.amf.drivers.process import NO_OPERATION, ProcessDriver
 from aisexec.services.failover.amf.messages import NotifyAgents
+from aisexec.services.failover.amf.reports import Current
 from aisexec.services.failover.amf.table.records import ACTIVE
 
 NOTIFY_DELIVERY_TIME: Final = 1.0
@@ -80,11 +81,11 @@ class AgentDriver(ProcessDriver):
             yield from self.take_over(component)
         if problem := (yield from self._prepare(component)):
             return problem
-        yield from self._notify_before(component, "start")
+        is_announced = yield from self._notify_before(component, "start")
         started = yield from self._act(component, Action("start", times.instantiate), keeps=True)
         if started.status:
             return self._describe(started, "start", times.instantiate, "start")
-        self._notify_after(component, "start")
+        self._notify_after(component, "start", is_announced=is_announced)
         problem = yield from self.check_now(component)
         for _ in range(component.check_options.rise - 1):
             if not problem:
@@ -118,9 +119,9 @@ class AgentDriver(ProcessDriver):
         """Have the guard run the agent's stop action, which it recorded when the resource was started."""
         self._unwatch(component)
         times = self.effective(component).times
-        yield from self._notify_before(component, "stop")
+        is_announced = yield from self._notify_before(component, "stop")
         if not (problem := (yield from self._stop_by_guard(component, times))):
-            self._notify_after(component, "stop")
+            self._notify_after(component, "stop", is_announced=is_announced)
         return problem
 
     def readopt(self, component: Component) -> Steps:
@@ -141,11 +142,11 @@ class AgentDriver(ProcessDriver):
         """
         timeout = self._timeout(component, operation, ocf.START_TIMEOUT)
         self.promoted = component.name
-        yield from self._notify_before(component, operation)
+        is_announced = yield from self._notify_before(component, operation)
         result = yield from self._act(component, Action(operation, timeout), keeps=True)
         if result.status:
             return self._describe(result, operation, timeout, "timeouts")
-        self._notify_after(component, operation)
+        self._notify_after(component, operation, is_announced=is_announced)
         if operation == "promote":
             return ""
         self.promoted = ""
@@ -272,14 +273,29 @@ class AgentDriver(ProcessDriver):
         return is_notified and self._env.host.mode is Mode.RUN
 
     def _notify_before(self, component: Component, operation: str) -> Steps:
-        """Announce an operation to the agents of all replicas, and wait for them or for the timeout."""
-        if self._should_notify(component):
-            unit, host, number = self._env.unit, self._env.host, self._env.waiter.expect()
-            host.dispatcher.set_timeout(number, self._notify_timeout(component) + NOTIFY_DELIVERY_TIME)
-            host.notifier.expect(number, host.table, unit)
-            host.send(NotifyAgents(unit.number, operation, after=False, request=number))
-            yield
+        """Announce an operation to the agents of all replicas, and wait for them or for the timeout.
 
-    def _notify_after(self, component: Component, operation: str) -> None:
-        if self._should_notify(component):
-            self._env.host.send(NotifyAgents(self._env.unit.number, operation, after=True, request=0))
+        Return True if the operation has been announced.
+        """
+        if not self._should_notify(component):
+            return False
+        host, number = self._env.host, self._env.waiter.expect()
+        host.dispatcher.set_timeout(number, self._notify_timeout(component) + NOTIFY_DELIVERY_TIME)
+        host.notifier.announce(number, self._group.units, self._notification(operation, number))
+        try:
+            yield
+        finally:
+            host.notifier.end_request(number)
+        return True
+
+    def _notify_after(self, component: Component, operation: str, *, is_announced: bool) -> None:
+        # An announced operation may end during the HOLD of a reload or a new ring.
+        host = self._env.host
+        if self._should_notify(component) or (is_announced and host.mode is Mode.HOLD):
+            host.reports.post(NotifyAgents, self._notification(operation, 0))
+
+    def _notification(self, operation: str, request: int) -> Current:
+        env, after = self._env, not request
+        return lambda: (
+            None if env.host.is_detached else NotifyAgents(env.unit.number, operation, after, request)
+        )

@@ -13,7 +13,7 @@ from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.drivers.agent_notifier import AgentNotifier
 from aisexec.services.failover.amf.drivers.dispatcher import Dispatcher, Steps, Waiter
 from aisexec.services.failover.amf.drivers.registry import Registry
-from aisexec.services.failover.amf.messages import Send
+from aisexec.services.failover.amf.reports import Reports
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import AmfNotice
 
@@ -38,11 +38,15 @@ class Host:
 
     context: Context
     table: Table
-    send: Send
     programs: Programs
     dispatcher: Dispatcher
     registry: Registry
+    reports: Reports
     notifier: AgentNotifier
+    is_detached: bool = False
+    """True in the copy that removed units keep. Their numbers are outdated, so they send no reports."""
+    restarts: int = 0
+    """The number of times that a unit has been restarted in place."""
     mode: Mode = Mode.STOP
     is_supervising: bool = False
     """True if the mode is HOLD, but units may still check their running components and restart failed ones.

@@ -18,16 +18,13 @@ from aisexec.services.failover.amf.drivers.registry import Registry
 from aisexec.services.failover.amf.drivers.serial_actions import SerialActions
 from aisexec.services.failover.amf.messages import (
     AgentNotified,
-    AmfMessage,
     ErrorReported,
     NotifyAgents,
     OrphansStopped,
     RunningUnit,
-    Send,
-    UnitFailed,
-    UnitPresence,
     UnitReport,
 )
+from aisexec.services.failover.amf.reports import Reports
 from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
 from aisexec.services.failover.amf.runner.copies import Copies
 from aisexec.services.failover.amf.runner.orphans import Orphans
@@ -44,7 +41,6 @@ from aisexec.services.failover.amf.table.renaming import (
 )
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.history.engine import History
-from aisexec_ipc.layouts.amf import Presence
 
 
 class Located(NamedTuple):
@@ -64,20 +60,20 @@ class LocalUnits:
         self,
         context: Context,
         table: Table,
-        send: Send,
+        reports: Reports,
         on_changed: Callable[[], None],
         is_guard_ready: Callable[[], bool],
         history: History,
     ) -> None:
         self._is_guard_ready = is_guard_ready
         self._nodeid = context.nodeid
-        self._send = send
+        self.reports = reports
         self._on_changed = on_changed
         dispatcher = Dispatcher(context, self._on_progress)
         self._recorder = ActionRecorder(context, history, self._find)
         self._actions = SerialActions(self._recorder, dispatcher.dispatch)
-        programs, notifier = self._actions, AgentNotifier(dispatcher)
-        self.host = Host(context, table, self._on_report, programs, dispatcher, Registry(context), notifier)
+        notifier = AgentNotifier(dispatcher, reports, table)
+        self.host = Host(context, table, self._actions, dispatcher, Registry(context), reports, notifier)
         self._prober = Prober(self.host)
         self.strays = Strays(self.host, self._prober, self._on_strays_changed)
         self.neighbours = Neighbours(self.strays)
@@ -88,11 +84,8 @@ class LocalUnits:
         self._removed: list[UnitRunner] = []
         """The units that a reload has removed and that have not stopped yet."""
         self._orphans = Orphans(self.host, self.neighbours.unstoppable)
-        self._reported_stopped: set[int] = set()
-        """The instances for which `OrphansStopped` has been sent."""
         self._owes_failures = False
         """True if a `UnitFailed` message is deferred, because part of the unit might still be running."""
-        self.restarts = 0
         self.commands_failed = 0
         self.load(table)
         self.neighbours.new.clear()
@@ -102,13 +95,13 @@ class LocalUnits:
         """Switch to the table of a new amf.conf. Units in both files keep running; removed units stop."""
         cluster, host = table.cluster, self.host
         allowed = next((node.failovers for node in cluster.nodes if node.nodeid == self._nodeid), None)
-        self._failovers = None if allowed is None else Budget(allowed)
+        self.neighbours.failovers = None if allowed is None else Budget(allowed)
         numbers = match_units(host.table.cluster.units, cluster.units, by_nodeid=table.all_have_ledger)
         before = {numbers.get(number, ~number): runner for number, runner in self.runners.items()}
         held_back = set(self.neighbours.new)
         # Removed units get a copy of the host that keeps the old table, because their unit numbers are valid
-        # only in that table. The copy discards their reports.
-        detached = replace(host, mode=Mode.STOP, send=lambda message: None)
+        # only in that table.
+        detached = replace(host, mode=Mode.STOP, is_detached=True)
         host.table, self.runners, self.neighbours.units = table, {}, {}
         self.components = {one.name: Located(unit, one) for unit in cluster.units for one in unit.components}
         for unit in cluster.units:
@@ -117,7 +110,7 @@ class LocalUnits:
             runner = before.pop(unit.number, None)
             if runner is None:
                 self.neighbours.new.add(unit.name)
-                runner = UnitRunner(unit, host, self.neighbours, self._on_availability)
+                runner = UnitRunner(unit, host, self.neighbours, self._defers_failure, self._on_availability)
             else:
                 old = runner.unit.config
                 if old.name in held_back:
@@ -129,10 +122,11 @@ class LocalUnits:
         removed = [runner.unit for runner in before.values()]
         for one in removed:
             one.env.host, one.removed_with = detached, removed
+        for runner in before.values():
+            runner.on_removed()
         self._removed += before.values()
         self.strays.on_reload({name: one.component for name, one in self.components.items()})
         self.copies.load()
-        self._reported_stopped.clear()
 
     def _configure(self, runner: UnitRunner, unit: Unit, names: Iterable[str], running: Steps) -> None:
         """Give a runner its unit's new configuration. `names` are the component names that the guard knows.
@@ -302,11 +296,10 @@ class LocalUnits:
         for runner in self.runners.values():
             runner.report_trouble()
 
-    def resend_reports(self) -> None:
-        """Repeat the reports that other nodes may have missed in a merge or reload."""
-        self._reported_stopped.clear()
+    def on_table_replaced(self) -> None:
+        """Have the units check their entries, which a merge, a reload or `NodeIdle` has replaced."""
         for runner in self.runners.values():
-            runner.resend_reports()
+            runner.on_table_replaced()
 
     def search_for_strays(self) -> None:
         """Look for services that were started outside cluster control."""
@@ -417,24 +410,22 @@ class LocalUnits:
         for runner in self.runners.values():
             runner.on_claim_delivered()
 
-    def on_notify_agents(self, message: NotifyAgents) -> None:
-        """If this node runs a copy of the service, run the notify action of that copy's OCF agent.
-
-        If the sender waits for an acknowledgement, send one when the action ends, or at once if there is no
-        action to run.
-        """
+    def on_notify_agents(self, sender: int, message: NotifyAgents) -> None:
+        """Run the notify action of this node's copy of the service, if there is one, and acknowledge it."""
+        host, cluster = self.host, self.host.table.cluster
 
         def acknowledge(result: object = None) -> None:
-            if message.request:
-                self._send(AgentNotified(message.unit, message.request))
+            host.notifier.acknowledge(sender, message.request)
 
-        group = self.host.table.cluster.units[message.unit].group
-        unit = next((one for one in self.neighbours.units.values() if one.config.group == group), None)
+        numbers = cluster.groups[cluster.units[message.unit].group].units
+        if not host.notifier.accept(sender, message.request):
+            return
+        unit = next((self.runners[number].unit for number in numbers if number in self.runners), None)
         copy = unit and next(filter(unit.agent.is_notified, unit.components), None)
         if unit and copy and copy.name in unit.running and unit.starting is not copy:
             action = unit.agent.notify_command(copy, message)
             if action is not None:
-                self.host.programs.run(self.host.dispatcher.register(acknowledge), copy.name, *action)
+                host.programs.run(host.dispatcher.register(acknowledge), copy.name, *action)
                 return
         acknowledge()
 
@@ -445,21 +436,11 @@ class LocalUnits:
 
     # Events that the units emit.
 
-    def _on_report(self, message: AmfMessage) -> None:
-        """Send a unit's report, and count restarts.
-
-        `UnitFailed` says that the unit has stopped, so it is deferred while part of the unit might still run.
-        If this node has exceeded its limit of failovers, the message also marks the node as failed.
-        """
-        if isinstance(message, UnitFailed) and self._may_have_remains(self.neighbours.units[message.unit]):
-            self._owes_failures = True
-            return
-        if isinstance(message, UnitPresence):
-            self.restarts += message.presence is Presence.RESTARTING
-        elif isinstance(message, UnitFailed) and self._failovers is not None:
-            within_budget = self._failovers.take(self.host.context.now)
-            message = message._replace(node_failed=message.node_failed or not within_budget)
-        self._send(message)
+    def _defers_failure(self, unit: LocalUnit) -> bool:
+        """Return True if `UnitFailed`, which says that the unit has stopped, has to be sent later."""
+        is_deferred = self._may_have_remains(unit)
+        self._owes_failures |= is_deferred
+        return is_deferred
 
     def _may_have_remains(self, unit: LocalUnit) -> bool:
         """Return True if a stray of the unit, or a component removed from it, might still be running."""
@@ -485,12 +466,11 @@ class LocalUnits:
         self._removed = [runner for runner in self._removed if runner.unit.is_busy]
         if self._owes_failures and self.runs_only():
             self._owes_failures = False
-            self.resend_reports()
+            self.on_table_replaced()
         for instance, nodes in self.host.table.orphans.items():
-            is_due = self._nodeid in nodes and instance not in self._reported_stopped
+            is_due = self._nodeid in nodes and self.reports.sent((OrphansStopped, instance)) is None
             if is_due and self.runs_only(partial(self._is_no_orphan_of, instance)):
-                self._reported_stopped.add(instance)
-                self._send(OrphansStopped(instance))
+                self.reports.send((OrphansStopped, instance), OrphansStopped(instance))
 
     def _is_no_orphan_of(self, instance: int, unit: LocalUnit) -> bool:
         """Return True if this node may send `OrphansStopped` for the instance although the unit might run.

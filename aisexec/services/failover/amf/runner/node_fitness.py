@@ -26,6 +26,7 @@ class NodeFitness:
     """
 
     def __init__(self, host: Host, neighbours: Neighbours, may_report: Callable[[], bool]) -> None:
+        self._reports = host.reports
         self._host = host
         self._neighbours = neighbours
         self._may_report = may_report
@@ -35,8 +36,6 @@ class NodeFitness:
         self._users: dict[NodeCheck, list[int]] = {}
         """The local units that depend on each check."""
         self._missing = MissingUnits(host, self.report_all)
-        self._in_flight: set[int] = set()
-        """The units with a report that has not been delivered yet."""
         self._asked: set[int] = set()
         """The units whose probes are being repeated because `Table.rechecking` asks for that."""
         self._is_guard_ready = False
@@ -63,7 +62,7 @@ class NodeFitness:
             del self._missing.states[name]
         if self._is_guard_ready:
             self._missing.query(self._systemd_units())
-        self.forget_reports()
+        self.forget_rechecks()
 
     def _new_probe(self, check: NodeCheck) -> Probe:
         def is_serving() -> bool:
@@ -91,15 +90,12 @@ class NodeFitness:
         components = self._host.table.cluster.units[unit].components
         self._missing.query(one.systemd_unit for one in components if one.systemd_unit)
 
-    def forget_reports(self) -> None:
-        """Allow the reports in flight to be repeated, because a merge or a reload may have dropped them."""
-        self._in_flight.clear()
+    def forget_rechecks(self) -> None:
+        """Forget which checks the table has asked for, because a merge or a reload has replaced it."""
         self._asked.clear()
 
-    def on_delivered(self, sender: int, report: FitnessReport) -> None:
+    def on_delivered(self, report: FitnessReport) -> None:
         """React to any node's report, after the table has applied it."""
-        if sender == self._host.context.nodeid:
-            self._in_flight.discard(report.unit)
         cluster = self._host.table.cluster
         self._report_some(cluster.groups[cluster.units[report.unit].group].units)
 
@@ -110,7 +106,7 @@ class NodeFitness:
     def _report_some(self, units: Iterable[int]) -> None:
         if self._host.table.all_have_ledger and self._may_report():
             for number in units:
-                if number in self._checks and number not in self._in_flight:
+                if number in self._checks and self._reports.in_flight((self, number)) is None:
                     self._report(self._host.table.cluster.units[number])
 
     def _report(self, unit: Unit) -> None:
@@ -128,8 +124,7 @@ class NodeFitness:
         has_changed = fitness != table.fitness.get(number, FIT) or is_unreported(table, unit)
         if has_changed or (number in self._asked and all(probe.is_settled for probe in probes)):
             self._asked.discard(number)
-            self._in_flight.add(number)
-            self._host.send(FitnessReport(number, fitness))
+            self._reports.send((self, number), FitnessReport(number, fitness), again=True)
 
     def _fitness(self, unit: Unit) -> Fitness:
         local = self._neighbours.units[unit.number]

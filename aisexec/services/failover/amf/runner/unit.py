@@ -16,15 +16,7 @@ from aisexec.services.base.programs import Busy, Ended, Held, Watched, describe_
 from aisexec.services.failover.amf.drivers.dispatcher import NoAnswer, Steps, Waiter
 from aisexec.services.failover.amf.drivers.environment import Host, Mode, UnitEnvironment
 from aisexec.services.failover.amf.limits import STEPS_AT_ONCE_MAX
-from aisexec.services.failover.amf.messages import (
-    ComponentPresence,
-    ErrorCleared,
-    FailuresCounted,
-    TroubleReport,
-    UnitFailed,
-    UnitPresence,
-    UnitReport,
-)
+from aisexec.services.failover.amf.messages import UnitFailed, UnitReport
 from aisexec.services.failover.amf.runner.recovery import Escalation
 from aisexec.services.failover.amf.runner.unit_changes import UnitChanges
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
@@ -46,12 +38,17 @@ class UnitRunner:
     """
 
     def __init__(
-        self, config: Unit, host: Host, neighbours: Neighbours, on_availability: Callable[[LocalUnit], None]
+        self,
+        config: Unit,
+        host: Host,
+        neighbours: Neighbours,
+        defers_failure: Callable[[LocalUnit], bool],
+        on_availability: Callable[[LocalUnit], None],
     ) -> None:
         self._waiter = Waiter(host.dispatcher, self._on_event)
         self._env = UnitEnvironment(config, host, self._waiter)
         self.unit = LocalUnit(self._env, neighbours)
-        self._reporter = UnitReporter(self.unit)
+        self._reporter = UnitReporter(self.unit, defers_failure)
         self._steps = UnitSteps(self.unit, self._reporter, lambda: on_availability(self.unit))
         self._changes = UnitChanges(self.unit, self._steps)
         self._start_loop()
@@ -189,7 +186,7 @@ class UnitRunner:
             self._reporter.on_slow_step()
         elif event.number == self._retry_timer:
             self._retry_timer = 0
-            self._env.host.send(ErrorCleared(unit.config.number))
+            self._reporter.send_retry()
         self.reconcile()
 
     def _on_exit(self, event: Ended) -> None:
@@ -277,16 +274,7 @@ class UnitRunner:
     def on_report_delivered(self, report: UnitReport) -> None:
         """Handle the delivery of one of this unit's own reports."""
         unit = self.unit
-        if isinstance(report, UnitPresence):
-            self._reporter.on_presence_delivered(report.presence)
-        elif isinstance(report, ComponentPresence):
-            self._reporter.on_registration_delivered(report.serial)
-        elif isinstance(report, TroubleReport):
-            self._reporter.on_trouble_delivered()
-        elif isinstance(report, FailuresCounted):
-            self._reporter.on_failures_delivered(report.failures)
-            self._reporter.report_failures()
-        elif isinstance(report, UnitFailed):
+        if isinstance(report, UnitFailed):
             unit.failure = ""
             if not (unit.auto_repair or self._is_barred):
                 # The unit has failed too often for an automatic repair, so a fault in the table should keep
@@ -304,7 +292,7 @@ class UnitRunner:
         """
         unit = self.unit
         if not unit.config.nodeid:
-            self._reporter.resend()
+            self._reporter.correct_table()
         unit.is_unproven = unit.lacks_proof
         if unit.config.is_sa_aware and unit.has_controlled_running and unit.is_complete:
             self._reporter.send_presence(Presence.INSTANTIATED)
@@ -313,9 +301,13 @@ class UnitRunner:
         """Report the unit's problem, if that has changed."""
         self._reporter.report_trouble()
 
-    def resend_reports(self) -> None:
-        """Repeat the reports that other nodes may have missed."""
-        self._reporter.resend()
+    def on_removed(self) -> None:
+        """End the unit's reports, because a reload has removed it."""
+        self._reporter.close()
+
+    def on_table_replaced(self) -> None:
+        """Compare the unit with its entry in the table, which may have lost reports or gained a fault."""
+        self._reporter.correct_table()
         self._schedule_retry()
 
     @property

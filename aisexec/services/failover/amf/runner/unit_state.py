@@ -22,7 +22,7 @@ from aisexec.services.failover.amf.drivers.program import ProgramDriver
 from aisexec.services.failover.amf.drivers.proxied import ProxiedDriver
 from aisexec.services.failover.amf.messages import RunningUnit
 from aisexec.services.failover.amf.runner.checks import Checks
-from aisexec.services.failover.amf.runner.recovery import RETRY_DELAY_MIN, Escalation
+from aisexec.services.failover.amf.runner.recovery import RETRY_DELAY_MIN, Budget, Escalation
 from aisexec.services.failover.amf.runner.stop_plans import service_name, services_before
 from aisexec.services.failover.amf.runner.strays import Strays
 from aisexec.services.failover.amf.table.records import ACTIVE, QUIESCED, STANDBY, Assignment
@@ -63,6 +63,8 @@ class Neighbours:
     """The state shared by all units on this node, which they need to honour their dependencies."""
 
     strays: Strays
+    failovers: Budget | None = None
+    """The limit on failures of this node's units, beyond which the node counts as failed."""
     units: dict[int, LocalUnit] = field(default_factory=dict)
     new: set[str] = field(default_factory=set)
     """The names of the units that must not start yet, usually because a reload has just added them.

@@ -20,13 +20,14 @@ MAY_IMPORT = {
     "messages": {"names"},
     "table": BASE,
     "codec": {*BASE, "table"},
-    "drivers": {*BASE, "table"},
-    "runner": {*BASE, "table", "drivers"},
-    "cluster": {*BASE, "table", "codec", "drivers", "runner"},
+    "reports": {"messages"},
+    "drivers": {*BASE, "table", "reports"},
+    "runner": {*BASE, "table", "reports", "drivers"},
+    "cluster": {*BASE, "table", "reports", "codec", "drivers", "runner"},
     "api": {*BASE, "table", "drivers", "runner", "cluster"},
     "health": {*BASE, "table", "runner", "cluster"},
     "admin": {*BASE, "table", "cluster", "health"},
-    "engine": {*BASE, "table", "codec", "runner", "cluster", "api", "health", "admin"},
+    "engine": {*BASE, "table", "reports", "codec", "runner", "cluster", "api", "health", "admin"},
 }
 
 each_source = pytest.mark.parametrize("path", SOURCES, ids=lambda path: str(path.relative_to(ROOT)))
