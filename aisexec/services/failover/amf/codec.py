@@ -9,6 +9,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import IntEnum
+from itertools import starmap
 from typing import Annotated, Any, Final, NamedTuple
 
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
@@ -26,6 +27,8 @@ from aisexec.services.failover.amf.messages import (
     Continue,
     CopyReport,
     DaemonRestarting,
+    DiskClaim,
+    DiskClaims,
     DisksFree,
     EnterPhase,
     EntryKind,
@@ -128,6 +131,7 @@ _REPLICA_REPORT = 24
 # The payload of a replica report: the term, and then one entry for each group.
 _TERM, _RECORD_STATUS = struct.Struct("<q"), struct.Struct("<Iq??")
 _FITNESS, _TROUBLE, _KEEP, _STOPPING = 16, 40, 48, 49
+_DISK_CLAIMS, _DISK_CLAIM = 80, struct.Struct("<II?")
 _DISKS_FREE, _OLD_GUARD = 56, 57
 _FAILURES = 58
 _COPIES = 60
@@ -161,6 +165,9 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
     LeaseConfirmed: lambda m: _Fields(Function.CONTINUE, m.ring, _LEASE_CONFIRMED, m.nodeid, m.admin_time),
     MismatchIdle: lambda m: _Fields(Function.CONTINUE, m.ring, _MISMATCH_IDLE),
     NodeStopping: lambda m: _Fields(Function.CONTINUE, m.ring, _STOPPING),
+    DiskClaims: lambda m: _Fields(
+        Function.CONTINUE, m.ring, _DISK_CLAIMS, payload=b"".join(starmap(_DISK_CLAIM.pack, m.claims))
+    ),
     DisksFree: lambda m: _Fields(
         Function.CONTINUE, m.term, _DISKS_FREE, m.nodeid, payload=_pack_numbers(m.instances)
     ),
@@ -255,6 +262,8 @@ def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
         return FailuresCounted(op.unit, op.number)
     if op.detail == _KEEP:
         return Keep(op.number, _unpack_numbers(payload))
+    if op.detail == _DISK_CLAIMS:
+        return DiskClaims(op.number, _unpack_claims(payload))
     if op.detail == _DISKS_FREE:
         return DisksFree(op.number, op.unit, _unpack_numbers(payload))
     if op.detail == _COPIES:
@@ -361,6 +370,12 @@ def _unpack_report(ring: int, payload: bytes) -> ReplicaReport:
         raise ValueError(f"a replica report cannot have {len(payload)} bytes")
     records = map(RecordStatus._make, _RECORD_STATUS.iter_unpack(payload[_TERM.size :]))
     return ReplicaReport(ring, _TERM.unpack_from(payload)[0], tuple(records))
+
+
+def _unpack_claims(payload: bytes) -> tuple[DiskClaim, ...]:
+    if len(payload) % _DISK_CLAIM.size:
+        raise ValueError(f"disk claims cannot have {len(payload)} bytes")
+    return tuple(map(DiskClaim._make, _DISK_CLAIM.iter_unpack(payload)))
 
 
 def _pack_numbers(numbers: Iterable[int]) -> bytes:

@@ -51,6 +51,7 @@ from aisexec.services.failover.amf.messages import (
     Continue,
     CopyReport,
     DaemonRestarting,
+    DiskClaims,
     DisksFree,
     EnterPhase,
     FitnessReport,
@@ -405,6 +406,8 @@ class Amf(Service):
         match message:
             case RenewLease() if sender == self.context.nodeid:
                 self._service_lease.lease.on_renewed(message.serial)
+            case DiskClaims():
+                self._takeover.disks.shared.on_report(sender, message)
             case DisksFree():
                 self._takeover.disks.on_free(message)
             case OldGuardMounts():

@@ -186,6 +186,21 @@ class DisksFree(NamedTuple):
     instances: tuple[int, ...]
 
 
+class DiskClaim(NamedTuple):
+    """A group has or wants a disk. `disk` is a position among the disks that several services name."""
+
+    disk: int
+    group: int
+    is_mounted: bool
+
+
+class DiskClaims(NamedTuple):
+    """All claims of the sender (see cluster/disk_claims.py). The message does not change the table."""
+
+    ring: int
+    claims: tuple[DiskClaim, ...]
+
+
 class OldGuardMounts(NamedTuple):
     """Lists the groups whose mounts a guard from before release 1.6.0 holds on the sender.
 
@@ -443,7 +458,7 @@ AmfMessage = (
     | RenewLease | LeaseConfirmed | MismatchIdle | ReloadApplied | OrphansStopped | UnitReport | AdminCommand
     | AdminState | SetAttribute | RestoreAttribute | NotifyAgents | AgentNotified
     | ReplicaReport | CopyReport
-    | FitnessReport | ReleaseUnit | Keep | NodeStopping | DisksFree | OldGuardMounts
+    | FitnessReport | ReleaseUnit | Keep | NodeStopping | DisksFree | DiskClaims | OldGuardMounts
 )  # fmt: skip
 
 Send = Callable[[AmfMessage], None]

@@ -1,10 +1,11 @@
-"""Keeps a service from starting while an absent node may still have its exclusive disk mounted.
+"""Keeps an exclusive disk from being mounted while another node may have it, for whichever service.
 
 No software on a lost node can stop a file system's writes, so an expired lease says nothing about the disk.
 An absent node is a *suspect* until it is proven off, cut off from storage or reset by its watchdog, or until
 a member has held the disk without it. docs/internals/amf.md explains why that is enough.
 
-The node that is to start the service decides, and the table is not involved.
+The node that is to start the service decides, and the table is not involved. disk_claims.py decides
+between members whose services name the same disk.
 """
 
 from __future__ import annotations
@@ -12,10 +13,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Set
 from typing import NamedTuple
 
-from aisexec.config.types.cluster import Cluster, Group
-from aisexec.config.types.disks import has_exclusive_disk, needs_disk_proof
+from aisexec.config.types.cluster import Component, Group, Unit
+from aisexec.config.types.disk_users import Disk, disk_users
+from aisexec.config.types.disks import device_of, is_disk
+from aisexec.services.failover.amf.cluster.disk_claims import Claimant, SharedDisks
 from aisexec.services.failover.amf.cluster.status import NodeStatus
-from aisexec.services.failover.amf.messages import DisksFree, Send
+from aisexec.services.failover.amf.messages import DiskClaim, DisksFree, Send
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.ledger.charter import Use
@@ -23,27 +26,21 @@ from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.facts import NO_TERM
 from aisexec.services.ledger.terms import device_overlap
 from aisexec.totem.types import LOG_WARNING
+from aisexec_ipc.steps import NO_ADVICE, Advice, configure
 
 
-class _Disk(NamedTuple):
-    """The exclusive disks of one service."""
+class DiskWait(NamedTuple):
+    """Why a step must not start. `service` is the other service that names the disk, if that is the cause."""
 
-    group: Group
-    hosts: frozenset[int]
-    needs_proof: bool
-    """False if `unfenced_takeover` accepts the risk."""
+    nodeid: int
+    service: str
+    reason: str
+    advice: Advice
 
 
-def _disks_of(cluster: Cluster) -> dict[str, _Disk]:
-    return {
-        group.name: _Disk(
-            group,
-            frozenset(cluster.units[number].nodeid for number in group.units),
-            needs_disk_proof(cluster, group),
-        )
-        for group in cluster.groups
-        if has_exclusive_disk(cluster, group)
-    }
+def mount_once(device: str) -> Advice:
+    """Return the advice for a disk that two services name."""
+    return configure(f"mount {device} in only one service of amf.conf, or join the services by 'with'")
 
 
 class ExclusiveDisks:
@@ -54,50 +51,114 @@ class ExclusiveDisks:
         self._send = send
         self._local, self._context = local, local.host.context
         self._ledger = ledger
-        self._disks = _disks_of(status.table.cluster)
-        """The disks, by the name of their group."""
+        self._load()
         self._former_hosts: set[int] = set()
-        """The nodes that may have a disk which a reload has taken from them. They count for every disk."""
-        self._free: set[tuple[str, int]] = set()
+        """The nodes that may have a disk which a reload has taken from them."""
+        self._new: set[Disk] = set()
+        """The disks that may be a former host's under another name, because a reload has added them since."""
+        self._free: set[tuple[Disk, int]] = set()
         """Pairs of a disk and an absent node that does not have it.
 
         Invariant: the node has been in no term since. So a pair is dropped when the node joins, and all are
         dropped when this node may have missed a term (`Decision.lineage`).
         """
-        self._announced: set[tuple[str, int]] = set()
+        self._announced: set[tuple[Disk, int]] = set()
         """The pairs that a member has sent in this term."""
-        self._held_last: set[str] = set()
+        self._held_last: set[Disk] = set()
         """The disks that this node held when its last term ended."""
         self._term, self._lineage, self._is_in_term = NO_TERM, 0, False
-        self.barred: set[str] = set()
-        """The names of the local units that are assigned active, and must not start."""
+
+    def _load(self) -> None:
+        self._disks = disk_users(self._status.table.cluster)
+        self._of_group: dict[int, dict[str, Disk]] = {}
+        """The disks by group number and device."""
+        for disk, groups in self._disks.items():
+            for group in groups:
+                self._of_group.setdefault(group.number, {})[disk.device] = disk
+        self._hosts = {nodeid for disk in self._disks for nodeid in disk.hosts}
+        self.shared = SharedDisks(self._context, self._status, self._send, self._disks)
+        self._waiting: dict[int, tuple[Component, DiskWait]] = {}
+        """The latest answer of `wait_for` to each local unit that has to wait."""
 
     # Questions.
 
+    def wait_for(self, unit: Unit, step: Component) -> DiskWait | None:
+        """Return why a local step must not start, or a running replica must not be promoted.
+
+        The steps above a mount wait with it, because they may attach or activate its device.
+        """
+        if (wait := self._find_wait(unit.number, step)) is None:
+            return None
+        if wait.advice and self._is_in_term and self._waiting.get(unit.number) != (step, wait):
+            label = self._status.table.cluster.groups[unit.group].label
+            self._context.log(LOG_WARNING, f"Not starting {label}: {wait.reason}; {wait.advice.clause}")
+        self._waiting[unit.number] = step, wait
+        return wait
+
+    def _find_wait(self, number: int, step: Component) -> DiskWait | None:
+        unit = self._local.neighbours.units[number]
+        disks = self._of_group.get(unit.config.group)
+        if not disks or step.name in unit.held or (step.standby and step.name not in unit.running):
+            return None
+        for disk in (disk for disk in disks.values() if not self._steps_on(unit, disk)):
+            for nodeid in self._unproven(disk) if self._wants_proof(unit.group) else ():
+                reason = f"{self._ledger.fences.name_of(nodeid)} may still have its disk mounted"
+                return DiskWait(nodeid, "", reason, self._ledger.explain.way_out(nodeid))
+            if claimant := self.shared.ahead(disk, self._status.nodeid):
+                return self._wait_behind(claimant, disk)
+        return None
+
+    def _wait_behind(self, claimant: Claimant, disk: Disk) -> DiskWait:
+        nodeid, service, _ = claimant
+        name = self._ledger.fences.name_of(nodeid)
+        if not service:
+            return DiskWait(nodeid, "", f"{name} has not reported whether it uses {disk.device}", NO_ADVICE)
+        return DiskWait(nodeid, service, f"{service} uses {disk.device} on {name}", mount_once(disk.device))
+
+    def mounted_twice(self, group: Group) -> Iterator[tuple[str, list[Claimant]]]:
+        """Yield each device of a group that several members have mounted, with those members."""
+        for disk in self._of_group.get(group.number, {}).values():
+            if len(holders := self.shared.holders(disk)) > 1:
+                yield disk.device, holders
+
+    def _wants_proof(self, group: Group) -> bool:
+        is_checked = group.number in self._of_group and self._ledger.has_provider
+        return is_checked and not self._status.table.cluster.units[group.units[0]].unfenced_takeover
+
     def needs_proof(self, group: Group) -> bool:
-        """Return True if a takeover of this group needs more than the ledger's release."""
-        disk = self._disks.get(group.name)
-        return disk is not None and disk.needs_proof and self._ledger.has_provider
+        """Return True if a takeover of this group's disks needs more than the ledger's release."""
+        return self._wants_proof(group) and (len(group.units) > 1 or bool(self.suspects(group)))
 
     @property
     def hosts(self) -> Set[int]:
         """The nodes that can have a disk whose takeover needs more than the ledger's release."""
-        return {one for disk in self._disks.values() if self.needs_proof(disk.group) for one in disk.hosts}
+        disks = (disk for disk, groups in self._disks.items() if any(map(self.needs_proof, groups)))
+        return {nodeid for disk in disks for nodeid in disk.hosts}
 
     def suspects(self, group: Group) -> list[int]:
-        """Return the absent nodes for which a start of this group has to wait."""
-        return self._unproven(group.name) if self.needs_proof(group) else []
+        """Return the absent nodes for which a start of this group on another node has to wait."""
+        disks = self._of_group[group.number].values() if self._wants_proof(group) else ()
+        nodes = {nodeid for disk in disks for nodeid in self._unproven(disk)}
+        return sorted(nodeid for nodeid in nodes if self._status.table.nodes_of(group) != {nodeid})
 
     def suspected(self) -> Iterator[tuple[int, Group]]:
         """Yield each suspect with each group that has to wait for it."""
-        return ((node, disk.group) for disk in self._disks.values() for node in self.suspects(disk.group))
+        for number in sorted(self._of_group) if self._has_unproven_host else ():
+            group = self._status.table.cluster.groups[number]
+            yield from ((nodeid, group) for nodeid in self.suspects(group))
 
-    def _absent_hosts(self, name: str) -> Set[int]:
-        return (self._disks[name].hosts | self._former_hosts) - self._ledger.facts.ring.members
+    @property
+    def _absent(self) -> Set[int]:
+        return (self._hosts | self._former_hosts) - self._ledger.facts.ring.members
 
-    def _unproven(self, name: str) -> list[int]:
-        nodes = (one for one in self._absent_hosts(name) if (name, one) not in self._free)
-        return sorted(one for one in nodes if not self._has_let_go(one))
+    @property
+    def _has_unproven_host(self) -> bool:
+        return not all(map(self._has_let_go, self._absent))
+
+    def _unproven(self, disk: Disk) -> list[int]:
+        hosts = disk.hosts | self._former_hosts if disk in self._new else disk.hosts
+        absent = hosts - self._ledger.facts.ring.members
+        return sorted(node for node in absent if not ((disk, node) in self._free or self._has_let_go(node)))
 
     def _has_let_go(self, nodeid: int) -> bool:
         """Return True if the ledger knows that an absent node cannot write to any disk."""
@@ -114,22 +175,39 @@ class ExclusiveDisks:
 
     # Following the ledger and the local units.
 
-    def update(self, *, is_void: bool) -> None:
-        """Record what this node holds, tell the members, and recompute `barred`.
+    def update(self, *, is_void: bool) -> list[int]:
+        """Record what this node holds, and tell the members. Return the local units whose wait has changed.
 
         `is_void` means that other nodes may have taken over what still runs here.
         """
-        if not (self._ledger.has_provider and (self._disks or self.barred or self._former_hosts)):
-            return
+        status = self._status
+        if self._ledger.has_provider and (self._disks or self._former_hosts):
+            self._clear_suspects(is_void=is_void)
+        if self.shared.users and status.synchronised and status.participates and self._local.is_known:
+            self.shared.report(list(self._claims()))
+        due = [unit for unit, (step, wait) in self._waiting.items() if self._find_wait(unit, step) != wait]
+        for number in due:
+            del self._waiting[number]
+        return due
+
+    def _claims(self) -> Iterator[DiskClaim]:
+        for position, disk in enumerate(self.shared.users):
+            units = self._local_units(disk)
+            holders = [unit for unit in units if self._steps_on(unit, disk)]
+            for unit in (holders or [unit for unit in units if unit.is_assigned_active])[:1]:
+                yield DiskClaim(position, unit.config.group, bool(holders))
+
+    def _clear_suspects(self, *, is_void: bool) -> None:
         status, table = self._status, self._status.table
         self._follow_term(is_void=is_void)
         if status.synchronised and self._former_hosts:
             self._former_hosts -= table.present.difference(table.leftovers, *table.orphans.values())
-        if self._is_in_term and not is_void and self._is_holding_proof:
-            self._set_free(name for name in self._disks if self._unproven(name) and self._holds(name))
+        if not self._former_hosts:
+            self._new.clear()
+        if self._is_in_term and not is_void and self._has_unproven_host and self._is_holding_proof:
+            self._set_free(disk for disk in self._disks if self._unproven(disk) and self._holds(disk))
         if self._is_in_term and status.synchronised and status.participates:
             self._announce()
-        self._bar()
 
     def _follow_term(self, *, is_void: bool) -> None:
         facts, is_in_term = self._ledger.facts, self._ledger.decision.term is not None
@@ -162,42 +240,38 @@ class ExclusiveDisks:
         is_sole = not device_overlap(facts.memory.charters, facts.ring.members)
         return is_sole or Use.SERVICES in self._ledger.decision.settled or self._is_irreplaceable
 
-    def _local_unit(self, name: str) -> LocalUnit | None:
-        unit = self._status.table.ties.units.get((self._disks[name].group.number, self._status.nodeid))
-        return None if unit is None else self._local.neighbours.units[unit.number]
+    def _local_units(self, disk: Disk) -> list[LocalUnit]:
+        units, here = self._status.table.ties.units, self._status.nodeid
+        found = (units.get((group.number, here)) for group in self._disks[disk])
+        return [self._local.neighbours.units[unit.number] for unit in found if unit is not None]
 
-    def _holds(self, name: str) -> bool:
-        """Return True if this node has begun to start the service, and has not finished stopping it."""
-        unit = self._local_unit(name)
-        if unit is None or unit.claim is None:
-            return False
-        return not (unit.claim.standby or unit.lacks_proof or unit.takes_over_stray)
+    @staticmethod
+    def _steps_on(unit: LocalUnit, disk: Disk) -> set[str]:
+        """Return the unit's steps that may have the disk mounted, or are being restarted in place."""
+        steps = (step for step in unit.components if step.name in unit.running or step.name in unit.held)
+        return {step.name for step in steps if is_disk(step) and device_of(step) == disk.device}
 
-    def _set_free(self, names: Iterable[str]) -> None:
-        self._free.update([(name, nodeid) for name in names for nodeid in self._absent_hosts(name)])
+    def _holds(self, disk: Disk) -> bool:
+        """Return True if this node has begun to mount the disk, and has not finished unmounting it.
+
+        A service's other steps prove nothing, because the disk may have been added while they ran.
+        """
+        units = (unit for unit in self._local_units(disk) if not (unit.lacks_proof or unit.takes_over_stray))
+        return any(self._steps_on(unit, disk) - unit.outdated for unit in units)
+
+    def _set_free(self, disks: Iterable[Disk]) -> None:
+        self._free.update([(disk, nodeid) for disk in disks for nodeid in self._absent])
 
     def _announce(self) -> None:
-        instances: dict[int, list[int]] = {}
-        for name, nodeid in sorted(self._free - self._announced):
-            instances.setdefault(nodeid, []).append(self._disks[name].group.instances[0])
+        """Name each service of which an absent node has no disk."""
+        instances: dict[int, set[int]] = {}
+        for disk, nodeid in self._free - self._announced:
+            for group in self._disks[disk]:
+                if all((own, nodeid) in self._free for own in self._of_group[group.number].values()):
+                    instances.setdefault(nodeid, set()).add(group.instances[0])
         self._announced |= self._free
-        for nodeid, numbers in instances.items():
-            self._send(DisksFree(self._term.time, nodeid, tuple(numbers)))
-
-    def _bar(self) -> None:
-        before, self.barred = self.barred, set()
-        for name, disk in self._disks.items():
-            unit = self._local_unit(name) if (suspects := self.suspects(disk.group)) else None
-            if unit is None or not unit.is_assigned_active or self._holds(name):
-                continue
-            self.barred.add(unit.config.name)
-            if unit.config.name not in before and self._is_in_term:
-                self._log_wait(disk.group, suspects[0])
-
-    def _log_wait(self, group: Group, nodeid: int) -> None:
-        name = self._ledger.fences.name_of(nodeid)
-        text = f"Not starting {group.label}: {name} may still have its disk mounted"
-        self._context.log(LOG_WARNING, f"{text}; {self._ledger.explain.way_out(nodeid).clause}")
+        for nodeid, numbers in sorted(instances.items()):
+            self._send(DisksFree(self._term.time, nodeid, tuple(sorted(numbers))))
 
     # Events.
 
@@ -206,30 +280,37 @@ class ExclusiveDisks:
         cluster, term = self._status.table.cluster, self._ledger.decision.term
         if term is None or term.time != message.term or message.nodeid in self._ledger.facts.ring.members:
             return
-        names = (cluster.groups[cluster.instances[number].group].name for number in message.instances)
-        pairs = {(name, message.nodeid) for name in names if name in self._disks}
+        groups = (cluster.instances[number].group for number in message.instances)
+        disks = (disk for group in groups for disk in self._of_group.get(group, {}).values())
+        pairs = {(disk, message.nodeid) for disk in disks}
         self._free |= pairs
         self._announced |= pairs
 
     def on_new_ring(self, members: Iterable[int]) -> None:
         """Forget that the members had no disk, because they may get one now."""
         joined = set(members)
-        self._free = {(name, nodeid) for name, nodeid in self._free if nodeid not in joined}
+        self._free = {(disk, nodeid) for disk, nodeid in self._free if nodeid not in joined}
+        self.shared = SharedDisks(self._context, self._status, self._send, self._disks)
 
     def on_reload(self) -> None:
         """Switch to the new definitions. An absent node still has the old ones, and whatever they gave it."""
-        old, new = self._disks, _disks_of(self._status.table.cluster)
-        members = self._ledger.facts.ring.members
-        unproven = self._former_hosts.union(*map(self._unproven, old))
-        for name, disk in old.items():
-            dropped = disk.hosts - new[name].hosts if name in new else disk.hosts
-            self._former_hosts |= dropped & {*members, *self._unproven(name)}
-        self._disks = new
-        self._free = {pair for pair in self._free if pair[0] in new}
+        suspects = {disk: self._unproven(disk) for disk in self._disks}
+        self._load()
+        members, added = self._ledger.facts.ring.members, self._disks.keys() - suspects.keys()
+        doubtful = self._former_hosts.union(*suspects.values())
+        earlier: dict[str, list[Disk]] = {}
+        for disk, nodes in suspects.items():
+            earlier.setdefault(disk.device, []).append(disk)
+            if disk not in self._disks:
+                self._former_hosts |= {*nodes, *(disk.hosts & members)}
+        for disk in added:  # what is known of a device outlasts a change of its nodes
+            for nodeid in self._absent if disk.device in earlier else ():
+                if all((old, nodeid) in self._free for old in earlier[disk.device]):
+                    self._free.add((disk, nodeid))
+        self._new = (self._new & self._disks.keys()) | added
+        self._free = {pair for pair in self._free if pair[0] in self._disks}
         if self._ledger.decision.term is not None:
             # A node that has none of the old disks cannot have one that was added without it.
             self._follow_term(is_void=True)
-            for name, disk in new.items():
-                added = disk.hosts - old[name].hosts if name in old else disk.hosts
-                self._free |= {(name, nodeid) for nodeid in added - members - unproven}
+            self._free |= {(disk, nodeid) for disk in added for nodeid in self._absent - doubtful}
         self._announced.clear()  # messages in flight carry the old digest

@@ -60,19 +60,16 @@ class ReloadBarrier:
         """Record that `nodeid` has the same amf.conf as this node, and has stopped all removed units."""
         self._awaited.discard(nodeid)
 
-    def release(self, lost: Set[int], barred: Set[str]) -> bool:
+    def release(self, lost: Set[int]) -> bool:
         """Let the new units start if that is safe. Return True if this call has unblocked any unit.
 
         `lost` holds the absent or mismatched nodes that may still run services. The new units wait for the
         mismatched ones among them, which have another amf.conf and so might run a new unit under its old
-        name. The units in `barred` stay blocked, because they wait for a disk (see disks.py). A unit that has
-        waited only for its disk needs no `ReloadApplied`, which maintenance can delay indefinitely.
+        name.
         """
         local, neighbours = self._local, self._local.neighbours
-        is_due = bool(neighbours.new and not self._awaited) or not neighbours.barred <= barred
+        is_due = bool(neighbours.new and not self._awaited)
         if not is_due or not local.runs_only() or self._status.table.mismatched & lost:
             return False
-        neighbours.barred &= barred
-        if not self._awaited:
-            neighbours.new.clear()
+        neighbours.new.clear()
         return True

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Set
+from collections.abc import Callable, Iterable
 
 from aisexec.services.base.lease import RENEWAL
 from aisexec.services.base.programs import Clean, Resumed
@@ -62,6 +62,7 @@ class Supervisor:
         self._handshake = handshake
         self._on_change = on_change
         self._are_all_units_due = False
+        self._due_for_disks: list[int] = []
         self.holdings = Holdings(status, local)
         self._handover = Handover(status, local, self.recheck)
         self.maintenance = Maintenance(context, status, reports)
@@ -114,18 +115,16 @@ class Supervisor:
         is_barred = self._unfencing.is_pending or self.maintenance.is_stored_as_on
         host.is_supervising = host.mode is Mode.HOLD and not is_barred
         host.stored_maintenance = self.maintenance.stored_groups
-        barred = self._bar_disks()
-        released = host.mode is Mode.RUN and self.barrier.release(self._takeover.lost, barred)
+        self._due_for_disks += self._update_disks()
+        released = host.mode is Mode.RUN and self.barrier.release(self._takeover.lost)
         return released or (host.mode, host.is_supervising) != before
 
-    def _bar_disks(self) -> Set[str]:
-        """Hold back the units whose disks an absent node may have, and return their names."""
+    def _update_disks(self) -> list[int]:
+        """Return the local units whose wait for a disk has changed."""
         lease, disks = self.service_lease, self._takeover.disks
         # After a daemon restart, the guard's lease is still running although this daemon has none yet.
         has_lapsed = lease.has_lapsed and not self.readoption.is_pending
-        disks.update(is_void=self._must_report_idle or has_lapsed or lease.pause_recovery.is_waiting)
-        self._local.neighbours.barred |= disks.barred
-        return disks.barred
+        return disks.update(is_void=self._must_report_idle or has_lapsed or lease.pause_recovery.is_waiting)
 
     def recheck(self) -> None:
         """Have the next `settle` re-evaluate all local units."""
@@ -147,6 +146,7 @@ class Supervisor:
         self.copy_reports.send_if_due()
         released = self.copy_reports.release()
         are_all_due, self._are_all_units_due = self._are_all_units_due or has_new_mode, False
+        units, self._due_for_disks = [*units, *self._due_for_disks], []
         if are_all_due:
             self._local.reconcile_all()
         else:

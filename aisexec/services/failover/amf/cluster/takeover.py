@@ -43,6 +43,7 @@ class Takeover:
         """The mismatched members that have reported in this ring that they run nothing."""
         self.stop_times = StopTimes(local, status, ledger.explain.stop_digest, self._on_stop_times_read)
         self.disks = ExclusiveDisks(status, send, local, ledger)
+        local.neighbours.disk_wait = self.disks.wait_for
         self.wants_unleased = self.has_failed_stop = False
         self._reset_time = 0.0
         self._without_ledger: set[int] = set()

@@ -158,9 +158,11 @@ class UnitRunner:
         for component in unit.components:
             if component.name not in unit.running and unit.should_run(component):
                 is_early = unit.waits_for_probes(component) or (component.promotes and unit.waits_for_primary)
+                is_early = is_early or bool(unit.neighbours.disk_wait(unit.config, component))
                 return _wait_for_change() if is_early else self._steps.start(component)
             if component.promotes and follows_table and unit.is_assigned_active and not unit.agent.promoted:
-                return _wait_for_change() if unit.waits_for_record else self._steps.promote(component)
+                is_early = unit.waits_for_record or bool(unit.neighbours.disk_wait(unit.config, component))
+                return _wait_for_change() if is_early else self._steps.promote(component)
         if unit.config.is_sa_aware:
             return unit.csis.next_assignment(unit.running, follows_table=follows_table)
         return None

@@ -71,8 +71,8 @@ class Neighbours:
 
     Such a unit might be a renamed one that still runs under its old name (see cluster/reload_barrier.py).
     """
-    barred: set[str] = field(default_factory=set)
-    """The names of the units that must not start yet, because they wait for a disk (see cluster/disks.py)."""
+    disk_wait: Callable[[Unit, Component], object] = lambda unit, step: None
+    """Returns why a step waits for a disk, or None (see cluster/disks.py)."""
     unstoppable: set[str] = field(default_factory=set)
     """The components whose failed stop is a reason to fence this node."""
     unprobed: set[StepKey] = field(default_factory=set)
@@ -225,8 +225,8 @@ class LocalUnit:
 
     @property
     def is_held_back(self) -> bool:
-        """True if the unit must not start yet, because a reload has added it or it waits for a disk."""
-        return self.config.name in self.neighbours.new or self.config.name in self.neighbours.barred
+        """True if the unit must not start yet, because a reload has added it."""
+        return self.config.name in self.neighbours.new
 
     @property
     def is_left_to_owner(self) -> bool:

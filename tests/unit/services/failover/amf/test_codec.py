@@ -24,6 +24,8 @@ from aisexec.services.failover.amf.messages import (
     Continue,
     CopyReport,
     DaemonRestarting,
+    DiskClaim,
+    DiskClaims,
     DisksFree,
     EnterPhase,
     EntryKind,
@@ -185,6 +187,7 @@ def test_message_round_trips_through_the_released_encoding(message, text):
 
 
 NEW_MESSAGES = [Keep(8, (0, 3)), NodeStopping(8), DisksFree(2**62, 3, (0, 3)), OldGuardMounts(8, (1,))]
+NEW_MESSAGES += [DiskClaims(8, (DiskClaim(0, 2, True), DiskClaim(1, 0, False)))]
 NEW_MESSAGES += [CopyReport(8, (0, 3), (3,))]
 
 

@@ -1,0 +1,91 @@
+"""Lets one member at a time mount a disk that several services name.
+
+The table places each service by itself, so it may assign two of them to different nodes. Each member
+therefore reports which of these disks it has or wants. A node that has the disk keeps it, and among the
+others the order of delivery decides. A reload or a new ring discards all reports.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from aisexec.config.types.cluster import Group
+from aisexec.config.types.disk_users import Disk
+from aisexec.services.base.service import Context
+from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.messages import DiskClaim, DiskClaims, Send
+
+
+class Claimant(NamedTuple):
+    """A node that has or wants a disk. `service` is empty if the node's report is still to come."""
+
+    nodeid: int
+    service: str = ""
+    is_mounted: bool = False
+
+
+class SharedDisks:
+    """The members' claims in one ring and under one amf.conf."""
+
+    def __init__(
+        self, context: Context, status: NodeStatus, send: Send, users: Mapping[Disk, Sequence[Group]]
+    ) -> None:
+        self._context, self._status, self._send = context, status, send
+        self.users = {disk: groups for disk, groups in users.items() if len(groups) > 1}
+        """The disks that several services name. A claim refers to one by its position."""
+        self._queues: dict[Disk, dict[int, Claimant]] = {disk: {} for disk in self.users}
+        """The claimants of each disk by node, in the order in which their claims were first delivered."""
+        self._reported: set[int] = set()
+        self._sent: DiskClaims | None = None
+        self._delivered: DiskClaims | None = None
+
+    def report(self, claims: Sequence[DiskClaim]) -> None:
+        """Send this node's claims if they have changed. At most one report is in flight."""
+        report = DiskClaims(self._status.ring_seq, tuple(claims))
+        if self._sent == self._delivered != report:
+            self._sent = report
+            self._send(report)
+
+    def on_report(self, sender: int, report: DiskClaims) -> None:
+        """Replace a member's claims. Those that it repeats keep their place."""
+        if report.ring != self._status.ring_seq:
+            return
+        groups = self._status.table.cluster.groups
+        claims = {disk: Claimant(sender, groups[group].label, has) for disk, group, has in report.claims}
+        for position, queue in enumerate(self._queues.values()):
+            if position in claims:
+                queue[sender] = claims[position]
+            else:
+                queue.pop(sender, None)
+        self._reported.add(sender)
+        if sender == self._status.nodeid and report == self._sent:
+            self._delivered = report
+
+    def holders(self, disk: Disk) -> list[Claimant]:
+        """Return the members that have reported the disk as mounted."""
+        return [claimant for claimant in self._queues.get(disk, {}).values() if claimant.is_mounted]
+
+    def ahead(self, disk: Disk, nodeid: int) -> Claimant | None:
+        """Return the node for which a mount on `nodeid` has to wait, or None if the mount may begin."""
+        if disk not in self.users:
+            return None
+        queue, holders = self._queues[disk], self.holders(disk)
+        for claimant in (*(holders or list(queue.values())[:1]), *self._unreported(disk)):
+            if claimant.nodeid != nodeid:
+                return claimant
+        # A report in flight may withdraw the claim that the queue still shows.
+        is_current = nodeid != self._status.nodeid or self._sent == self._delivered
+        return None if nodeid in queue and is_current else Claimant(nodeid)
+
+    def _unreported(self, disk: Disk) -> Iterator[Claimant]:
+        """Yield the nodes whose report is due, and those that send none and may run one of the services."""
+        table = self._status.table
+        for nodeid in sorted(disk.hosts - self._reported):
+            if nodeid in table.present and nodeid not in self._context.previous_release:
+                yield Claimant(nodeid)
+                continue
+            for group in self.users[disk]:
+                unit = table.ties.units.get((group.number, nodeid))
+                if unit and any(role.may_be_active for role in table.unit_assignments[unit.number].values()):
+                    yield Claimant(nodeid, group.label)
