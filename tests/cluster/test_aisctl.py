@@ -114,3 +114,19 @@ def test_lock_that_waits_for_an_absent_node_names_it_and_the_advised_command_end
         (step,) = problem["advice"]["alternatives"][-1]
         aisctl(first, " ".join([*step["argv"][1:], "--yes"]))
         aisctl(first, "lock run --timeout 30 job -- true")
+
+
+def test_second_move_waits_like_the_first(tmp_path: Path) -> None:
+    need("aa")
+    gate = tmp_path / "may-stop"
+    cleanup = f'cleanup = /bin/sh -c "until test -e {gate}; do sleep 0.05; done"'
+    with Cluster("aa", tmp_path, Settings(totem={"token": 8000}, quorum={"two_node": 1})) as cluster:
+        for node in cluster.nodes.values():
+            (node.directory / "amf.conf").write_text(f"service db {{\nrun = /bin/sleep 600\n{cleanup}\n}}\n")
+        cluster.start()
+        node = cluster[1]
+        wait_until(lambda: "healthy  node1" in aisctl(node, "status", None), TIMEOUT, node.log.text)
+        aisctl(node, "service move db node2 --no-wait")
+        assert "not complete after" in ask(node, "service move db node2 --timeout 0.2", 1)["error"]
+        gate.touch()
+        assert aisctl(node, "service move db node2") == "db runs on node2.\n"

@@ -32,7 +32,8 @@ def described(text, count, without=""):
     listed = [Node(n, f"192.0.2.{n}", name) for n, name in enumerate(NAMES[:count], start=1)]
     listed = [node for node in listed if node.name != without]
     cluster = build_cluster(parse(text.encode(), "amf.conf", problems), listed, problems)
-    assert all("unfenced_takeover = yes:" in str(one) for one in problems.found), problems.found
+    accepted = "unfenced_takeover = yes:", " both mount "
+    assert all(any(text in str(found) for text in accepted) for found in problems.found), problems.found
     return cluster
 
 

@@ -18,7 +18,13 @@ import click
 
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.output import CommandError, F
-from aisexec_tools.amf.admin_commands import COMMAND_TIMEOUT, CONNECT_TIMEOUT, is_done, wait_for
+from aisexec_tools.amf.admin_commands import (
+    AWAITED_IF_REPEATED,
+    COMMAND_TIMEOUT,
+    CONNECT_TIMEOUT,
+    is_done,
+    wait_for,
+)
 from aisexec_tools.common.health import NodeHealth, read_health
 from libais import amf_admin
 from libais.amf_admin import Entity, HaState, Operation, RefusedError, Row
@@ -151,13 +157,13 @@ class Request:
         """Send an operation and, without --no-wait, wait until it has completed."""
         before = self._amf.entities()
         try:
-            if not self._amf.order(operation, entity, node):
-                return
+            is_change = self._amf.order(operation, entity, node)
         except (RefusedError, NotExistError) as error:
             status = output.TEMPORARY if error.code == CsError.TRY_AGAIN else output.FAILED
             raise CommandError(f"{self._subject}: {error.what}", status) from None
-        self.changed = True
-        self.wait(is_complete or (lambda rows: is_done(operation, before, rows, entity, node)))
+        self.changed |= is_change
+        if is_change or operation in AWAITED_IF_REPEATED:
+            self.wait(is_complete or (lambda rows: is_done(operation, before, rows, entity, node)))
 
     def wait(self, is_reached: Condition) -> None:
         """Wait until the status satisfies a condition, unless --no-wait was given."""

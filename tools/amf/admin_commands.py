@@ -72,6 +72,9 @@ STATES = {
 }
 """The administrative state that each operation results in."""
 
+AWAITED_IF_REPEATED = (Operation.SI_SWAP, Operation.LOCK, Operation.SHUTDOWN)
+"""The operations for which "nothing to do" can mean that an earlier command is still being carried out."""
+
 IN_TRANSITION = (Presence.INSTANTIATING, Presence.TERMINATING, Presence.RESTARTING)
 
 

@@ -18,6 +18,7 @@ from typing import NoReturn
 from aisexec.version import VERSION
 from aisexec_tools.amf.admin_commands import (
     ADMIN_COMMANDS,
+    AWAITED_IF_REPEATED,
     COMMAND_TIMEOUT,
     CONNECT_TIMEOUT,
     FENCE_TIMEOUT,
@@ -296,7 +297,9 @@ def run_admin_command(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
     if admin.switch and parsed.switch == "off":
         operation = Operation.MAINTENANCE_OFF
     before = amf.entities()
-    if not amf.order(operation, entity, node):
+    if not amf.order(operation, entity, node) and (
+        operation not in AWAITED_IF_REPEATED or is_done(operation, before, amf.entities(), entity, node)
+    ):
         print(f"{entity}: already in the requested state, nothing to do")
         return OK
     if parsed.no_wait or (operation is Operation.GONE and also_awaited(amf, entity)):

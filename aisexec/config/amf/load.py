@@ -12,6 +12,7 @@ from aisexec.config.model import Node, Quorum
 from aisexec.config.problems import Problems, Where
 from aisexec.config.schema import Values
 from aisexec.config.types.cluster import NOTHING, Cluster
+from aisexec.config.types.disk_users import disk_conflicts
 
 PATH_VARIABLES = ("COROSYNC_AMF_CONFIG_FILE", "OPENAIS_AMF_CONFIG_FILE")
 OLD_PATH = "/etc/ais/amf.conf"
@@ -100,4 +101,19 @@ def build_cluster(
     warn_of_unused(root, builder)
     if builder.alerts and not builder.groups and not problems.errors:
         problems.warning(root.where, "alerts are sent only if the file defines a service", "add one")
-    return NOTHING if problems.errors else builder.cluster(**rest)
+    cluster = NOTHING if problems.errors else builder.cluster(**rest)
+    _warn_of_disk_conflicts(root, cluster, problems)
+    return cluster
+
+
+def _warn_of_disk_conflicts(root: Block, cluster: Cluster, problems: Problems) -> None:
+    """Warn of a disk in two services. It is no error, because the daemon must start with such a file."""
+    places = {block.name: block.where for block in root.named("service")}
+    conflicts = {(found.device, found.second, found.shares_node): found for found in disk_conflicts(cluster)}
+    for conflict in conflicts.values():
+        effect = "so one of them waits while the other has it on another node"
+        write = conflict.remedy
+        if not conflict.shares_node:
+            effect = "which destroys its files if their nodes see the same disk under that name"
+            write = "if the disks differ, name them by UUID="
+        problems.warning(places.get(conflict.second, root.where), f"{conflict.text}, {effect}", write)

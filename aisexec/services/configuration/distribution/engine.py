@@ -59,6 +59,7 @@ from aisexec.services.configuration.distribution.messages import (
     Verdict,
     Want,
 )
+from aisexec.services.configuration.distribution.preview import NO_MAINTENANCE, Maintenance
 from aisexec.services.configuration.distribution.round import Round, base_of, node_names
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.history.engine import History
@@ -177,8 +178,23 @@ class Distribution(Service):
 
         proposal = Propose(self._outbox.next_serial(), change.files, change.allows_missing, change.is_check)
         metadata = {} if self._amf is None else self._amf.agent_metadata
-        self._round = Round(self.context, self._definitions, metadata, proposal, self._send, on_end)
+        self._round = Round(
+            self.context, self._definitions, metadata, self._maintenance(), proposal, self._send, on_end
+        )
         self._send(proposal)
+
+    def _maintenance(self) -> Maintenance:
+        if self._amf is None:
+            return NO_MAINTENANCE
+        table = self._amf.table
+        groups, units = table.cluster.groups, table.cluster.units
+        roles = ((unit, role) for unit in units for role in table.unit_assignments[unit.number].values())
+        running = (unit for unit, role in roles if role.may_be_active or unit.replica or unit.is_sa_aware)
+        return Maintenance(
+            frozenset(groups[number].name for number in table.maintained),
+            frozenset(filter(table.is_in_maintenance, {*table.nodes, *self.context.options.addresses})),
+            frozenset((groups[unit.group].name, unit.nodeid) for unit in running),
+        )
 
     def _refusal(self, change: Change) -> str:
         options = self.context.options

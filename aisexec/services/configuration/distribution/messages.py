@@ -148,6 +148,7 @@ class Action(StrEnum):
     MAY_RESTART = "may restart"
     MAY_MOVE = "may move"
     UPDATE = "update"
+    DEFERRED = "deferred"
 
 
 class ServiceChange(NamedTuple):

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from typing import Final, NamedTuple
 
 from aisexec.config.types.agent_metadata import reloadable_variables
 from aisexec.config.types.cluster import Cluster, Component, Group, Kind
+from aisexec.config.types.disk_users import disk_conflicts
 from aisexec.config.types.options import ExecutiveOptions, Reconfiguration
+from aisexec.config.types.resources import ResourceKey, resource_key
 from aisexec.config.types.step_changes import Steps, changed_variables, step_changes, with_running_names
 from aisexec.icmap import Value
 from aisexec.services.configuration.distribution.messages import Action, ServiceChange
@@ -20,7 +23,23 @@ Agents = Mapping[str, str]
 """The metadata of OCF agents, which says what each can reload, by the agent's path."""
 
 
-def service_changes(old: Cluster, new: Cluster, agents: Agents) -> list[ServiceChange]:
+class Maintenance(NamedTuple):
+    """The services and nodes that are in maintenance, and the nodes on which each service runs."""
+
+    services: frozenset[str] = frozenset()
+    nodes: frozenset[int] = frozenset()
+    places: frozenset[tuple[str, int]] = frozenset()
+
+
+NO_MAINTENANCE: Final = Maintenance()
+
+_CALM: Final = (Action.UPDATE, Action.RELOAD, Action.MAY_MOVE)
+"""The actions that the interruption of a needed service outweighs."""
+
+
+def service_changes(
+    old: Cluster, new: Cluster, agents: Agents, maintenance: Maintenance = NO_MAINTENANCE
+) -> list[ServiceChange]:
     """Return what happens to each service that differs, or that depends on one that restarts."""
     before = {group.name: group for group in old.groups if group.enabled}
     after = {group.name: group for group in new.groups if group.enabled}
@@ -35,16 +54,53 @@ def service_changes(old: Cluster, new: Cluster, agents: Agents) -> list[ServiceC
             effect = difference
         else:
             continue
-        found[name] = ServiceChange(group.label, *effect)
+        hosts = _hosts(old, before[name]) if name in before else _hosts(new, group)
+        found[name] = _under(maintenance, ServiceChange(group.label, *effect), name, hosts)
+    added = [name for name in after if name not in before]
+    deferred = (name for name in before if name in found and found[name].action is Action.DEFERRED)
+    still_running = {key: found[name].service for name in deferred for key in _keys(old, before[name])}
+    for name in (name for name in added if still_running and found[name].action is Action.START):
+        for key in sorted(_keys(new, after[name]) & still_running.keys())[:1]:
+            found[name] = _deferred(found[name], f"the deferred change of {still_running[key]}")
     interrupted = [name for name, one in found.items() if one.action in (Action.STOP, Action.RESTART)]
-    for cause in interrupted:  # the list grows with the services that depend on these
+    for cause in (causes := added + interrupted):  # the list grows with the services that depend on these
         for name, group in after.items():
-            is_calm = name not in found or found[name].action in (Action.UPDATE, Action.RELOAD)
-            if is_calm and cause in _names(new, group.needs + group.beside):
-                reason = f"it depends on {found[cause].service}"
-                found[name] = ServiceChange(group.label, Action.MAY_RESTART, reason)
-                interrupted.append(name)
+            is_calm = name not in found or found[name].action in _CALM
+            needed = group.needs + (group.beside if cause in before else ())
+            if is_calm and cause in _names(new, needed):
+                action, reason = Action.MAY_RESTART, f"it depends on {found[cause].service}"
+                if cause not in before:
+                    action, reason = Action.RESTART, f"it stops until {found[cause].service} has started"
+                reason += f"; {found[name].reason}" if name in found else ""
+                change = ServiceChange(group.label, action, reason)
+                # A service's own maintenance does not keep it running without a service that it needs.
+                of_nodes = maintenance._replace(services=frozenset())
+                found[name] = _under(of_nodes, change, name, _hosts(old, before[name]))
+                causes.append(name)
     return list(found.values())
+
+
+def _under(
+    maintenance: Maintenance, change: ServiceChange, name: str, hosts: Mapping[int, str]
+) -> ServiceChange:
+    """Return a service's change as maintenance lets it happen."""
+    running = [nodeid for nodeid in hosts if (name, nodeid) in maintenance.places]
+    paused = [hosts[nodeid] for nodeid in running or hosts if nodeid in maintenance.nodes]
+    if running and name in maintenance.services and change.action not in (Action.STOP, Action.MAY_MOVE):
+        return _deferred(change, "its maintenance")
+    if paused and len(paused) == len(running or hosts):
+        return _deferred(change, f"the maintenance of {', '.join(paused)}")
+    if running and paused:
+        return change._replace(reason=f"{change.reason}; maintenance defers this on {', '.join(paused)}")
+    return change
+
+
+def _deferred(change: ServiceChange, cause: str) -> ServiceChange:
+    return change._replace(action=Action.DEFERRED, reason=f"{change.action} after {cause}: {change.reason}")
+
+
+def _keys(cluster: Cluster, group: Group) -> set[ResourceKey]:
+    return {resource_key(step) for number in group.units for step in cluster.units[number].components}
 
 
 def _difference(old: Cluster, was: Group, new: Cluster, now: Group, agents: Agents) -> Effect | None:
@@ -134,6 +190,10 @@ def dangers(old: ExecutiveOptions, new: Reconfiguration, members: Sequence[int])
     options, quorum = new.options, new.options.quorum
     if not options.encrypted:
         yield "The change turns encryption off. To do that, edit the file on each node and reload."
+    known = set(disk_conflicts(old.amf))
+    added = (found for found in disk_conflicts(options.amf) if found.shares_node and found not in known)
+    for conflict in {found.device: found for found in added}.values():
+        yield f"The services {conflict.text}, and could run on different nodes; {conflict.remedy}."
     if not old.votequorum or quorum == old.quorum or quorum.last_man_standing or quorum.allow_downscale:
         return
     votes, needed = _votes_of(members, options, new.keys), _votes_needed(options)

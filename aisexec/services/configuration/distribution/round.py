@@ -65,6 +65,7 @@ class Round:
         context: Context,
         definitions: Definitions,
         agent_metadata: Mapping[str, str],
+        maintenance: preview.Maintenance,
         proposal: Propose,
         send: Callable[[Commit], None],
         on_end: Callable[[Outcome], None],
@@ -72,6 +73,7 @@ class Round:
         self._context = context
         self._definitions = definitions
         self._agent_metadata = agent_metadata
+        self._maintenance = maintenance
         self._proposal = proposal
         self._send = send
         self._on_end = on_end
@@ -128,8 +130,8 @@ class Round:
         if absent and preview.locks_out_absent_nodes(old, new.options):
             cause = "The key or config_version changes"
             warnings, absent = (f"{cause}, so copy the files to {', '.join(absent)} by hand.",), ()
-        services = tuple(preview.service_changes(old.amf, new.options.amf, self._agent_metadata))
-        self._outcome = self._outcome._replace(services=services, warnings=warnings, absent=absent)
+        services = preview.service_changes(old.amf, new.options.amf, self._agent_metadata, self._maintenance)
+        self._outcome = self._outcome._replace(services=tuple(services), warnings=warnings, absent=absent)
 
     def _commit(self) -> None:
         context = self._context
