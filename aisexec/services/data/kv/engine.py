@@ -393,7 +393,7 @@ class KeyValue(KeyValueSocket):
         if self.context.nodeid == self._source:
             store, haves = self.replica.store, self._haves
             has_keys = not all(store.follows_from(haves[n].stamp, self._revisions[n]) for n in receivers)
-            parts = parts_of(store, has_keys=has_keys, size=self.context.machine.pace.part_bytes)
+            parts = parts_of(store, has_keys=has_keys, pace=lambda: self.context.machine.pace)
             sender.enqueue(messages.pack(Function.PART, self._ring_seq, part) for part in parts)
 
     def _on_part(self, sender: int, is_last: bool, data: bytes) -> None:

@@ -9,7 +9,7 @@ Nodes that have only missed the end of its history get that history, and keep th
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable, Iterator, Set
+from collections.abc import Callable, Iterable, Iterator, Set
 from itertools import chain
 from typing import Final, NamedTuple
 
@@ -38,7 +38,7 @@ def choose_sender(haves: dict[int, Have], sources: Set[int]) -> int:
     return max(sources, key=lambda nodeid: (haves[nodeid].stamp, -haves[nodeid].compacted, -nodeid))
 
 
-def parts_of(store: Store, *, has_keys: bool = True, size: int = Pace().part_bytes) -> Iterator[bytes]:
+def parts_of(store: Store, *, has_keys: bool = True, pace: Callable[[], Pace] = Pace) -> Iterator[bytes]:
     """Return the bodies of the PART messages for the store as it is now. It may change while they are taken.
     """
     leases = [(number, lease.ttl) for number, lease in store.leases.items()]
@@ -50,16 +50,17 @@ def parts_of(store: Store, *, has_keys: bool = True, size: int = Pace().part_byt
         ((b"k", pack_entry(entry)) for entry in entries) if has_keys else [(b"o", b"")],
         ((b"e", pack_event(event)) for event in events),
     )
-    return _parts(found, size)
+    return _parts(found, pace)
 
 
-def _parts(found: Iterable[tuple[bytes, bytes]], size: int) -> Iterator[bytes]:
-    unsent = bytearray()
+def _parts(found: Iterable[tuple[bytes, bytes]], pace: Callable[[], Pace]) -> Iterator[bytes]:
+    unsent, size = bytearray(), pace().part_bytes
     for kind, data in found:
         unsent += _RECORD.pack(kind, len(data)) + data
         while len(unsent) > size:
             yield b"\0" + unsent[:size]
             del unsent[:size]
+            size = pace().part_bytes
     yield b"\1" + unsent
 
 
