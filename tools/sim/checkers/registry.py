@@ -41,6 +41,7 @@ from aisexec_tools.sim.checkers import (
 )
 from aisexec_tools.sim.cluster.history import History
 from aisexec_tools.sim.durable import complete_state, go_on, two_disks
+from aisexec_tools.sim.edits import one_holder, undisturbed, unrelated
 from aisexec_tools.sim.services import ckpt, kv, msg
 from aisexec_tools.sim.services.amf import fenced, maintained, one_active, one_mount
 from aisexec_tools.sim.services.lck import exclusion
@@ -48,6 +49,9 @@ from aisexec_tools.sim.services.registry import SERVICES
 
 Checker = Callable[[History], None]
 """A checker raises Violation if the history breaks its property."""
+
+WITH_EDITS: tuple[Checker, ...] = (one_holder.check, undisturbed.check, unrelated.check)
+"""The checkers for a plan that edits amf.conf. The other checkers of AMF know services by their names."""
 
 ALL: tuple[Checker, ...] = (
     ring_ids.check,
@@ -72,6 +76,7 @@ ALL: tuple[Checker, ...] = (
     *(check for service in SERVICES.values() for check in service.checkers),
     complete_state.check,
     two_disks.check,
+    *WITH_EDITS,
     true_health.check,
     next_steps.check,
     notices.check,

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from aisexec.icmap import Value, text
 from aisexec.totem.types import RingId
 from aisexec_tools.sim.durable.samples import DiskSample
+from aisexec_tools.sim.edits.observations import Observations
 from aisexec_tools.sim.operations.logbook import Entry
 
 Incarnation = tuple[int, int]
@@ -408,6 +409,8 @@ class History:
     forecasts: list[Forecast] = field(default_factory=list)
     logbook: list[Entry] = field(default_factory=list)
     """What the operator has seen and done, in a plan that has one."""
+    edits: Observations = field(default_factory=Observations)
+    """The editions and the resources, in a plan that edits amf.conf."""
     drift: float = 0.0
     """The most by which a node's clock runs fast or slow, as a fraction."""
     early_consensus: bool = False

@@ -19,7 +19,7 @@ from aisexec.services.corosync.watchdog.engine import SELF_FENCE_KEY, TIMEOUT
 from aisexec.totem.settings import Settings
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.votes import TieBreaker
-from aisexec_tools.sim.checkers.registry import ALL, WITH_OPERATOR, WITHOUT_LOSS
+from aisexec_tools.sim.checkers.registry import ALL, WITH_EDITS, WITH_OPERATOR, WITHOUT_LOSS
 from aisexec_tools.sim.cluster._agenda import TooManyEventsError
 from aisexec_tools.sim.cluster.arbiter import Arbiter
 from aisexec_tools.sim.cluster.history import Answered, History, Regular, Violation
@@ -143,7 +143,7 @@ def run(
     if checkers is None:
         checkers = ALL
     if plan.setup is not None:
-        checkers = [check for check in checkers if check in WITH_OPERATOR]
+        checkers = [check for check in checkers if check in (WITH_EDITS if plan.has_edits else WITH_OPERATOR)]
     with _mutated(mutation):
         simulation = simulation_of(plan, trace=trace, events_max=events_max)
         result = simulation.run()
@@ -163,7 +163,9 @@ def run(
 def simulation_of(plan: Plan, *, trace: bool, events_max: int = EVENTS_MAX) -> Simulation:
     """Return the simulation for a plan. Only one with an operator loads aisctl and the configuration code."""
     kind: type[Simulation] = Simulation
-    if plan.setup is not None:
+    if plan.has_edits:
+        kind = importlib.import_module("aisexec_tools.sim.operations.editing").EditedSimulation
+    elif plan.setup is not None:
         kind = importlib.import_module("aisexec_tools.sim.operations.run").OperatedSimulation
     return kind(plan, trace=trace, events_max=events_max)
 

@@ -78,6 +78,10 @@ class Mounts:
             return ""
         return self._disks.setdefault(source, f"8:{len(self._disks) + 1}")
 
+    def add_alias(self, alias: str, source: str) -> None:
+        """Give a block device another name, such as its UUID."""
+        self._disks[alias] = self.disk_number(source)
+
     @property
     def table(self) -> list[Entry]:
         return [

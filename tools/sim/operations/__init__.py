@@ -5,6 +5,7 @@ terminal          runs the real `aisctl` and `corosync-quorumtool` against a sim
 chores            the plan's verbs for what operators do
 probes            finds out whether the cluster serves
 operator, trial   follow the status after the plan's faults, and put "healthy" to the test
+editing           the verbs and phases of a run that edits amf.conf
 logbook           what the operator has seen and done, for the checkers
 run, mutations    the phases of a run, and the planted faults
 """

@@ -26,6 +26,7 @@ class ConfiguredNode(Node):
         """The configuration files by name. They are on another disk than the state directory."""
         self.is_destroyed = self.is_isolated = self.is_full = False
         self.powered, self.programs_end_timeout = False, None
+        self.on_installed: Callable[[], None] = lambda: None
 
     @property
     def name(self) -> str:
@@ -55,6 +56,7 @@ class ConfiguredNode(Node):
         result = files.read(texts, self.nodeid)
         if task is not None and task.installs and result.reconfiguration is not None:
             self.texts, result = texts, result._replace(is_installed=True)
+            self.on_installed()
         self.executive.configuration_read(serial, result, self.process.now())
         self.runner.carry_out()
 

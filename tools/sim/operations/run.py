@@ -36,14 +36,18 @@ class OperatedSimulation(Simulation):
         chores = Chores(site, self.terminal)
         self._chores = [(step.at, chores.prepare(step)) for step in plan.steps if step.verb in OPERATOR_VERBS]
 
-    def _phases(self) -> None:
-        site, plan = self.site, self.plan
-        assert plan.setup is not None
+    def _follow_plan(self) -> None:
+        site = self.site
         for at, chore in self._chores:
             site.wait(max(0.0, at - site.now))
             chore()
         site.wait(max(0.0, self._last_step() - site.now))
         site.do(self.conductor.heal)
+
+    def _phases(self) -> None:
+        site, plan = self.site, self.plan
+        assert plan.setup is not None
+        self._follow_plan()
         probes = Probes(site)
         operator = Operator(site, plan, self.terminal, probes, Chores(site, self.terminal))
         if not operator.recover():

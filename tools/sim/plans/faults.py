@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from aisexec_tools.sim.plans import restarts, slow_data
 from aisexec_tools.sim.plans.callback_faults import draw_callback_fault
 from aisexec_tools.sim.plans.disks import with_disk
+from aisexec_tools.sim.plans.edits import draw_edits
 from aisexec_tools.sim.plans.leases import draw_short_outages
 from aisexec_tools.sim.plans.operations import draw_operations
 from aisexec_tools.sim.plans.plan import NetworkProfile, Plan, Votes
@@ -57,6 +58,7 @@ PROFILES = {
     "leases": "single nodes are cut off or paused, and are back within a separate lease",
     "unlisted": "no nodelist: the nodes learn each other, under the faults of other profiles",
     "operator": "an operator changes a cluster from `aisctl init`, and then follows its status",
+    "edits": "amf.conf is edited during maintenance, slow and failed stops, restarts and node losses",
 }
 
 _FOR_SERVICES = {
@@ -153,6 +155,8 @@ class PlanContext:
 
 def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") -> Plan:
     """Generate the plan of a seed. Without `nodes`, the seed chooses 1 to 8 nodes."""
+    if profile == "edits":
+        return draw_edits(seed, nodes)
     if profile == "operator":
         return draw_operations(seed, nodes)
     plan = with_drawn_early_token(_draw_plan(seed, nodes, profile))

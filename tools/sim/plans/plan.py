@@ -19,6 +19,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, fields, replace
 from random import Random
 
+from aisexec_tools.sim.edits.editions import FILE_VERBS
 from aisexec_tools.sim.plans.step import Step as Step
 from aisexec_tools.sim.services.amf.cluster import EDITIONS
 from aisexec_tools.sim.services.registry import SERVICES
@@ -60,6 +61,17 @@ OPERATOR_VERBS: dict[str, str] = {
     "restore": "new|same: stop all nodes, restore that backup on new disks or the same, and start them",
 }
 """The usage text of each verb that needs the line `init`. Faults among them outlast `heal`."""
+
+EDIT_VERBS: dict[str, str] = {
+    **FILE_VERBS,
+    "conf.apply": ": run `aisctl config apply` with the edited amf.conf",
+    "conf.rollback": ": run `aisctl config rollback`",
+    "maintain": "TARGET on|off: switch the maintenance of a service, of a node such as node1, or of cluster",
+    "stop-by-hand": "SERVICE: stop the service's units and agents by hand, if it is in maintenance",
+    "slow-stop": "RESOURCE SECONDS: from now on, a unit, vm or program takes SECONDS to stop",
+    "failed-stop": "RESOURCE SECONDS: for SECONDS, the stops of a disk, unit or vm fail",
+}
+"""The usage text of each verb for plans that write their own amf.conf. They need the line `init`, too."""
 
 VERBS: dict[str, tuple[int, str]] = {
     # faults
@@ -118,7 +130,7 @@ VERBS: dict[str, tuple[int, str]] = {
     "use": (3, f"NODE PID SERVICE: connect a client to one of {', '.join(SERVICES)}"),
     **{
         verb: (len(usage.partition(":")[0].split()), usage)
-        for verb, usage in (SERVICE_VERBS | OPERATOR_VERBS).items()
+        for verb, usage in (SERVICE_VERBS | OPERATOR_VERBS | EDIT_VERBS).items()
     },
 }
 
@@ -237,6 +249,11 @@ class Plan:
         """The nodes that do not run corosync."""
         others = {step.arguments[0] for step in self.steps if step.verb == "corosync"}
         return tuple(nodeid for nodeid in self.nodes if str(nodeid) not in others)
+
+    @property
+    def has_edits(self) -> bool:
+        """True if an operator writes and edits the cluster's amf.conf."""
+        return self.setup is not None and any(step.verb in EDIT_VERBS for step in self.steps)
 
     @property
     def weights(self) -> dict[int, int]:

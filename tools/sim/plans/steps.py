@@ -13,6 +13,7 @@ from aisexec_tools.sim.cluster.history import NetworkFault
 from aisexec_tools.sim.cluster.knet import KnetNetwork
 from aisexec_tools.sim.cluster.network import Fault, Network
 from aisexec_tools.sim.plans.plan import (
+    EDIT_VERBS,
     OPERATOR_VERBS,
     SERVICE_VERBS,
     Plan,
@@ -430,5 +431,5 @@ _ACTIONS: dict[str, Callable[[StepRunner, Step], Callable[[], None]]] = {
     "pieces": StepRunner._program,
     "raw": StepRunner._raw,
     **dict.fromkeys(SERVICE_VERBS, StepRunner._program),
-    **dict.fromkeys(OPERATOR_VERBS, StepRunner._needs_operator),
+    **dict.fromkeys(OPERATOR_VERBS | EDIT_VERBS, StepRunner._needs_operator),
 }

@@ -1,0 +1,53 @@
+"""The exclusive resources of an edited cluster, each with several spellings.
+
+A plan names a step by its resource, such as `disk1`, or by another spelling of it, such as `disk1:2`.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+AGENT: Final = "Machine"
+
+STOP_TIMEOUT: Final = 4
+"""The stop timeout of each step, in seconds."""
+
+_SPELLINGS: Final = {
+    "disk": ("/dev/sdb#", "UUID=0000-000#", "/dev/disk/by-id/wwn-#", "LABEL=data#"),
+    "ip": ("192.0.2.#/24", "192.0.2.#/25"),
+    "unit": ("server#.service", "server#"),
+    "vm": ("port=#", "port=# config=other"),
+    "program": ("/bin/program#", "/bin/program# -v"),
+}
+
+_LINES: Final = {
+    "disk": "mount = {spelling} /srv/{resource}",
+    "ip": "address = {spelling}",
+    "unit": "unit = {spelling}",
+    "vm": f"agent = ocf:sim:{AGENT} {{spelling}}",
+    "program": "run = {spelling}",
+}
+
+STEPS: Final = {
+    f"{kind}{number}" + f":{place}" * bool(place): spelling.replace("#", number)
+    for kind, spellings in _SPELLINGS.items()
+    for number in "123"
+    for place, spelling in enumerate(spellings)
+}
+"""How amf.conf spells the resource of each step."""
+
+RESOURCES: Final = tuple(step for step in STEPS if ":" not in step)
+
+
+def resource_of(step: str) -> str:
+    return step.partition(":")[0]
+
+
+def kind_of(step: str) -> str:
+    return resource_of(step)[:-1]
+
+
+def lines_of(step: str) -> list[str]:
+    """Return the lines of a step in amf.conf."""
+    line = _LINES[kind_of(step)].format(spelling=STEPS[step], resource=resource_of(step))
+    return [line] if kind_of(step) == "ip" else [line, f"stop = {STOP_TIMEOUT}s"]

@@ -1,0 +1,70 @@
+"""Checks that a service in maintenance is neither started nor stopped, whatever is done to amf.conf.
+
+The manual's exceptions are a start or stop that is in progress, the loss of the node, and a daemon's restart
+after a change of the steps. A service's own maintenance also ends with its removal, and gives way to the
+failure of a service that it needs.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aisexec_tools.sim.cluster.history import Ended, History, Notified, Violation
+from aisexec_tools.sim.edits.editions import Service, needed_by
+from aisexec_tools.sim.edits.observations import CLUSTER, Holding, Maintenance, Observations
+from aisexec_tools.sim.edits.resources import STOP_TIMEOUT, resource_of
+
+PROPERTY = "edits in maintenance"
+
+QUIET: Final = STOP_TIMEOUT + 1.0
+"""The seconds without a start, stop or edit after which a service is taken to be at rest."""
+
+
+def check(history: History) -> None:
+    seen = history.edits
+    for period in seen.maintenances:
+        for holding in seen.holdings:
+            if period.target not in (CLUSTER, f"node{holding.nodeid}", holding.service):
+                continue
+            stop = {} if holding.is_stopped_by_hand else {"stopped": holding.until}
+            for verb, at in {"started": holding.since, **stop}.items():
+                if period.since < at < period.until and not _is_exception(history, period, holding, at):
+                    text = f"{holding} was {verb} at {at:.3f}, during the maintenance of {period.target}"
+                    raise Violation(PROPERTY, text)
+
+
+def _is_exception(history: History, period: Maintenance, holding: Holding, at: float) -> bool:
+    seen, name, since = history.edits, holding.service, period.asked_at - QUIET
+    if not all(_is_at_rest(seen, other, period) for other in seen.related(name, period.since)):
+        return True
+    editions = seen.editions_between(since, at)
+    needed = {name}.union(*(needed_by(edition, name) for edition in editions))
+    used = [held for held in seen.holdings if held.service in needed and held.since <= at]
+    used = [held for held in used if since < held.until or held.is_stopped_by_hand]
+    hosts = {held.nodeid for held in used} if period.is_of_service else {holding.nodeid}
+    records = [item for item in history.records if since < item.at <= at and item.incarnation[0] in hosts]
+    if any(isinstance(record, Notified) and record.event == "off" for record in records):
+        return True
+    if not period.is_of_service:
+        return False
+    if any(name not in edition for edition in editions):
+        return True
+    if any(held.abandoned_at <= at or (held.is_stopped_by_hand and held.service != name) for held in used):
+        return True
+    is_changed = any(edition[name].steps != editions[0][name].steps for edition in editions)
+    return is_changed and any(isinstance(record, Ended) for record in records)
+
+
+def _is_at_rest(seen: Observations, name: str, period: Maintenance) -> bool:
+    """Return True if a service ran as defined, in an intact cluster, when a maintenance began."""
+    since, until = period.asked_at - QUIET, period.since
+    rings = {sample.members for sample in seen.samples if since <= sample.at <= until}
+    definitions = {edition.get(name, Service()) for edition in seen.editions_between(since, until)}
+    own = [held for held in seen.holdings if held.service == name and held.since <= until]
+    own = [held for held in own if since < held.until]
+    return (
+        len(rings) == len(definitions) == 1
+        and all(rings)
+        and all(held.since < since and until < min(held.until, held.failed_at) for held in own)
+        and {held.resource for held in own} == set(map(resource_of, definitions.pop().steps))
+    )
