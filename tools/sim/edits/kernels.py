@@ -5,6 +5,7 @@ from __future__ import annotations
 from math import inf
 from typing import Final
 
+from aisexec.services.failover.amf.drivers.process import NO_OPERATION
 from aisexec_tools.sim.cluster.agents import DOES_NOT_RUN, FAILED, FIXED, METADATA, RUNS, is_agent_action
 from aisexec_tools.sim.cluster.node import Node
 from aisexec_tools.sim.edits.observations import Holding, Observations
@@ -61,6 +62,8 @@ class WatchedKernel:
     # The resource agent. Like a real one, it finds its resource by a parameter, whichever service asks.
 
     def _find_program(self, process: Process) -> Program | None:
+        if tuple(process.argv) == NO_OPERATION:
+            return Process.exit
         is_agent = is_agent_action(process.argv) and process.argv[-2].endswith(AGENT)
         return self._agent if is_agent else self._find_other(process)
 

@@ -10,7 +10,7 @@ from typing import Final
 AGENT: Final = "Machine"
 
 STOP_TIMEOUT: Final = 4
-"""The stop timeout of each step, in seconds."""
+"""The stop timeout of each unit, agent and program, in seconds."""
 
 _SPELLINGS: Final = {
     "disk": ("/dev/sdb#", "UUID=0000-000#", "/dev/disk/by-id/wwn-#", "LABEL=data#"),
@@ -50,4 +50,4 @@ def kind_of(step: str) -> str:
 def lines_of(step: str) -> list[str]:
     """Return the lines of a step in amf.conf."""
     line = _LINES[kind_of(step)].format(spelling=STEPS[step], resource=resource_of(step))
-    return [line] if kind_of(step) == "ip" else [line, f"stop = {STOP_TIMEOUT}s"]
+    return [line] if kind_of(step) in ("ip", "disk") else [line, f"stop = {STOP_TIMEOUT}s"]

@@ -16,6 +16,7 @@ from aisexec_tools.sim.edits.observations import CLUSTER, Maintenance, Sample
 from aisexec_tools.sim.edits.resources import RESOURCES, STEPS
 from aisexec_tools.sim.edits.undisturbed import QUIET
 from aisexec_tools.sim.edits.unrelated import WAIT_MAX, overdue
+from aisexec_tools.sim.operations import files
 from aisexec_tools.sim.operations.machines import ConfiguredNode
 from aisexec_tools.sim.operations.run import OperatedSimulation
 from aisexec_tools.sim.plans.plan import EDIT_VERBS, Plan, PlanError, Step, parameters
@@ -59,6 +60,8 @@ class EditedSimulation(OperatedSimulation):
         self._seen.editions.append((0.0, self._draft.services))
         for node in site.machines.values():
             node.texts[AMF_CONF], node.on_installed = text, partial(self._note_edition, node)
+        if errors := files.read(site.machines[1].texts, 1).errors:
+            raise PlanError(f"the first amf.conf is invalid: {'; '.join(errors)}")
         site.later(SAMPLE_INTERVAL, self._sample)
 
     def _prepare(self, step: Step) -> Callable[[], None]:

@@ -15,6 +15,9 @@ NAMES: Final = "abcdef"
 BEGIN: Final = 8.0
 """The time by which the first services are at rest."""
 
+NETWORK: Final = NetworkProfile(latency=0.01)
+"""A slow network has fewer idle token rotations, which are most of a run's work."""
+
 EDITS: Final = {
     "move": 5, "swap": 3, "split": 2, "merge": 2, "rename": 2, "remove": 2, "restore": 2, "add": 2, "drop": 1,
     "replace": 2, "respell": 1, "nodes": 3, "with": 1, "after": 1,
@@ -30,10 +33,10 @@ def draw_edits(seed: int, count: int | None = None) -> Plan:
     setup = Setup(fence=float(fence), device=float(len(nodes) == 2 and not fence and draw.random() < 0.5))
     planner = _Planner(draw, nodes)
     planner.first_file()
-    for _ in range(draw.randint(1, 4)):
+    for _ in range(draw.randint(2, 5)):
         planner.episode()
     steps = tuple(sorted(planner.steps, key=lambda step: step.at))
-    return Plan(seed, nodes, NetworkProfile(latency=0.002), heal=steps[-1].at, steps=steps, setup=setup)
+    return Plan(seed, nodes, NETWORK, heal=steps[-1].at, steps=steps, setup=setup)
 
 
 class _Planner:
@@ -56,7 +59,9 @@ class _Planner:
         draw = self._draw
         for name in NAMES[: draw.randint(2, 4)]:
             for _ in range(draw.randint(1, 3)):
-                self._add("conf.add", name, self._unused_step())
+                self._add("conf.add", name, step := self._unused_step())
+                if kind_of(step) not in ("disk", "ip") and draw.random() < 0.5:
+                    self._add("slow-stop", resource_of(step), draw.choice((0.3, 1, 3)))
             self._add("conf.nodes", name, self._node_list())
             if draw.random() < 0.3:
                 needed = self._service()
@@ -67,7 +72,7 @@ class _Planner:
     def episode(self) -> None:
         draw, before = self._draw, self._draft.services
         self._focus = self._service()
-        for disturb, chance in ((self._disturb_stop, 0.6), (self._maintain, 0.5), (self._disturb_node, 0.2)):
+        for disturb, chance in ((self._fail_stop, 0.3), (self._maintain, 0.5), (self._disturb_node, 0.2)):
             if draw.random() < chance:
                 disturb()
         for kind in draw.choices(list(EDITS), list(EDITS.values()), k=draw.choice((1, 1, 2, 3))):
@@ -128,14 +133,10 @@ class _Planner:
 
     # Disturbances.
 
-    def _disturb_stop(self) -> None:
-        draw, fails = self._draw, self._draw.random() < 0.4
-        kinds = ("unit", "vm", "disk" if fails else "program")
-        steps = [step for step in self._draft.services[self._service()].steps if kind_of(step) in kinds]
-        if steps and fails:
-            self._add("failed-stop", resource_of(draw.choice(steps)), draw.choice((6, 20, 1000)))
-        elif steps:
-            self._add("slow-stop", resource_of(draw.choice(steps)), draw.choice((1, 3)))
+    def _fail_stop(self) -> None:
+        draw, service = self._draw, self._draft.services[self._service()]
+        if steps := [step for step in service.steps if kind_of(step) in ("disk", "unit", "vm")]:
+            self._add("failed-stop", resource_of(draw.choice(steps)), draw.choice((6, 40, 1000)))
 
     def _maintain(self) -> None:
         draw, name = self._draw, self._service()
