@@ -12,9 +12,9 @@ from typing import NamedTuple
 
 from aisexec.config.types.cluster import Group
 from aisexec.config.types.disk_users import Disk
-from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.cluster.status import NodeStatus
-from aisexec.services.failover.amf.messages import DiskClaim, DiskClaims, Send
+from aisexec.services.failover.amf.drivers.environment import Host
+from aisexec.services.failover.amf.messages import DiskClaim, DiskClaims
 
 
 class Claimant(NamedTuple):
@@ -28,24 +28,17 @@ class Claimant(NamedTuple):
 class SharedDisks:
     """The members' claims in one ring and under one amf.conf."""
 
-    def __init__(
-        self, context: Context, status: NodeStatus, send: Send, users: Mapping[Disk, Sequence[Group]]
-    ) -> None:
-        self._context, self._status, self._send = context, status, send
+    def __init__(self, host: Host, status: NodeStatus, users: Mapping[Disk, Sequence[Group]]) -> None:
+        self._context, self._reports, self._status = host.context, host.reports, status
         self.users = {disk: groups for disk, groups in users.items() if len(groups) > 1}
         """The disks that several services name. A claim refers to one by its position."""
         self._queues: dict[Disk, dict[int, Claimant]] = {disk: {} for disk in self.users}
         """The claimants of each disk by node, in the order in which their claims were first delivered."""
         self._reported: set[int] = set()
-        self._sent: DiskClaims | None = None
-        self._delivered: DiskClaims | None = None
 
     def report(self, claims: Sequence[DiskClaim]) -> None:
-        """Send this node's claims if they have changed. At most one report is in flight."""
-        report = DiskClaims(self._status.ring_seq, tuple(claims))
-        if self._sent == self._delivered != report:
-            self._sent = report
-            self._send(report)
+        """Send this node's claims if they have changed."""
+        self._reports.send(DiskClaims, DiskClaims(self._status.ring_seq, tuple(claims)))
 
     def on_report(self, sender: int, report: DiskClaims) -> None:
         """Replace a member's claims. Those that it repeats keep their place."""
@@ -59,23 +52,21 @@ class SharedDisks:
             else:
                 queue.pop(sender, None)
         self._reported.add(sender)
-        if sender == self._status.nodeid and report == self._sent:
-            self._delivered = report
 
     def holders(self, disk: Disk) -> list[Claimant]:
         """Return the members that have reported the disk as mounted."""
         return [claimant for claimant in self._queues.get(disk, {}).values() if claimant.is_mounted]
 
-    def ahead(self, disk: Disk, nodeid: int) -> Claimant | None:
-        """Return the node for which a mount on `nodeid` has to wait, or None if the mount may begin."""
+    def ahead(self, disk: Disk) -> Claimant | None:
+        """Return the node for which a mount on this one has to wait, or None if the mount may begin."""
         if disk not in self.users:
             return None
-        queue, holders = self._queues[disk], self.holders(disk)
+        queue, holders, nodeid = self._queues[disk], self.holders(disk), self._status.nodeid
         for claimant in (*(holders or list(queue.values())[:1]), *self._unreported(disk)):
             if claimant.nodeid != nodeid:
                 return claimant
         # A report in flight may withdraw the claim that the queue still shows.
-        is_current = nodeid != self._status.nodeid or self._sent == self._delivered
+        is_current = self._reports.in_flight(DiskClaims) is None
         return None if nodeid in queue and is_current else Claimant(nodeid)
 
     def _unreported(self, disk: Disk) -> Iterator[Claimant]:

@@ -76,7 +76,7 @@ class ExclusiveDisks:
             for group in groups:
                 self._of_group.setdefault(group.number, {})[disk.device] = disk
         self._hosts = {nodeid for disk in self._disks for nodeid in disk.hosts}
-        self.shared = SharedDisks(self._context, self._status, self._send, self._disks)
+        self.shared = SharedDisks(self._local.host, self._status, self._disks)
         self._waiting: dict[int, tuple[Component, DiskWait]] = {}
         """The latest answer of `wait_for` to each local unit that has to wait."""
 
@@ -104,7 +104,7 @@ class ExclusiveDisks:
             for nodeid in self._unproven(disk) if self._wants_proof(unit.group) else ():
                 reason = f"{self._ledger.fences.name_of(nodeid)} may still have its disk mounted"
                 return DiskWait(nodeid, "", reason, self._ledger.explain.way_out(nodeid))
-            if claimant := self.shared.ahead(disk, self._status.nodeid):
+            if claimant := self.shared.ahead(disk):
                 return self._wait_behind(claimant, disk)
         return None
 
@@ -290,7 +290,7 @@ class ExclusiveDisks:
         """Forget that the members had no disk, because they may get one now."""
         joined = set(members)
         self._free = {(disk, nodeid) for disk, nodeid in self._free if nodeid not in joined}
-        self.shared = SharedDisks(self._context, self._status, self._send, self._disks)
+        self.shared = SharedDisks(self._local.host, self._status, self._disks)
 
     def on_reload(self) -> None:
         """Switch to the new definitions. An absent node still has the old ones, and whatever they gave it."""
