@@ -57,8 +57,18 @@ def needed_by(edition: Edition, name: str) -> set[str]:
     return {name} | needed_by(edition, edition[name].beside) | needed_by(edition, edition[name].after)
 
 
+def common_nodes(edition: Edition, name: str, nodes: Collection[int]) -> set[int]:
+    """Return those of the nodes that suit all the services that `with` ties to this one."""
+
+    def leader(follower: str) -> str:
+        return leader(edition[follower].beside) if edition[follower].beside else follower
+
+    lists = (service.nodes for other, service in edition.items() if leader(other) == leader(name))
+    return set(nodes).intersection(*filter(None, lists))
+
+
 class Draft:
-    """The operator's copy of amf.conf. It names no resource twice, and has no cycle of dependencies."""
+    """The operator's copy of amf.conf. It stays valid, and names no resource twice."""
 
     def __init__(self, nodes: Collection[int]) -> None:
         self._nodes = nodes
@@ -70,7 +80,9 @@ class Draft:
         before, self.services = self.services, dict(self.services)
         self._edit(verb.removeprefix("conf."), arguments[0], arguments[-1])
         self._rename({name: name for name, service in self.services.items() if service.steps})
-        self.services = self.services or before
+        can_run = all(common_nodes(self.services, name, self._nodes) for name in self.services)
+        if not (self.services and can_run):
+            self.services = before
         self.removed |= {name: service for name, service in before.items() if name not in self.services}
 
     def _edit(self, verb: str, first: str, last: str) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from aisexec_tools.sim.cluster.history import History, Violation
-from aisexec_tools.sim.edits.editions import Edition, Service
+from aisexec_tools.sim.edits.editions import Service, common_nodes
 from aisexec_tools.sim.edits.observations import Holding, Observations, Sample
 from aisexec_tools.sim.edits.resources import kind_of, resource_of
 
@@ -63,7 +63,7 @@ def _may_wait(history: History, sample: Sample, name: str) -> bool:
     if name not in edition:
         return False
     steps = edition[name].steps
-    if not _common_nodes(edition, name, sample):
+    if not common_nodes(edition, name, sample.members):
         return True
     if _has_unfenced_node(history, sample) and "disk" in map(kind_of, steps):
         return True
@@ -76,16 +76,6 @@ def _may_wait(history: History, sample: Sample, name: str) -> bool:
         if holding.service in lingering
         for step in steps
     )
-
-
-def _common_nodes(edition: Edition, name: str, sample: Sample) -> set[int]:
-    """Return the members that suit all the services that `with` ties to this one."""
-
-    def leader(follower: str) -> str:
-        return leader(edition[follower].beside) if edition[follower].beside else follower
-
-    lists = (service.nodes for other, service in edition.items() if leader(other) == leader(name))
-    return set(sample.members).intersection(*filter(None, lists))
 
 
 def _may_be_the_same(seen: Observations, at: float, name: str, step: str, holding: Holding) -> bool:
