@@ -62,6 +62,7 @@ from aisexec.services.failover.amf.messages import (
     Shortfall,
     SnapshotEntry,
     StepPending,
+    TableChecksum,
     TroubleReport,
     UnitFailed,
     UnitPresence,
@@ -127,7 +128,7 @@ AMF_ENTRY = Layout(AmfEntry, align=0)
 
 # Several message types share the function CONTINUE. These values of `detail` tell them apart.
 _HELLO, _LEASE_CONFIRMED, _MISMATCH_IDLE, _RELOAD_APPLIED, _FAILBACK_DUE = 1, 2, 3, 4, 5
-_REPLICA_REPORT = 24
+_REPLICA_REPORT, _CHECKSUM = 24, 90
 # The payload of a replica report: the term, and then one entry for each group.
 _TERM, _RECORD_STATUS = struct.Struct("<q"), struct.Struct("<Iq??")
 _FITNESS, _TROUBLE, _KEEP, _STOPPING = 16, 40, 48, 49
@@ -188,6 +189,7 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
     NodeLeaving: lambda m: _Fields(Function.CLEAN, m.ring, _LEAVING, payload=_pack_text(m.reason)),
     NodeRunning: lambda m: _Fields(Function.HOLDS, m.ring, _TRACKS_CONFLICTS, payload=_pack_units(m.units)),
     DaemonRestarting: lambda m: _Fields(Function.RETURNS),
+    TableChecksum: lambda m: _Fields(Function.CONTINUE, m.position, _CHECKSUM, m.epoch, m.checksum),
     RenewLease: lambda m: _Fields(Function.RENEW, m.serial),
     OrphansStopped: lambda m: _Fields(Function.GONE, instance=m.instance),
     AssignmentDone: lambda m: _Fields(Function.DONE, m.serial, 0, m.unit, m.instance),
@@ -254,6 +256,8 @@ def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
         return LeaseConfirmed(op.number, op.unit, op.instance)
     if op.detail == _REPLICA_REPORT:
         return _unpack_report(op.number, payload)
+    if op.detail == _CHECKSUM:
+        return TableChecksum(op.unit, op.number, op.instance)
     if op.detail == _FITNESS:
         return FitnessReport(op.unit, Fitness(Shortfall(op.instance), op.number, _unpack_text(payload)))
     if op.detail == _TROUBLE:

@@ -28,6 +28,7 @@ from aisexec.services.failover.amf.admin.outages import Outages
 from aisexec.services.failover.amf.api.attribute_requests import AttributeRequests
 from aisexec.services.failover.amf.api.requests import Requests
 from aisexec.services.failover.amf.api.tracking import Tracking
+from aisexec.services.failover.amf.cluster.checksums import Checksums
 from aisexec.services.failover.amf.cluster.coordinator import Coordinator
 from aisexec.services.failover.amf.cluster.failback import FailbackTimers
 from aisexec.services.failover.amf.cluster.hello import Handshake
@@ -70,6 +71,7 @@ from aisexec.services.failover.amf.messages import (
     RestoreAttribute,
     SetAttribute,
     SnapshotEntry,
+    TableChecksum,
     UnitFailed,
     UnitReport,
 )
@@ -143,6 +145,7 @@ class Amf(Service):
             local.host, local.neighbours, lambda: status.synchronised and status.participates
         )
         self.sync = sync = TableSync(context, status)
+        self.checksums = Checksums(context, status, self._send, sync)
         self._takeover = takeover = Takeover(local, status, send, ledger, self.settle)
         self._ledger = ledger
         self._awaits_ledger = False
@@ -241,6 +244,7 @@ class Amf(Service):
         self._coordinator.update()
         self._takeover.release()
         self._old_guards.update()
+        self.checksums.update()
         if has_new_mode:
             self.on_units_changed(None)
 
@@ -332,9 +336,9 @@ class Amf(Service):
     # Delivered messages.
 
     def messages(self) -> Mapping[int, Message]:
-        table = {int(one): Message(partial(self._on_message, one), codec.AMF_OP.size) for one in Function}
-        table[Function.STATE] = Message(self.sync.on_state, STATE_HEAD.size)
-        return table
+        size = codec.AMF_OP.size
+        handlers = {int(kind): Message(partial(self._on_message, kind), size) for kind in Function}
+        return handlers | {Function.STATE: Message(self.sync.on_state, STATE_HEAD.size)}
 
     def _on_message(self, function: Function, sender: int, data: bytes) -> None:
         time, digest = codec.decode_stamp(data)
@@ -442,6 +446,8 @@ class Amf(Service):
                 self._supervisor.copy_reports.on_report(sender, message)
             case FitnessReport():
                 self._fitness.on_delivered(message)
+            case TableChecksum():
+                self.checksums.on_checksum(sender, message)
             case AdminCommand():
                 self._on_admin_command(sender, message, time)
             case AdminState():

@@ -136,6 +136,14 @@ class DaemonRestarting(NamedTuple):
     """The sender's daemon is about to restart, and its services keep running meanwhile."""
 
 
+class TableChecksum(NamedTuple):
+    """The sender's `Table.checksum` after `position` messages of this ring. See `TableSync.epoch`."""
+
+    epoch: int
+    position: int
+    checksum: int
+
+
 class RenewLease(NamedTuple):
     """The sender renews its lease, which takes effect when this message is delivered back to it."""
 
@@ -456,7 +464,7 @@ UnitReport = (
 AmfMessage = (
     Go | EnterPhase | ReleaseNode | Continue | Hello | NodeIdle | NodeLeaving | NodeRunning | DaemonRestarting
     | RenewLease | LeaseConfirmed | MismatchIdle | ReloadApplied | OrphansStopped | UnitReport | AdminCommand
-    | AdminState | SetAttribute | RestoreAttribute | NotifyAgents | AgentNotified
+    | AdminState | SetAttribute | RestoreAttribute | NotifyAgents | AgentNotified | TableChecksum
     | ReplicaReport | CopyReport
     | FitnessReport | ReleaseUnit | Keep | NodeStopping | DisksFree | DiskClaims | OldGuardMounts
 )  # fmt: skip

@@ -16,6 +16,8 @@ def check(history: History) -> None:
     moments = ("in step", "rest") if history.settled_at is not None else ("in step",)
     first: dict[tuple[Ring, str, int], Snapshot] = {}
     for record in snapshots_of(history, "amf", *moments):
+        if record.content.differences:
+            raise Violation(PROPERTY, f"{name(record.incarnation)} has found that tables differ", (record,))
         if not record.content.digest:
             continue
         other = first.setdefault((ring_of(history, record), record.moment, record.content.digest), record)

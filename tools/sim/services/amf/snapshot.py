@@ -56,6 +56,8 @@ class AmfSnapshot(NamedTuple):
     health: tuple[ServiceHealth, ...] = ()
     """What the node reports about each service, or last reported before it noticed that its ring broke."""
     history: tuple[Entry, ...] = ()
+    differences: int = 0
+    """How often the daemon has found that a member's checksum of assignments differs from its own."""
 
 
 def hold(engine: Amf, pids: Mapping[int, int]) -> AmfSnapshot:
@@ -94,6 +96,7 @@ def hold(engine: Amf, pids: Mapping[int, int]) -> AmfSnapshot:
         quorate=engine.context.quorate or not engine.context.options.votequorum,
         health=tuple(service_health(view, instance) for instance in cluster.instances),
         history=tuple(engine.history.store.entries),
+        differences=engine.checksums.differences,
     )
 
 

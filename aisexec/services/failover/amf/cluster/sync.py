@@ -15,7 +15,7 @@ from aisexec.services.base.timers import Alarm
 from aisexec.services.corosync.cmap.runtime_keys import FORCE_GATHER
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.codec import Function, pack_entry, unpack_entries
-from aisexec.services.failover.amf.messages import SERVICE, SnapshotEntry
+from aisexec.services.failover.amf.messages import LOW_32_BITS, SERVICE, SnapshotEntry
 from aisexec.services.failover.amf.table.snapshot import snapshot
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 
@@ -51,7 +51,7 @@ class TableSync:
         self._has_diverged = False
         self._unconfirmed: set[int] = set()
         """The members that have not yet sent a message with the digest of this node's latest amf.conf."""
-        self._delivered = 0
+        self.position = 0
         """The number of messages delivered since synchronisation, whatever their digest."""
         self._reloads = 0
         """A checksum of the reloads since synchronisation and of their positions among the messages."""
@@ -132,7 +132,7 @@ class TableSync:
         """End the exchange. A participating node now has the same table as the rest of the ring."""
         status = self._status
         self.quorate_ring = self._exchange.quorate_ring if status.participates else 0
-        self._delivered = self._reloads = 0
+        self.position = self._reloads = 0
         self._trans = None
         self._has_diverged, self._unconfirmed = False, set()
         if self._sent_digest != self._digest:  # a reload happened during the exchange
@@ -159,18 +159,29 @@ class TableSync:
         """
         return not (self._has_diverged or self._unconfirmed)
 
+    @property
+    def epoch(self) -> int | None:
+        """A number for this ring and its reloads, or None while this node's table may rightly differ.
+
+        Members with the same epoch have applied the same inputs at each `position`.
+        """
+        status = self._status
+        if self._has_diverged or not (status.synchronised and status.participates):
+            return None
+        return (status.ring_seq ^ self._reloads) & LOW_32_BITS
+
     def on_reload(self) -> None:
         """Record a reload and its position in the message order.
 
         A node drops each message whose digest differs from that of its own amf.conf. Nodes that load the same
         file at different positions therefore drop different messages, and their tables differ.
         """
-        self._reloads = zlib.crc32(f"{self._delivered} {self._digest}".encode(), self._reloads)
+        self._reloads = zlib.crc32(f"{self.position} {self._digest}".encode(), self._reloads)
         self._unconfirmed = set(self._status.table.present) - {self._context.nodeid}
 
     def on_delivered(self, nodeid: int, digest: int) -> bool:
         """Count a delivered message, and return True if its sender has this node's amf.conf."""
-        self._delivered += 1
+        self.position += 1
         if digest != self._digest:
             return False
         self._unconfirmed.discard(nodeid)

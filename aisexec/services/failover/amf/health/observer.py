@@ -126,6 +126,7 @@ class Observer:
             old_guards=self._old_guards.nodes_with,
             history=self._history,
             down_since=status.down_since,
+            disagreeing=frozenset(status.disagreeing),
             stuck=stuck_members(status, ledger),
             way_out=ledger.explain.way_out,
             unadmitted={

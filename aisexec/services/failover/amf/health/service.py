@@ -68,6 +68,20 @@ def _choose_replica(group: Group, units: Iterable[Unit]) -> Advice:
     return advice
 
 
+def _disagreement(view: View) -> Verdict:
+    """Return the verdict on every service while the members' tables differ."""
+    # A restarted daemon adopts the others' table. Both sides must advise restarting the same one.
+    sides = view.disagreeing, view.table.present - view.disagreeing
+    smaller = min(sides, key=lambda side: (len(side), view.table.coordinator in side))
+    names = tuple(view.names[nodeid] for nodeid in sorted(smaller)[:ADVISED_MAX])
+    reason = (
+        f"This node and {view.named(view.disagreeing)} disagree about where services run, which is a bug."
+        " It may be running twice, or not at all."
+    )
+    restart = Step(Act.RUN, names, argv=("systemctl", "restart", "corosync"))
+    return Verdict(Health.FAILED, reason, NOT_BY_HAND | Advice.of(restart))
+
+
 def _seconds(nanoseconds: Iterable[int]) -> float | None:
     return max(nanoseconds, default=0) / 1e9 or None
 
@@ -196,6 +210,8 @@ class _Service:
             if view.nodeid in view.votes.without_device:
                 reason += " The quorum device does not vote for this node."
             return Verdict(Health.UNKNOWN, reason, step, since=self._lost_since(view.absences))
+        if view.disagreeing:
+            return _disagreement(view)
         if not table.may_assign and view.stuck:
             what, advice = next(iter(view.stuck.values()))
             reason = f"No service starts or moves: waiting for {what}."

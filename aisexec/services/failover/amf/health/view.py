@@ -94,6 +94,8 @@ class View:
     history: History
     down_since: Mapping[str, float]
     """The Unix time at which each service that should work has ceased to, by the DN of its instance."""
+    disagreeing: frozenset[int]
+    """The members whose checksum of assignments differs from this node's."""
     stuck: Mapping[int, Obstacle]
     """The members that cannot stop a service."""
 

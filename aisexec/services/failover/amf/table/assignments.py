@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import zlib
+
 from aisexec.config.types.cluster import Unit
 from aisexec.services.failover.amf.table.records import (
     ACTIVE,
@@ -25,10 +27,24 @@ def issue(table: Table, instance: int, unit: int, role: HaState) -> None:
     assignment.role, assignment.serial, assignment.done = role, table.last_serial, False
     assignment.unconfirmed = table.hosts(table.cluster.units[unit])
     assignment.may_be_active |= role is ACTIVE
+    _add_to_checksum(table, instance, unit, assignment)
     table.dirty_units.add(unit)
     # A unit of externally started components is hosted by the nodes on which they have registered. If none
     # has registered, no node will send a confirmation, so check now whether the assignment is complete.
     complete_if_confirmed(table, unit, instance, assignment, assignment.since)
+
+
+def restart_checksum(table: Table) -> None:
+    """Compute the checksum from the current assignments alone, because a new member knows no earlier ones."""
+    table.checksum = zlib.crc32(b"%d" % table.last_serial)
+    for instance, assignments in enumerate(table.assignments):
+        for unit, assignment in assignments.items():
+            _add_to_checksum(table, instance, unit, assignment)
+
+
+def _add_to_checksum(table: Table, instance: int, unit: int, assignment: Assignment) -> None:
+    text = b" %d %d %d %d" % (instance, unit, assignment.role, assignment.serial)
+    table.checksum = zlib.crc32(text, table.checksum)
 
 
 def confirm(table: Table, unit: int, instance: int, serial: int, nodeid: int, time: int) -> None:

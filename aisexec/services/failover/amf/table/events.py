@@ -30,7 +30,11 @@ from aisexec.services.failover.amf.messages import (
     UnitReport,
 )
 from aisexec.services.failover.amf.table import updates
-from aisexec.services.failover.amf.table.assignments import release, require_confirmations_again
+from aisexec.services.failover.amf.table.assignments import (
+    release,
+    require_confirmations_again,
+    restart_checksum,
+)
 from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec.services.failover.amf.table.fitness import apply_fitness, forget_fitness
 from aisexec.services.failover.amf.table.preferences import forget_preferences
@@ -165,6 +169,7 @@ def on_new_ring(table: Table, *, all_report: bool) -> None:
         forget_fitness(table)
     table.may_assign, table.stopping, table.newcomers = False, frozenset(), frozenset()
     table.replica_reports.clear()
+    restart_checksum(table)
     updates.lift_retention(table)
     if all_report:
         table.retained = frozenset()

@@ -37,7 +37,10 @@ _RUNNING: Final = (Presence.INSTANTIATED, Presence.RESTARTING)
 
 @dataclass(slots=True)
 class Table:
-    """The cluster-wide state of all services, identical on every participating node."""
+    """The cluster-wide state of all services, identical on every participating node.
+
+    docs/internals/amf.md declares what a snapshot, a merge and a reload do to each field.
+    """
 
     cluster: Cluster
     present: frozenset[int] = frozenset()
@@ -63,6 +66,8 @@ class Table:
     phase: Phase = Phase.GATHERING
     last_serial: int = 0
     """The serial number of the latest assignment."""
+    checksum: int = 0
+    """A checksum of the assignments with which this ring began, and of all that were issued since."""
     nodes: dict[int, NodeState] = field(default_factory=dict)
     units: list[UnitState] = field(default_factory=list)
     admin: dict[tuple[Entity, int], Admin] = field(default_factory=dict)

@@ -58,6 +58,7 @@ from aisexec.services.failover.amf.messages import (
     SetAttribute,
     Shortfall,
     StepPending,
+    TableChecksum,
     TroubleReport,
     UnitFailed,
     UnitPresence,
@@ -189,6 +190,7 @@ def test_message_round_trips_through_the_released_encoding(message, text):
 NEW_MESSAGES = [Keep(8, (0, 3)), NodeStopping(8), DisksFree(2**62, 3, (0, 3)), OldGuardMounts(8, (1,))]
 NEW_MESSAGES += [DiskClaims(8, (DiskClaim(0, 2, True), DiskClaim(1, 0, False)))]
 NEW_MESSAGES += [CopyReport(8, (0, 3), (3,))]
+NEW_MESSAGES += [TableChecksum(8, 2**40, 2**32 - 1)]
 
 
 def test_every_message_type_has_a_released_encoding():
