@@ -243,7 +243,7 @@ def test_shutdown_hands_over_a_primary():
     ]
 
 
-def test_shutdown_finishes_alone_if_the_ring_changes():
+def test_shutdown_continues_if_the_ring_changes():
     cluster = Failover(WEB + SLOW, 3).start()
     assert cluster.runs("slow", "alpha")
     shut_down(cluster, 15)
