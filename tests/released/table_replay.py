@@ -67,6 +67,7 @@ class Replay:
             restore(table, codec.unpack_entries(bytes.fromhex(facts["snapshot"])))
         if facts["merged"]:
             events.on_merge(table)
+        events.on_releases(table, has_previous_release=True)
         events.on_new_ring(table, all_report=self._all_report)
         if not facts["participates"]:
             events.on_mismatch(table)

@@ -16,6 +16,7 @@ from aisexec.services.corosync.cmap.runtime_keys import FORCE_GATHER
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.codec import Function, pack_entry, unpack_entries
 from aisexec.services.failover.amf.messages import LOW_32_BITS, SERVICE, SnapshotEntry
+from aisexec.services.failover.amf.table import events
 from aisexec.services.failover.amf.table.snapshot import snapshot
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 
@@ -131,6 +132,7 @@ class TableSync:
     def finish(self) -> None:
         """End the exchange. A participating node now has the same table as the rest of the ring."""
         status = self._status
+        events.on_releases(status.table, has_previous_release=bool(self._context.previous_release))
         self.quorate_ring = self._exchange.quorate_ring if status.participates else 0
         self.position = self._reloads = 0
         self._trans = None

@@ -160,6 +160,11 @@ def on_merge(table: Table) -> None:
     table.troubles.clear()
 
 
+def on_releases(table: Table, *, has_previous_release: bool) -> None:
+    """Record which release's placement rules apply in the new ring."""
+    table.has_previous_release = has_previous_release
+
+
 def on_new_ring(table: Table, *, all_report: bool) -> None:
     """Forget what held only in the old ring. Nothing is assigned until the next `Go`."""
     if not table.all_have_ledger:

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from aisexec.config.types.cluster import Group, Redundancy, Unit
 from aisexec.services.failover.amf.messages import FIT, Fitness, FitnessReport, Shortfall
+from aisexec.services.failover.amf.table.dependencies import with_dependencies
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, HistoryEvent, Plan
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Entity
@@ -74,6 +75,9 @@ def avoided_units(table: Table, group: Group, choice: Choice) -> set[int]:
     active, standby = ({unit for unit, has in planned if has is role} & offered for role in (ACTIVE, STANDBY))
     frozen = {unit for unit in offered if table.is_in_maintenance(units[unit].nodeid)}
     frozen |= {unit for unit in active if table.is_left_to_owner(units[unit])}
+    if not table.has_previous_release and group.number in with_dependencies(table.cluster, table.maintained):
+        # A move would stop the service in maintenance that needs this one, and then start it.
+        frozen |= active
     promotable = offered if choice.scores is None else offered & choice.scores.keys()
     able = [unit for unit in choice.units if unit in active or unit in promotable - frozen]
     able.sort(key=lambda unit: (unit not in active, unit not in standby))

@@ -81,6 +81,8 @@ class Table:
     In that case node fitness, placement preferences and replica records are disabled. Administrative state
     files are not merged setting by setting either: the newest file replaces all others.
     """
+    has_previous_release: bool = False
+    """True if a member runs release 1.6.0, so that all members must place services as that release does."""
     maintenance: set[int] = field(default_factory=set)
     """The nodes on which nothing may be started, stopped or moved. Node 0 stands for the whole cluster."""
     maintained: frozenset[int] = frozenset()
