@@ -12,7 +12,7 @@ from aisexec.icmap import u8, u32
 from aisexec.services.configuration.definitions.engine import STATE_FILE, Definitions
 from aisexec.services.configuration.definitions.warning import WARNING_KEY
 from aisexec.services.configuration.reload import NOT_IN_USE, RELOAD_ERROR, Reload
-from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.runner.inventory import Record
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Delivered, Notified, Regular
@@ -222,7 +222,8 @@ def test_planted_fault_of_using_the_own_file_at_once_is_caught(monkeypatch):
     monkeypatch.setattr(Definitions, "_restore", lambda self: "")
     plan = parse(RENAME_BY_RESTART.replace("upgrade", "kill"))
     assert not run(plan).failed, "rule CLEAR still waits for the old name to stop"
-    monkeypatch.setattr(LocalUnits, "runs_only", lambda self, is_named=None: True)
+    for name in ("is_leftover", "is_detached"):
+        monkeypatch.setattr(Record, name, False)
     assert "one active" in run(plan).what
 
 

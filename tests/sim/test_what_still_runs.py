@@ -173,6 +173,9 @@ def test_claim_does_not_erase_an_orphan_that_still_runs():
     cluster.node("alpha").start()
     cluster.pass_time(0.4)
     cluster.reload(service("vm", AGENT, "beta alpha gamma"))
+    assert not cluster.wait(lambda: cluster.running("vm", "VirtualDomain") != ["alpha"], 20)
+    assert "waits for alpha to stop" in cluster.health("beta").services[0].reason
+    cluster.partition([1], [2, 3])  # only the end of the lease ends the orphan
     assert_moves_only_after_stop(cluster)
 
 

@@ -64,6 +64,8 @@ class Hooks:
         """The local units that have hooks, by number."""
         self._removed: list[_Watched] = []
         """The units with hooks that a reload has removed, until they have stopped."""
+        self._units: set[LocalUnit] = set()
+        """All local units of the current amf.conf."""
         self._queues: dict[str, deque[tuple[Hook, Command]]] = {}
         """The waiting hooks by service. No queue is empty."""
 
@@ -80,10 +82,11 @@ class Hooks:
     def configure(self, units: Iterable[LocalUnit]) -> None:
         """Switch to the local units of another amf.conf. Adding a hook is no change of state."""
         before = {one.unit: one for one in self._watched.values()}
-        self._removed += [one for unit, one in before.items() if unit.removed_with is not None]
-        self._watched = {}
+        self._removed += [one for unit, one in before.items() if unit.records.is_removed]
+        units, self._watched = list(units), {}
+        known, self._units = self._units, set(units)
         for unit in (unit for unit in units if unit.group.hooks):
-            is_new = unit.mode is Mode.STOP or unit.config.name in unit.neighbours.new
+            is_new = unit.mode is Mode.STOP or unit not in known
             self._watched[unit.config.number] = before.get(unit) or _Watched(unit, is_silent=not is_new)
 
     def update(self, units: Iterable[int] | None = None) -> None:

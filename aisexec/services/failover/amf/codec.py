@@ -12,6 +12,7 @@ from enum import IntEnum
 from itertools import starmap
 from typing import Annotated, Any, Final, NamedTuple
 
+from aisexec.config.types.resources import KEY_SIZE, unpack_key
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.base.service import AnomalyError
 from aisexec.services.failover.amf.limits import ATTRIBUTE_BYTES_MAX, TEXT_MAX
@@ -42,6 +43,8 @@ from aisexec.services.failover.amf.messages import (
     Hello,
     Keep,
     LeaseConfirmed,
+    Leftover,
+    LeftoverReport,
     MismatchIdle,
     NodeIdle,
     NodeLeaving,
@@ -66,6 +69,9 @@ from aisexec.services.failover.amf.messages import (
     TroubleReport,
     UnitFailed,
     UnitPresence,
+    Wait,
+    WaitReason,
+    WaitReport,
 )
 from aisexec.services.failover.amf.names import EntityRef
 from aisexec_ipc.layout import I64, U8, U16, U32, U64, Layout, Nested
@@ -136,6 +142,9 @@ _DISK_CLAIMS, _DISK_CLAIM = 80, struct.Struct("<II?")
 _DISKS_FREE, _OLD_GUARD = 56, 57
 _FAILURES = 58
 _COPIES = 60
+_LEFTOVERS, _WAITS = 70, 71
+# The entries of those two reports. Each ends with the sizes of the two texts that follow it.
+_LEFTOVER, _WAIT = struct.Struct(f"<{KEY_SIZE}s??HH"), struct.Struct("<IBIHH")
 # Flags of a `Hello` message, which are carried in the header field `unit`.
 _UNSURE, _NEEDS_LEASE, _DOUBTS = 2, 4, 8
 # Capability flags that all supported releases set. They are part of the wire format.
@@ -176,6 +185,10 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
     CopyReport: lambda m: _Fields(
         Function.CONTINUE, m.ring, _COPIES, len(m.unchecked), payload=_pack_numbers(m.unchecked + m.found)
     ),
+    LeftoverReport: lambda m: _Fields(
+        Function.CONTINUE, m.ring, _LEFTOVERS, len(m.new or ()), m.new is not None, _pack_leftovers(m)
+    ),
+    WaitReport: lambda m: _Fields(Function.CONTINUE, m.ring, _WAITS, payload=_pack_waits(m)),
     ReloadApplied: lambda m: _Fields(Function.CONTINUE, detail=_RELOAD_APPLIED),
     ReplicaReport: lambda m: _Fields(Function.CONTINUE, m.ring, _REPLICA_REPORT, payload=_pack_report(m)),
     FitnessReport: lambda m: _Fields(
@@ -270,6 +283,8 @@ def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
         return DiskClaims(op.number, _unpack_claims(payload))
     if op.detail == _DISKS_FREE:
         return DisksFree(op.number, op.unit, _unpack_numbers(payload))
+    if op.detail in (_LEFTOVERS, _WAITS):
+        return (_unpack_leftovers if op.detail == _LEFTOVERS else _unpack_waits)(op, payload)
     if op.detail == _COPIES:
         groups = _unpack_numbers(payload)
         return CopyReport(op.number, groups[: op.unit], groups[op.unit :])
@@ -380,6 +395,50 @@ def _unpack_claims(payload: bytes) -> tuple[DiskClaim, ...]:
     if len(payload) % _DISK_CLAIM.size:
         raise ValueError(f"disk claims cannot have {len(payload)} bytes")
     return tuple(map(DiskClaim._make, _DISK_CLAIM.iter_unpack(payload)))
+
+
+def _pack_leftovers(report: LeftoverReport) -> bytes:
+    new = b"".join(checksum.to_bytes(8, "little") for checksum in report.new or ())
+    return new + b"".join(
+        _pack_named(_LEFTOVER, (key.pack(), *flags), service, label)
+        for key, service, label, *flags in report.leftovers
+    )
+
+
+def _unpack_leftovers(op: AmfOp, payload: bytes) -> AmfMessage:
+    if 8 * op.unit > len(payload):
+        raise ValueError(f"{op.unit} new steps do not fit into {len(payload)} bytes")
+    entries = _unpack_named(_LEFTOVER, payload[8 * op.unit :])
+    leftovers = tuple(Leftover(unpack_key(key), name, label, *flags) for key, *flags, name, label in entries)
+    new = struct.unpack_from(f"<{op.unit}Q", payload) if op.instance else None
+    return LeftoverReport(op.number, leftovers, new)
+
+
+def _pack_waits(report: WaitReport) -> bytes:
+    return b"".join(_pack_named(_WAIT, (group, *wait[:2]), *wait[2:]) for group, wait in report.waits)
+
+
+def _unpack_waits(op: AmfOp, payload: bytes) -> AmfMessage:
+    entries = _unpack_named(_WAIT, payload)
+    waits = tuple((group, Wait(WaitReason(reason), *rest)) for group, reason, *rest in entries)
+    return WaitReport(op.number, waits)
+
+
+def _pack_named(head: struct.Struct, fields: Iterable[object], service: str, text: str) -> bytes:
+    """Encode an entry. Receivers compare the service's name, so only the text is truncated."""
+    name, rest = service.encode("utf-8", "surrogateescape"), _pack_text(text)
+    return head.pack(*fields, len(name), len(rest)) + name + rest
+
+
+def _unpack_named(head: struct.Struct, payload: bytes) -> Iterator[tuple[Any, ...]]:
+    at = 0
+    while at + head.size <= len(payload):
+        *fields, name_size, text_size = head.unpack_from(payload, at)
+        middle = at + head.size + name_size
+        name, at = payload[at + head.size : middle], middle + text_size
+        yield *fields, name.decode("utf-8", "surrogateescape"), _unpack_text(payload[middle:at])
+    if at != len(payload):
+        raise ValueError("the last entry of a report is truncated")
 
 
 def _pack_numbers(numbers: Iterable[int]) -> bytes:

@@ -58,6 +58,7 @@ from aisexec.services.failover.amf.messages import (
     FitnessReport,
     Go,
     Hello,
+    LeftoverReport,
     MismatchIdle,
     NodeIdle,
     NodeLeaving,
@@ -74,6 +75,7 @@ from aisexec.services.failover.amf.messages import (
     TableChecksum,
     UnitFailed,
     UnitReport,
+    WaitReport,
 )
 from aisexec.services.failover.amf.names import describe_entity, in_words, units_of
 from aisexec.services.failover.amf.reports import Reports
@@ -440,10 +442,8 @@ class Amf(Service):
                 self._supervisor.on_hello(sender, message)
             case DaemonRestarting():
                 self._ledger.fences.on_restart_announced(sender)
-            case ReloadApplied():
-                self._supervisor.barrier.on_applied(sender)
-            case CopyReport():
-                self._supervisor.copy_reports.on_report(sender, message)
+            case ReloadApplied() | LeftoverReport() | CopyReport() | WaitReport():
+                self._supervisor.remains.on_report(sender, message)
             case FitnessReport():
                 self._fitness.on_delivered(message)
             case TableChecksum():
@@ -541,10 +541,10 @@ class Amf(Service):
         self.sync.on_reload()
         self._takeover.on_reload()
         self._coordinator.on_new_table()
-        supervisor.barrier.on_reload()
         self._attributes.fail_pending_writes()
         self.commands.pending.on_reload()
         self.local.load(table)
+        supervisor.on_reload()
         self.local.host.notifier.on_new_table(table)
         self._reports.on_reload(cluster.digest)
         self._takeover.disks.on_reload()
@@ -552,7 +552,6 @@ class Amf(Service):
         self._takeover.stop_times.read()
         self._fitness.load()
         self._replicas.on_reload()
-        supervisor.copy_reports.on_reload()
         self._reports.send_due()
         self._outages.clear()
         self.local.on_table_replaced()
@@ -594,6 +593,7 @@ class Amf(Service):
         self._supervisor.holdings.record()
         self._coordinator.on_new_table()
         self._supervisor.readoption.on_new_ring()
+        self._supervisor.remains.on_new_ring()
         self._handshake.on_new_ring()
         self._takeover.disks.on_new_ring(members)
         self._old_guards.on_new_table()
@@ -663,6 +663,5 @@ class Amf(Service):
         if self.table.cluster.units:
             self._supervisor.send_hello()
         self._attributes.resend()
-        self._supervisor.barrier.on_synchronised()
         self._outbox.flush()
         self._supervisor.recheck()

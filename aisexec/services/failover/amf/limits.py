@@ -59,10 +59,13 @@ PROBE_INTERVAL: Final = 60.0
 """Seconds between two probes of a systemd unit or OCF resource that should be stopped on this node."""
 
 PROBES_AT_ONCE_MAX: Final = 8
-"""The maximum number of probe commands that run at a time, apart from those at the guard's start."""
+"""The maximum number of probe commands that run at a time, unless a node's start or a failover waits."""
 
 STOP_RETRY_INTERVAL: Final = 5.0
 """Seconds between attempts to stop a component that has failed to stop."""
 
 NOTIFICATIONS_REMEMBERED_MAX: Final = 4096
 """The most agent notifications that a node remembers in order to run each once. It forgets the oldest."""
+
+REMAINS_MAX: Final = 1024
+"""The most leftovers, new steps or waits in one report. New steps wait for a node with more leftovers."""

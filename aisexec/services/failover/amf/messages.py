@@ -11,6 +11,7 @@ from collections.abc import Callable
 from enum import IntEnum
 from typing import Final, NamedTuple
 
+from aisexec.config.types.resources import ResourceKey
 from aisexec.services.failover.amf.names import EntityRef
 from aisexec_ipc.layouts.amf import Operation, Presence
 
@@ -230,6 +231,61 @@ class CopyReport(NamedTuple):
     """The groups that must not start for the first time, because a copy might be running on the sender."""
     found: tuple[int, ...]
     """The groups of which the sender has found a copy that it will not or cannot stop."""
+
+
+class Leftover(NamedTuple):
+    """A step that may still run under an earlier amf.conf."""
+
+    key: ResourceKey
+    service: str
+    """The result of `names.service_of`, because the service may have no number any more."""
+    label: str
+    blocks_service: bool = False
+    """True if the step may be doing its service's active work without an assignment that shows it."""
+    is_stuck: bool = False
+
+
+class LeftoverReport(NamedTuple):
+    """The sender's leftovers that another step might have to wait for. It does not change the table."""
+
+    ring: int
+    leftovers: tuple[Leftover, ...]
+    new: tuple[int, ...] | None
+    """The checksums of the steps that are still new to their services, or None if the sender cannot tell."""
+
+
+class WaitReason(IntEnum):
+    """Why a unit does not take its next step. health/waits.py has a sentence for each."""
+
+    LEFTOVER = 1
+    STUCK_LEFTOVER = 2
+    UNREPORTED = 3
+    UNCHECKED = 4
+    STUCK_COPY = 5
+    DISK = 6
+    CONFLICT = 7
+    APART = 8
+    DEPENDENCY = 9
+    DEPENDENT = 10
+    MAINTENANCE = 11
+    PRIMARY = 12
+    REPLICA_RECORD = 13
+
+
+class Wait(NamedTuple):
+    """What a unit waits for: a reason, and the awaited node and service as far as the reason has any."""
+
+    reason: WaitReason
+    nodeid: int = 0
+    service: str = ""
+    detail: str = ""
+
+
+class WaitReport(NamedTuple):
+    """Pairs each group that waits on the sender with its wait. Only the health model reads this report."""
+
+    ring: int
+    waits: tuple[tuple[int, Wait], ...]
 
 
 # Reports about units.
@@ -465,6 +521,7 @@ AmfMessage = (
     Go | EnterPhase | ReleaseNode | Continue | Hello | NodeIdle | NodeLeaving | NodeRunning | DaemonRestarting
     | RenewLease | LeaseConfirmed | MismatchIdle | ReloadApplied | OrphansStopped | UnitReport | AdminCommand
     | AdminState | SetAttribute | RestoreAttribute | NotifyAgents | AgentNotified | TableChecksum
+    | LeftoverReport | WaitReport
     | ReplicaReport | CopyReport
     | FitnessReport | ReleaseUnit | Keep | NodeStopping | DisksFree | DiskClaims | OldGuardMounts
 )  # fmt: skip

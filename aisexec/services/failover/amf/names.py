@@ -38,6 +38,16 @@ def resource_name(component: str) -> str:
     return re.sub(r"[^\w.@-]", "-", f"{application}.{name}")
 
 
+def service_of(component: str) -> str:
+    """Return the part of a component's name that identifies its group, in any amf.conf and on any node."""
+    return component.partition(",safSg=")[2] or component
+
+
+def service_label(service: str) -> str:
+    """Return the short name for a result of `service_of`."""
+    return service.partition(",")[0]
+
+
 def in_words(value: Enum) -> str:
     """Return the name of a state or operation as lower-case words."""
     return value.name.lower().replace("_", " ")

@@ -30,11 +30,11 @@ from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.failover.amf.health import observer
 from aisexec.services.failover.amf.health import service as health
 from aisexec.services.failover.amf.messages import AmfMessage, UnitFailed
-from aisexec.services.failover.amf.runner import trouble
+from aisexec.services.failover.amf.runner import trouble, waits
 from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
-from aisexec.services.failover.amf.runner.copies import Copies
-from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.runner.leftovers import Outlook
 from aisexec.services.failover.amf.runner.recovery import FailureCount, RestartLoop
+from aisexec.services.failover.amf.runner.sweeper import Sweeper
 from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
@@ -163,7 +163,7 @@ def _amf_lets_go() -> Patches:
 def _amf_new_name_at_once() -> Patches:
     return [
         (reload, "_hold_back_new_instances", lambda old, new, instances: None),
-        (LocalUnits, "is_stopping_removed", False),
+        (Outlook, "wait_for", lambda self, use, group, is_exclusive: None),
     ]
 
 
@@ -256,7 +256,7 @@ def _amf_any_replica() -> Patches:
 def _amf_apart_not_awaited() -> Patches:
     return [
         (scheduler, "_may_meet_excluded", lambda table, unit: False),
-        (LocalUnit, "waits_for_excluded", False),
+        (waits, "may_activate", lambda unit: None),
     ]
 
 
@@ -351,17 +351,17 @@ def _history_not_merged() -> Patches:
 
 @mutation("amf-start-before-probes", "an added step starts without waiting for the probes", "copies")
 def _amf_start_before_probes() -> Patches:
-    return [(LocalUnit, "waits_for_probes", lambda self, component: False)]
+    return [(Outlook, "is_new", lambda self, use: False)]
 
 
 @mutation("amf-standby-unprobed", "a node does not probe what should be stopped", "copies")
 def _amf_standby_unprobed() -> Patches:
-    return [(Copies, "_on_round", lambda self, timer: None)]
+    return [(Sweeper, "_on_round", lambda self, timer: None)]
 
 
 @mutation("amf-probe-stops", "a periodic probe stops the copy that it finds", "copies")
 def _amf_probe_stops() -> Patches:
-    return [(Copies, "_on_periodic_result", Copies._on_first_result)]
+    return [(Sweeper, "_on_periodic_result", Sweeper._on_copy_in_the_way)]
 
 
 @mutation("alert-every-node", "every member reports what it notices", "alerts once")

@@ -19,6 +19,7 @@ from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.observer import Observer
 from aisexec.services.failover.amf.health.service import see_why, service_health
+from aisexec.services.failover.amf.health.waits import waits_of
 from aisexec.services.failover.amf.limits import HEALTH_UNITS_MAX
 from aisexec.services.failover.amf.messages import AdminCommand, Send
 from aisexec.services.failover.amf.names import EntityRef, decode_name, find_entity
@@ -134,7 +135,9 @@ class Commands:
         table = self._status.table
         lines = list(why(table, target, self._context.wall_time))
         if target.entity is Entity.INSTANCE:
-            service = service_health(self._health.view(), table.cluster.instances[target.number])
+            view, instance = self._health.view(), table.cluster.instances[target.number]
+            service, group = service_health(view, instance), table.cluster.groups[instance.group]
+            lines += dict.fromkeys(text for _, text in waits_of(view, group) if text not in service.reason)
             lines += [f"Health: {service.state}. {service.reason}"] * bool(service.reason)
             if service.advice and service.advice != see_why(service.name):
                 lines.append(f"Next step: {service.next_step}")

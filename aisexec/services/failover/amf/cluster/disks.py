@@ -201,7 +201,8 @@ class ExclusiveDisks:
         status, table = self._status, self._status.table
         self._follow_term(is_void=is_void)
         if status.synchronised and self._former_hosts:
-            self._former_hosts -= table.present.difference(table.leftovers, *table.orphans.values())
+            clean = {nodeid for nodeid in table.present if status.leftovers.get(nodeid) == ()}
+            self._former_hosts -= clean.difference(table.leftovers, *table.orphans.values())
         if not self._former_hosts:
             self._new.clear()
         if self._is_in_term and not is_void and self._has_unproven_host and self._is_holding_proof:

@@ -67,7 +67,7 @@ class Handover:
             return Mode.STOP
         status = self._status
         units = [unit for unit in self._local.neighbours.units.values() if unit.config.nodeid]
-        is_waiting = mode is Mode.HOLD or any(unit.is_assigned_active or unit.is_held_back for unit in units)
+        is_waiting = mode is Mode.HOLD or any(unit.is_assigned_active for unit in units)
         is_overdue = is_waiting and not self._deadline.pending
         is_complete = not any(unit.assignments for unit in units)
         is_cut_off = status.synchronised and not (has_term and status.all_report)
@@ -95,7 +95,5 @@ class Handover:
 
     @property
     def _can_proceed(self) -> bool:
-        table, units = self._status.table, self._local.neighbours.units.values()
-        is_held_back = any(unit.is_held_back and unit.is_busy for unit in units)
-        is_frozen = is_held_back or table.is_in_maintenance(self._status.nodeid)
-        return table.phase is Phase.WORKING and not is_frozen
+        table = self._status.table
+        return table.phase is Phase.WORKING and not table.is_in_maintenance(self._status.nodeid)

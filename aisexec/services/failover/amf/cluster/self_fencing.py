@@ -34,7 +34,7 @@ class SelfFencing:
             host.guard_stop_failure = event.problem if isinstance(event, StopFailed) else None
             self._local.report_troubles()
         has_guard_failed = host.guard_stop_failure is not None
-        self._takeover.has_failed_stop = has_guard_failed or bool(self._local.neighbours.unstoppable)
+        self._takeover.has_failed_stop = has_guard_failed or self._local.has_failed_stop
 
     def _is_harmless(self) -> bool:
         """Return True if nothing runs here that another node may take over."""

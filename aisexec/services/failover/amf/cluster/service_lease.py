@@ -75,7 +75,7 @@ class ServiceLease:
         `is_busy` alone does not show that, because it is also true during the search for strays, which needs
         no lease.
         """
-        return self._local.is_busy and self._local.strays.is_search_finished
+        return self._local.is_busy and not self._local.inventory.is_searching
 
     @property
     def _keeps_inherited_work(self) -> bool:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Final
 
-from aisexec.services.failover.amf.messages import CopyReport
+from aisexec.services.failover.amf.messages import CopyReport, Leftover, Wait
 from aisexec.services.failover.amf.table.state import Table
 
 
@@ -82,6 +82,10 @@ class NodeStatus:
     """
     copies: dict[int, CopyReport] = field(default_factory=dict)
     """Each member's latest report of its probes, if it has sent one in this ring and for this amf.conf."""
+    leftovers: dict[int, tuple[Leftover, ...]] = field(default_factory=dict)
+    """The possible leftovers of each node that has reported to this daemon, until the node is released."""
+    waits: dict[int, dict[int, Wait]] = field(default_factory=dict)
+    """What each member's units wait for, by group."""
 
     def advance(self, event: LifecycleEvent) -> None:
         """Apply an event to the lifecycle."""

@@ -8,17 +8,16 @@ from aisexec.services.base.lease import RENEWAL
 from aisexec.services.base.programs import Clean, Resumed
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.config_mismatch import ConfigMismatch
-from aisexec.services.failover.amf.cluster.copy_reports import CopyReports
 from aisexec.services.failover.amf.cluster.handover import Handover
 from aisexec.services.failover.amf.cluster.hello import Handshake
 from aisexec.services.failover.amf.cluster.holdings import Holdings
 from aisexec.services.failover.amf.cluster.maintenance import Maintenance
 from aisexec.services.failover.amf.cluster.readoption import Readoption
-from aisexec.services.failover.amf.cluster.reload_barrier import ReloadBarrier
+from aisexec.services.failover.amf.cluster.remains import Remains
 from aisexec.services.failover.amf.cluster.restarts import restart_obstacle
 from aisexec.services.failover.amf.cluster.service_lease import ServiceLease
 from aisexec.services.failover.amf.cluster.status import Lifecycle, LifecycleEvent, NodeStatus
-from aisexec.services.failover.amf.cluster.sync import TableSync
+from aisexec.services.failover.amf.cluster.sync import MISMATCH_GRACE_TIME, TableSync
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import (
@@ -27,8 +26,10 @@ from aisexec.services.failover.amf.messages import (
     NodeIdle,
     NodeLeaving,
     NodeRunning,
+    ReloadApplied,
     Send,
 )
+from aisexec.services.failover.amf.runner.inventory import Origin, State
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.table.events import RESTARTED
 from aisexec.services.fencing.unfencing import LocalServices
@@ -67,8 +68,8 @@ class Supervisor:
         self._handover = Handover(status, local, self.recheck)
         self.maintenance = Maintenance(context, status, reports)
         self.mismatch = ConfigMismatch(status, reports, takeover)
-        self.barrier = ReloadBarrier(status, send, local, self.recheck)
-        self.copy_reports = CopyReports(status, send, local)
+        self.remains = Remains(status, local, takeover)
+        self._reload_grace: Alarm | None = None
         self.readoption = Readoption(context, status, local, self._on_readoption_refused)
         self.service_lease = ServiceLease(
             status, send, local, takeover, self.readoption, self._on_lease_expired
@@ -100,7 +101,8 @@ class Supervisor:
         if may_follow:
             self.readoption.finish()
         is_readopting = status.has_units and not self._must_report_idle and self.readoption.is_pending
-        before, host.unfencing_problem = (host.mode, host.is_supervising), self._unfencing.problem
+        before = host.mode, host.is_supervising, host.keeps_removed
+        host.unfencing_problem, host.keeps_removed = self._unfencing.problem, self._keeps_removed
         if not (is_ready or is_readopting) or not status.participates:
             host.mode = Mode.STOP
         elif self._unfencing.is_pending:
@@ -116,8 +118,20 @@ class Supervisor:
         host.is_supervising = host.mode is Mode.HOLD and not is_barred
         host.stored_maintenance = self.maintenance.stored_groups
         self._due_for_disks += self._update_disks()
-        released = host.mode is Mode.RUN and self.barrier.release(self._takeover.lost)
-        return released or (host.mode, host.is_supervising) != before
+        return (host.mode, host.is_supervising, host.keeps_removed) != before
+
+    @property
+    def _keeps_removed(self) -> bool:
+        """True if maintenance postpones the stop of removed services.
+
+        Those that no report can name stop at once, because they would keep the next ring from assigning work.
+        """
+        status, table, is_stored = self._status, self._status.table, self.maintenance.is_stored_as_on
+        if status.has_units:
+            is_on = is_stored or table.is_in_maintenance(status.nodeid)
+        else:  # no command can name this node, and so none could end its own maintenance
+            is_on = 0 in table.maintenance or (is_stored and not table.may_assign)
+        return is_on and self.remains.can_report and not (self._must_report_idle or status.is_leaving)
 
     def _update_disks(self) -> list[int]:
         """Return the local units whose wait for a disk has changed."""
@@ -141,16 +155,20 @@ class Supervisor:
         has_new_mode = self.update_mode()
         # Update the lease again, because `update_mode` may have ended re-adoption.
         self.service_lease.update()
+        local, units, self._due_for_disks = self._local, [*units, *self._due_for_disks], []
+        local.note_assignments(local.runners if self._are_all_units_due or has_new_mode else units)
         self._start_and_confirm_lease()
-        self._local.copies.send_probes()
-        self.copy_reports.send_if_due()
-        released = self.copy_reports.release()
+        if self.remains.update():
+            units += [unit.config.number for unit in local.neighbours.waits]
         are_all_due, self._are_all_units_due = self._are_all_units_due or has_new_mode, False
-        units, self._due_for_disks = [*units, *self._due_for_disks], []
         if are_all_due:
-            self._local.reconcile_all()
+            local.reconcile_all()
         else:
-            self._local.reconcile([*units, *sorted(released)])
+            local.reconcile(units)
+        local.sweep()
+        self.remains.report()
+        self.remains.release_instances()
+        self.remains.report_waits()
         self._report_if_due()
         self._report_holdings()
         if self._handshake.sent_unsure and self._status.synchronised and not self._is_unsure:
@@ -261,12 +279,12 @@ class Supervisor:
         status, readoption = self._status, self.readoption
         is_stopping = self._must_report_idle or status.is_leaving or not status.is_ready
         is_listed = not (readoption.has_unreported or (is_stopping and readoption.has_unlisted))
-        return not self._local.runs_only(lambda unit: is_listed)
+        return not (self.remains.is_all_named and is_listed)
 
     def send_hello(self) -> None:
         """Send the reports that must precede this node's hello, if they are due, and then the hello."""
         self._report_holdings()
-        self.copy_reports.send_if_due(at_once=True)
+        self.remains.report(at_once=True)
         hello = self._handshake.make_hello(unsure=self._is_unsure, busy=self._local.is_busy)
         self._reports.send(Hello, hello, again=True)
 
@@ -286,7 +304,8 @@ class Supervisor:
         status, local = self._status, self._local
         if not (status.synchronised and local.is_known):
             return
-        self.barrier.send_if_due(lambda: self._is_unsure)
+        if self.remains.owes_reload_applied and not self._is_unsure:
+            self._reports.send(ReloadApplied, ReloadApplied())
         if not status.participates:
             if local.runs_nothing:
                 self.mismatch.send_idle()
@@ -307,7 +326,7 @@ class Supervisor:
 
     def _claim_running_units(self) -> None:
         local = self._local
-        if local.strays.stuck and not self._status.is_leaving:
+        if local.inventory.count(Origin.STRAY, State.STUCK) and not self._status.is_leaving:
             # A stray has failed to stop, so this node cannot report that it is idle. Instead it reports the
             # stray's unit as running, with `NodeRunning`.
             self._must_report_idle = False
@@ -315,7 +334,7 @@ class Supervisor:
             self.update_mode()
         # `NodeRunning` must list every unit that is doing work, including the units of strays that could not
         # be stopped. So it waits until the search for strays has finished.
-        is_complete = local.runs_only() and local.strays.is_search_finished
+        is_complete = self.remains.is_all_named and not local.inventory.is_searching
         may_claim = is_complete and local.host.mode is not Mode.STOP
         if may_claim and (units := self.readoption.claim()) is not None:
             self._report(NodeRunning(self._status.ring_seq, tuple(units)))
@@ -336,9 +355,17 @@ class Supervisor:
             self._left_in_ring = message.ring
             self._status.advance(LifecycleEvent.LEAVE_DELIVERED)
 
+    def on_reload(self) -> None:
+        """Follow the new steps, and look again when all nodes have had enough time to load the file."""
+        self.remains.on_reload()
+        if self._reload_grace is not None:
+            self._reload_grace.cancel()
+        self._reload_grace = self._context.call_later(2 * MISMATCH_GRACE_TIME, self.recheck)
+
     def on_table_adopted(self) -> None:
         """Start re-adopting the local services, because the table received in a merge might not show them."""
         status = self._status
+        self.remains.on_table_adopted()
         if status.has_units and not self._must_report_idle and self._local.is_busy:
             self.readoption.start()
 
@@ -350,6 +377,7 @@ class Supervisor:
         self._local.host.is_back_late = event.is_late
         self._unfencing.on_services_resumed()
         self._local.on_guard_resumed(event.held)
+        self.remains.trust_running()
         self._on_guard_ready()
         self.recheck()
 
@@ -364,7 +392,7 @@ class Supervisor:
         self.update_mode()
         self._local.on_guard_stopped_all()
         if is_first:
-            self._local.search_for_strays()
+            self._local.sweeper.search()
         self._on_guard_ready()
 
     def after_guard_event(self) -> None:

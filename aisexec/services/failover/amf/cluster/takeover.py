@@ -11,13 +11,13 @@ from collections import Counter
 from collections.abc import Callable, Set
 from math import ceil, inf
 
-from aisexec.config.types.cluster import Group
+from aisexec.config.types.cluster import Component, Group, Unit
 from aisexec.config.types.stop_time import Stages
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.disks import ExclusiveDisks
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.stop_times import StopTimes
-from aisexec.services.failover.amf.messages import Keep, ReleaseNode, ReleaseUnit, Send
+from aisexec.services.failover.amf.messages import Keep, ReleaseNode, ReleaseUnit, Send, Wait, WaitReason
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.ledger import facts
 from aisexec.services.ledger.charter import Use
@@ -43,7 +43,7 @@ class Takeover:
         """The mismatched members that have reported in this ring that they run nothing."""
         self.stop_times = StopTimes(local, status, ledger.explain.stop_digest, self._on_stop_times_read)
         self.disks = ExclusiveDisks(status, send, local, ledger)
-        local.neighbours.disk_wait = self.disks.wait_for
+        local.neighbours.disk_wait = self._disk_wait
         self.wants_unleased = self.has_failed_stop = False
         self._reset_time = 0.0
         self._without_ledger: set[int] = set()
@@ -74,7 +74,7 @@ class Takeover:
     def update_ledger(self, *, may_run_unleased: bool) -> None:
         """Pass the ledger everything that it needs to know about AMF, as one `facts.Services` value."""
         table = self._status.table
-        if self._awaits_outdated and self.stop_times.is_read and self._runs_only_configured:
+        if self._awaits_outdated and self.stop_times.is_read and self._local.runs_as_configured:
             self._read_own_stop_times()
         hosts = frozenset(table.nodes.keys() | self.lost | table.leftovers)
         # Outside a term no proof counts, and the next term must not fence a node for which it has one.
@@ -122,10 +122,6 @@ class Takeover:
         """True if other nodes may count on this node's watchdog instead of a fence."""
         return self._reset_time > 0
 
-    @property
-    def _runs_only_configured(self) -> bool:
-        return self._local.runs_only(lambda unit: not unit.runs_outdated)
-
     def _on_stop_times_read(self) -> None:
         self._read_own_stop_times()
         self._on_change()
@@ -139,7 +135,7 @@ class Takeover:
         """
         here = self._status.nodeid
         stages, digest = self.stop_times.own_stages(), self.stop_times.digest(here)
-        self._awaits_outdated = not self._runs_only_configured
+        self._awaits_outdated = not self._local.runs_as_configured
         if self._awaits_outdated:
             stages = stages.at_least(self._stages)
             digest *= digest == self._digest
@@ -181,6 +177,10 @@ class Takeover:
     def _needs_proof_by_table(self, nodeid: int) -> bool:
         has_no_ledger = nodeid in self._without_ledger or not self.ledger.has_provider
         return has_no_ledger and self._status.table.runs_without_lease(nodeid)
+
+    def _disk_wait(self, unit: Unit, step: Component) -> Wait | None:
+        wait = self.disks.wait_for(unit, step)
+        return None if wait is None else Wait(WaitReason.DISK, wait.nodeid, wait.service, wait.reason)
 
     # Lost nodes.
 

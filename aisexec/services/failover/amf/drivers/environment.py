@@ -55,6 +55,8 @@ class Host:
     """
     stored_maintenance: frozenset[str] = frozenset()
     """The names of the groups that the state file puts in maintenance. A new daemon's table lacks them."""
+    keeps_removed: bool = False
+    """True while maintenance postpones the stop of the steps that amf.conf no longer has on this node."""
     is_back_late: bool = False
     """True if the guard had been without a daemon for HANDOVER_TIMEOUT or longer when this daemon started.
 

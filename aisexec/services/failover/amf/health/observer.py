@@ -24,6 +24,7 @@ from aisexec.services.failover.amf.health.problems import problems, stuck_member
 from aisexec.services.failover.amf.health.service import service_health
 from aisexec.services.failover.amf.health.state_disks import disk_problems
 from aisexec.services.failover.amf.health.view import Absence, Here, View
+from aisexec.services.failover.amf.health.waits import removed_in_maintenance
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.trouble import NO_REPORT, failure_of, interruption_of
 from aisexec.services.fencing.policy_warning import POLICY_WARNING_KEY
@@ -123,6 +124,8 @@ class Observer:
             disk_suspects=self._takeover.disks.suspects,
             disk_release_of=self.disk_release_of,
             copies=status.copies,
+            leftovers=status.leftovers,
+            waits=status.waits,
             old_guards=self._old_guards.nodes_with,
             history=self._history,
             down_since=status.down_since,
@@ -234,6 +237,7 @@ class Observer:
         table, ledger = view.table, self._ledger
         if view.is_synchronised:
             in_maintenance = table.is_in_maintenance(view.nodeid)
+            yield from removed_in_maintenance(view)
             yield from restart_warnings(self._local, self._takeover, in_maintenance=in_maintenance)
         if view.is_synchronised and view.votes.without_device:
             yield f"The quorum device does not vote for {view.named(view.votes.without_device)}."

@@ -8,8 +8,8 @@ from dataclasses import replace
 from aisexec.config.types.cluster import Group, Instance, Unit
 from aisexec.services.failover.amf.health.targets import reachable
 from aisexec.services.failover.amf.health.view import View
+from aisexec.services.failover.amf.health.waits import waits_of
 from aisexec.services.failover.amf.table.records import ACTIVE
-from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.history.entries import RUN, Entry, describe_action
 from aisexec_ipc.health import NAMED_MAX, Health, RunningAction, ServiceHealth, abbreviate
@@ -30,7 +30,8 @@ def with_progress(view: View, instance: Instance, health: ServiceHealth) -> Serv
     if health.in_transition:
         last_failure = _last_failure(view, units, since or 0.0)
         failure = f"The last attempt has failed: {last_failure}." if last_failure else ""
-        reason = " ".join(filter(None, (reason, *_waits(view, instance, group, units), failure)))
+        waits = [text for text in dict.fromkeys(_waits(view, group)) if text not in reason]
+        reason = " ".join(filter(None, (reason, *waits[:NAMED_MAX], failure)))
     actions = tuple(
         RunningAction(unit.label, one.step, one.action, one.since / 1e9)
         for unit in units
@@ -40,22 +41,14 @@ def with_progress(view: View, instance: Instance, health: ServiceHealth) -> Serv
     return replace(health, reason=reason, since=since, actions=actions[:NAMED_MAX], last_failure=last_failure)
 
 
-def _waits(view: View, instance: Instance, group: Group, units: Sequence[Unit]) -> Iterator[str]:
+def _waits(view: View, group: Group) -> Iterator[str]:
     """Yield a sentence for each thing that keeps a node from starting what it has been assigned."""
-    table, assignments = view.table, view.table.assignments[instance.number]
+    table = view.table
     needed = (table.cluster.groups[number] for number in group.needs)
     down = [one.label for one in needed if _is_down(view, one)]
     if down and not table.missing_dependencies(group):  # the reason already names those
         yield f"It waits for {abbreviate(down)}."
-    outdated = [
-        unit.label
-        for unit in units
-        if unit.replica is not None and unit.replica.prepare and not table.has_primary(group)
-        if unit.number in assignments and not assignments[unit.number].done
-        if table.data_state(group, unit.nodeid) is not DataState.CURRENT
-    ]
-    if outdated:
-        yield f"The replica on {abbreviate(outdated)} waits for a primary."
+    yield from (text for _, text in waits_of(view, group))
 
 
 def _is_down(view: View, group: Group) -> bool:

@@ -19,6 +19,7 @@ from aisexec.services.failover.amf.health.targets import (
     takeover_problem,
 )
 from aisexec.services.failover.amf.health.view import Verdict, View
+from aisexec.services.failover.amf.health.waits import FOR_RESOURCE, advice_for, waits_of
 from aisexec.services.failover.amf.messages import FIT, Shortfall
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.table.failures import is_exhausted
@@ -152,6 +153,7 @@ class _Service:
             or self._has_copy()
             or self._cannot_stop()
             or self._awaits_disk()
+            or self._awaits_resource()
             or self._on_lost_node()
             or self._stopped_on_purpose()
             or self._not_running()
@@ -270,6 +272,21 @@ class _Service:
             state, reason, NOT_BY_HAND | view.way_out(slowest), self._lost_since(nodes), not is_manual
         )
 
+    def _awaits_resource(self) -> Verdict | None:
+        """Return the verdict for a service that is down because a member waits for a leftover or a probe."""
+        view = self.view
+        found = next((pair for pair in waits_of(view, self.group) if pair[0].reason in FOR_RESOURCE), None)
+        if found is None or any(map(self._is_reported_running, self.active)):
+            return None
+        is_lost = any(self._may_be_active(unit) for unit in self.units if unit not in self.holders)
+        if is_lost or is_stopped_on_purpose(self.table, self.instance):
+            return None
+        wait, reason = found
+        advice = advice_for(view, wait)
+        # A service that the table holds back may itself be what still runs, under an earlier definition.
+        state = Health.UNKNOWN if self.instance.number in self.table.orphans else Health.FAILED
+        return Verdict(state, reason, NOT_BY_HAND | advice, in_transition=advice == WAIT)
+
     def _on_lost_node(self) -> Verdict | None:
         if self.active:
             return None
@@ -371,10 +388,6 @@ class _Service:
         if self.holders and self.holders[0].nodeid in self.view.votes.without_quorum:
             where, step = self.holders[0].label, self.view.repair_vote([self.holders[0].nodeid])
             return Verdict(Health.FAILED, f"It cannot run on {where}: {NO_VOTE}.", step)
-        probing = sorted(nodeid for nodeid, one in self.view.copies.items() if group.number in one.unchecked)
-        if self.holders and probing:
-            reason = f"Its start waits until {self.view.named(probing)} has ruled out or stopped a copy."
-            return Verdict(Health.FAILED, reason, NOT_BY_HAND | WAIT, in_transition=True)
         if self.holders:
             return Verdict(Health.FAILED, self._progress(self.holders[0]), self.why, in_transition=True)
         if table.phase is not Phase.WORKING:

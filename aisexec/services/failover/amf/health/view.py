@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from aisexec.config.types.cluster import Group
 from aisexec.services.corosync.quorum import MemberVotes
-from aisexec.services.failover.amf.messages import CopyReport
+from aisexec.services.failover.amf.messages import CopyReport, Leftover, Wait
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.fencing.messages import Departure
 from aisexec.services.history.engine import History
@@ -85,6 +85,10 @@ class View:
     """Returns what a takeover of a group's exclusive disk from a node waits for, or TIME without one."""
     copies: Mapping[int, CopyReport]
     """What each member's probes have found."""
+    leftovers: Mapping[int, Iterable[Leftover]]
+    """What each node may still run under an earlier amf.conf."""
+    waits: Mapping[int, Mapping[int, Wait]]
+    """What each member's units wait for, by group."""
     old_guards: Callable[[int], list[int]]
     """Returns the members on which a guard from before release 1.6.0 holds a mount of a group."""
     way_out: Callable[[int], Advice]

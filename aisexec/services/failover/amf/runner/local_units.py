@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import replace
-from functools import partial
 from typing import NamedTuple
 
 from aisexec.config.types.cluster import Component, Kind, Unit
@@ -14,23 +13,30 @@ from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.drivers.agent_notifier import AgentNotifier
 from aisexec.services.failover.amf.drivers.dispatcher import Dispatcher
 from aisexec.services.failover.amf.drivers.environment import Host, Mode
+from aisexec.services.failover.amf.drivers.mount import frees_busy_mounts
 from aisexec.services.failover.amf.drivers.registry import Registry
 from aisexec.services.failover.amf.drivers.serial_actions import SerialActions
 from aisexec.services.failover.amf.messages import (
     AgentNotified,
     ErrorReported,
     NotifyAgents,
-    OrphansStopped,
     RunningUnit,
     UnitReport,
 )
+from aisexec.services.failover.amf.names import service_of
 from aisexec.services.failover.amf.reports import Reports
 from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
-from aisexec.services.failover.amf.runner.copies import Copies
-from aisexec.services.failover.amf.runner.orphans import Orphans
-from aisexec.services.failover.amf.runner.prober import Prober
+from aisexec.services.failover.amf.runner.inventory import (
+    Input,
+    Inventory,
+    Origin,
+    Record,
+    State,
+    UnitRecords,
+)
+from aisexec.services.failover.amf.runner.prober import Prober, can_be_probed
 from aisexec.services.failover.amf.runner.recovery import Budget
-from aisexec.services.failover.amf.runner.strays import STRAY_KEY, Strays
+from aisexec.services.failover.amf.runner.sweeper import STRAY_KEY, Sweeper
 from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours
 from aisexec.services.failover.amf.table.renaming import (
@@ -75,21 +81,18 @@ class LocalUnits:
         notifier = AgentNotifier(dispatcher, reports, table)
         self.host = Host(context, table, self._actions, dispatcher, Registry(context), reports, notifier)
         self._prober = Prober(self.host)
-        self.strays = Strays(self.host, self._prober, self._on_strays_changed)
-        self.neighbours = Neighbours(self.strays)
-        self.copies = Copies(self.host, self._prober, self.neighbours, self._may_run_outdated)
+        self.inventory = Inventory(context)
+        self.neighbours = Neighbours(self.inventory)
+        self.sweeper = Sweeper(self.host, self._prober, self.neighbours)
         self.runners: dict[int, UnitRunner] = {}
         self.components: dict[str, Located] = {}
         """Every component of the cluster, by name."""
-        self._removed: list[UnitRunner] = []
-        """The units that a reload has removed and that have not stopped yet."""
-        self._orphans = Orphans(self.host, self.neighbours.unstoppable)
-        self._owes_failures = False
-        """True if a `UnitFailed` message is deferred, because part of the unit might still be running."""
+        self._runner_of: dict[UnitRecords, UnitRunner] = {}
+        """The runners of `Neighbours.owners`."""
+        self._assigned: set[int] = set()
+        """The local units whose assignments may call for a running step."""
         self.commands_failed = 0
         self.load(table)
-        self.neighbours.new.clear()
-        self.copies.leave_to_strays()
 
     def load(self, table: Table) -> None:
         """Switch to the table of a new amf.conf. Units in both files keep running; removed units stop."""
@@ -98,35 +101,49 @@ class LocalUnits:
         self.neighbours.failovers = None if allowed is None else Budget(allowed)
         numbers = match_units(host.table.cluster.units, cluster.units, by_nodeid=table.all_have_ledger)
         before = {numbers.get(number, ~number): runner for number, runner in self.runners.items()}
-        held_back = set(self.neighbours.new)
+        staying = {unit.number for unit in cluster.units if unit.nodeid in (0, self._nodeid)}
+        removed = [runner for number, runner in before.items() if number not in staying]
+        for gone in (runner.unit for runner in removed if runner.unit.is_busy):
+            for needed in gone.units_of(gone.group.needs):
+                earlier = (other for other in needed.removed_dependents if other.is_busy)
+                needed.removed_dependents = [*earlier, gone]
         # Removed units get a copy of the host that keeps the old table, because their unit numbers are valid
         # only in that table.
-        detached = replace(host, mode=Mode.STOP, is_detached=True)
+        detached = replace(host, mode=Mode.HOLD, is_supervising=False, is_detached=True)
         host.table, self.runners, self.neighbours.units = table, {}, {}
         self.components = {one.name: Located(unit, one) for unit in cluster.units for one in unit.components}
         for unit in cluster.units:
             if unit.nodeid not in (0, self._nodeid):
                 continue
-            runner = before.pop(unit.number, None)
+            runner = before.get(unit.number)
             if runner is None:
-                self.neighbours.new.add(unit.name)
-                runner = UnitRunner(unit, host, self.neighbours, self._defers_failure, self._on_availability)
+                runner = UnitRunner(unit, host, self.neighbours, self._on_availability)
             else:
-                old = runner.unit.config
-                if old.name in held_back:
-                    self.neighbours.new.add(unit.name)
-                is_known_to_guard = runner.unit.is_busy or self.strays.may_exist
-                names = [one.name for one in old.components if is_known_to_guard]
+                is_known_to_guard = runner.unit.is_busy or runner.unit.records.has_unowned_work
+                names = [one.name for one in runner.unit.config.components if is_known_to_guard]
                 self._configure(runner, unit, names, runner.unit.components if runner.unit.is_busy else ())
-            self.runners[unit.number], self.neighbours.units[unit.number] = runner, runner.unit
-        removed = [runner.unit for runner in before.values()]
-        for one in removed:
-            one.env.host, one.removed_with = detached, removed
-        for runner in before.values():
+            records = runner.unit.records
+            self.runners[unit.number] = self._runner_of[records] = runner
+            self.neighbours.units[unit.number] = self.neighbours.owners[records] = runner.unit
+            added = self.inventory.configure(records, runner.unit.config.components)
+            self._check(added if self._is_guard_ready() else ())  # the guard's report has all steps checked
+        for runner in removed:
+            runner.unit.env.host = detached
+            runner.unit.set_wait(None)
+            runner.unit.hold_only(())
             runner.on_removed()
-        self._removed += before.values()
-        self.strays.on_reload({name: one.component for name, one in self.components.items()})
-        self.copies.load()
+            self.inventory.configure(runner.unit.records, None)
+        for records in [records for records in self._runner_of if records.is_removed]:
+            if records not in self.inventory.occupied:
+                del self.neighbours.owners[records], self._runner_of[records]
+        self._assigned = set(self.runners)
+        self.sweeper.on_reload()
+
+    def _check(self, records: Iterable[Record]) -> None:
+        """Give the stopped steps among these their first probe."""
+        for record in records:
+            if record.state is State.STOPPED and can_be_probed(record.component):
+                self.inventory.apply(record, Input.CHECK, Origin.FOREIGN)
 
     def _configure(self, runner: UnitRunner, unit: Unit, names: Iterable[str], running: Steps) -> None:
         """Give a runner its unit's new configuration. `names` are the component names that the guard knows.
@@ -147,7 +164,7 @@ class LocalUnits:
         located = self.components.get(name)
         if located is not None and located.unit.number in self.runners:
             return self.runners[located.unit.number].unit, located.component
-        units = (runner.unit for runner in (*self.runners.values(), *self._removed) if "safComp=" in name)
+        units = self.neighbours.owners.values() if "safComp=" in name else ()
         return next(((unit, one) for unit in units for one in unit.components if one.name == name), None)
 
     @property
@@ -162,24 +179,15 @@ class LocalUnits:
             host.table.cluster.units or host.context.machine.has_earlier_guard
         )
 
-    def runs_only(self, is_named: Callable[[LocalUnit], bool] = lambda unit: True) -> bool:
-        """Return True if everything that might be running here belongs to a unit that `is_named` accepts.
+    @property
+    def _occupied(self) -> Iterator[LocalUnit]:
+        """The units that run or hold something, including removed ones."""
+        return filter(None, map(self.neighbours.owners.get, self.inventory.occupied))
 
-        Before the node tells the cluster that something has stopped, it calls this with an `is_named` that
-        accepts the units that may still run. A stray, or a component that is being probed as a possible
-        stray, is treated as part of its unit.
-
-        The result is always False while a component that was removed from amf.conf is still running, because
-        no message can tell the cluster about such a component.
-        """
-        if not self.is_known or self.is_stopping_removed:
-            return False
-        strays = self.strays.possible
-        return all(
-            is_named(unit)
-            for unit in self.neighbours.units.values()
-            if unit.is_busy or unit.held or (strays and any(c.name in strays for c in unit.config.components))
-        )
+    @property
+    def _removed_runners(self) -> list[UnitRunner]:
+        units = {record.unit: None for records in self.inventory.detached.values() for record in records}
+        return [self._runner_of[unit] for unit in units if unit.is_removed and unit.running]
 
     @property
     def runs_nothing(self) -> bool:
@@ -187,40 +195,41 @@ class LocalUnits:
 
         Unlike `not is_busy`, this is False until the guard has reported.
         """
-        return self.runs_only(lambda unit: False)
+        return self.is_known and not self.is_busy
 
     @property
-    def is_stopping_removed(self) -> bool:
-        """True while a component that was removed from amf.conf is still running."""
-        return bool(self._orphans) or self._has_removed_strays or any(r.unit.is_busy for r in self._removed)
-
-    @property
-    def _has_removed_strays(self) -> bool:
-        """True while a component that a reload has removed from this node might be running as a stray."""
-        if not self.strays.may_exist:
-            return False
-        units = self.neighbours.units.values()
-        return bool(self.strays.possible - {one.name for unit in units for one in unit.config.components})
-
-    def _may_run_outdated(self, component: Component) -> bool:
-        """Return True if a component's systemd unit or agent may still run under an earlier amf.conf."""
-        units = (runner.unit for runner in (*self.runners.values(), *self._removed) if runner.unit.running)
-        outdated = (unit for unit in units if unit.removed_with is not None or unit.runs_outdated)
-        running = (one for unit in outdated for one in unit.components if one.name in unit.running)
-        return bool(self._orphans) or any(one.instantiate == component.instantiate for one in running)
+    def runs_as_configured(self) -> bool:
+        """True if this node is known to have no leftovers."""
+        return self.is_known and not self.inventory.leftovers
 
     @property
     def is_busy(self) -> bool:
         """True if anything runs, or may run, on this node."""
-        if self._orphans or self.strays.may_exist:
-            return True
-        return any(one.unit.is_busy or one.unit.held for one in (*self.runners.values(), *self._removed))
+        busy = (unit.is_busy or unit.held or unit.records.has_unowned_work for unit in self._occupied)
+        return bool(self.inventory.detached) or any(busy)
+
+    @property
+    def has_failed_stop(self) -> bool:
+        """True if a failed stop is a reason to fence this node. An old guard's mount may merely be busy."""
+        steps = (record.component for record in self.inventory.stuck if record.policy.fences)
+        return any(step.kind is not Kind.MOUNT or frees_busy_mounts(self.host.programs) for step in steps)
 
     @property
     def runs_dlm(self) -> bool:
         """True if dlm_controld runs, or may run, on this node."""
-        units = (runner.unit for runner in (*self.runners.values(), *self._removed))
-        return any(one.is_dlm and one.name in unit.running for unit in units for one in unit.components)
+        records = (record for unit in self.inventory.occupied for record in unit.running.values())
+        return any(record.component.is_dlm for record in records)
+
+    def may_serve_unassigned(self, group: int) -> bool:
+        """Return True if a local unit of a group might be active without an ACTIVE assignment.
+
+        That can happen if a reload has renamed the node. It can also happen if a reload has put the unit back
+        on this node, and the unit has a stray or was re-adopted after a daemon restart.
+        """
+        units = filter(None, map(self.neighbours.units.get, self.host.table.cluster.groups[group].units))
+        return any(
+            unit.is_active or unit.records.has_unowned_work for unit in units if not unit.is_assigned_active
+        )
 
     @property
     def stop_timeout(self) -> float:
@@ -229,7 +238,7 @@ class LocalUnits:
         A unit with `after` must stop before the units that it depends on, so the timeouts of such units are
         summed. All other units stop in parallel, so only the longest of their timeouts is added.
         """
-        units = [runner.unit for runner in (*self.runners.values(), *self._removed) if runner.unit.is_busy]
+        units = [unit for unit in self._occupied if unit.is_busy]
         if any(unit.stop_failure for unit in units):
             return 0.0
         in_turn = sum(unit.stop_timeout for unit in units if unit.group.needs)
@@ -240,7 +249,7 @@ class LocalUnits:
         """True if anything runs on this node or is assigned to run."""
         return self.is_busy or any(
             any(map(unit.should_run, unit.components)) or unit.is_assigned_active
-            for unit in self.neighbours.units.values()
+            for unit in map(self.neighbours.units.__getitem__, self._assigned)
         )
 
     @property
@@ -256,6 +265,24 @@ class LocalUnits:
         return sorted((found | {one.unit: one for one in claims if one is not None}).values())
 
     # Requests from the layers above.
+
+    def note_assignments(self, units: Iterable[int]) -> None:
+        """Update `has_work` for those of the given units that are on this node."""
+        for unit in filter(None, map(self.neighbours.units.get, units)):
+            may_run = unit.is_assigned_active or any(
+                step.standby or step.aware for step in unit.config.components
+            )
+            (self._assigned.add if may_run else self._assigned.discard)(unit.config.number)
+
+    def sweep(self) -> None:
+        """Probe and stop what no runner owns, and re-evaluate the units that this concerns."""
+        self.sweeper.sweep()
+        while changed := self.inventory.take_changed():
+            for runner in (self._runner_of[unit] for unit in changed if not unit.is_removed):
+                if runner.unit.failure:  # its report has been waiting for the stop
+                    runner.on_table_replaced()
+                runner.reconcile()
+            self.sweeper.sweep()
 
     def reconcile(self, units: Iterable[int]) -> None:
         """Re-evaluate those of the given units that are on this node."""
@@ -301,12 +328,6 @@ class LocalUnits:
         for runner in self.runners.values():
             runner.on_table_replaced()
 
-    def search_for_strays(self) -> None:
-        """Look for services that were started outside cluster control."""
-        units = self.neighbours.units.values()
-        self.copies.leave_to_strays()
-        self.strays.search((one, unit.agent) for unit in units for one in unit.components)
-
     # Events.
 
     def on_guard_event(self, event: ProgramEvent) -> None:
@@ -335,45 +356,36 @@ class LocalUnits:
             if renamed or with_names(config, known) is not config:
                 self._configure(runner, config, known, renamed)
                 runner.unit.components = runner.unit.config.components
+                self.inventory.configure(runner.unit.records, runner.unit.components)
         by_unit: dict[int, dict[str, Held]] = {}
-        orphaned: set[str] = set()
+        units = [runner.unit.records for runner in self.runners.values()]
+        by_service = {service_of(name): unit for unit in units for name in unit.configured}
         for one in held:
             located = self.components.get(one.component)
             if located and located.unit.number in self.runners and located.component.name == one.component:
                 if one.key == STRAY_KEY:
-                    self.strays.on_remembered(located.component, self.runners[located.unit.number].unit.agent)
+                    records = self.runners[located.unit.number].unit.records
+                    self.sweeper.on_stray_remembered(records.configured[one.component])
                 else:
                     by_unit.setdefault(located.unit.number, {})[one.component] = one
             else:
-                self._orphans.add(one.component)
-                orphaned.add(without_node(one.component).partition(",")[2])
+                self.inventory.add_orphan(one.component, by_service.get(service_of(one.component)))
         for unit, components in by_unit.items():
             self.runners[unit].on_guard_resumed(components)
-        self.copies.on_guard_resumed()
-        if self._orphans:
-            # A unit that amf.conf has renamed still runs under its old name, so its components look like
-            # orphans. Any unit that the guard did not list might be such a unit, and must therefore not start
-            # yet. `neighbours.new` holds units back.
-            units = self.neighbours.units.items()
-            self.neighbours.new |= {unit.config.name for number, unit in units if number not in by_unit}
-            # An orphan might also be a component that was removed from a unit that is still in amf.conf. Hold
-            # that unit back too, so that it is not reported as stopped while the orphan is still running.
-            names_here = (unit.config.name for _, unit in units)
-            self.neighbours.new |= {name for name in names_here if name.partition(",")[2] in orphaned}
+        self._check(self.inventory.probed)  # an earlier daemon may not have finished its first probes
 
     def on_guard_stopped_all(self) -> None:
         """Reset all units after the guard has stopped everything."""
         self.host.has_guard_report = True
-        self._orphans.clear()
-        self.neighbours.unstoppable.clear()
         self._actions.clear()
         self._recorder.on_guard_stopped_all(self.neighbours.units.values())
         self.host.dispatcher.cancel_unit_requests()
         self._prober.on_guard_stopped_all()
-        self.copies.on_guard_stopped_all()
-        self.strays.on_guard_stopped_all()
-        for runner in (*self.runners.values(), *self._removed):
+        for runner in self._runner_of.values():
             runner.on_guard_stopped_all()
+        for orphans in [unit for unit in self.inventory.occupied if unit not in self._runner_of]:
+            self.inventory.on_guard_stopped(orphans)
+        self.sweeper.on_guard_stopped_all()
 
     def on_fault(self, located: Located, reason: str, recovery: int) -> None:
         """Start the recovery of a failed component, if it is on this node."""
@@ -389,7 +401,7 @@ class LocalUnits:
             self.runners[located.unit.number].on_unregistered(located.component, reason)
             self._on_changed()
             return
-        for runner in self._removed:
+        for runner in self._removed_runners:
             for component in (one for one in runner.unit.config.components if one.name == name):
                 runner.on_unregistered(component, reason)
         self._on_progress()
@@ -436,56 +448,18 @@ class LocalUnits:
 
     # Events that the units emit.
 
-    def _defers_failure(self, unit: LocalUnit) -> bool:
-        """Return True if `UnitFailed`, which says that the unit has stopped, has to be sent later."""
-        is_deferred = self._may_have_remains(unit)
-        self._owes_failures |= is_deferred
-        return is_deferred
-
-    def _may_have_remains(self, unit: LocalUnit) -> bool:
-        """Return True if a stray of the unit, or a component removed from it, might still be running."""
-        return unit.has_stuck_stray or (unit.is_held_back and not self.runs_only())
-
     def _on_availability(self, unit: LocalUnit) -> None:
-        if unit.removed_with is None:
-            self.reconcile([other.config.number for other in unit.dependents])
+        self.reconcile([other.config.number for other in unit.dependents])
 
     def _on_progress(self) -> None:
         self._reconcile_removed()
         self._on_changed()
 
-    def _on_strays_changed(self) -> None:
-        if self.host.mode is Mode.RUN:
-            self.reconcile_all()
-        self._on_changed()
-
     def _reconcile_removed(self) -> None:
-        """Continue stopping removed units. Once all have stopped, let other nodes take over their work."""
-        for runner in self._removed:
+        """Continue stopping the removed units, unless maintenance forbids that."""
+        for runner in self._removed_runners:
+            unit = runner.unit
+            unit.env.host.mode = Mode.HOLD if self.host.keeps_removed else Mode.STOP
             runner.reconcile()
-        self._removed = [runner for runner in self._removed if runner.unit.is_busy]
-        if self._owes_failures and self.runs_only():
-            self._owes_failures = False
-            self.on_table_replaced()
-        for instance, nodes in self.host.table.orphans.items():
-            is_due = self._nodeid in nodes and self.reports.sent((OrphansStopped, instance)) is None
-            if is_due and self.runs_only(partial(self._is_no_orphan_of, instance)):
-                self.reports.send((OrphansStopped, instance), OrphansStopped(instance))
-
-    def _is_no_orphan_of(self, instance: int, unit: LocalUnit) -> bool:
-        """Return True if this node may send `OrphansStopped` for the instance although the unit might run.
-
-        That message lets other nodes take the instance over, so the result is False in two cases:
-
-        * The unit still runs with its configuration from before the reload. One of its running components
-          might belong to the instance in the new amf.conf.
-
-        * The unit might be active for the instance without an ACTIVE assignment. That can happen if a reload
-          has renamed the node. It can also happen if a reload has put the unit back on this node, and the
-          unit has a stray or was re-adopted after a daemon restart.
-        """
-        if unit.runs_outdated:
-            return False
-        if unit.config.group != self.host.table.cluster.instances[instance].group or unit.is_assigned_active:
-            return True
-        return unit.is_busy and not unit.has_stuck_stray and (unit.claim is None or unit.claim.standby)
+            for record in () if unit.is_busy else list(unit.records.running.values()):
+                self.inventory.apply(record, Input.GONE)  # it has registered by itself, and has no role left

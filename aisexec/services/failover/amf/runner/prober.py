@@ -50,14 +50,16 @@ class Prober:
         self.unanswered: dict[int, float] = {}
         """The timeout of each command that the guard has not answered yet, by request number."""
 
-    def probe_agent(self, component: Component, agent: AgentDriver, done: Callable[[Finding], None]) -> None:
+    def probe_agent(
+        self, component: Component, agent: AgentDriver, done: Callable[[list[Finding]], None]
+    ) -> None:
         """Run an agent's monitor action as a probe."""
 
         def on_result(result: Ran) -> None:
             if result.status in (ocf.NOT_RUNNING, *ocf.CANNOT_RUN):
-                done(Finding.STOPPED)
+                done([Finding.STOPPED])
             else:
-                done(Finding.RUNNING if result.status in (*ocf.RUNNING, *ocf.PROMOTED) else Finding.UNCLEAR)
+                done([Finding.RUNNING if result.status in (*ocf.RUNNING, *ocf.PROMOTED) else Finding.UNCLEAR])
 
         timeout = (component.check and component.check.duration) or PROBE_TIMEOUT
         probe = agent.action_command(component, ocf.Action("monitor", timeout))

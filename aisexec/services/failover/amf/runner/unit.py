@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import Any
+from typing import Any, Final
 
 from aisexec.config.types.canonical import hash_of, key_of
 from aisexec.config.types.cluster import Component, Kind, Recovery, Unit
@@ -16,7 +16,9 @@ from aisexec.services.base.programs import Busy, Ended, Held, Watched, describe_
 from aisexec.services.failover.amf.drivers.dispatcher import NoAnswer, Steps, Waiter
 from aisexec.services.failover.amf.drivers.environment import Host, Mode, UnitEnvironment
 from aisexec.services.failover.amf.limits import STEPS_AT_ONCE_MAX
-from aisexec.services.failover.amf.messages import UnitFailed, UnitReport
+from aisexec.services.failover.amf.messages import UnitFailed, UnitReport, Wait, WaitReason
+from aisexec.services.failover.amf.runner import waits
+from aisexec.services.failover.amf.runner.inventory import Input
 from aisexec.services.failover.amf.runner.recovery import Escalation
 from aisexec.services.failover.amf.runner.unit_changes import UnitChanges
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
@@ -30,6 +32,9 @@ from aisexec.services.failover.amf.runner.unit_steps import (
 )
 from aisexec_ipc.layouts.amf import Presence
 
+_POLLED: Final = (WaitReason.APART, WaitReason.DEPENDENT)
+"""The waits for other local units, whose stops wake no runner."""
+
 
 class UnitRunner:
     """Receives the events of one unit and chooses its next step.
@@ -42,19 +47,20 @@ class UnitRunner:
         config: Unit,
         host: Host,
         neighbours: Neighbours,
-        defers_failure: Callable[[LocalUnit], bool],
         on_availability: Callable[[LocalUnit], None],
     ) -> None:
         self._waiter = Waiter(host.dispatcher, self._on_event)
         self._env = UnitEnvironment(config, host, self._waiter)
         self.unit = LocalUnit(self._env, neighbours)
-        self._reporter = UnitReporter(self.unit, defers_failure)
+        self._reporter = UnitReporter(self.unit)
         self._steps = UnitSteps(self.unit, self._reporter, lambda: on_availability(self.unit))
         self._changes = UnitChanges(self.unit, self._steps)
         self._start_loop()
 
     def _start_loop(self) -> None:
         self._waiter.awaited, self._waiter.asked = 0, ""
+        self._probed_for: Component | None = None
+        """The step whose start is waiting for the results of `look_for_copies`."""
         self._retry_timer = 0
         self._restart_requested = False
         self._is_executing = False
@@ -91,6 +97,7 @@ class UnitRunner:
             self._is_executing = False
 
     def _run(self) -> Steps:
+        yield  # the inventory and the other units are not ready until the first `reconcile`
         while True:
             self._steps_without_waiting += 1
             with suppress(StopPostponed):
@@ -102,6 +109,8 @@ class UnitRunner:
         """Return the most urgent step, or None if there is nothing to do. Stops come before starts."""
         unit, steps, faults, mode = self.unit, self._steps, self._env.faults, self.unit.mode
         unit.update_held()
+        unit.set_wait(None)
+        probed_for, self._probed_for = self._probed_for, None
         if unit.is_left_to_owner:
             return None
         unit.checks.resume()
@@ -112,6 +121,8 @@ class UnitRunner:
             self._restart_requested = False
             if unit.has_controlled_running:
                 return steps.restart()
+        if wait := waits.may_change(unit):
+            return steps.readopt(unit.to_readopt.pop()) if unit.to_readopt else self._wait(wait)
         if (change := self._changes.next_step()) is not None:
             return change
         if faults:
@@ -120,20 +131,21 @@ class UnitRunner:
             return steps.stop_from(next(one for one in unit.components if one.name in unit.outdated))
         if unit.to_readopt:
             return steps.readopt(unit.to_readopt.pop())
-        if self._env.host.mode is Mode.STOP and unit.has_busy_dependents:
-            return None
-        if follows_table and unit.running and not unit.is_assigned_active and unit.has_active_followers:
-            # This unit is no longer assigned as active. Before it stops, wait for the local units that are
-            # configured both `with` and `after` it. The scheduler normally stops those units first, but not
-            # when it resolves a conflict, or stops only one of several copies of this service.
-            return self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)
+        if wait := waits.may_withdraw(unit):
+            return self._wait(wait)
         if unit.is_available and unit.is_winding_down:
             steps.withdraw()
-        if unit.running and unit.is_held_up and unit.has_stopping_dependents:
-            # This unit must stop because a unit that it depends on is unavailable. Wait for its own
-            # dependents, so that a chain of dependencies stops in the reverse of its start order.
-            return self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)
-        return self._next_stop(follows_table=follows_table) or self._next_start(follows_table=follows_table)
+        if wait := waits.may_stop(unit):
+            return self._wait(wait)
+        stop = self._next_stop(follows_table=follows_table)
+        return stop or self._next_start(probed_for, follows_table=follows_table)
+
+    def _wait(self, wait: Wait) -> Steps:
+        self.unit.set_wait(wait)
+        if wait.reason in _POLLED and self._env.host.mode is not Mode.STOP:
+            yield from self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)
+        else:
+            yield
 
     def _next_stop(self, *, follows_table: bool) -> Steps | None:
         unit, steps = self.unit, self._steps
@@ -144,25 +156,35 @@ class UnitRunner:
                 return steps.demote(component)
         return unit.csis.next_withdrawal(unit.running, follows_table=follows_table)
 
-    def _next_start(self, *, follows_table: bool) -> Steps | None:
+    def _start(self, component: Component, probed_for: Component | None) -> Steps:
+        """Start a step or wait. The probes for copies come last, so that their results are fresh."""
+        unit = self.unit
+        wait = waits.may_start(unit, component)
+        if wait is None or wait == waits.for_copy(unit, component):
+            if probed_for is not component:
+                self._steps.look_for_copies(component)
+                wait = waits.may_start(unit, component)
+            self._probed_for = component if wait else None
+        return self._wait(wait) if wait else self._steps.start(component)
+
+    def _next_start(self, probed_for: Component | None, *, follows_table: bool) -> Steps | None:
         unit = self.unit
         if follows_table:
             unit.is_unproven &= self._env.host.table.retained is not None
-            if unit.waits_for_conflict:
-                return _wait_for_change()
+            if wait := waits.may_confirm(unit):
+                return self._wait(wait)
             self._reporter.confirm_assignments(only_stops=True)
             if self._reporter.is_changing_hosts:
-                return _wait_for_change()
-            if unit.waits_for_excluded:
-                return self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)
+                return self._wait(Wait(WaitReason.CONFLICT))
+            if wait := waits.may_activate(unit):
+                return self._wait(wait)
         for component in unit.components:
             if component.name not in unit.running and unit.should_run(component):
-                is_early = unit.waits_for_probes(component) or (component.promotes and unit.waits_for_primary)
-                is_early = is_early or bool(unit.neighbours.disk_wait(unit.config, component))
-                return _wait_for_change() if is_early else self._steps.start(component)
+                return self._start(component, probed_for)
             if component.promotes and follows_table and unit.is_assigned_active and not unit.agent.promoted:
-                is_early = unit.waits_for_record or bool(unit.neighbours.disk_wait(unit.config, component))
-                return _wait_for_change() if is_early else self._steps.promote(component)
+                wait = waits.may_promote(unit, component)
+                return self._wait(wait) if wait else self._steps.promote(component)
+        unit.set_wait(waits.for_dependency(unit))
         if unit.config.is_sa_aware:
             return unit.csis.next_assignment(unit.running, follows_table=follows_table)
         return None
@@ -207,10 +229,10 @@ class UnitRunner:
         for name in unit.running - external:
             unit.csis.forget(name)
         unit.csis.on_interrupted()
+        unit.neighbours.inventory.on_guard_stopped(unit.records)
         unit.reset()
         self._reporter.reset()
         self._start_loop()
-        unit.running |= external
 
     def on_guard_resumed(self, held: Mapping[str, Held]) -> None:
         """Adopt this unit's components that the guard kept running during a daemon restart."""
@@ -224,9 +246,10 @@ class UnitRunner:
                 lacks_earlier |= unit.config.in_order and not component.instance
                 continue
             _, key, number = held[component.name]
-            unit.running.add(component.name)
             keys = key_of(component), hash_of(component).hex()  # the second is that of release 1.3.4
-            if key.removesuffix(PROMOTED_SUFFIX) in keys and not lacks_earlier:
+            is_known = key.removesuffix(PROMOTED_SUFFIX) in keys
+            if is_known and not lacks_earlier:
+                unit.note(component, Input.FOUND)
                 if key.endswith(PROMOTED_SUFFIX):
                     unit.agent.promoted = component.name
                 self._env.exit_requests[component.name] = number
@@ -234,7 +257,7 @@ class UnitRunner:
                 unit.to_readopt.append(component)
                 unit.hold(component)
             else:
-                unit.outdated.add(component.name)
+                unit.neighbours.inventory.inherit(unit.records.configured[component.name], is_known=is_known)
                 if key.endswith(PROMOTED_SUFFIX):
                     unit.outdated_primary = component.name
         unit.plan_stops()
@@ -244,7 +267,7 @@ class UnitRunner:
     def on_registered(self, component: Component) -> None:
         """Handle the registration of a component's client."""
         if not self.unit.controls(component):
-            self.unit.running.add(component.name)
+            self.unit.note(component, Input.FOUND)
             self._reporter.send_registration(component, registered=True)
         self.reconcile()
 
@@ -333,7 +356,3 @@ class UnitRunner:
             self.unit.escalation = Escalation(self.unit.group)
         self.unit.csis.renumber()
         self.unit.plan_stops()
-
-
-def _wait_for_change() -> Steps:
-    yield

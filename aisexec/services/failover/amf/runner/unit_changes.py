@@ -7,6 +7,7 @@ from aisexec.config.types.step_changes import StepChanges, changed_variables
 from aisexec.services.failover.amf.drivers.dispatcher import Steps
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.names import resource_name
+from aisexec.services.failover.amf.runner.inventory import Input, Origin
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.runner.unit_steps import UnitSteps
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
@@ -71,6 +72,8 @@ class UnitChanges:
         if _stop_settings(old) != _stop_settings(new):
             yield from unit.drivers[new.kind].update_stop_command(new)
         # Only now does `runs_outdated` end, so that this node announces no shorter time than its guard has.
+        if new.name in unit.running:
+            unit.neighbours.inventory.redefine(unit.records.running[new.name], new)
         unit.components = tuple(new if one.name == new.name else one for one in unit.components)
         unit.plan_stops()
         if old.setup != new.setup:
@@ -82,7 +85,12 @@ class UnitChanges:
     def _finish(self, changes: StepChanges) -> None:
         unit, faults = self._unit, self._unit.env.faults
         unit.components = unit.config.components
-        unit.held &= changes.kept.keys() & unit.running
+        unit.hold_only(changes.kept.keys() & unit.running)
+        for record in [record for record in unit.records.running.values() if record.origin is Origin.PROXIED]:
+            if record.configured is None:  # the cluster cannot stop what has registered by itself
+                unit.note(record.component, Input.GONE)
+            else:
+                unit.neighbours.inventory.redefine(record, record.configured)
         for name in list(faults):
             if name in changes.kept:
                 faults[name] = faults[name]._replace(component=changes.kept[name])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
 from math import inf
 from typing import Final
@@ -36,9 +35,8 @@ SLOW_STEP_TIME: Final = 1.0
 class UnitReporter:
     """Builds the reports of one unit. Their subjects include this object, which outlasts a renumbering."""
 
-    def __init__(self, unit: LocalUnit, defers_failure: Callable[[LocalUnit], bool]) -> None:
+    def __init__(self, unit: LocalUnit) -> None:
         self._unit = unit
-        self._defers_failure = defers_failure
         self._reports = unit.env.host.reports
         self._env = unit.env
         self._trouble_delay: Alarm | None = None
@@ -177,7 +175,7 @@ class UnitReporter:
 
     def _failure_report(self, *, node_failed: bool) -> UnitFailed | None:
         unit = self._unit
-        if not unit.failure or self._defers_failure(unit):
+        if not unit.failure or unit.records.has_unowned_work:  # the report says that all has stopped
             return None
         serial = max((one.serial for one in unit.assignments.values()), default=0)
         reason = without_secrets(unit, unit.failure)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Mapping, Set
+from collections.abc import Callable, Container, Iterable, Mapping, Set
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Final
@@ -20,13 +20,20 @@ from aisexec.services.failover.amf.drivers.mount import MountDriver
 from aisexec.services.failover.amf.drivers.process import ProcessDriver
 from aisexec.services.failover.amf.drivers.program import ProgramDriver
 from aisexec.services.failover.amf.drivers.proxied import ProxiedDriver
-from aisexec.services.failover.amf.messages import RunningUnit
+from aisexec.services.failover.amf.messages import RunningUnit, Wait
 from aisexec.services.failover.amf.runner.checks import Checks
+from aisexec.services.failover.amf.runner.inventory import (
+    Input,
+    Inventory,
+    Origin,
+    Record,
+    State,
+    UnitRecords,
+)
+from aisexec.services.failover.amf.runner.leftovers import Outlook
 from aisexec.services.failover.amf.runner.recovery import RETRY_DELAY_MIN, Budget, Escalation
 from aisexec.services.failover.amf.runner.stop_plans import service_name, services_before
-from aisexec.services.failover.amf.runner.strays import Strays
 from aisexec.services.failover.amf.table.records import ACTIVE, QUIESCED, STANDBY, Assignment
-from aisexec.services.failover.amf.table.renaming import without_node
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec_ipc.layouts.amf import HaState
 
@@ -35,19 +42,6 @@ _STANDBY_KEEPS_RUNNING: Final = (ACTIVE, STANDBY, QUIESCED, HaState.QUIESCING)
 
 _OPERATOR_CAN_START: Final = (Kind.COMMANDS, Kind.AGENT, Kind.MOUNT)
 """The kinds of component that an operator can restart by hand during maintenance."""
-
-
-def _unit_part(component: str) -> str:
-    """Return the part of a component's name that identifies its unit."""
-    return component.partition(",safSu=")[2]
-
-
-StepKey = tuple[str, tuple[str, ...]]
-
-
-def step_key(component: Component) -> StepKey:
-    """Return what identifies a step on this node, whatever its options and the node's name are."""
-    return without_node(component.name), component.instantiate
 
 
 class Activity(Enum):
@@ -62,21 +56,18 @@ class Activity(Enum):
 class Neighbours:
     """The state shared by all units on this node, which they need to honour their dependencies."""
 
-    strays: Strays
+    inventory: Inventory
+    outlook: Outlook = field(default_factory=Outlook)
     failovers: Budget | None = None
     """The limit on failures of this node's units, beyond which the node counts as failed."""
     units: dict[int, LocalUnit] = field(default_factory=dict)
-    new: set[str] = field(default_factory=set)
-    """The names of the units that must not start yet, usually because a reload has just added them.
-
-    Such a unit might be a renamed one that still runs under its old name (see cluster/reload_barrier.py).
-    """
-    disk_wait: Callable[[Unit, Component], object] = lambda unit, step: None
+    """The local units of the current amf.conf, by number."""
+    owners: dict[UnitRecords, LocalUnit] = field(default_factory=dict)
+    """Those units, and the removed ones that have not stopped yet, by their part of the inventory."""
+    waits: dict[LocalUnit, Wait] = field(default_factory=dict)
+    """What each of `units` is waiting for, if anything."""
+    disk_wait: Callable[[Unit, Component], Wait | None] = lambda unit, step: None
     """Returns why a step waits for a disk, or None (see cluster/disks.py)."""
-    unstoppable: set[str] = field(default_factory=set)
-    """The components whose failed stop is a reason to fence this node."""
-    unprobed: set[StepKey] = field(default_factory=set)
-    """The steps that must not start yet, because a member may run a copy (see cluster/copy_reports.py)."""
     parts: dict[str, list[str]] = field(default_factory=dict)
     """For each systemd unit that only groups others, the names of those."""
     on_start: list[Callable[[Component], None]] = field(default_factory=list)
@@ -91,19 +82,11 @@ class LocalUnit:
         self.neighbours = neighbours
         self.components = env.unit.components
         """The components as configured when they were started. A reload may have changed `config` since."""
-        self.running: set[str] = set()
+        self.records = UnitRecords()
+        self.running: Set[str] = self.records.running.keys()
         """The names of the components that are running or might be running."""
-        self.held: set[str] = set()
-        """The names of the components that are reserved for this node, whether or not they are running now.
-
-        The unit is allowed to restart them even without a ledger term, that is, in mode HOLD. The node's
-        reports count them as running, so no other node starts them during such a restart.
-
-        Invariant: they were started during a term. Since then, this node has kept its lease and has not told
-        the other nodes that these components have stopped.
-        """
-        self.removed_with: list[LocalUnit] | None = None
-        """If a reload has removed this unit, all the units that the same reload removed. Otherwise None."""
+        self.removed_dependents: list[LocalUnit] = []
+        """The units that ran `after` this one when a reload removed them."""
         self.csis = CsiAssignments(env, self.add_fault)
         self.agent = AgentDriver(env)
         self.proxied = ProxiedDriver(env, self.csis)
@@ -122,8 +105,6 @@ class LocalUnit:
 
     def reset(self) -> None:
         """Return to the state in which nothing runs."""
-        self.running.clear()
-        self.held.clear()
         self.checks.clear()
         self.env.faults.clear()
         self.env.stop_plans.clear()
@@ -135,8 +116,6 @@ class LocalUnit:
         """Why the stop of `subject` has failed, while it is being retried."""
         self.stop_obstacle = ""
         """What keeps the guard from finishing the stop of `subject`, such as the users of a file system."""
-        self.outdated: set[str] = set()
-        """The components that kept running during a daemon restart, but whose settings have changed."""
         self.outdated_primary = ""
         """The outdated component that is promoted, if any.
 
@@ -173,6 +152,23 @@ class LocalUnit:
         assert Activity.IDLE in (self.activity, activity), "a unit handles one component at a time"
         assert (component is None) == (activity is Activity.IDLE)
         self.activity, self.subject = activity, component
+
+    def note(self, component: Component, event: Input) -> None:
+        """Tell the inventory what has happened to a component. An external one can vanish at any time."""
+        inventory, name = self.neighbours.inventory, component.name
+        if event not in (Input.START, Input.FOUND):
+            if name in self.running:
+                inventory.apply(self.records.running[name], event)
+        elif name not in self.running:
+            origin = Origin.PROXIED if component.kind is Kind.EXTERNAL else Origin.STARTED
+            inventory.apply(self.records.configured[name], event, origin)
+
+    def set_wait(self, wait: Wait | None) -> None:
+        """Record what the unit waits for."""
+        if wait is None or self.records.is_removed:
+            self.neighbours.waits.pop(self, None)
+        else:
+            self.neighbours.waits[self] = wait
 
     def add_fault(
         self, component: Component, reason: str, recovery: int = Recovery.NO_RECOMMENDATION
@@ -224,9 +220,14 @@ class LocalUnit:
         return self.env.host.table.is_in_maintenance(self.config.nodeid)
 
     @property
-    def is_held_back(self) -> bool:
-        """True if the unit must not start yet, because a reload has added it."""
-        return self.config.name in self.neighbours.new
+    def may_be_run_by_hand(self) -> bool:
+        """True if the unit's node or its service is in maintenance."""
+        return self.is_in_maintenance or self.config.group in self.env.host.table.maintained
+
+    @property
+    def has_only_steps(self) -> bool:
+        """True if the unit's work consists of its running steps, and not of roles or of several instances."""
+        return self.env.is_service_block and not any(step.aware or step.instance for step in self.components)
 
     @property
     def is_left_to_owner(self) -> bool:
@@ -244,8 +245,11 @@ class LocalUnit:
             return False
         if self.activity is not Activity.IDLE:
             return False
-        if mode is Mode.HOLD:
-            return self.held <= self.running
+        return self.held <= self.running if mode is Mode.HOLD else self.runs_as_assigned
+
+    @property
+    def runs_as_assigned(self) -> bool:
+        """True if the unit has confirmed its assignments, and runs exactly the components that they need."""
         is_promoted = bool(self.agent.promoted) or self.outdated_primary in self.outdated
         return (
             all(one.done for one in self.assignments.values())
@@ -268,16 +272,31 @@ class LocalUnit:
     def mode(self) -> Mode:
         """What this unit is allowed to do now. This is the node's mode, with two exceptions.
 
-        The mode is STOP while the unit's failure is being reported. It is HOLD during maintenance, and while
-        the unit is held back.
+        The mode is STOP while the unit's failure is being reported. It is HOLD during maintenance.
         """
         if self.env.host.mode is Mode.STOP or self.failure:
             return Mode.STOP
-        if self.is_in_maintenance or self.is_held_back:
+        if self.is_in_maintenance:
             return Mode.HOLD
         return self.env.host.mode
 
     # What the unit holds.
+
+    @property
+    def held(self) -> frozenset[str]:
+        """The names of the components that are reserved for this node, whether or not they are running now.
+
+        The unit is allowed to restart them even without a ledger term, that is, in mode HOLD. The node's
+        reports count them as running, so no other node starts them during such a restart.
+
+        Invariant: they were started during a term. Since then, this node has kept its lease and has not told
+        the other nodes that these components have stopped.
+        """
+        return self.records.held
+
+    def hold_only(self, names: Iterable[str]) -> None:
+        """Drop all other components from `held`."""
+        self.neighbours.inventory.hold(self.records, self.held.intersection(names))
 
     def hold(self, component: Component) -> None:
         """Add a component to `held`, which allows the unit to restart it without a ledger term.
@@ -286,7 +305,7 @@ class LocalUnit:
         recover only during a term.
         """
         if self.replica is None and not self.config.is_sa_aware:
-            self.held.add(component.name)
+            self.neighbours.inventory.hold(self.records, self.held | {component.name})
 
     def update_held(self) -> None:
         """Drop components from `held`. The runner calls this before each step.
@@ -299,13 +318,13 @@ class LocalUnit:
             return
         if self.mode is not Mode.HOLD:
             assigned = filter(self._is_assigned, self.components) if self.mode is Mode.RUN else ()
-            self.held &= {one.name for one in assigned}
+            self.hold_only(step.name for step in assigned)
         elif not self.restarts_in_place:
-            self.held &= self.running
+            self.hold_only(self.running)
 
     def give_up(self) -> None:
         """Empty `held`, both for this unit and for the local units that depend on it through `after`."""
-        self.held.clear()
+        self.hold_only(())
         for other in self.dependents:
             if other.held:
                 other.give_up()
@@ -313,7 +332,7 @@ class LocalUnit:
     @property
     def is_supervised(self) -> bool:
         """True if the node's mode is HOLD, but this unit still runs the health checks of its components."""
-        return self.env.host.is_supervising and not (self.is_in_maintenance or self.is_held_back)
+        return self.env.host.is_supervising and not self.is_in_maintenance
 
     @property
     def restarts_in_place(self) -> bool:
@@ -321,6 +340,8 @@ class LocalUnit:
         if not (self.held and self.mode is Mode.HOLD and self.is_supervised):
             return False
         if self.outdated or self.components != self.config.components or self.env.host.is_back_late:
+            return False
+        if self.orphans:
             return False
         table = self.env.host.table
         return not any(table.conflicts(instance, self.config.number) for instance in self.assignments)
@@ -364,21 +385,25 @@ class LocalUnit:
 
     @property
     def has_stuck_stray(self) -> bool:
-        """True if the unit has a stray that could not be stopped.
+        """True if the unit has a stray that could not be stopped, even if a reload has removed that step."""
+        return any(
+            found.origin is Origin.STRAY and found.state is State.STUCK for found in self.records.unowned
+        )
 
-        Strays are matched by unit name, so this stays True if a reload renames or removes the stray's
-        component.
-        """
-        stuck = {_unit_part(name) for name in self.neighbours.strays.stuck}
-        return bool(stuck) and any(_unit_part(one.name) in stuck for one in self.config.components)
+    @property
+    def orphans(self) -> list[Record]:
+        """The steps that an earlier daemon has started for this unit, and that amf.conf lacks."""
+        return [record for record in self.records.unowned if record.origin is Origin.ORPHAN]
+
+    @property
+    def outdated(self) -> set[str]:
+        """The components that kept running during a daemon restart, but whose settings have changed."""
+        return {name for name, record in self.records.running.items() if record.origin is Origin.INHERITED}
 
     @property
     def runs_outdated(self) -> bool:
         """True if a component runs, or is still stopping, under an earlier amf.conf."""
-        if self.outdated:
-            return True
-        old, new = self.components, self.config.components
-        return self.is_busy and old != new and [one.setup for one in old] != [one.setup for one in new]
+        return any(record in self.neighbours.inventory.leftovers for record in self.records.running.values())
 
     def pending_changes(self, reloadable: Mapping[str, Set[str]]) -> StepChanges:
         """Return what the current amf.conf does to `components`. For `reloadable`, see `step_changes`."""
@@ -472,92 +497,24 @@ class LocalUnit:
         return self.should_run(component) and not any(one.name in self.env.faults for one in earlier)
 
     @property
-    def waits_for_conflict(self) -> bool:
-        """True if another node may be running one of this unit's instances.
-
-        The unit must then neither start components nor confirm assignments.
-        """
-        table, number = self.env.host.table, self.config.number
-        for instance, one in self.assignments.items():
-            if one.role is ACTIVE and table.retained is not None and instance not in table.retained:
-                # While nodes are absent, this partition may run only the instances in `retained`. This
-                # instance is not among them, so an absent node might be running it. The ACTIVE assignment
-                # does not rule that out, because the table may be outdated.
-                return True
-            if one.done and one.may_be_active and table.conflicts(instance, number):
-                # The scheduler never activates a unit while another may be active for the same instance. Yet
-                # this unit has confirmed its role, and the table shows such a conflict. The unit's assignment
-                # must therefore be out of date.
-                return True
-            if one.done or not one.may_be_active:
-                continue
-            if one.role is ACTIVE and self.is_unproven and table.retained is not None:
-                # The unit has this assignment only because its node reported it as active as a precaution
-                # (see `is_unproven`). The cluster may never have chosen it, so the instance might really be
-                # active on an absent node.
-                return True
-            if self.config.is_sa_aware:
-                if one.role is ACTIVE and table.conflicts(instance, number):
-                    return True
-                continue
-            if one.role is not ACTIVE:
-                return self.has_stuck_stray
-            if table.is_contested(instance, number):
-                return True
-        return False
-
-    @property
     def data_state(self) -> DataState:
         """Whether the unit's replica has the service's current data."""
         return self.env.host.table.data_state(self.group, self.config.nodeid)
-
-    def waits_for_probes(self, component: Component) -> bool:
-        """Return True if a component must not start yet, because a member may be running a copy of it."""
-        return bool(self.neighbours.unprobed) and step_key(component) in self.neighbours.unprobed
-
-    @property
-    def waits_for_primary(self) -> bool:
-        """True if the replica must not start yet, because its `prepare` command needs a running primary."""
-        if self.replica is None or not self.replica.prepare or self.data_state is DataState.CURRENT:
-            return False
-        return not self.env.host.table.has_primary(self.group)
-
-    @property
-    def waits_for_record(self) -> bool:
-        """True if the promotion must wait until the replica record names this node as the primary.
-
-        A stale replica does not wait, because its promotion fails at once.
-        """
-        host = self.env.host
-        if not host.table.guards_replicas(self.group) or self.data_state is DataState.STALE:
-            return False
-        return self.config.group not in host.recorded_primaries
 
     # Dependencies on other units of this node.
 
     @property
     def dependents(self) -> list[LocalUnit]:
         """The local units that run `after` this one."""
-        if self.config.group not in self.env.host.table.ties.needed:
+        if self.records.is_removed or self.config.group not in self.env.host.table.ties.needed:
             return []
-        units = self.neighbours.units.values() if self.removed_with is None else self.removed_with
-        return [other for other in units if self.config.group in other.group.needs]
+        return [other for other in self.neighbours.units.values() if self.config.group in other.group.needs]
 
-    @property
-    def has_busy_dependents(self) -> bool:
-        """True if a local unit that runs `after` this one has not stopped."""
-        return any(other.is_busy for other in self.dependents)
-
-    @property
-    def has_stopping_dependents(self) -> bool:
-        """True if a local unit that runs `after` this one is stopping because it lacks a dependency."""
-        return any(other.is_busy and other.is_held_up for other in self.dependents)
-
-    @property
-    def has_active_followers(self) -> bool:
-        """True if a local unit that runs both `with` and `after` this one is active or is still stopping."""
-        followers = (other for other in self.dependents if self.config.group in other.group.beside)
-        return any(other.is_busy and (other.is_assigned_active or other._is_active) for other in followers)
+    def units_of(self, groups: Iterable[int]) -> list[LocalUnit]:
+        """Return the local units of some groups. A removed unit has none, as its numbers are outdated."""
+        cluster, units = self.env.host.table.cluster, self.neighbours.units
+        numbers = (number for group in groups for number in cluster.groups[group].units)
+        return [] if self.records.is_removed else [units[number] for number in numbers if number in units]
 
     @property
     def is_winding_down(self) -> bool:
@@ -570,28 +527,20 @@ class LocalUnit:
         return self.lacks_dependency and not self.config.is_sa_aware
 
     @property
-    def waits_for_excluded(self) -> bool:
-        """True if the unit must delay its activation, because a service it is `apart` from is active here.
-
-        Normally the scheduler assigns the active role only after the other service has stopped. But when
-        partitions merge, this node may take over a table that does not show the other service running here.
-        """
-        excluded = self.env.host.table.ties.excluded[self.config.group]
-        if not excluded or not self.is_assigned_active or self._is_active:
-            return False
-        others = (other for other in self.neighbours.units.values() if other.config.group in excluded)
-        return any(other._is_active or other.has_stuck_stray for other in others)
-
-    @property
-    def _is_active(self) -> bool:
+    def is_active(self) -> bool:
+        """True if the unit may be doing active work."""
         return self.claim is not None and not self.claim.standby
 
     @property
+    def missing_dependencies(self) -> list[LocalUnit]:
+        """The local units that this one runs `after`, and that should be active but are not available yet."""
+        needed = self.units_of(self.group.needs)
+        return [other for other in needed if other._is_to_be_active and not other.is_available]
+
+    @property
     def lacks_dependency(self) -> bool:
-        """True if this unit runs `after` a local unit that should be active but is not available yet."""
-        needs = self.group.needs
-        needed = (other for other in self.neighbours.units.values() if other.config.group in needs)
-        return bool(needs) and any(other._is_to_be_active and not other.is_available for other in needed)
+        """True if the unit has `missing_dependencies`."""
+        return bool(self.group.needs and self.missing_dependencies)
 
     @property
     def _is_to_be_active(self) -> bool:

@@ -9,9 +9,10 @@ from aisexec.config.types.canonical import key_of
 from aisexec.config.types.cluster import Component, Kind, Recovery
 from aisexec.services.failover.amf.drivers.dispatcher import Steps
 from aisexec.services.failover.amf.drivers.environment import Fault, Mode
-from aisexec.services.failover.amf.drivers.mount import frees_busy_mounts
 from aisexec.services.failover.amf.limits import STOP_RETRY_INTERVAL
 from aisexec.services.failover.amf.names import short_name
+from aisexec.services.failover.amf.runner import waits
+from aisexec.services.failover.amf.runner.inventory import Input, Origin, State
 from aisexec.services.failover.amf.runner.recovery import RESTARTS, RETRY_DELAY_MIN
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
 from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
@@ -74,6 +75,20 @@ class UnitSteps:
 
     # Starting.
 
+    def look_for_copies(self, first: Component) -> None:
+        """Have the steps probed that might already run, so that no disk is mounted over a running server.
+
+        Systemd is asked about the later units before the service's first step and before a mount.
+        """
+        unit = self._unit
+        is_due = first.name not in unit.held and (first.kind is Kind.MOUNT or not unit.is_active)
+        for record in unit.records.configured.values():
+            step = record.component
+            is_unknown = is_due and record.state is State.STOPPED and step.systemd_unit and step != first
+            is_known = record.state is State.RUNNING and record.origin is Origin.OBSERVED
+            if (is_unknown or is_known) and unit.should_run(step):
+                unit.neighbours.inventory.apply(record, Input.CHECK)
+
     def start(self, component: Component) -> Steps:
         """Make one attempt to start a component, and fail the unit if the last allowed attempt fails.
 
@@ -91,22 +106,24 @@ class UnitSteps:
         failures = unit.failed_starts.pop(name, 0) + 1
         unit.enter(Activity.STARTING, component)
         self._reporter.start_slow_step_timer()
-        unit.running.add(name)
+        unit.takes_over_stray = unit.records.configured[name].state is State.STUCK
+        unit.note(component, Input.START)
         unit.hold(component)
         unit.plan_stops()
         for notify in unit.neighbours.on_start:
             notify(component)
         driver = unit.drivers[component.kind]
-        unit.takes_over_stray = unit.neighbours.strays.forget(name)
         is_cancelled = False
         try:
             if unit.takes_over_stray:
+                self._env.host.programs.keep(name, "")
                 yield from driver.take_over(component)
             problem = yield from driver.start(component)
         except StartCancelled:
             is_cancelled = True
         finally:
             unit.takes_over_stray = False
+            unit.note(component, Input.START_ENDED)
             unit.enter(Activity.IDLE)
         if is_cancelled:
             if component.kind is Kind.AGENT:  # it may be wanted again at once, but has only been prepared
@@ -257,7 +274,7 @@ class UnitSteps:
     def drop_external(self, component: Component) -> None:
         """Forget an externally started component that is no longer registered, and report that."""
         self._unit.csis.forget(component.name)
-        self._unit.running.discard(component.name)
+        self._unit.note(component, Input.GONE)
         self._env.faults.pop(component.name, None)
         self._reporter.send_registration(component, registered=False)
 
@@ -312,6 +329,7 @@ class UnitSteps:
         if env.host.mode is Mode.STOP and not env.fault_of(component):
             yield from self._stop_proxied_by(component)
         unit.enter(Activity.STOPPING, component)
+        unit.note(component, Input.STOP)
         self._reporter.start_slow_step_timer()
         env.host.programs.keep(component.name, "")
         driver = unit.drivers[component.kind]
@@ -323,26 +341,22 @@ class UnitSteps:
             if not unit.stop_failure:
                 unit.stop_failure = f"{short_name(component.name)} cannot be stopped: {problem}"
                 self._reporter.send_presence(Presence.TERMINATION_FAILED, unit.stop_failure)
-            # A failed stop normally gets the node fenced. Proxied components are exempt, because they might
-            # run on another machine.
-            is_merely_busy = component.kind is Kind.MOUNT and not frees_busy_mounts(env.host.programs)
-            if component.kind is not Kind.EXTERNAL and not is_merely_busy:
-                unit.neighbours.unstoppable.add(component.name)
+            unit.note(component, Input.STOP_FAILED)
             yield from env.waiter.sleep(STOP_RETRY_INTERVAL)
         unit.stop_failure = ""
-        unit.neighbours.unstoppable.discard(component.name)
-        unit.running.discard(component.name)
+        unit.note(component, Input.GONE)
         unit.csis.forget(component.name)
         unit.enter(Activity.IDLE)
-        unit.outdated.discard(component.name)
         unit.checks.stop(component)
         env.faults.pop(component.name, None)
         env.stop_plans.pop(component.name, None)
 
     def _await_dependents(self) -> Steps:
         self.withdraw()
-        while self._unit.has_busy_dependents:
+        while wait := waits.for_dependents(self._unit):
+            self._unit.set_wait(wait)
             yield from self._env.waiter.sleep(DEPENDENCY_POLL_INTERVAL)
+        self._unit.set_wait(None)
 
     def _stop_in_reverse(self, components: Sequence[Component]) -> Steps:
         unit = self._unit

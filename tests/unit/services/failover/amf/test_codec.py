@@ -4,6 +4,7 @@ from typing import get_args
 
 import pytest
 
+from aisexec.config.types.resources import UNKNOWN_KEY
 from aisexec.services.base.service import AnomalyError
 from aisexec.services.failover.amf.codec import (
     AMF_OP,
@@ -39,6 +40,8 @@ from aisexec.services.failover.amf.messages import (
     Hello,
     Keep,
     LeaseConfirmed,
+    Leftover,
+    LeftoverReport,
     MismatchIdle,
     NodeIdle,
     NodeLeaving,
@@ -62,6 +65,9 @@ from aisexec.services.failover.amf.messages import (
     TroubleReport,
     UnitFailed,
     UnitPresence,
+    Wait,
+    WaitReason,
+    WaitReport,
 )
 from aisexec.services.failover.amf.names import EntityRef
 from aisexec.services.failover.amf.table.snapshot import restore, snapshot
@@ -190,6 +196,20 @@ def test_message_round_trips_through_the_released_encoding(message, text):
 NEW_MESSAGES = [Keep(8, (0, 3)), NodeStopping(8), DisksFree(2**62, 3, (0, 3)), OldGuardMounts(8, (1,))]
 NEW_MESSAGES += [DiskClaims(8, (DiskClaim(0, 2, True), DiskClaim(1, 0, False)))]
 NEW_MESSAGES += [CopyReport(8, (0, 3), (3,))]
+WITH_ENTRIES = [
+    LeftoverReport(8, (Leftover(UNKNOWN_KEY, "db,safApp=db", "/dev/sdb", True, False),), None),
+    LeftoverReport(8, (), (1, 2**64 - 1)),
+    WaitReport(8, ((3, Wait(WaitReason.LEFTOVER, 2, "büro", "/dev/sdb")),)),
+]
+NEW_MESSAGES += WITH_ENTRIES
+
+
+@pytest.mark.parametrize("message", WITH_ENTRIES)
+def test_truncated_entry_is_an_anomaly(message):
+    data = encode(message, TIME, DIGEST)
+    for size in range(AMF_OP.size + 1, len(data)):
+        with pytest.raises(AnomalyError):
+            decode(Function.CONTINUE, data[:size])
 NEW_MESSAGES += [TableChecksum(8, 2**40, 2**32 - 1)]
 
 

@@ -1,0 +1,97 @@
+"""Matches the steps of amf.conf with what may still run on any node. cluster/remains.py supplies the data."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Iterator, Mapping, Set
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+from aisexec.config.types.cluster import Component
+from aisexec.config.types.resources import UNKNOWN_KEY, ResourceKey, ResourceKind, resource_key
+from aisexec.services.failover.amf.messages import Leftover, Wait, WaitReason
+from aisexec.services.failover.amf.names import service_label, service_of
+
+_SHAREABLE: Final = (ResourceKind.PROGRAM, ResourceKind.MOUNT)
+"""The kinds of resource that several services can use side by side."""
+
+
+class Use(NamedTuple):
+    """A service's use of a resource. It is the same for that step on all nodes."""
+
+    service: str
+    key: ResourceKey
+
+    @classmethod
+    def of(cls, step: Component) -> Use:
+        """Return the use that a step stands for."""
+        return cls(service_of(step.name), resource_key(step))
+
+    @property
+    def checksum(self) -> int:
+        """The 64 bits that stand for the use in a message."""
+        data = self.key.pack() + self.service.encode(errors="surrogatepass")
+        return int.from_bytes(hashlib.sha256(data).digest()[:8], "big")
+
+
+class LeftoverIndex:
+    """Some nodes' leftovers, indexed by the ways in which a step can match them."""
+
+    def __init__(self, leftovers: Mapping[int, Iterable[Leftover]], configured: Set[Use]) -> None:
+        self._index: dict[object, list[tuple[int, Leftover]]] = {}
+        for nodeid in sorted(leftovers):
+            for leftover in leftovers[nodeid]:
+                headings: list[object] = [leftover.key]
+                if Use(leftover.service, leftover.key) not in configured:
+                    headings.append(leftover.key.family)
+                if leftover.blocks_service:
+                    headings.append(leftover.service)
+                for heading in headings:
+                    self._index.setdefault(heading, []).append((nodeid, leftover))
+
+    def wait_for(self, use: Use, *, is_new: bool, is_exclusive: bool) -> Wait | None:
+        """Return the wait for a matching leftover. `is_exclusive` says that the step runs on one node."""
+        for nodeid, leftover in self._matches(use, is_new=is_new, is_exclusive=is_exclusive):
+            reason = WaitReason.STUCK_LEFTOVER if leftover.is_stuck else WaitReason.LEFTOVER
+            return Wait(reason, nodeid, service_label(leftover.service), leftover.label)
+        return None
+
+    def _matches(self, use: Use, *, is_new: bool, is_exclusive: bool) -> Iterator[tuple[int, Leftover]]:
+        if is_exclusive:
+            yield from self._index.get(use.service, ())
+        same = [use.key] if is_new or use.key.kind not in _SHAREABLE else []
+        # A new step may be a moved one whose resource is spelt differently.
+        similar = [use.key.family, UNKNOWN_KEY] if is_new else []
+        for heading in (*same, *similar):
+            # The table keeps a service from overtaking its own changed steps.
+            yield from (found for found in self._index.get(heading, ()) if found[1].service != use.service)
+
+
+@dataclass(slots=True)
+class Outlook:
+    """What this node knows about the leftovers and the unchecked resources of all nodes."""
+
+    leftovers: LeftoverIndex = field(default_factory=lambda: LeftoverIndex({}, frozenset()))
+    unreported: list[int] = field(default_factory=list)
+    """The nodes that may have any leftover."""
+    unchecked: dict[int, int] = field(default_factory=dict)
+    """For each group of which a first probe has yet to rule out a copy, a node with such a probe."""
+    new: set[Use] = field(default_factory=set)
+    """The uses that a reload has added, until nothing has been left for them to wait for."""
+    maybe_new: set[Use] = field(default_factory=set)
+    """The uses that count as new because this daemon may have missed a reload, until a member knows."""
+
+    def is_new(self, use: Use) -> bool:
+        """Return True if a step may have moved here from another service."""
+        return use in self.new or use in self.maybe_new
+
+    def wait_for(self, use: Use, group: int, *, is_exclusive: bool) -> Wait | None:
+        """Return what a step of a group has to wait for on any node."""
+        is_new = self.is_new(use)
+        if wait := self.leftovers.wait_for(use, is_new=is_new, is_exclusive=is_exclusive):
+            return wait
+        if is_new and self.unreported:
+            return Wait(WaitReason.UNREPORTED, self.unreported[0])
+        if is_new and group in self.unchecked:
+            return Wait(WaitReason.UNCHECKED, self.unchecked[group])
+        return None

@@ -1,0 +1,301 @@
+"""Probes and stops the steps in the inventory that no unit's runner owns."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from functools import partial
+from itertools import islice
+from typing import Any, Final
+
+from aisexec.config.types.cluster import Kind
+from aisexec.config.types.resources import UNKNOWN_KEY
+from aisexec.config.types.stop_time import command_timeout
+from aisexec.services.base.programs import Busy, Ran, describe_failure
+from aisexec.services.failover.amf.drivers.environment import Host, Mode
+from aisexec.services.failover.amf.limits import PROBE_INTERVAL, PROBES_AT_ONCE_MAX, STOP_RETRY_INTERVAL
+from aisexec.services.failover.amf.names import resource_name, short_name
+from aisexec.services.failover.amf.runner.inventory import Input, Origin, Record, State
+from aisexec.services.failover.amf.runner.prober import UNITS_PER_QUERY, Finding, Prober, can_be_probed
+from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours
+from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
+
+STRAY_KEY: Final = "stray"
+"""The key under which the guard remembers a stray that could not be stopped."""
+
+ORPHAN_STOP_TIMEOUT: Final = 10.0
+"""Seconds between asking an orphan to stop and killing it."""
+
+LEFTOVER_POLL_INTERVAL: Final = 0.5
+"""Seconds between tests of whether a leftover has stopped, or may be stopped."""
+
+
+class Sweeper:
+    """Visits each unowned record until it is stopped, and periodically probes those that are."""
+
+    def __init__(self, host: Host, prober: Prober, neighbours: Neighbours) -> None:
+        self._host = host
+        self._prober = prober
+        self._neighbours, self._inventory = neighbours, neighbours.inventory
+        self._awaited: dict[Record, object] = {}
+        """A token for the command or the timer that each record waits for. Other results are ignored."""
+        self._urgent: dict[Record, None] = {}
+        """The records whose visit a start or the node's first report waits for."""
+        self._due_units: dict[Record, None] = {}
+        self._due_agents: dict[Record, None] = {}
+        self._unclear: set[Record] = set()
+        """The strays whose agent has failed its probe."""
+        self._open_probes = 0
+        self._round = 0
+        """The number of the timer for the next round of periodic probes, or 0."""
+
+    def _unit(self, record: Record) -> LocalUnit:
+        return self._neighbours.owners[record.unit]
+
+    # What the cluster is told.
+
+    def groups(self) -> tuple[tuple[int, ...], tuple[int, ...]]:
+        """Return the groups of which a first probe has yet to rule out a copy, and those with a copy."""
+        records = self._inventory.unowned
+        unchecked = {self._unit(record).config.group for record in records if record.origin is Origin.FOREIGN}
+        found = {self._unit(record).config.group for record in records if self._needs_operator(record)}
+        return tuple(sorted(unchecked)), tuple(sorted(found))
+
+    def _needs_operator(self, record: Record) -> bool:
+        if record.policy.occupies or record.state not in (State.RUNNING, State.STUCK):
+            return False
+        if record.state is State.STUCK:
+            return True
+        is_manual = self._unit(record).may_be_run_by_hand
+        return is_manual == self._is_in_the_way(record) and not self._may_be_leftover(record)
+
+    # Events.
+
+    def on_reload(self) -> None:
+        """Use the new parameters of an agent that has failed its probe, because they may be the remedy."""
+        for record in [record for record in self._inventory.unowned if record in self._unclear]:
+            if record.origin is Origin.STRAY and record.configured is not None:
+                self._inventory.redefine(record, record.configured)
+        if not self._round and self._inventory.probed:
+            self._round = self._host.dispatcher.call_later(self._on_round, PROBE_INTERVAL)
+
+    def search(self) -> None:
+        """Look for strays. A step that cannot be probed gets its stop command, if it has one."""
+        for unit in self._neighbours.units.values():
+            for record in unit.records.configured.values():
+                step = record.component
+                has_stop = command_timeout(step) and not (step.aware or step.kind is Kind.CLEANUP)
+                if (can_be_probed(step) or has_stop) and record.state is State.STOPPED:
+                    self._inventory.apply(record, Input.CHECK, Origin.STRAY)
+
+    def on_stray_remembered(self, record: Record) -> None:
+        """Resume stopping a stray that an earlier daemon could not stop."""
+        for event in (Input.FOUND, Input.STOP, Input.STOP_FAILED):
+            self._inventory.apply(record, event, Origin.STRAY)
+        self._enqueue(record)
+
+    def on_guard_stopped_all(self) -> None:
+        """Repeat what the guard may have dropped."""
+        self._awaited = {record: token for record, token in self._awaited.items() if record.policy.occupies}
+        for record in self._inventory.unowned:
+            if record.origin is Origin.STRAY and record.state is State.STUCK:
+                self._host.programs.keep(record.component.name, STRAY_KEY)
+            self._enqueue(record)
+
+    def _on_round(self, timer: object) -> None:
+        records = self._inventory.probed
+        self._round = self._host.dispatcher.call_later(self._on_round, PROBE_INTERVAL) if records else 0
+        for record in filter(self._should_be_stopped, records):
+            self._enqueue(record)
+
+    # The queues.
+
+    def _enqueue(self, record: Record) -> None:
+        if record in self._awaited:
+            return
+        if record.policy.occupies or (record.origin, record.state) == (Origin.OBSERVED, State.UNCHECKED):
+            self._urgent[record] = None
+        else:
+            (self._due_agents if record.component.kind is Kind.AGENT else self._due_units)[record] = None
+
+    def _follow_inventory(self) -> None:
+        for record in self._inventory.take_due():
+            if record.state is not State.STOPPING or record.policy.is_owned:
+                self._awaited.pop(record, None)
+            if record in self._inventory.unowned:
+                self._enqueue(record)
+
+    def _expect(self, record: Record, handler: Callable[[Record, Any], None]) -> Callable[[Any], None]:
+        """Return a function that passes a result to `handler`, unless the record has moved on by then."""
+        token = self._awaited[record] = object()
+
+        def on_result(result: Any) -> None:
+            self._follow_inventory()
+            if self._awaited.get(record) is token:
+                if not isinstance(result, Busy):
+                    del self._awaited[record]
+                handler(record, result)
+
+        return on_result
+
+    def _retry(self, record: Record, delay: float = STOP_RETRY_INTERVAL) -> None:
+        self._host.dispatcher.call_later(self._expect(record, lambda *_: self._enqueue(record)), delay)
+
+    def sweep(self) -> None:
+        """Visit the records that are due. PROBES_AT_ONCE_MAX limits the probes that are not urgent."""
+        self._follow_inventory()
+        if not self._host.has_guard_report:
+            return
+        if self._urgent:
+            self._probe(list(self._take(self._urgent)))
+        while (self._due_units or self._due_agents) and self._open_probes < PROBES_AT_ONCE_MAX:
+            units = list(islice(self._take(self._due_units), UNITS_PER_QUERY))
+            self._probe(units or list(islice(self._take(self._due_agents), 1)))
+
+    def _take(self, due: dict[Record, None]) -> Iterator[Record]:
+        """Visit the records of a queue, and yield those that need a probe."""
+        while due:
+            record = next(iter(due))
+            del due[record]
+            if record not in self._awaited and not record.policy.is_owned and self._visit(record):
+                yield record
+
+    def _visit(self, record: Record) -> bool:
+        """Take a record's next step, or return True if that is a probe."""
+        holders = self._inventory.holders(record.key)
+        if record.state is State.STOPPED:
+            return not holders and self._should_be_stopped(record)
+        if record.origin is Origin.ORPHAN and self._host.keeps_removed:
+            self._retry(record, LEFTOVER_POLL_INTERVAL)
+        elif record.policy.occupies:
+            if record.state is State.UNCHECKED and can_be_probed(record.component):
+                return True
+            self._inventory.apply(record, Input.FOUND)
+            self._stop(record)
+        elif any(other.policy.is_owned and not other.is_leftover for other in holders):
+            self._inventory.apply(record, Input.GONE)  # another service runs the resource here
+        elif holders or (record.state is State.RUNNING and self._may_be_leftover(record)):
+            self._retry(record, LEFTOVER_POLL_INTERVAL)
+        elif self._is_in_the_way(record) or self._should_be_stopped(record):
+            return True
+        elif record.state is State.UNCHECKED or self._unit(record).may_be_run_by_hand:
+            self._inventory.apply(record, Input.GONE)
+        else:
+            self._retry(record)
+        return False
+
+    def _should_be_stopped(self, record: Record) -> bool:
+        """Return True if the cluster is in charge of a step, and neither runs it here nor is about to."""
+        if record.configured is None or record.policy.occupies:
+            return False
+        unit = self._unit(record)
+        is_in_charge = unit.mode is Mode.RUN and not (unit.may_be_run_by_hand or unit.runs_outdated)
+        return is_in_charge and not unit.should_run(record.component)
+
+    def _is_in_the_way(self, record: Record) -> bool:
+        """Return True if a start waits for a step, so that a copy is stopped and not merely reported."""
+        return record.origin is not Origin.OBSERVED or self._unit(record).should_run(record.component)
+
+    def _may_be_leftover(self, record: Record) -> bool:
+        """Return True if a probe may have found a leftover, or something that one has started.
+
+        A leftover has to stop in the order of its own service, so it must not be stopped as a copy.
+        """
+        unit, command = self._unit(record), record.component.instantiate
+        return (unit.runs_outdated and not unit.may_be_run_by_hand) or any(
+            other.key in (UNKNOWN_KEY, record.key) or other.component.instantiate == command
+            for other in self._inventory.leftovers
+        )
+
+    # Probes.
+
+    def _probe(self, records: list[Record]) -> None:
+        units = [record for record in records if record.component.kind is not Kind.AGENT]
+        for record in (record for record in records if record.component.kind is Kind.AGENT):
+            self._prober.probe_agent(record.component, self._unit(record).agent, self._open_probe([record]))
+        for first in range(0, len(units), UNITS_PER_QUERY):
+            batch = units[first : first + UNITS_PER_QUERY]
+            self._prober.probe_units([record.component for record in batch], self._open_probe(batch))
+
+    def _open_probe(self, batch: list[Record]) -> Callable[[list[Finding]], None]:
+        self._open_probes += 1
+        return partial(self._on_probed, [self._expect(record, self._on_finding) for record in batch])
+
+    def _on_probed(self, handlers: list[Callable[[Finding], None]], findings: list[Finding]) -> None:
+        self._open_probes -= 1
+        for handler, finding in zip(handlers, findings, strict=True):
+            handler(finding)
+
+    def _on_finding(self, record: Record, finding: Finding) -> None:
+        # Without an answer from systemd, a failover and the node's first report go ahead.
+        is_urgent = record.state is State.UNCHECKED and record.origin is not Origin.FOREIGN
+        if finding is Finding.STOPPED or (finding is Finding.UNANSWERED and is_urgent):
+            self._inventory.apply(record, Input.GONE)
+        elif record.state is State.STOPPED or not self._is_in_the_way(record):
+            self._on_periodic_result(record, finding)
+        elif finding is Finding.UNANSWERED:
+            self._retry(record)
+        else:
+            self._on_copy_in_the_way(record, finding)
+
+    def _on_periodic_result(self, record: Record, finding: Finding) -> None:
+        """Only a clear result counts. A copy is probed more often, so that the status soon shows its end."""
+        is_news = finding is Finding.RUNNING and record.state in (State.STOPPED, State.UNCHECKED)
+        if is_news and self._should_be_stopped(record) and not self._may_be_leftover(record):
+            self._inventory.apply(record, Input.FOUND)
+            name = resource_name(record.component.name)
+            text = f"{name} is running outside cluster control; stop it by hand on this node"
+            self._host.context.log(LOG_WARNING, text)
+        if record.state is not State.STOPPED:
+            self._retry(record)
+
+    def _on_copy_in_the_way(self, record: Record, finding: Finding) -> None:
+        self._inventory.apply(record, Input.FOUND)
+        if record.origin is Origin.STRAY:
+            if finding is Finding.UNCLEAR:
+                self._unclear.add(record)
+        elif self._may_be_leftover(record):
+            self._retry(record, LEFTOVER_POLL_INTERVAL)
+            return
+        elif self._host.mode is not Mode.RUN or self._unit(record).may_be_run_by_hand:
+            self._retry(record)
+            return
+        if record.state is not State.STUCK:
+            self._prober.log_found(record.component)
+        self._stop(record)
+
+    # Stops.
+
+    def _stop(self, record: Record) -> None:
+        self._inventory.apply(record, Input.STOP)
+        if record.origin is Origin.ORPHAN:  # only the guard knows its stop command
+            number = self._host.dispatcher.register(self._expect(record, self._on_guard_answer))
+            self._host.programs.stop(number, record.component.name, ORPHAN_STOP_TIMEOUT)
+        else:
+            done = self._expect(record, self._on_stop_command)
+            self._prober.stop(record.component, self._unit(record).agent, done)
+
+    def _on_guard_answer(self, record: Record, event: Any) -> None:
+        if isinstance(event, Busy):
+            text = f"Waiting to stop {record.component.name}, which is no longer in amf.conf: {event.reason}"
+            self._host.context.log(LOG_WARNING, text)
+        else:
+            self._on_stop_ended(record, has_failed=bool(event.problem))
+
+    def _on_stop_command(self, record: Record, result: Ran) -> None:
+        step, was_stuck = record.component, record.state is State.STUCK
+        # Without a probe, a stop command might fail merely because there is nothing to stop.
+        is_blind = record.origin is Origin.STRAY and bool(command_timeout(step))
+        has_failed = result.timed_out or bool(result.status and not is_blind)
+        if has_failed and not was_stuck:
+            self._prober.log_stuck(step, result.output or f"its stop command {describe_failure(result)}")
+        elif result.status and not has_failed:
+            text = f"Assuming that {short_name(step.name)} does not run: its stop {describe_failure(result)}"
+            self._host.context.log(LOG_NOTICE, text)
+        if record.origin is Origin.STRAY and has_failed != was_stuck:
+            self._host.programs.keep(step.name, STRAY_KEY if has_failed else "")
+        self._on_stop_ended(record, has_failed=has_failed)
+
+    def _on_stop_ended(self, record: Record, *, has_failed: bool) -> None:
+        self._inventory.apply(record, Input.STOP_FAILED if has_failed else Input.GONE)
+        if has_failed:
+            self._retry(record)

@@ -1,0 +1,188 @@
+"""Decides whether a unit may take its next step. The runner obeys the `Wait`, and the status prints it.
+
+A wait for a resource holds one start, and never a stop. Otherwise two services that swap mounts would wait
+for each other.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from aisexec.config.types.cluster import Component, Kind
+from aisexec.services.failover.amf.drivers.environment import Mode
+from aisexec.services.failover.amf.messages import Wait, WaitReason
+from aisexec.services.failover.amf.names import service_label, service_of, short_name
+from aisexec.services.failover.amf.runner.inventory import Origin, Record, State
+from aisexec.services.failover.amf.runner.leftovers import Use
+from aisexec.services.failover.amf.runner.unit_state import LocalUnit
+from aisexec.services.failover.amf.table.records import ACTIVE
+from aisexec.services.failover.amf.table.replica_record import DataState
+from aisexec.services.failover.amf.table.state import has_single_active
+
+
+def _first(reason: WaitReason, others: Iterable[LocalUnit]) -> Wait | None:
+    """Return the wait for the first of some local units, if there are any."""
+    return next((Wait(reason, other.env.host.context.nodeid, other.group.label) for other in others), None)
+
+
+def _for_leftover(unit: LocalUnit, records: Iterable[Record]) -> Wait | None:
+    for record in records:
+        reason = WaitReason.STUCK_LEFTOVER if record.state is State.STUCK else WaitReason.LEFTOVER
+        name = record.component.name
+        return Wait(reason, unit.env.host.context.nodeid, service_label(service_of(name)), short_name(name))
+    return None
+
+
+# Starts.
+
+
+def may_confirm(unit: LocalUnit) -> Wait | None:
+    """Return a wait if another node may run the unit's work. The unit then starts and confirms nothing."""
+    return Wait(WaitReason.CONFLICT) if _has_conflict(unit) else None
+
+
+def _has_conflict(unit: LocalUnit) -> bool:
+    table, number = unit.env.host.table, unit.config.number
+    for instance, one in unit.assignments.items():
+        if one.role is ACTIVE and table.retained is not None and instance not in table.retained:
+            # While nodes are absent, this partition may run only the instances in `retained`. This
+            # instance is not among them, so an absent node might be running it. The ACTIVE assignment
+            # does not rule that out, because the table may be outdated.
+            return True
+        if one.done and one.may_be_active and table.conflicts(instance, number):
+            # The scheduler never activates a unit while another may be active for the same instance. Yet
+            # this unit has confirmed its role, and the table shows such a conflict. The unit's assignment
+            # must therefore be out of date.
+            return True
+        if one.done or not one.may_be_active:
+            continue
+        if one.role is ACTIVE and unit.is_unproven and table.retained is not None:
+            # The unit has this assignment only because its node reported it as active as a precaution
+            # (see `is_unproven`). The cluster may never have chosen it, so the instance might really be
+            # active on an absent node.
+            return True
+        if unit.config.is_sa_aware:
+            if one.role is ACTIVE and table.conflicts(instance, number):
+                return True
+            continue
+        if one.role is not ACTIVE:
+            return unit.has_stuck_stray
+        if table.is_contested(instance, number):
+            return True
+    return False
+
+
+def may_activate(unit: LocalUnit) -> Wait | None:
+    """Return a wait if a service that the unit is `apart` from is active here.
+
+    Normally the scheduler assigns the active role only after the other service has stopped. But when
+    partitions merge, this node may take over a table that does not show the other service running here.
+    """
+    excluded = unit.env.host.table.ties.excluded[unit.config.group]
+    if not excluded or not unit.is_assigned_active or unit.is_active:
+        return None
+    others = unit.units_of(excluded)
+    return _first(WaitReason.APART, (other for other in others if other.is_active or other.has_stuck_stray))
+
+
+def for_dependency(unit: LocalUnit) -> Wait | None:
+    """Return the wait of an assigned unit for a local one that it runs `after`."""
+    is_due = unit.is_assigned_active and not unit.config.is_sa_aware
+    return _first(WaitReason.DEPENDENCY, unit.missing_dependencies) if is_due else None
+
+
+def may_start(unit: LocalUnit, step: Component) -> Wait | None:
+    """Return what the start of a step waits for."""
+    if step.name in unit.held:  # a restart in place takes nothing from another node
+        return None if unit.records.configured[step.name].state is State.STOPPED else for_copy(unit, step)
+    wait = (
+        _for_leftover(unit, unit.neighbours.inventory.detached.get(service_of(step.name), ()))
+        or _for_resource(unit, step, is_active=not (step.standby or step.aware))
+        or for_copy(unit, step)
+    )
+    # The `prepare` command of a replica that is not current needs a running primary.
+    if wait is None and step.promotes and step.prepare and unit.data_state is not DataState.CURRENT:
+        return None if unit.env.host.table.has_primary(unit.group) else Wait(WaitReason.PRIMARY)
+    return wait
+
+
+def may_promote(unit: LocalUnit, step: Component) -> Wait | None:
+    """Return what the promotion of a replica waits for. That of a stale replica fails at once instead."""
+    host = unit.env.host
+    needs_record = host.table.guards_replicas(unit.group) and unit.data_state is not DataState.STALE
+    if needs_record and unit.config.group not in host.recorded_primaries:
+        return Wait(WaitReason.REPLICA_RECORD)
+    return _for_resource(unit, step, is_active=True)
+
+
+def _for_resource(unit: LocalUnit, step: Component, *, is_active: bool) -> Wait | None:
+    if disk := unit.neighbours.disk_wait(unit.config, step):
+        return disk
+    is_exclusive = is_active and has_single_active(unit.group)
+    return unit.neighbours.outlook.wait_for(Use.of(step), unit.config.group, is_exclusive=is_exclusive)
+
+
+def for_copy(unit: LocalUnit, step: Component) -> Wait | None:
+    """Return a wait if one of the unit's steps may already run here, outside cluster control."""
+    for record in unit.records.unowned:
+        if record.origin is Origin.STRAY and record.state is State.STUCK:
+            # The unit takes such a stray over, but must not put a file system under it.
+            is_in_the_way = step.kind in (Kind.MOUNT, Kind.AGENT) and record.configured != step
+        else:
+            is_in_the_way = record.origin is not Origin.OBSERVED or unit.should_run(record.component)
+        if is_in_the_way:
+            reason = WaitReason.STUCK_COPY if record.state is State.STUCK else WaitReason.UNCHECKED
+            return Wait(reason, unit.env.host.context.nodeid, unit.group.label)
+    return None
+
+
+# Stops.
+
+
+def may_change(unit: LocalUnit) -> Wait | None:
+    """Return what keeps a unit from stopping or updating any step for a new amf.conf."""
+    if unit.mode is not Mode.RUN:
+        return None
+    # An orphan may be using the unit's other steps, and the unit must not report a stop without it.
+    if wait := _for_leftover(unit, unit.orphans):
+        return wait
+    if not unit.env.host.table.maintained:
+        return None
+    is_changed = unit.outdated or unit.components != unit.config.components
+    if not is_changed or unit.env.faults or not unit.runs_as_assigned or unit.lacks_dependency:
+        return None
+    if not (unit.outdated or any(step.name in unit.running for step in unit.pending_changes({}).stopped)):
+        return None
+    dependents = unit.dependents
+    for other in dependents:  # the list grows
+        dependents += [further for further in other.dependents if further not in dependents]
+    return _first(WaitReason.MAINTENANCE, (other for other in dependents if other.is_left_to_owner))
+
+
+def for_dependents(unit: LocalUnit) -> Wait | None:
+    """Return a wait while a local unit runs that has started `after` this one."""
+    others = *unit.dependents, *unit.removed_dependents
+    return _first(WaitReason.DEPENDENT, (other for other in others if other.is_busy))
+
+
+def may_withdraw(unit: LocalUnit) -> Wait | None:
+    """Return the dependents that have to stop before the unit even tells them that it is going."""
+    if unit.env.host.mode is Mode.STOP:
+        return for_dependents(unit)
+    if unit.mode is not Mode.RUN or not unit.running or unit.is_assigned_active:
+        return None
+    # The scheduler normally stops the units that run both `with` and `after` this one first. It does not when
+    # it resolves a conflict, or stops only one of several copies of this service.
+    followers = (other for other in unit.dependents if unit.config.group in other.group.beside)
+    active = (other for other in followers if other.is_busy and (other.is_assigned_active or other.is_active))
+    return _first(WaitReason.DEPENDENT, active)
+
+
+def may_stop(unit: LocalUnit) -> Wait | None:
+    """Return the dependents that are stopping, so that a chain stops in the reverse of its start order."""
+    if not unit.running:
+        return None
+    others = [other for other in unit.dependents if other.is_held_up] if unit.is_held_up else []
+    if unit.removed_dependents and unit.is_active and (unit.is_held_up or not unit.is_assigned_active):
+        others += unit.removed_dependents if unit.mode is Mode.RUN else ()
+    return _first(WaitReason.DEPENDENT, (other for other in others if other.is_busy))
