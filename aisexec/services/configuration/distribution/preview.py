@@ -45,6 +45,7 @@ def service_changes(
     after = {group.name: group for group in new.groups if group.enabled}
     defined = {group.name for group in new.groups}
     found: dict[str, ServiceChange] = {}
+    needed_by = _needed_in_maintenance(new, maintenance)
     for name, group in (before | after).items():
         if name not in after:
             effect = Action.STOP, "it is disabled" if name in defined else "it is removed"
@@ -56,6 +57,8 @@ def service_changes(
             continue
         hosts = _hosts(old, before[name]) if name in before else _hosts(new, group)
         found[name] = _under(maintenance, ServiceChange(group.label, *effect), name, hosts)
+        if found[name].action is Action.RESTART and name in needed_by:
+            found[name] = _deferred(found[name], f"the maintenance of {needed_by[name]}")
     added = [name for name in after if name not in before]
     deferred = (name for name in before if name in found and found[name].action is Action.DEFERRED)
     still_running = {key: found[name].service for name in deferred for key in _keys(old, before[name])}
@@ -78,6 +81,20 @@ def service_changes(
                 found[name] = _under(of_nodes, change, name, _hosts(old, before[name]))
                 causes.append(name)
     return list(found.values())
+
+
+def _needed_in_maintenance(cluster: Cluster, maintenance: Maintenance) -> dict[str, str]:
+    """Map each service whose restart would stop one in maintenance on its node to the label of that one."""
+    found: dict[str, str] = {}
+    for group in (group for group in cluster.groups if group.name in maintenance.services):
+        for nodeid in _hosts(cluster, group):
+            chain = [group.number] if (group.name, nodeid) in maintenance.places else []
+            for number in chain:  # the list grows
+                for needed in (cluster.groups[other] for other in cluster.groups[number].needs):
+                    if (needed.name, nodeid) in maintenance.places and needed.number not in chain:
+                        found[needed.name] = group.label
+                        chain.append(needed.number)
+    return found
 
 
 def _under(

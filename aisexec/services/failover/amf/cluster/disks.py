@@ -11,7 +11,7 @@ between members whose services name the same disk.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Set
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Component, Group, Unit
 from aisexec.config.types.disk_users import Disk, disk_users
@@ -26,7 +26,10 @@ from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.facts import NO_TERM
 from aisexec.services.ledger.terms import device_overlap
 from aisexec.totem.types import LOG_WARNING
-from aisexec_ipc.steps import NO_ADVICE, Advice, configure
+from aisexec_ipc.steps import NO_ADVICE, Advice, abbreviate, configure
+
+MOUNT_ONCE: Final = configure("mount the disk in only one service of amf.conf, or join them by 'with'")
+"""The advice for a disk that two services name."""
 
 
 class DiskWait(NamedTuple):
@@ -36,11 +39,6 @@ class DiskWait(NamedTuple):
     service: str
     reason: str
     advice: Advice
-
-
-def mount_once(device: str) -> Advice:
-    """Return the advice for a disk that two services name."""
-    return configure(f"mount {device} in only one service of amf.conf, or join the services by 'with'")
 
 
 class ExclusiveDisks:
@@ -113,13 +111,15 @@ class ExclusiveDisks:
         name = self._ledger.fences.name_of(nodeid)
         if not service:
             return DiskWait(nodeid, "", f"{name} has not reported whether it uses {disk.device}", NO_ADVICE)
-        return DiskWait(nodeid, service, f"{service} uses {disk.device} on {name}", mount_once(disk.device))
+        return DiskWait(nodeid, service, f"{service} uses {disk.device} on {name}", MOUNT_ONCE)
 
-    def mounted_twice(self, group: Group) -> Iterator[tuple[str, list[Claimant]]]:
-        """Yield each device of a group that several members have mounted, with those members."""
+    def mounted_twice(self, group: Group) -> str:
+        """Describe a disk of this group that several members have mounted, or return an empty string."""
         for disk in self._of_group.get(group.number, {}).values():
-            if len(holders := self.shared.holders(disk)) > 1:
-                yield disk.device, holders
+            if len(holders := sorted(self.shared.holders(disk))) > 1:
+                uses = [f"{service} on {self._ledger.fences.name_of(node)}" for node, service, _ in holders]
+                return f"{disk.device} is mounted by {abbreviate(uses)}"
+        return ""
 
     def _wants_proof(self, group: Group) -> bool:
         is_checked = group.number in self._of_group and self._ledger.has_provider

@@ -122,6 +122,7 @@ class Observer:
             release_of=self.release_of,
             requires_fence=ledger.decision.requires_fence,
             disk_suspects=self._takeover.disks.suspects,
+            mounted_twice=self._takeover.disks.mounted_twice,
             disk_release_of=self.disk_release_of,
             copies=status.copies,
             leftovers=status.leftovers,

@@ -7,6 +7,7 @@ from typing import Final
 
 from aisexec.config.types.cluster import Group, Instance, Redundancy, Unit
 from aisexec.config.types.disks import DISK_REMEDY
+from aisexec.services.failover.amf.cluster.disks import MOUNT_ONCE
 from aisexec.services.failover.amf.health.nodes import SAME_DEFINITIONS, end_maintenance
 from aisexec.services.failover.amf.health.progress import are_dependencies_coming, with_progress
 from aisexec.services.failover.amf.health.targets import (
@@ -19,7 +20,7 @@ from aisexec.services.failover.amf.health.targets import (
     takeover_problem,
 )
 from aisexec.services.failover.amf.health.view import Verdict, View
-from aisexec.services.failover.amf.health.waits import FOR_RESOURCE, advice_for, waits_of
+from aisexec.services.failover.amf.health.waits import advice_for, is_for_resource, waits_of
 from aisexec.services.failover.amf.messages import FIT, Shortfall
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.table.failures import is_exhausted
@@ -150,6 +151,7 @@ class _Service:
         problems = {unit.number: takeover_problem(view, unit) for unit in spares}
         state, reason, advice, since, in_transition = (
             self._runs_twice()
+            or self._is_mounted_twice()
             or self._has_copy()
             or self._cannot_stop()
             or self._awaits_disk()
@@ -275,7 +277,7 @@ class _Service:
     def _awaits_resource(self) -> Verdict | None:
         """Return the verdict for a service that is down because a member waits for a leftover or a probe."""
         view = self.view
-        found = next((pair for pair in waits_of(view, self.group) if pair[0].reason in FOR_RESOURCE), None)
+        found = next((pair for pair in waits_of(view, self.group) if is_for_resource(pair[0])), None)
         if found is None or any(map(self._is_reported_running, self.active)):
             return None
         is_lost = any(self._may_be_active(unit) for unit in self.units if unit not in self.holders)
@@ -317,6 +319,10 @@ class _Service:
         extra = [unit for unit in self.holders if planned.get(unit.number) is not ACTIVE] or self.holders[1:]
         step = act(Act.STOP_BY_HAND, *(unit.label for unit in extra), subject=self.instance.label)
         return Verdict(Health.FAILED, reason, Advice.of(step))
+
+    def _is_mounted_twice(self) -> Verdict | None:
+        what = self.view.mounted_twice(self.group) if self.holders else ""
+        return Verdict(Health.FAILED, f"{what}, which can destroy its files.", MOUNT_ONCE) if what else None
 
     def _has_copy(self) -> Verdict | None:
         view, group = self.view, self.group

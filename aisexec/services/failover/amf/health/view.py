@@ -81,6 +81,8 @@ class View:
     requires_fence: bool
     disk_suspects: Callable[[Group], list[int]]
     """Returns the absent nodes that may have a group's exclusive disk."""
+    mounted_twice: Callable[[Group], str]
+    """Describes a disk of a group that several members have mounted, or returns an empty string."""
     disk_release_of: Callable[[Group, int], Release]
     """Returns what a takeover of a group's exclusive disk from a node waits for, or TIME without one."""
     copies: Mapping[int, CopyReport]

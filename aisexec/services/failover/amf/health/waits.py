@@ -6,12 +6,14 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from aisexec.config.types.cluster import Group
+from aisexec.services.failover.amf.cluster.disks import MOUNT_ONCE
 from aisexec.services.failover.amf.health.nodes import end_maintenance
 from aisexec.services.failover.amf.health.targets import end_service_maintenance
 from aisexec.services.failover.amf.health.view import View
 from aisexec.services.failover.amf.messages import Wait, WaitReason
 from aisexec.services.failover.amf.names import service_label
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
+from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec_ipc.health import abbreviate
 from aisexec_ipc.steps import WAIT, Act, Advice, act
 
@@ -33,11 +35,16 @@ _SENTENCES: Final[Mapping[WaitReason, str]] = {
     WaitReason.REPLICA_RECORD: "Its promotion on {here} waits until enough nodes have recorded it.",
 }
 
-FOR_RESOURCE: Final = (
+_FOR_RESOURCE: Final = (
     WaitReason.LEFTOVER, WaitReason.STUCK_LEFTOVER, WaitReason.UNREPORTED, WaitReason.UNCHECKED,
     WaitReason.STUCK_COPY,
 )  # fmt: skip
 """The reasons that the table cannot show."""
+
+
+def is_for_resource(wait: Wait) -> bool:
+    """Return True if only the report shows the cause. Each node can work out a wait for a lost one's disk."""
+    return wait.reason in _FOR_RESOURCE or (wait.reason is WaitReason.DISK and bool(wait.service))
 
 
 def waits_of(view: View, group: Group) -> Iterator[tuple[Wait, str]]:
@@ -53,6 +60,11 @@ def advice_for(view: View, wait: Wait) -> Advice:
     table, name = view.table, view.named([wait.nodeid])
     if wait.nodeid in view.absences:
         return view.absences[wait.nodeid].advice
+    if wait.reason is WaitReason.DISK:
+        users = (group for group in table.cluster.groups if group.label == wait.service)
+        units = filter(None, (table.ties.units.get((group.number, wait.nodeid)) for group in users))
+        roles = (given.role for unit in units for given in table.unit_assignments[unit.number].values())
+        return MOUNT_ONCE if ACTIVE in roles else WAIT  # otherwise the other service is stopping
     if wait.reason is WaitReason.STUCK_COPY:
         return Advice.of(act(Act.STOP_BY_HAND, name, subject=wait.service))
     if wait.reason is WaitReason.STUCK_LEFTOVER:
