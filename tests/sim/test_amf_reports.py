@@ -120,8 +120,8 @@ def failed_primary(scenario, disturbance):
     assert scenario.nodes_with("promoted", "db") == ["beta"]
     for operation in ("demote", "stop", "promote"):
         kinds = [kind for kind, name in scenario.notifications if name == operation]
-        # The stop of a failed replica does not wait for the ring, and is not announced without one.
-        assert kinds == ["pre", "post"] or (operation == "stop" and not kinds), operation
+        # The stop of a failed replica may begin in mode HOLD, and is then not announced.
+        assert kinds == ["pre", "post"] or (operation == "stop" and kinds in ([], ["post"])), operation
 
 
 def lost_node(scenario, disturbance):
