@@ -175,7 +175,7 @@ class UnitRunner:
                 return self._wait(wait)
             self._reporter.confirm_assignments(only_stops=True)
             if self._reporter.is_changing_hosts:
-                return self._wait(Wait(WaitReason.CONFLICT))
+                return _await_delivery()
             if wait := waits.may_activate(unit):
                 return self._wait(wait)
         for component in unit.components:
@@ -356,3 +356,7 @@ class UnitRunner:
             self.unit.escalation = Escalation(self.unit.group)
         self.unit.csis.renumber()
         self.unit.plan_stops()
+
+
+def _await_delivery() -> Steps:
+    yield
