@@ -159,6 +159,11 @@ FAILOVER: Final = (
         "Further probes wait, so a copy may be noticed later.",
     ),
     Limit(
+        "Changed or removed steps that one node reports as still running",
+        count(amf.REMAINS_MAX),
+        "All new steps wait for that node, and its removed services stop even in maintenance mode.",
+    ),
+    Limit(
         "Size of the file that saves administrative state, such as which services an operator has stopped",
         size(admin_state.ADMIN_STATE_BYTES_MAX),
         "The node does not restore that state when it starts.",

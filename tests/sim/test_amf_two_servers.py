@@ -321,6 +321,7 @@ def test_locks_of_a_leaving_node_are_held_until_its_services_have_stopped():
     cluster = on_beta()
     assert request_lock(cluster, "beta", 0) is lck.LckStatus.GRANTED
     locks = cluster.node("alpha").executive.services[Lck.id].table.locks
+    assert cluster.wait(lambda: locks, 1.0)
     cluster.node("beta").guard.inject("stuck", "db", 4)
     cluster.node("beta").leave()
     assert cluster.wait(lambda: not locks, 20.0)

@@ -56,6 +56,8 @@ class Sweeper:
     def groups(self) -> tuple[tuple[int, ...], tuple[int, ...]]:
         """Return the groups of which a first probe has yet to rule out a copy, and those with a copy."""
         records = self._inventory.unowned
+        if not records or len(records) == self._inventory.count(Origin.STRAY, *State):
+            return (), ()
         unchecked = {self._unit(record).config.group for record in records if record.origin is Origin.FOREIGN}
         found = {self._unit(record).config.group for record in records if self._needs_operator(record)}
         return tuple(sorted(unchecked)), tuple(sorted(found))
