@@ -1,8 +1,8 @@
 """Checks that a service in maintenance is neither started nor stopped, whatever is done to amf.conf.
 
 The manual's exceptions are a start or stop that is in progress, the loss of the node, and a daemon's restart
-after a change of the steps. A service's own maintenance also ends with its removal, and gives way to the
-failure of a service that it needs.
+after a change of the steps. A service's own maintenance also gives way to its removal from the file or from
+its node, and to the failure of a service that it needs.
 """
 
 from __future__ import annotations
@@ -48,6 +48,9 @@ def _is_exception(history: History, period: Maintenance, holding: Holding, at: f
     if not period.is_of_service:
         return False
     if any(name not in edition for edition in editions):
+        return True
+    lists = [service.nodes for edition in editions for other, service in edition.items() if other in needed]
+    if any(nodes and not hosts <= set(nodes) for nodes in lists):
         return True
     if any(held.abandoned_at <= at or (held.is_stopped_by_hand and held.service != name) for held in used):
         return True

@@ -41,6 +41,7 @@ from aisexec_ipc.layouts.cpg import Reason
 from aisexec_ipc.server.connection import Connection
 from aisexec_tools.sim.cluster.watched import WatchedExecutive
 from aisexec_tools.sim.durable.mutations import MUTATIONS as DURABLE_MUTATIONS
+from aisexec_tools.sim.edits.mutations import MUTATIONS as EDIT_MUTATIONS
 from aisexec_tools.sim.guard.mutations import MUTATIONS as GUARD_MUTATIONS
 from aisexec_tools.sim.operations.mutations import MUTATIONS as OPERATOR_MUTATIONS
 from aisexec_tools.sim.plans import ledger_faults
@@ -55,6 +56,7 @@ MUTATIONS.update(ledger_faults.MUTATIONS)
 MUTATIONS.update(DURABLE_MUTATIONS)
 MUTATIONS.update(GUARD_MUTATIONS)
 MUTATIONS.update(OPERATOR_MUTATIONS)
+MUTATIONS.update(EDIT_MUTATIONS)
 
 
 def _visited_by(change: Callable[[Core, wire.OrfToken], wire.OrfToken]) -> Patches:
