@@ -234,6 +234,10 @@ class Msg(Service):
         if ring_seq == self._sync.ring_seq and self.table.absent:
             for content in contents:
                 self.table.fill(*content)
+        self._on_transfer_part(nodeid)
+
+    def _on_transfer_part(self, nodeid: int) -> None:
+        """Continue after a message of a transfer. Any can be the last, because clients remove the rest."""
         self.calls.reading.serve_all(is_complete=not self.table.absent)
         if self._persistence is not None and not self.table.absent:
             self._persistence.on_transfer_complete()
@@ -251,8 +255,7 @@ class Msg(Service):
                 del self._transfer.donors[name]
                 self.work.on_supplied(name)
                 self._work_calls.confirm()
-        if nodeid == self.context.nodeid:
-            self._transfer.on_delivered()
+        self._on_transfer_part(nodeid)
 
     def _announce_if_complete(self) -> None:
         lacked = self.context.nodeid in self._transfer.lacking

@@ -206,6 +206,20 @@ def test_transfer_pauses_only_its_own_queue_and_keeps_the_holds():
     assert new.durable.owner.count == JOBS
 
 
+@pytest.mark.parametrize("steps", range(4))
+def test_catch_up_ends_if_the_last_queue_is_deleted_during_the_transfer(steps):
+    (source,), _ = filled(1, 250)
+    client = FakeClient(source)
+    assert client.open(name=b"long") == CsError.OK
+    assert {client.put(b"m", b"long") for _ in range(300)} == {client.close()} == {CsError.OK}
+    ring = merge({1}, source, new := started(2))
+    for _ in range(steps):
+        ring.step()
+    assert client.about(MsgRequest.QUEUE_UNLINK, b"long") == CsError.OK
+    finish(ring)
+    assert [replicas.receivers for node in (source, new) for replicas in node.msg.replicas()] == [set()] * 2
+
+
 def lines_run(action):
     """Return the result of a call and the number of Python lines that it ran, which no load can change."""
     lines, before = 0, sys.gettrace()
