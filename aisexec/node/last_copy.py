@@ -36,10 +36,17 @@ class LastCopy:
 
     def must_wait(self, now: float) -> bool:
         """Return True if the node has to stay for now. Log when a wait begins and ends."""
-        executive = self._executive
         if now >= self._deadline:
             self._give_up()
             return False
+        is_needed = self._is_needed(now)
+        if not is_needed and not self._executive.sync.running:
+            self._sync_deadline = inf  # a member can join much later, while the services are still stopping
+        return is_needed
+
+    def _is_needed(self, now: float) -> bool:
+        executive = self._executive
+        self._leaving.intersection_update(executive.totem.members)  # a node that returns is staying
         services = [service for service in executive.services.values() if not service.is_absent]
         data = [replicas for service in services for replicas in service.replicas()]
         if not data or len(executive.totem.members) < 2:
@@ -60,7 +67,6 @@ class LastCopy:
         executive = self._executive
         if ledger := cast("Ledger | None", executive.services.get(Ledger.id)):
             self._leaving.update(ledger.facts.ring.left)
-        self._leaving.intersection_update(executive.totem.members)
         staying = set(executive.totem.members) - self._leaving - {executive.nodeid}
         # A loading member is absent from some services, which therefore do not know that it lacks their data.
         durable = cast("Durable | None", executive.services.get(Durable.id))

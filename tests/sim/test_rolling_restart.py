@@ -3,7 +3,9 @@
 import pytest
 
 from aisexec.node import last_copy
+from aisexec.services.corosync.cfg import engine as cfg
 from aisexec.services.data.ckpt.engine import Ckpt
+from aisexec.services.data.evt.engine import Evt
 from aisexec.services.data.kv.engine import KeyValue
 from aisexec.services.data.msg.engine import Msg
 from aisexec.services.durable.engine import Durable
@@ -165,6 +167,71 @@ def test_stop_waits_for_no_transfer_that_does_not_need_it(plan, by):
     simulation = simulate(plan + STORE + VOLATILE + steps)
     checked(simulation)
     assert exits(simulation)[2] < by
+
+
+def test_slow_stop_waits_for_a_node_that_has_restarted_meanwhile():
+    steps = "2 slow-data 1 0.3\n14 start 2\nheal 15\n"
+    simulation = simulate(TWO + STORE + VOLATILE + steps)
+    nodes = simulation.network.nodes
+    simulation.network.later(5, lambda: nodes[2].leave(lingering=1.5))
+    simulation.network.later(5.1, lambda: nodes[1].leave(lingering=0.2))
+    simulation.network.later(5.7, nodes[1].start)
+    found = data_at(simulation, 13.9, 1)
+    checked(simulation)
+    assert found == [ALL_DATA]
+
+
+def test_slow_stop_waits_for_each_synchronisation_afresh(monkeypatch):
+    monkeypatch.setattr(last_copy, "SYNC_TIMEOUT", 1.0)
+    simulation = simulate(TWO + VOLATILE + "5 leave 1\n6.5 slow 1 0.01 2\n7 start 1\n10 start 2\nheal 11\n")
+    network, node = simulation.network, simulation.network.nodes[2]
+
+    def in_synchronisation(since, action):
+        when(simulation, lambda: node.executive.sync.running, action, since)
+
+    network.later(4, lambda: node.executive.services[Ledger.id].context.form_new_ring())
+    in_synchronisation(4, lambda: node.leave(lingering=20.0))
+    in_synchronisation(7, lambda: setattr(node, "_lingers_until", 0.0))
+    found = data_at(simulation, 9.9, 1)
+    checked(simulation)
+    assert 7 < exits(simulation)[2] < 9
+    assert found[0][1:] == ALL_DATA[1:]
+
+
+def test_retained_events_alone_delay_a_restart(log):
+    events = "1 use 1 11 evt\n1 evt.open 1 11 news\n1.5 evt.publish 1 11 10 40000 9\n"
+    simulation = simulate(TWO + events + "heal 11\n")
+    network, found = simulation.network, []
+    network.later(5, lambda: roll(simulation, (1, 2), 0.0))
+    for node in network.nodes.values():
+        network.later(8, lambda node=node: found.append(len(node.executive.services[Evt.id].retained)))
+    checked(simulation)
+    assert any("for the transfer of retained events to node 1" in line for line in log)
+    assert (found, set(exits(simulation))) == ([10, 10], {1, 2})
+
+
+def test_kill_by_another_node_ends_the_wait_and_keeps_the_store(log):
+    steps = "2 slow-data 1 0.5\n5 restart 1 0.1\n6 restart 2 0.1\n8 start 2\nheal 25\n"
+    simulation = simulate(TWO + STORE + steps)
+    network, requests = simulation.network, []
+
+    def shut_down(reason, exit_code, *, leave):
+        """Stand in for the driver, because the simulator only records such a request."""
+        requests.append((exit_code, leave, network.now < 7.5))
+        network.later(0, lambda: network.nodes[2].end("crash"))
+
+    def kill():
+        assert any(line.startswith("Shutdown waits") for line in log)
+        killer, victim = (network.nodes[nodeid].executive.services[cfg.Cfg.id] for nodeid in (1, 2))
+        victim.context.shut_down = shut_down
+        command = cfg.CfgKillNode(killer.header(cfg.KILL_NODE, cfg.CFG_KILL_NODE.size), 2, cfg.Name(0, b""))
+        network.nodes[1].process.do(lambda: killer._send(cfg.CFG_KILL_NODE.pack(command)))
+
+    network.later(7, kill)
+    found = data_at(simulation, 24.9, 1)
+    checked(simulation)
+    assert requests == [(cfg.EXIT_KILLED, False, True)]
+    assert (found[0][0], set(exits(simulation))) == (ALL_DATA[0], {1})
 
 
 def test_stop_does_not_wait_for_a_failing_disk():
