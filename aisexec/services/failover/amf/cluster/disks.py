@@ -16,9 +16,11 @@ from typing import Final, NamedTuple
 from aisexec.config.types.cluster import Component, Group, Unit
 from aisexec.config.types.disk_users import Disk, disk_users
 from aisexec.config.types.disks import device_of, is_disk
+from aisexec.config.types.resources import ResourceKind
 from aisexec.services.failover.amf.cluster.disk_claims import Claimant, SharedDisks
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.messages import DiskClaim, DisksFree, Send
+from aisexec.services.failover.amf.runner import leftovers
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.ledger.charter import Use
@@ -54,6 +56,7 @@ class ExclusiveDisks:
         """The nodes that may have a disk which a reload has taken from them."""
         self._new: set[Disk] = set()
         """The disks that may be a former host's under another name, because a reload has added them since."""
+        self._leftovers_seen: leftovers.LeftoverIndex | None = None
         self._free: set[tuple[Disk, int]] = set()
         """Pairs of a disk and an absent node that does not have it.
 
@@ -200,6 +203,7 @@ class ExclusiveDisks:
     def _clear_suspects(self, *, is_void: bool) -> None:
         status, table = self._status, self._status.table
         self._follow_term(is_void=is_void)
+        self._learn_former_hosts()
         if status.synchronised and self._former_hosts:
             clean = {nodeid for nodeid in table.present if status.leftovers.get(nodeid) == ()}
             self._former_hosts -= clean.difference(table.leftovers, *table.orphans.values())
@@ -209,6 +213,25 @@ class ExclusiveDisks:
             self._set_free(disk for disk in self._disks if self._unproven(disk) and self._holds(disk))
         if self._is_in_term and status.synchronised and status.participates:
             self._announce()
+
+    def _learn_former_hosts(self) -> None:
+        """Take the former hosts from the members' reports, because this daemon may have missed the reload."""
+        status, outlook = self._status, self._local.neighbours.outlook
+        if outlook.unreported or outlook.leftovers is self._leftovers_seen:
+            return
+        self._leftovers_seen = outlook.leftovers
+        kinds = ResourceKind.DISK, ResourceKind.UNKNOWN
+        hosts = {
+            nodeid
+            for nodeid in status.table.present
+            if any(leftover.key.kind in kinds for leftover in status.leftovers.get(nodeid, ()))
+        }
+        self._former_hosts |= hosts
+        for unit in status.table.cluster.units if hosts else ():
+            disks = self._of_group.get(unit.group, {})
+            for step in filter(is_disk, unit.components):
+                if device_of(step) in disks and outlook.is_new(leftovers.Use.of(step)):
+                    self._new.add(disks[device_of(step)])
 
     def _follow_term(self, *, is_void: bool) -> None:
         facts, is_in_term = self._ledger.facts, self._ledger.decision.term is not None

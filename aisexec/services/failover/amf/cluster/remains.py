@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import cache
 
-from aisexec.config.types.resources import UNKNOWN_KEY, resource_label
+from aisexec.config.types.resources import UNKNOWN_KEY, ResourceKey, ResourceKind, resource_label
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
@@ -78,6 +78,7 @@ class Remains:
         digest, before, of_node = self._digest, self._groups, self._of_node
         self._load()
         outlook.new = {use for use in self._groups if use in outlook.new or use not in before}
+        outlook.new.update(self._left_by_others(of_node))
         outlook.maybe_new.intersection_update(self._groups)
         for nodeid, known in status.leftovers.items():
             kept = self._of_node.get(nodeid, {})
@@ -88,6 +89,18 @@ class Remains:
         if digest != self._digest:
             self.on_new_ring()
         self._refresh()
+
+    def _left_by_others(self, before: dict[int, dict[Use, str]]) -> Iterator[Use]:
+        """Yield the uses of each disk that another service has lost on some node.
+
+        They count as new, because that node forgets the key of its leftover if its daemon restarts.
+        """
+        services: dict[ResourceKey, set[str]] = {}
+        for nodeid, uses in before.items():
+            for use in uses.keys() - self._of_node.get(nodeid, {}).keys():
+                if use.key.kind is ResourceKind.DISK:
+                    services.setdefault(use.key, set()).add(use.service)
+        return (use for use in self._groups if services.get(use.key, set()) - {use.service})
 
     def on_new_ring(self) -> None:
         """Await new reports. The known leftovers count until then."""
@@ -206,13 +219,14 @@ class Remains:
             self._reports.send(CopyReport, CopyReport(self._status.ring_seq, unchecked, found))
 
     def _report_leftovers(self) -> None:
-        """Report this node's leftovers. While any member has some, all tell restarted daemons what is new."""
+        """Report local leftovers. While any node may have some, tell restarted daemons what is new."""
         status, outlook = self._status, self._outlook
         inputs = self._outlook_inputs, self._version, self._inventory.leftovers_version
         if inputs == self._report_inputs:
             return
         self._report_inputs = inputs
-        if self._inventory.leftovers or any(status.leftovers.get(nodeid) for nodeid in self._reported):
+        has_any = self._inventory.leftovers or any(status.leftovers.get(nodeid) for nodeid in self._reported)
+        if has_any or (self._suspects and self._groups and not outlook.maybe_new):
             is_known = not outlook.maybe_new and len(outlook.new) <= REMAINS_MAX
             new = tuple(sorted(use.checksum for use in outlook.new)) if is_known else None
             leftovers = tuple(sorted(self._leftovers()))

@@ -39,11 +39,17 @@ class LeftoverIndex:
 
     def __init__(self, leftovers: Mapping[int, Iterable[Leftover]], configured: Set[Use]) -> None:
         self._index: dict[object, list[tuple[int, Leftover]]] = {}
+        disks: dict[str, list[ResourceKey]] = {}
+        for use in configured if any(leftovers.values()) else ():
+            if use.key.kind is ResourceKind.DISK:
+                disks.setdefault(use.service, []).append(use.key)
         for nodeid in sorted(leftovers):
             for leftover in leftovers[nodeid]:
                 headings: list[object] = [leftover.key]
                 if Use(leftover.service, leftover.key) not in configured:
                     headings.append(leftover.key.family)
+                if leftover.key == UNKNOWN_KEY:  # it may be one of its service's disks under an earlier name
+                    headings += disks.get(leftover.service, ())
                 if leftover.blocks_service:
                     headings.append(leftover.service)
                 for heading in headings:
