@@ -11,6 +11,7 @@ from aisexec.services.base.programs import StopPlan
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.runner.stop_plans import AFTER_CHARACTERS_MAX, services_before
 from aisexec_guard.codec import encode
+from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover, described
 
 AGENT = "agent = ocf:sim:Volume\nstop = %ds"
@@ -197,10 +198,12 @@ def test_only_the_unit_without_processes_is_awaited_even_by_a_node_that_lacks_it
 
 def test_unit_that_is_installed_after_the_daemon_has_started_is_awaited():
     cluster = with_nfs(missing_on=("alpha", "beta", "gamma"))
+    assert cluster.order(Operation.LOCK, "gamma") == "OK"  # or it might notice the units first
     for name in ("beta", "gamma"):
         cluster.node(name).guard.kernel.systemd.missing.clear()
     for service in ("nfs", "web"):
         assert cluster.wait(lambda service=service: cluster.running(service, "unit") == ["beta"], 60)
+    assert cluster.order(Operation.UNLOCK, "gamma") == "OK"
     cluster.pass_time(1)
     assert extra_wait_for_nfs(cluster) == pytest.approx(8, abs=0.2)
 

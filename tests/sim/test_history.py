@@ -131,7 +131,7 @@ def test_shipped_script_and_systemd_unit_are_recorded_under_the_names_of_their_a
 def test_each_failed_check_is_recorded_and_passing_ones_are_not(commands):
     cluster = started("service web {\n run = /bin/web\n check = /bin/ask\n every = 1s\n fall = 3\n}\n", 2)
     commands["/bin/ask"] = 0, 2, "no answer"
-    assert cluster.wait(lambda: cluster.engine().local.restarts, 10)
+    assert cluster.wait(lambda: cluster.engine().local.host.restarts, 10)
     del commands["/bin/ask"]
     cluster.pass_time(5)
     found = [one.text for one in cluster.events() if "check" in one.action]
