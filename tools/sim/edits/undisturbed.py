@@ -19,6 +19,9 @@ PROPERTY = "edits in maintenance"
 QUIET: Final = STOP_TIMEOUT + 1.0
 """The seconds without a start, stop or edit after which a service is taken to be at rest."""
 
+INSTALL_TIME: Final = 1.0
+"""The seconds by which the daemons may use agreed definitions before the first one has written the file."""
+
 
 def check(history: History) -> None:
     seen = history.edits
@@ -37,7 +40,7 @@ def _is_exception(history: History, period: Maintenance, holding: Holding, at: f
     seen, name, since = history.edits, holding.service, period.asked_at - QUIET
     if not all(_is_at_rest(seen, other, period) for other in seen.related(name, period.since)):
         return True
-    editions = seen.editions_between(since, at)
+    editions = seen.editions_between(since, at + INSTALL_TIME)
     needed = {name}.union(*(needed_by(edition, name) for edition in editions))
     used = [held for held in seen.holdings if held.service in needed and held.since <= at]
     used = [held for held in used if since < held.until or held.is_stopped_by_hand]
