@@ -7,6 +7,8 @@ import pytest
 
 from aisexec.icmap import text
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.plan import parse
 from tests.conftest import variant
 from tests.harness.failover import NAMES, Failover
 
@@ -45,8 +47,8 @@ def kernel(cluster, name="alpha"):
 
 
 def slow_down(cluster, command):
-    run = cluster.node("alpha").guard.software._run
-    kernel(cluster).programs[command] = lambda process: process.after(5.0, lambda: run(process))
+    execute = cluster.node("alpha").guard.software._run
+    kernel(cluster).programs[command] = lambda process: process.after(5.0, lambda: execute(process))
 
 
 def restart_daemon(cluster, name):
@@ -196,3 +198,32 @@ def test_removed_dependent_stops_before_its_changed_base(is_control):
     cluster.reload(CHANGED_BASE + app * is_control)
     assert cluster.wait(lambda: not cluster.running("base"), 20)
     assert not cluster.running("app")
+
+
+NEW_DEPENDENCY = """
+seed 1
+nodes 1 2
+network latency=0.01
+init fence=1
+heal 11
+0 conf.add base program1
+0 conf.add db unit1
+0 conf.with db base
+0 conf.after db base
+0 conf.add web ip1
+0 conf.nodes web 2,1
+8 maintain db on
+9 conf.{}
+9 conf.apply
+11 maintain db off
+11 conf.apply
+"""
+
+
+@pytest.mark.parametrize("edit", ["rename base other", variant("with db web"), variant("with base web")])
+def test_new_dependency_is_refused_until_the_maintenance_ends(edit):
+    result = run(parse(NEW_DEPENDENCY.format(edit)))
+    assert not result.failed, result.what
+    _, refused, advised, applied = result.history.logbook
+    assert " ".join(advised.argv).removesuffix(" --no-wait") in refused.errors
+    assert (refused.status, applied.status) == (1, 0)

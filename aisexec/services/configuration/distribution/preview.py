@@ -202,6 +202,28 @@ def _limits(group: Group) -> object:
     return allowances, failures, group.standby, group.max_active, group.max_standby
 
 
+def disturbed_maintenance(old: Cluster, new: Cluster, maintenance: Maintenance) -> Iterator[str]:
+    """Yield a refusal for each new dependency that could stop a running service in maintenance.
+
+    Placement follows `with` and `after` at once, so maintenance cannot defer them as it does changed steps.
+    """
+    after = {group.name: group for group in new.groups if group.enabled}
+    before = {group.name: group for group in old.groups}
+    protected = maintenance.services & after.keys() & {name for name, _ in maintenance.places}
+    for group in (group for group in old.groups if group.name in protected):
+        chain = [after[group.name]]
+        for now in chain:  # the list grows
+            was = before[now.name]
+            pairs = (was.beside, now.beside), (was.needs, now.needs)
+            if any(set(_names(new, has)) - set(_names(old, had)) for had, has in pairs):
+                yield (
+                    f"{group.label} is in maintenance, and the new `with` or `after` of {now.label} could"
+                    f" stop it. First run: aisctl maintenance off --service {group.label}"
+                )
+                break
+            chain += [new.groups[n] for n in sorted({*now.beside, *now.needs}) if new.groups[n] not in chain]
+
+
 def dangers(old: ExecutiveOptions, new: Reconfiguration, members: Sequence[int]) -> Iterator[str]:
     """Yield the reasons for which a valid configuration must not be distributed to these members."""
     options, quorum = new.options, new.options.quorum

@@ -112,7 +112,10 @@ class Round:
         if found := differences(summaries, context.options.names):
             advice = "The other configuration file differs between the nodes. Apply both files together."
             self._end(Result.REFUSED, *found, advice)
-        elif found := list(preview.dangers(context.options, new, context.members)):
+        elif found := [
+            *preview.dangers(context.options, new, context.members),
+            *preview.disturbed_maintenance(context.options.amf, new.options.amf, self._maintenance),
+        ]:
             self._end(Result.REFUSED, *found)
         elif self._proposal.is_check:
             self._end(Result.VALID)
