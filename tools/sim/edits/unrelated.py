@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from aisexec_tools.sim.cluster.history import History, Violation
+from aisexec_tools.sim.cluster.history import History, Started, Violation
 from aisexec_tools.sim.edits.editions import Service, common_nodes
-from aisexec_tools.sim.edits.observations import Holding, Observations, Sample
+from aisexec_tools.sim.edits.observations import Holding, Sample
 from aisexec_tools.sim.edits.resources import kind_of, resource_of
 
 PROPERTY = "unrelated services"
@@ -57,19 +57,23 @@ def _may_wait(history: History, sample: Sample, name: str) -> bool:
     seen, at = history.edits, sample.at
     edition = seen.edition_at(at)
     maintained = {period.target for period in seen.maintenances if period.asked_at <= at < period.ended_at}
-    stuck = {holding.service for holding in seen.held_at(at) if holding.resource in sample.failing}
+    failing = [holding for holding in seen.held_at(at) if holding.resource in sample.failing]
+    stuck = {holding.service for holding in failing}
     if name in maintained | stuck:
         return True
     if name not in edition:
         return False
     steps = edition[name].steps
-    if not common_nodes(edition, name, sample.members):
+    nodes = common_nodes(edition, name, sample.members)
+    # A guard that cannot stop everything after its lease neither starts nor releases any service.
+    blocked = {holding.nodeid for holding in failing if holding.abandoned_at <= at}
+    if not nodes or (blocked & set(edition[name].nodes or sample.members) and not history.has_fence):
         return True
     if _has_unfenced_node(history, sample) and "disk" in map(kind_of, steps):
         return True
     lingering = {other for cause in maintained | stuck for other in seen.related(cause, at)}
     return any(
-        _may_be_the_same(seen, at, name, step, holding)
+        _may_be_the_same(history, at, name, step, holding)
         for holding in seen.holdings
         # The cluster does not know what an owner has stopped.
         if holding.since <= at and (at < holding.until or holding.is_stopped_by_hand)
@@ -78,10 +82,11 @@ def _may_wait(history: History, sample: Sample, name: str) -> bool:
     )
 
 
-def _may_be_the_same(seen: Observations, at: float, name: str, step: str, holding: Holding) -> bool:
+def _may_be_the_same(history: History, at: float, name: str, step: str, holding: Holding) -> bool:
     """Return True if a step names the held resource, or is new and might be another spelling of it."""
     if resource_of(step) == holding.resource:
         return True
+    seen = history.edits
     editions = seen.editions_between(holding.since, at)
     spellings = [
         {old for old in edition.get(holding.service, Service()).steps if resource_of(old) == holding.resource}
@@ -89,4 +94,10 @@ def _may_be_the_same(seen: Observations, at: float, name: str, step: str, holdin
     ]
     is_lost = not set.intersection(*spellings)
     is_new = any(step not in edition.get(name, Service()).steps for edition in seen.editions_between(0.0, at))
-    return is_lost and is_new and kind_of(step) == kind_of(holding.resource)
+    if not is_lost:
+        return False
+    # A new daemon knows neither what a lost step was, nor which steps are new.
+    starts = (record for record in history.records if isinstance(record, Started))
+    restarted = {record.incarnation[0] for record in starts if holding.since < record.at <= at}
+    is_similar = kind_of(step) == kind_of(holding.resource) or holding.nodeid in restarted
+    return is_similar and (is_new or restarted >= history.weights.keys())
