@@ -27,7 +27,7 @@ from aisexec.config.amf.standby import arranged, replicas
 from aisexec.config.amf.steps import OPTION_KEYS, PROGRAMS, STEP_OPTIONS, steps_of
 from aisexec.config.problems import Where
 from aisexec.config.types.cluster import ALL, Component, Group, Instance, Kind, Node, Part, Redundancy, Unit
-from aisexec.config.types.disks import is_disk
+from aisexec.config.types.disks import may_be_disk
 
 SERVICE_KEYS: Final = (
     "nodes", "copies", "cleanup", "with", "after", "node_checks", "address_probe", "unfenced_takeover",
@@ -95,7 +95,7 @@ def _with_takeover(units: list[Unit], group: Group, item: Item | None, builder: 
     """Apply `unfenced_takeover` to a service's units."""
     if item is None or not flag(item, builder, default=False):
         return units
-    if not (group.is_single_copy and any(map(is_disk, units[0].components))):
+    if not (group.is_single_copy and any(map(may_be_disk, units[0].components))):
         what = "'unfenced_takeover' applies only to a service that mounts a disk on one node at a time"
         builder.problems.error(item.where, what, "remove it")
     else:

@@ -1,16 +1,19 @@
 """Recognises exclusive disks: file systems that are destroyed if two nodes mount them at once.
 
-The answer depends only on the definitions, so that all nodes agree on it, whatever their devices are.
+The definitions decide for a `mount` step and for the agents Filesystem and ZFS. They do not show what a
+systemd mount unit mounts, so such a unit counts as a disk unless it is known to be harmless.
 """
 
 from __future__ import annotations
 
 import posixpath
-from typing import Final
+from collections.abc import Set
+from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Cluster, Component, Group, Kind
 
 FILESYSTEM_AGENT: Final = "/heartbeat/Filesystem"
+ZFS_AGENT: Final = "/heartbeat/ZFS"
 
 DISK_REMEDY: Final = (
     "Set self_fence in section amf (with three nodes or a quorum device), or configure a fence device"
@@ -32,49 +35,92 @@ _HARMLESS_TYPES: Final = frozenset(
 )  # fmt: skip
 
 
-def _writes_to_device(device: str, kind: str, options: str) -> bool:
-    words = options.split(",")
-    modes = [word for word in words if word in ("ro", "rw")]
-    if kind in _HARMLESS_TYPES or modes[-1:] == ["ro"] or "bind" in words or "rbind" in words:
-        return False
-    if device.startswith(("/dev/", *_TAGS)) or kind == "zfs":
-        return True
-    # Any other path is an image file, unless it is an SMB share or the directory of a FUSE program.
-    return device.startswith("/") and not device.startswith("//") and kind.partition(".")[0] != "fuse"
+class Source(NamedTuple):
+    """What is mounted, and how. The `device` of the type zfs is a dataset or a pool."""
+
+    device: str
+    directory: str
+    kind: str
+    options: str
+
+    @property
+    def is_bind(self) -> bool:
+        """True if `device` is a directory of another mount."""
+        return not {"bind", "rbind"}.isdisjoint(self.options.split(","))
+
+    @property
+    def is_exclusive(self) -> bool:
+        """True if the mount writes to a device that admits only one node."""
+        device, _, kind, options = self
+        modes = [word for word in options.split(",") if word in ("ro", "rw")]
+        if kind in _HARMLESS_TYPES or modes[-1:] == ["ro"] or self.is_bind:
+            return False
+        if device.startswith(("/dev/", *_TAGS)) or kind == "zfs":
+            return True
+        # Any other path is an image file, unless it is an SMB share or the directory of a FUSE program.
+        return device.startswith("/") and not device.startswith("//") and kind.partition(".")[0] != "fuse"
+
+
+def _parameter(component: Component, agent: str, name: str) -> str:
+    is_agent = component.kind is Kind.AGENT and component.instantiate[0].endswith(agent)
+    return dict(component.env).get(f"OCF_RESKEY_{name}", "") if is_agent else ""
+
+
+def pool_of(component: Component) -> str:
+    """Return the pool that a step imports with the ZFS agent, or an empty string."""
+    return _parameter(component, ZFS_AGENT, "pool")
+
+
+def source_of(component: Component) -> Source:
+    """Return what a step's definition says that it mounts. The fields are empty if it says nothing."""
+    if component.kind is not Kind.AGENT:
+        return Source(*component.mount)
+    if pool := pool_of(component):
+        return Source(pool, "", "zfs", "")
+    names = "device", "directory", "fstype", "options"
+    return Source(*(_parameter(component, FILESYSTEM_AGENT, name) for name in names))
+
+
+def mount_unit_of(component: Component) -> str:
+    """Return the mount unit that a step starts or automounts on the active node only, or an empty string."""
+    name, dot, kind = component.systemd_unit.rpartition(".")
+    return f"{name}.mount" if dot and kind in ("mount", "automount") and not component.standby else ""
 
 
 def is_disk(component: Component) -> bool:
-    """Return True if the step mounts a writable device on the active node only.
+    """Return True if the definition shows that the step mounts a writable device on the active node only.
 
     A step that also runs on standby nodes mounts a replica's own disk.
     """
-    return not component.standby and _writes_to_device(*_source_of(component))
+    return not component.standby and source_of(component).is_exclusive
 
 
-def _source_of(component: Component) -> tuple[str, str, str]:
-    """Return the device, type and options of what a step mounts. They are empty if it mounts nothing."""
-    device, _, kind, options = component.mount
-    if component.kind is Kind.AGENT and component.instantiate[0].endswith(FILESYSTEM_AGENT):
-        values, names = dict(component.env), ("device", "fstype", "options")
-        device, kind, options = (values.get(f"OCF_RESKEY_{name}", "") for name in names)
-    return device, kind, options
+def may_be_disk(component: Component, harmless: Set[str] = frozenset()) -> bool:
+    """Return True if the step is a disk, or a mount unit that is not among the `harmless` ones."""
+    unit = mount_unit_of(component)
+    return unit not in harmless if unit else is_disk(component)
 
 
 def device_of(component: Component) -> str:
-    """Return the device that a step mounts, in one spelling where the text alone shows two to be equal."""
-    device = _source_of(component)[0]
+    """Return the device that a step mounts, in one spelling where the text alone shows two to be equal.
+
+    The name of a mount unit stands for its device.
+    """
+    device = mount_unit_of(component) or source_of(component).device
     for tag, directory in _TAGS.items():
         if device.startswith(tag):
             return f"/dev/disk/by-{directory}/" + device.removeprefix(tag).strip(" \"'")
     return posixpath.normpath(device) if device.startswith("/") else device
 
 
-def has_exclusive_disk(cluster: Cluster, group: Group) -> bool:
+def has_exclusive_disk(cluster: Cluster, group: Group, harmless: Set[str] = frozenset()) -> bool:
     """Return True if the group is active on one of several nodes, and mounts a disk there."""
-    steps = (one for number in group.units for one in cluster.units[number].components)
-    return group.is_single_copy and len(group.units) > 1 and any(map(is_disk, steps))
+    steps = (step for number in group.units for step in cluster.units[number].components)
+    can_move = group.is_single_copy and len(group.units) > 1
+    return can_move and any(may_be_disk(step, harmless) for step in steps)
 
 
-def needs_disk_proof(cluster: Cluster, group: Group) -> bool:
+def needs_disk_proof(cluster: Cluster, group: Group, harmless: Set[str] = frozenset()) -> bool:
     """Return True if an expired lease is not enough to take the group over from a lost node."""
-    return has_exclusive_disk(cluster, group) and not cluster.units[group.units[0]].unfenced_takeover
+    has_disk = has_exclusive_disk(cluster, group, harmless)
+    return has_disk and not cluster.units[group.units[0]].unfenced_takeover

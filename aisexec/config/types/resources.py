@@ -15,7 +15,7 @@ from enum import IntEnum
 from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import META, Component, Kind
-from aisexec.config.types.disks import device_of, is_disk
+from aisexec.config.types.disks import device_of, may_be_disk
 
 _WIRE: Final = struct.Struct("!BIQ")
 KEY_SIZE: Final = _WIRE.size
@@ -32,7 +32,7 @@ class ResourceKind(IntEnum):
 
     UNKNOWN = 0
     DISK = 1
-    """A device that is mounted for writing on the active node only."""
+    """A device that is mounted for writing on the active node only, or a mount unit that may be one."""
     ADDRESS = 2
     UNIT = 3
     AGENT = 4
@@ -91,7 +91,7 @@ def resource_label(step: Component) -> str:
 
 
 def _identify(step: Component) -> tuple[ResourceKind, tuple[str, ...]]:
-    if is_disk(step):
+    if may_be_disk(step):
         return ResourceKind.DISK, (device_of(step),)
     if step.kind is Kind.MOUNT:
         return ResourceKind.MOUNT, (posixpath.normpath(step.mount[1]), device_of(step))
