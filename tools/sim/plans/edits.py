@@ -20,7 +20,7 @@ NETWORK: Final = NetworkProfile(latency=0.01)
 
 EDITS: Final = {
     "move": 5, "swap": 3, "split": 2, "merge": 2, "rename": 2, "remove": 2, "restore": 2, "add": 2, "drop": 1,
-    "replace": 2, "respell": 1, "nodes": 3, "with": 1, "after": 1,
+    "replace": 2, "respell": 1, "nodes": 3, "with": 2, "after": 2,
 }  # fmt: skip
 """The weight of each kind of edit."""
 
@@ -63,8 +63,8 @@ class _Planner:
                 if kind_of(step) not in ("disk", "ip") and draw.random() < 0.5:
                     self._add("slow-stop", resource_of(step), draw.choice((0.3, 1, 3)))
             self._add("conf.nodes", name, self._node_list())
-            if draw.random() < 0.3:
-                needed = self._service()
+            if name != NAMES[0] and draw.random() < 0.4:
+                needed = draw.choice(NAMES[: NAMES.index(name)])
                 for verb in draw.sample(("conf.with", "conf.after"), draw.randint(1, 2)):
                     self._add(verb, name, needed)
         self._now = BEGIN
