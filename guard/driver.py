@@ -12,11 +12,13 @@ from pathlib import Path
 from typing import Final
 
 from aisexec_guard._linux import memfd_create
-from aisexec_guard.core.effects import Effect, Reexecute, Save, Send
+from aisexec_guard.core.effects import Effect, Reexecute, Save, Send, Spawn
 from aisexec_guard.core.events import Connected, Event, Paused, ReexecuteFailed, Shutdown, Tick
 from aisexec_guard.core.guard import Guard
 from aisexec_guard.core.record import Json, member
+from aisexec_guard.core.upgrade import CHECK_ARGUMENT
 from aisexec_guard.kernel import cgroups
+from aisexec_guard.kernel.child import open_shim
 from aisexec_guard.kernel.executives import Executives
 from aisexec_guard.kernel.kernel import Kernel
 from aisexec_guard.kernel.loop import Loop, now
@@ -24,6 +26,7 @@ from aisexec_guard.kernel.priority import copy_priority, lock_memory
 from aisexec_guard.kernel.record_file import RecordFile
 from aisexec_guard.launch import build
 from aisexec_guard.protocol import Lease, Notice
+from aisexec_guard.relocation import relocate
 
 RESUME_ARGUMENT: Final = "--resume"
 """Precedes the descriptor of a file with the snapshot from which an upgraded guard continues."""
@@ -46,6 +49,7 @@ class Driver:
             **self._kernel.handlers,
             Send: lambda effect: self._executives.send(effect.report),
             Save: lambda effect: self._save(),
+            Spawn: self._spawn,
             Reexecute: self._reexecute,
         }
         self._resumed_at = loop.resumed_at
@@ -59,6 +63,7 @@ class Driver:
         """Wait until the previous guard has exited, and begin to release what it has left."""
         record = RecordFile(path)
         known = record.load()
+        relocate(known)
         places = [place] if (place := member(known, "groups", str)) else cgroups.own_cgroup(name)
         driver = cls(name, record, release, next(filter(cgroups.create, places), ""))
         if executive is not None:
@@ -72,12 +77,30 @@ class Driver:
     @classmethod
     def resume(cls, snapshot: Json) -> Driver:
         """Continue the guard that has executed this program."""
-        own = snapshot["kernel"]
+        relocate(snapshot)
+        driver = cls._with_kernel(snapshot["kernel"])
+        driver._carry_out(driver._guard.resume(snapshot, now()))
+        return driver
+
+    @classmethod
+    def check(cls, snapshot: Json) -> None:
+        """Read a snapshot as `resume` would, and raise its errors, without acting on the machine."""
+        relocate(snapshot)
+        Guard("").resume(snapshot, now())
+        open_shim()
+        if "kernel" in snapshot:  # a guard of release 1.6.0 sends only the core's part
+            with socket.socket(socket.AF_UNIX) as placeholder:  # the real descriptors are the running guard's
+                for descriptors in _descriptor_lists(snapshot):
+                    descriptors[:] = [os.dup(placeholder.fileno()) if fd >= 0 else fd for fd in descriptors]
+            cls._with_kernel(snapshot["kernel"])
+
+    @classmethod
+    def _with_kernel(cls, own: Json) -> Driver:
+        """Restore the kernel layer. `check` relies on it to do nothing until the loop runs."""
         driver = cls(own["name"], RecordFile(Path(own["record"]), own["locks"]), "", own["cgroup"])
         driver._executives.resume(own["executives"])
         driver._kernel.jobs.resume(own["jobs"])
         driver._kernel.drop_ins.resume(own["drop_ins"])
-        driver._carry_out(driver._guard.resume(snapshot, now()))
         return driver
 
     def run(self) -> None:
@@ -153,6 +176,25 @@ class Driver:
         else:
             self._loop.call_later(POLL_INTERVAL, self._check_for_successor)
 
+    def _spawn(self, effect: Spawn) -> None:
+        """Start a program. The check before an upgrade gets the kernel layer's part of the snapshot, too."""
+        if not effect.component and effect.identity.input and CHECK_ARGUMENT in effect.argv[-1:]:
+            with suppress(OSError):  # the daemon has exited, which cancels the upgrade
+                snapshot = {**json.loads(effect.identity.input), "kernel": self._kernel_snapshot()}
+                effect = effect._replace(identity=effect.identity._replace(input=json.dumps(snapshot)))
+        self._kernel.handlers[Spawn](effect)
+
+    def _kernel_snapshot(self) -> Json:
+        return {
+            "name": self._name,
+            "record": str(self._record.path),
+            "cgroup": self._cgroup,
+            "locks": [self._record.lock, self._record.shim_lock],
+            "executives": self._executives.snapshot(),
+            "jobs": self._kernel.jobs.snapshot(),
+            "drop_ins": self._kernel.drop_ins.snapshot(),
+        }
+
     def _reexecute(self, effect: Reexecute) -> None:
         """Execute the new guard. The pid, the children and the listed descriptors stay."""
         signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
@@ -162,16 +204,7 @@ class Driver:
                 signal.raise_signal(signal.SIGTERM)  # it stays pending for the new guard
             if self._events or self._kernel.jobs.has_orphaned:
                 raise OSError(0, "")
-            own = {
-                "name": self._name,
-                "record": str(self._record.path),
-                "cgroup": self._cgroup,
-                "locks": [self._record.lock, self._record.shim_lock],
-                "executives": self._executives.snapshot(),
-                "jobs": self._kernel.jobs.snapshot(),
-                "drop_ins": self._kernel.drop_ins.snapshot(),
-            }
-            snapshot = {**self._guard.snapshot(), "kernel": own}
+            snapshot = {**self._guard.snapshot(), "kernel": self._kernel_snapshot()}
             with open(memfd_create(b"snapshot"), "wb") as file:
                 file.write(json.dumps(snapshot).encode())
                 file.seek(0)
@@ -186,9 +219,12 @@ class Driver:
 
 
 def descriptors_in(snapshot: Json) -> list[int]:
+    return [fd for descriptors in _descriptor_lists(snapshot) for fd in descriptors if fd >= 0]
+
+
+def _descriptor_lists(snapshot: Json) -> list[list[int]]:
     own = snapshot["kernel"]
-    lists = (own["locks"], own["executives"]["descriptors"], *(job["descriptors"] for job in own["jobs"]))
-    return [fd for some in lists for fd in some if fd >= 0]
+    return [own["locks"], own["executives"]["descriptors"], *(job["descriptors"] for job in own["jobs"])]
 
 
 def set_inheritable(descriptors: list[int], is_inheritable: bool) -> None:

@@ -13,6 +13,9 @@ START: Final = "import sys; sys.path[:0] = {path!r}; from aisexec_guard.{module}
 LIBRARY: Final = "jeepney"
 """The optional library that the guard imports on demand for D-Bus."""
 
+AGENTS_COMMANDS: Final = Path(__file__).parents[1] / "libais" / "ocf" / "bin"
+"""The directory of the commands that OCF agents call, under Pacemaker's names (see libais.ocf)."""
+
 
 def launch(module: str, *arguments: object) -> list[str]:
     """Return the command that runs `main()` of a module of this package."""

@@ -21,11 +21,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NoReturn
 
-from aisexec_guard.core.guard import Guard
 from aisexec_guard.core.upgrade import CHECK_ARGUMENT
 from aisexec_guard.driver import RESUME_ARGUMENT, Driver, set_inheritable
-from aisexec_guard.kernel.child import adopt_orphans, open_shim, set_parent_death_signal
-from aisexec_guard.kernel.loop import now
+from aisexec_guard.kernel.child import adopt_orphans, set_parent_death_signal
 from aisexec_guard.kernel.processes import read
 
 PROCESS_NAME: Final = "aisexec-guard"
@@ -59,11 +57,13 @@ def main(arguments: Sequence[str] = sys.argv[1:]) -> None:
 
 
 def _check() -> None:
+    _raise_descriptor_limit()
     try:
-        Guard("").resume(json.load(sys.stdin), now())
-        open_shim()
+        Driver.check(json.load(sys.stdin))
     except (OSError, ValueError) as error:
         sys.exit(str(error))
+    except (LookupError, TypeError) as error:
+        sys.exit(f"the installed guard cannot read the state of the running one ({error!r})")
 
 
 def _tell_parent() -> None:
@@ -76,10 +76,14 @@ def _tell_parent() -> None:
 def _serve(name: str, path: str, release: str, executive: socket.socket | None) -> None:
     adopt_orphans()
     signal.signal(signal.SIGQUIT, signal.SIG_IGN)
+    _raise_descriptor_limit()
+    Driver.start(name, Path(path), release, executive).run()
+
+
+def _raise_descriptor_limit() -> None:
     with suppress(OSError, ValueError):  # each program needs several descriptors, and containers allow 1024
         most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    Driver.start(name, Path(path), release, executive).run()
 
 
 def _fork_from_parent(descriptor: int, name: str, path: str) -> None:

@@ -12,7 +12,6 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from pathlib import Path
 from typing import Any, Final
 
 from aisexec.config.types.expiry import Expiry
@@ -33,6 +32,7 @@ from aisexec_guard._linux import (
     WDIOF_SETTIMEOUT,
     WDIOS_ENABLECARD,
 )
+from aisexec_guard.launch import AGENTS_COMMANDS
 
 MAGIC_CLOSE: Final = b"V"
 """The character that must be written before closing the watchdog, which would otherwise reset the machine."""
@@ -110,10 +110,6 @@ class WatchdogDevice:
                 self._ioctl(self._fd, WDIOC_KEEPALIVE, array.array("i", [0]))
             except OSError:
                 self.keep_alive_failures += 1
-
-
-AGENTS_COMMANDS: Final = Path(__file__).parents[2] / "libais" / "ocf" / "bin"
-"""The directory of the commands that OCF agents call, under Pacemaker's names (see libais.ocf)."""
 
 
 class LocalMachine:

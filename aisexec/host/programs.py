@@ -17,7 +17,6 @@ from typing import Final, Protocol
 from aisexec.config.types.cluster import DLM_AGENT
 from aisexec.config.types.wrappers import without_wrappers
 from aisexec.host.guard_files import name_of, record_of
-from aisexec.host.machine import AGENTS_COMMANDS
 from aisexec.services.base.guard_requests import GuardRequests
 from aisexec.services.base.programs import (
     RELEASE_WITHOUT_HANDOVER,
@@ -31,7 +30,7 @@ from aisexec_guard import protocol
 from aisexec_guard.codec import decode_report, encode
 from aisexec_guard.kernel.executives import find_guard
 from aisexec_guard.kernel.handles import ProcessHandle
-from aisexec_guard.launch import build, launch
+from aisexec_guard.launch import AGENTS_COMMANDS, build, launch
 from aisexec_guard.protocol import LINE_MAX, NOT_UNDERSTOOD, NOTIFIER, STOPPER, Request
 
 ANSWER_TIMEOUT: Final = 5.0

@@ -14,6 +14,15 @@ EXIT_POLL_INTERVAL: Final = 0.1
 """Seconds between checks whether a process has exited, if the kernel cannot report that."""
 
 
+def status_field(status: bytes, name: bytes) -> bytes:
+    """Return the first word of a field of /proc/PID/status, in which the process's name is escaped.
+
+    The guard's loop never reads /proc/PID/stat. That file waits for a lock that a process holds during
+    exec(2), which can hang on NFS or FUSE.
+    """
+    return status.partition(b"\n%b:" % name)[2].split(None, 1)[0]
+
+
 class ProcessHandle:
     """A pidfd, or the process's directory in /proc if the kernel has no pidfds, as before Linux 5.3."""
 
@@ -62,9 +71,9 @@ class ProcessHandle:
 
     def _is_running(self) -> bool:
         try:
-            with open(os.open("stat", os.O_RDONLY, dir_fd=self.fd), "rb", 0) as file:
-                fields = file.read().rpartition(b")")[2].split()
+            with open(os.open("status", os.O_RDONLY, dir_fd=self.fd), "rb", 0) as file:
+                status = file.read()
         except (FileNotFoundError, ProcessLookupError):
             return False
-        state, threads = fields[0], int(fields[17])
+        state, threads = status_field(status, b"State"), int(status_field(status, b"Threads"))
         return state not in b"ZX" or threads > 1  # the main thread may end before the others

@@ -10,7 +10,7 @@ from collections.abc import Callable, Container, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from aisexec_guard.kernel.handles import ProcessHandle
+from aisexec_guard.kernel.handles import ProcessHandle, status_field
 
 KILL_INTERVAL: Final = 0.02
 """Seconds between rounds of SIGKILL while processes remain."""
@@ -32,7 +32,7 @@ def all_processes() -> Iterator[int]:
 def parent_of(pid: int) -> int:
     """Return the id of a process's parent, or 0 if there is no such process."""
     with suppress(OSError, ValueError, IndexError):
-        return int(read(f"/proc/{pid}/stat").rpartition(b")")[2].split(None, 2)[1])
+        return int(status_field(read(f"/proc/{pid}/status"), b"PPid"))
     return 0
 
 

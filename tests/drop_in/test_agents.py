@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import pytest
 
-from aisexec.host.machine import AGENTS_COMMANDS
+from aisexec_guard.launch import AGENTS_COMMANDS
 from aisexec_tools.lab import command
 from tests.conftest import need
 from tests.harness.cluster import Cluster

@@ -1,9 +1,11 @@
 """Tests of a real guard that executes a new build of itself."""
 
+import json
 import os
 import shutil
 import signal
 import subprocess
+import sys
 import uuid
 from pathlib import Path
 
@@ -13,6 +15,8 @@ import aisexec_guard
 from aisexec_guard.launch import build, launch
 from aisexec_guard.main import _tell_parent
 from aisexec_guard.protocol import (
+    DECLARED_TIMEOUT,
+    STOP_SETTINGS,
     Clean,
     Ended,
     Lease,
@@ -22,6 +26,7 @@ from aisexec_guard.protocol import (
     Run,
     Start,
     Started,
+    StopSettings,
     Upgrade,
     Watch,
 )
@@ -97,6 +102,51 @@ def test_guard_stays_if_the_new_program_cannot_read_its_state(guard, broken):
     while "cannot upgrade itself" not in guard.expect(Notice).text:
         pass
     assert guard.call(Run, "x", ["true"], {}, [], TIMEOUT, answer=Ran)[:2] == (number + 1, 0)
+
+
+def with_edited_snapshot(edit):
+    """Return the command of a guard whose check gets a snapshot that a sed script has changed."""
+    script = 'case "$*" in *--check) sed "$0" | "$@";; *) exec "$@";; esac'
+    return ["/bin/sh", "-c", script, edit, *launch("main")]
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize("member", ["locks", "buffers", "shim", "is_stale"])
+def test_guard_stays_if_the_new_program_cannot_read_the_state_of_the_kernel_layer(guard, member):
+    guard.call(Start, "web", ["sleep", "1000"], {}, [], answer=Started)
+    guard.send(Upgrade(with_edited_snapshot(f's/"{member}":/"renamed":/'), "9.0", "another"))
+    while "cannot upgrade itself" not in (text := guard.expect(Notice).text):
+        pass
+    assert f"cannot read the state of the running one (KeyError('{member}'))" in text
+    assert guard.call(Run, "x", ["true"], {}, [], TIMEOUT, answer=Ran).status == 0
+
+
+@pytest.mark.tier("ci")
+def test_check_accepts_the_snapshot_of_release_1_6_without_the_kernel_layer(guard):
+    upgrade(guard, with_edited_snapshot('s/"kernel":/"absent":/'))
+
+
+@pytest.mark.tier("ci")
+def test_stop_commands_work_after_the_library_and_the_interpreter_have_moved(guard, tmp_path):
+    stopper = launch("stopper", "touch", tmp_path / "program")
+    for path in (sys.executable, str(Path(aisexec_guard.__file__).parents[1])):
+        stopper = [word.replace(path, "/gone") for word in stopper]
+    settings = json.dumps(StopSettings({}, "", "/", {}, is_strict=True)._asdict())
+    env = {"PATH": os.defpath, DECLARED_TIMEOUT: "10000", STOP_SETTINGS: settings}
+    guard.call(Start, "web", ["sleep", "1000"], env, stopper, answer=Started)
+
+    old = "/gone/libais/ocf/bin"
+    env = {"PATH": f"{old}:{os.defpath}", "HA_SBIN_DIR": old, "AISEXEC_PYTHON": "/gone/python"}
+    env |= {"OCF_RESOURCE_INSTANCE": "db", "OCF_RESKEY_port": "7"}
+    script = 'for tool in crm_resource $HA_SBIN_DIR/crm_resource $1; do $tool -r db -g port; done >"$0"'
+    agent = ["sh", "-c", script, str(tmp_path / "agent"), f"{old}/crm_resource"]
+    guard.call(Run, "db", ["true"], env, agent, TIMEOUT, answer=Ran)
+
+    upgrade(guard)
+    guard.send(Lease(soon(0)))
+    assert guard.expect(Clean).reason == "the lease expired"
+    assert (tmp_path / "program").exists()
+    assert (tmp_path / "agent").read_text() == 3 * "7\n"
 
 
 def test_guard_of_the_same_build_does_nothing(guard, tmp_path):

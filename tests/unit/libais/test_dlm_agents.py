@@ -9,8 +9,8 @@ import sys
 
 import pytest
 
-from aisexec.host.machine import AGENTS_COMMANDS
 from aisexec.services.failover.amf.drivers.ocf import parse_actions
+from aisexec_guard.launch import AGENTS_COMMANDS
 from libais.amf_admin import Entity, HaState, Operation, RefusedError, Row
 from libais.errors import CsError, CsException
 from libais.ocf import dlm, dlm_stonith
