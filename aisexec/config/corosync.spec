@@ -164,9 +164,9 @@ knet_compression_level = i32(default=0, change=live, on=knet)
 [[interface]]
 [[[__many__]]]
 # Number of the link. Only knet supports numbers other than 0.
-linknumber = u8(default=None, change=start)
+linknumber = u8(default=None, change=start, knet=reload)
 # Old name of linknumber, from corosync 1.x and 2.x.
-ringnumber = u8(default=None, change=start)
+ringnumber = u8(default=None, change=start, knet=reload)
 # Address of this node or of its network, for a file without a nodelist. Such a file may also set bindnetaddr,
 # mcastaddr and mcastport directly in section totem.
 bindnetaddr = text(default=None, change=start)
@@ -192,7 +192,7 @@ knet_ping_precision = u32(default=2048, change=reload, on=knet)
 # Number of ping replies needed before the link counts as up.
 knet_pong_count = u32(default=2, change=reload, on=knet)
 # IP protocol of the link. sctp is not supported.
-knet_transport = choice('udp', 'sctp', default='udp', change=start, on=knet)
+knet_transport = choice('udp', 'sctp', default='udp', change=reload, on=knet)
 
 # With transport udpu, a file without a nodelist lists the cluster's nodes in these sections.
 [[[[member]]]]

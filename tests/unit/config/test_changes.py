@@ -146,3 +146,13 @@ def test_only_known_totem_keys_are_read_from_cmap() -> None:
     for key in ("totem.token", "totem.tokens", "totem.join", "totem.interface.0.bindnetaddr", "other.token"):
         map.set(key, u32(70))
     assert written_keys(map) == {"totem.join": u32(70), "totem.token": u32(70)}
+
+
+@pytest.mark.parametrize("key", ["linknumber", "ringnumber"])
+def test_adding_or_removing_a_knet_link_needs_no_restart(key) -> None:
+    old = FILE.replace("udpu", "knet")
+    new = old.replace("token: 1000\n", f"token: 1000\ninterface {{\n{key}: 1\nknet_transport: udp\n}}\n")
+    for nodeid in (1, 2):
+        new = new.replace(f"10.0.0.{nodeid}\n", f"10.0.0.{nodeid}\nring1_addr: 10.0.1.{nodeid}\n")
+    for before, after in ((old, new), (new, old)):
+        assert [change.effect for change in changes(parsed(before), parsed(after))] == 4 * [Effect.NOW]
