@@ -152,7 +152,8 @@ SERVICE: Final = {
         "SERVICE ...",
         "Starts the service after these services, and stops it before them (ordering)."
         " If a listed service uses `copies` and has a copy on the same node, this service waits for that"
-        " copy.",
+        " copy. It keeps running while a failed step of a listed service restarts in place. To restart both,"
+        " make them steps of one service.",
     ),
     "apart": Key(
         "SERVICE ...",

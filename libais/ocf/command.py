@@ -50,7 +50,10 @@ NODE = Syntax(
     {"n": "name", "i": "cluster-id", "l": "list", "p": "partition", "q": "quorum", "Q": "quiet"},
 )
 RESOURCE = Syntax(
-    {"r": "resource", "N": "node", "u": "lifetime", "g": "get-parameter"},
+    {
+        "r": "resource", "N": "node", "u": "lifetime", "g": "get-parameter", "p": "set-parameter",
+        "v": "parameter-value", "d": "delete-parameter",
+    },
     {
         "B": "ban", "C": "cleanup", "W": "locate", "m": "meta", "z": "utilization", "Q": "quiet",
         "V": "verbose", "f": "force",
@@ -209,7 +212,9 @@ def crm_resource(words: Sequence[str]) -> int:
     """
     options = RESOURCE.read(words)
     is_own = options.get("resource", "").partition(":")[0] == resource()
-    if "get-parameter" in options and is_own and "utilization" not in options:
+    if "utilization" in options and is_own:  # placement ignores utilization, so it is not stored
+        return NO_SUCH if "get-parameter" in options else OK
+    if "get-parameter" in options and is_own:
         return print_parameter(options["get-parameter"], is_meta="meta" in options)
     if "locate" in options and is_own:
         return print_locations(is_quiet="quiet" in options)

@@ -98,6 +98,14 @@ def test_membership_and_promotion_are_reported(capsys):
         assert capsys.readouterr().out.strip() == answer
 
 
+def test_virtual_domain_reports_its_utilization_without_warnings(kept, capsys):
+    assert run("crm_resource -Q -r db.pgsql -z -g cpu") == command.NO_SUCH
+    assert run("crm_resource -r db.pgsql -z -p cpu -v 2") == 0
+    assert run("crm_resource --resource=db.pgsql --utilization --delete-parameter=cpu") == 0
+    assert capsys.readouterr() == ("", "")
+    assert run("crm_resource -r db.pgsql -p port -v 2") == command.USAGE
+
+
 def test_paf_reads_its_meta_attributes_and_persistent_scores(kept, monkeypatch, capsys):
     monkeypatch.setenv("OCF_RESKEY_CRM_meta_master_max", "1")
     assert run("crm_resource --resource db.pgsql --meta --get-parameter master-max") == 0

@@ -69,6 +69,15 @@ def case(name):
     return crm((CASES / name).read_text(), "")
 
 
+def test_order_reports_that_the_later_service_does_not_restart_and_names_the_form_that_does():
+    result = crm(UNITS + "order first Mandatory: a b\ncolocation together inf: b a\n")
+    (remark,) = result.remarks
+    assert result.verdict is Verdict.DIFFERENT
+    assert re.search("keeps running .* restarts in place.* steps of one service", remark.reason)
+    grouped = crm(UNITS + "group both a b\n")
+    assert (grouped.verdict, blocks(grouped)["both"]) == (Verdict.EXACT, "unit = a.service; unit = b.service")
+
+
 def test_fence_delay_keeps_its_unit():
     assert "    fence_delay: 15s\n" in case("fence-delay.crm").corosync
 
@@ -138,7 +147,7 @@ def test_services_of_the_cases(name, expected):
         ("colocation x -100: a b", "; prefer_apart = b", "different"),
         ("order o Optional: b a", "; after = b", "different"),
         ("order o Mandatory: a:stop b:stop", "; after = b", "different"),
-        ("tag t b c\norder o Mandatory: t a", "; after = b c", "exact"),
+        ("tag t b c\norder o Mandatory: t a", "; after = b c", "different"),
         ("rsc_defaults target-role=Stopped", "; enabled = no", "exact"),
         ("rsc_defaults critical=false\ncolocation x inf: a b", "; optional = yes; with = b", "exact"),
         ("rsc_defaults migration-threshold=1", "; migration_threshold = 1", "different"),

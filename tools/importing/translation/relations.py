@@ -14,6 +14,11 @@ from aisexec_tools.importing.translation.settings import parsed
 
 INVERSE: Final = {"stop": "start", "demote": "promote"}
 
+NO_RESTART: Final = (
+    "the later service keeps running when the earlier one fails and restarts in place; to restart both,"
+    " make them steps of one service, as a group does"
+)
+
 
 class Relations:
     """Writes the relations between services."""
@@ -210,6 +215,7 @@ def _order_differences(one: Order, first: End, then: End) -> list[str]:
             one.first.state in INVERSE,
             "the service that stops first does not run without the other, although Pacemaker may start it",
         ),
+        (one.kind != "optional" and one.is_symmetrical and first.state == "start", NO_RESTART),
         (not one.is_symmetrical, "the services also stop in the reverse order"),
         (before.is_promotable and first.state == "start", "the later service also waits for the promotion"),
         (
