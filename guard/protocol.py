@@ -108,6 +108,19 @@ class StopPlan(NamedTuple):
     """The component's stop timeout."""
 
 
+class NameUnits(NamedTuple):
+    """Lists the systemd units of amf.conf, so that none is stopped as a member of another service's unit.
+
+    There is no reply. A guard before release 1.7.0 rejects this request.
+    """
+
+    services: dict[str, int]
+    """The number of the service that names each unit, by the unit's full name."""
+    is_first: bool = True
+    is_last: bool = True
+    """A long list takes several requests. It replaces the earlier list when the last one arrives."""
+
+
 class Stop(NamedTuple):
     """Stop a component: remove its address, run its cleanup command, stop its processes and unmount.
 
@@ -262,12 +275,12 @@ class Upgrade(NamedTuple):
 
 REQUESTS: Final = (
     Run, Start, Stop, Watch, WatchUnit, Unwatch, AddAddress, RemoveAddress, Mount, Unmount, Announce, Keep,
-    Lease, AllowPause, Heard, WatchLink, HandOver, Recall, StartTimeout, StopPlan, Upgrade,
+    Lease, AllowPause, Heard, WatchLink, HandOver, Recall, StartTimeout, StopPlan, Upgrade, NameUnits,
 )  # fmt: skip
 Request = (
     Run | Start | Stop | Watch | WatchUnit | Unwatch | AddAddress | RemoveAddress | Mount
     | Unmount | Announce | Keep | Lease | AllowPause | Heard | WatchLink | HandOver | Recall | StartTimeout
-    | StopPlan | Upgrade
+    | StopPlan | Upgrade | NameUnits
 )  # fmt: skip
 
 

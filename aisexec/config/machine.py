@@ -158,6 +158,10 @@ class Machine:
     """Returns the line that orders a systemd unit after the daemon's, or "" if none or not searched."""
     grouped_units: Callable[[str], Sequence[str]] = lambda unit: ()
     """Returns the parts of a systemd unit that only groups other units, or nothing if not searched."""
+    unit_members: Callable[[str], Sequence[str]] = lambda unit: ()
+    """Returns the units that belong to a systemd unit, or nothing if not searched."""
+    login_command: Callable[[str], str] = _no_problem
+    """Returns the command, such as su, with which a unit changes its user, or "" if none or not searched."""
     require_rdma_device: Callable[[], None] = lambda: None
     """Raises RdmaError if the RDMA libraries are missing or find no device."""
     rdma_port: Callable[[str, int], Port | None] = lambda address, interface_index: None
@@ -362,7 +366,7 @@ def describe_resource(program: str) -> str:
 
 
 def services_without_processes(units: Sequence[str]) -> set[str]:
-    """Return the service units among these systemd units that have no processes, as far as systemd knows."""
+    """Return the service units among these systemd units that do not end with their processes."""
     import subprocess  # imported late because only `--explain` needs it
 
     if not (services := list(filter(is_service, units))):

@@ -14,12 +14,19 @@ from aisexec.config.effective import effective
 from aisexec.config.load import Loaded
 from aisexec.config.machine import Machine
 from aisexec.config.model import Effective
-from aisexec.config.unit_files import grouped_units, ordered_after_daemon, own_unit
+from aisexec.config.unit_files import (
+    grouped_units,
+    login_command,
+    ordered_after_daemon,
+    own_unit,
+    unit_members,
+)
 
 
 def searching_files(machine: Machine) -> Machine:
     """Add the slow checks, such as in the files of systemd and DRBD. A start and a reload leave them out."""
     machine = replace(machine, resolve_peer=None, grouped_units=grouped_units)
+    machine = replace(machine, unit_members=unit_members, login_command=login_command)
     return replace(
         machine, drbd_handler=pacemaker_handler, ordered_after_daemon=ordered_after_daemon, own_unit=own_unit
     )

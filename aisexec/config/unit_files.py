@@ -10,6 +10,8 @@ from typing import Final
 from aisexec.config.limits import FILE_SIZE_MAX
 from aisexec.config.machine import UNIT_FILES, UNIT_KINDS, OwnUnit, started_at_boot
 from aisexec.config.types.unit_groups import SHOW_GROUP, parse_parts
+from aisexec_guard.core.unit_members import Query, find_members
+from aisexec_guard.core.unit_names import full_name
 
 DAEMON_UNITS: Final = ("corosync.service", "aisexec.service")
 
@@ -25,6 +27,7 @@ _AFTER: Final = re.compile(r"^\s*After\s*=(.*)", re.MULTILINE)
 _WANTS: Final = re.compile(r"^\s*(?:Wants|Requires|Requisite|BindsTo|Upholds)\s*=(.*)", re.MULTILINE)
 _NO_DEFAULTS: Final = re.compile(r"^\s*DefaultDependencies\s*=\s*(?:n|f|0|off)", re.MULTILINE | re.IGNORECASE)
 _EXEC_START: Final = re.compile(r"^\s*ExecStart\s*=\s*[-+!:]*(.*)", re.MULTILINE)
+_LOGIN: Final = re.compile(r"""(?:^|bin/|exec |[;&|"'] *)(su|runuser)\s""")
 _ONESHOT: Final = re.compile(r"^\s*Type\s*=\s*oneshot", re.MULTILINE)
 _PATH: Final = re.compile(r"(?:^|=)(/\S+)")
 _COMMENT: Final = re.compile(r"^\s*[#;].*\n?", re.MULTILINE)
@@ -65,17 +68,35 @@ def grouped_units(unit: str, directories: Sequence[str] = UNIT_FILES) -> list[st
 
     Only systemd knows the parts, because generators add them. It is asked only about likely units.
     """
-    import subprocess  # imported late, because most clusters have no units
-
     name = unit if unit.endswith(UNIT_KINDS) else f"{unit}.service"
     commands = _EXEC_START.findall("\n".join(map(_text, _files(name, directories))))
     if not (name.endswith(".target") or any(basename(one.strip()) == "true" for one in commands)):
         return []
+    return parse_parts(name, _output_of([*SHOW_GROUP, name]))
+
+
+def unit_members(unit: str) -> list[str]:
+    """Return the units that belong to a unit, including itself, or [] if systemd does not say."""
+    outputs: list[str] = []
+    while isinstance(found := find_members(full_name(unit), (), outputs), Query):
+        outputs.append(_output_of(found.argv))
+    return [member.name for member in found]
+
+
+def _output_of(command: Sequence[str]) -> str:
+    import subprocess  # imported late, because most clusters have no units
+
     try:
-        shown = subprocess.run([*SHOW_GROUP, name], capture_output=True, timeout=SHOW_TIMEOUT, check=False)
-    except (OSError, subprocess.TimeoutExpired):
-        return []
-    return parse_parts(name, shown.stdout.decode(errors="replace"))
+        shown = subprocess.run(command, capture_output=True, timeout=SHOW_TIMEOUT, check=False)
+    except (OSError, ValueError, subprocess.TimeoutExpired):
+        return ""
+    return shown.stdout.decode(errors="replace")
+
+
+def login_command(unit: str, directories: Sequence[str] = UNIT_FILES) -> str:
+    """Return "su" or "runuser" if a unit's last `ExecStart=` runs that command, and otherwise ""."""
+    commands = _EXEC_START.findall("\n".join(map(_text, _files(full_name(unit), directories))))
+    return match[1] if commands and (match := _LOGIN.search(commands[-1])) else ""
 
 
 def own_unit(command: Sequence[str], directories: Sequence[str] = UNIT_FILES) -> OwnUnit | None:

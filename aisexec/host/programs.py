@@ -300,7 +300,7 @@ class GuardedPrograms(GuardRequests):
             self._on_alive(self._deliver)
             return
         if isinstance(report, protocol.Recalled):  # after an upgrade, or too late for its text to count
-            self._release = report.release
+            self._on_recalled(report)
             return
         if isinstance(report, protocol.Held):
             self._held.append(report)

@@ -95,17 +95,23 @@ class LookAtProcesses(NamedTuple):
 
 
 class KillCgroup(NamedTuple):
-    """Send SIGKILL once to all processes in and below a cgroup, which is named as systemd names it."""
+    """Send SIGKILL once to the processes that LookAtCgroup would find."""
 
     resource: int
-    cgroup: str
+    cgroups: Sequence[str]
 
 
 class LookAtCgroup(NamedTuple):
-    """CgroupSeen answers."""
+    """Look for the processes in and below some cgroups, and for their descendants. CgroupSeen answers.
+
+    A process that has been found stays the resource's own, even after its parent has exited.
+    """
 
     resource: int
-    cgroup: str
+    cgroups: Sequence[str]
+    """The cgroups as systemd names them. The last part of a name may be a glob pattern."""
+    main_pids: Sequence[int] = ()
+    """The processes that systemd has just named. They count wherever they are."""
 
 
 class SetDropIn(NamedTuple):

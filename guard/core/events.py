@@ -87,6 +87,8 @@ class ProcessesSeen(NamedTuple):
 class CgroupSeen(NamedTuple):
     resource: int
     is_populated: bool
+    has_escaped: bool = False
+    """True if one of the processes is outside the cgroups."""
 
 
 class AddressProbed(NamedTuple):

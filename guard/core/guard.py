@@ -56,6 +56,7 @@ from aisexec_guard.core.resource import (
     Upgraded,
 )
 from aisexec_guard.core.stops import DEFAULT_TIMEOUT, Stops
+from aisexec_guard.core.units import Unit
 from aisexec_guard.protocol import (
     REQUESTS,
     Alive,
@@ -65,6 +66,7 @@ from aisexec_guard.protocol import (
     HandOver,
     Heard,
     Lease,
+    NameUnits,
     Recall,
     Recalled,
     Request,
@@ -119,6 +121,8 @@ class Guard:
         self._expire_at = self._alive_at = inf
         self._pause = AllowPause(0.0)
         self._upgrade: upgrades.PendingUpgrade | None = None
+        self._named_units: dict[str, int] = {}
+        """The parts of a NameUnits list that have arrived."""
         self._handlers: dict[type, Callable[[Any], object]] = {
             **dict.fromkeys(REQUESTS, self._enqueue),
             # These requests skip the queue, because a guard that answers late is taken for dead.
@@ -126,6 +130,7 @@ class Guard:
             AllowPause: self._on_allow_pause,
             Heard: self._on_heard,
             HandOver: lambda request: self._handover.keep(request.text, context.now),
+            NameUnits: self._on_name_units,
             Upgrade: self._on_upgrade,
             Tick: self._on_tick,
             Paused: self._on_paused,
@@ -141,6 +146,7 @@ class Guard:
         """Release what the record of an earlier guard lists, and the processes that this guard has left."""
         context = self.context
         context.now, self._has_executive = now, has_executive
+        context.named_units = records.member(record, "named_units", dict)
         resources = [context.add(one) for one in records.resources_after_crash(record)]
         older = records.plans_before_release_1_6(record, resources, DEFAULT_TIMEOUT)
         self._stops.plans = {**{plan.component: plan for plan in older}, **records.plans_from(record)}
@@ -200,7 +206,11 @@ class Guard:
         """Return what the next guard must release if this one is killed."""
         resources = records.for_crash(self.context.resources.values())
         plans = (self._stops.plans.get(one["component"]) for one in resources)
-        return {"resources": resources, "plans": [list(plan) for plan in plans if plan is not None]}
+        return {
+            "resources": resources,
+            "plans": [list(plan) for plan in plans if plan is not None],
+            "named_units": self.context.named_units,
+        }
 
     def _settle(self, *, is_tick: bool = False) -> list[Effect]:
         """Draw the consequences of an event, and return its effects."""
@@ -262,6 +272,15 @@ class Guard:
             self.mode is Mode.STOPPING and has_room and is_harmless(request)  # a stop can take minutes
         ):
             self._requests.queue.append(request)
+
+    def _on_name_units(self, request: NameUnits) -> None:
+        context = self.context
+        self._named_units = ({} if request.is_first else self._named_units) | request.services
+        if request.is_last and self._named_units != context.named_units:
+            context.named_units, context.is_dirty = self._named_units, True
+            for unit in [unit for unit in context.resources.values() if isinstance(unit, Unit)]:
+                if unit.state is HELD and not (unit.is_plain and unit.cgroup):  # a trigger has no cgroup
+                    unit.look_up_again(context)
 
     def _on_tick(self, event: Tick) -> None:
         context, requests = self.context, self._requests
@@ -474,6 +493,7 @@ class Guard:
             "resources": records.for_upgrade(context.resources.values()),
             "plans": [list(plan) for plan in self._stops.plans.values()],
             "reports_busy": self._stops.reports_busy,
+            "named_units": context.named_units,
             "last_id": context.last_id,
             "lease": [context.lease, self._outlives],
             "pause": list(self._pause),
@@ -497,6 +517,7 @@ class Guard:
         self.release, self._pause = snapshot["release"], AllowPause(*snapshot["pause"])
         self._stops.plans, self._stops.reports_busy = records.plans_from(snapshot), snapshot["reports_busy"]
         requests.keys, requests.numbers = dict(snapshot["keys"]), dict(snapshot["numbers"])
+        context.named_units = records.member(snapshot, "named_units", dict)
         self._renew(Lease(*snapshot["lease"]))
         self._deliver_to(lambda one: True, Upgraded())
         for kind, *members in snapshot["watches"]:

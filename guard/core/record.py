@@ -29,7 +29,7 @@ _NAMES: Final = {kind: name for name, kind in KINDS.items()}
 
 AFTER_CRASH: Final = {
     "command": ("component", "argv", "env", "is_last"),
-    "unit": ("component", "name", "cgroup", "has_processes"),
+    "unit": ("component", "name", "cgroup", "triggered_cgroups", "has_processes"),
     "address": ("component", "address", "interface"),
     "mount": (
         "component", "source", "directory", "is_attempted", "node", "node_number", "mount_id", "device",

@@ -154,7 +154,8 @@ class Requests:
                 one for one in context.components.get(request.component, ()) if isinstance(one, units.Unit)
             )
             unit = next((one for one in known if one.name == name), None)
-            if unit is None or (isinstance(request, Run) and request.keeps):
+            is_start = isinstance(request, Run) and request.keeps
+            if unit is None or is_start or (_is_stop_of(unit, request) and not unit.is_plain):
                 self._prepared.add(request.number)
                 unit = unit or context.add(units.Unit(component=request.component, name=name))
                 context.deliver(unit, Acquire(request))
@@ -179,7 +180,11 @@ class Requests:
             timeout=request.timeout,
         )
         identity = Identity(request.user, request.directory, request.limits, request.input)
-        spawn(context, processes, request.argv, request.env, identity)
+        argv = request.argv
+        if (stopped := context.find(component, units.Unit)) is not None and _is_stop_of(stopped, request):
+            stopped.look_at_processes(context)
+            argv = stopped.stop_command
+        spawn(context, processes, argv, request.env, identity)
         if unit is not None:
             unit.start = processes.id
 
@@ -233,6 +238,10 @@ class Requests:
             yield Held(component, self.keys.get(component, ""), self.numbers.get(component, 0))
         yield AllHeld(VERSION)
         yield from (report for component, report in self._context.ended.items() if component in self.keys)
+
+
+def _is_stop_of(unit: units.Unit, request: Run | Start) -> bool:
+    return request.argv == ["systemctl", "stop", unit.name]
 
 
 def needs_lease(request: Request) -> bool:

@@ -159,6 +159,8 @@ class Context:
         """The resources of each component that has any, oldest first."""
         self.ended: dict[str, Ended] = {}
         """Unexpected exits, to be reported again in case the executive died before acting on them."""
+        self.named_units: dict[str, int] = {}
+        """The service of each systemd unit in amf.conf, from NameUnits."""
         self.last_id = 0
         self.is_dirty = False
         """True if the record has changed since it was saved."""

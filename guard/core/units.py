@@ -1,14 +1,14 @@
-"""A systemd unit. It is released when systemd shows it inactive without a job, and its cgroup is empty.
+"""A systemd unit. It is released when its members are inactive without a job, and have no processes left.
 
-systemd may not answer for a long time, and may then still start the unit. The guard therefore learns the
-unit's cgroup before the start, and keeps killing that cgroup until the unit is released.
+systemd may not answer for a long time, and may then still start a member. The guard therefore learns their
+cgroups before the start, and keeps killing those cgroups until the unit is released.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from math import inf
-from typing import ClassVar, Final, NamedTuple
+from typing import ClassVar, Final
 
 from aisexec_guard.core.effects import KillCgroup, LookAtCgroup
 from aisexec_guard.core.events import CgroupSeen
@@ -30,46 +30,40 @@ from aisexec_guard.core.resource import (
     Upgraded,
     ignore,
 )
-from aisexec_guard.core.unit_names import cgroup_of
+from aisexec_guard.core.unit_members import SHOW, Member, Query, find_members
+from aisexec_guard.core.unit_names import full_name
 from aisexec_guard.protocol import KILL_UNIT, Run
-
-SHOW: Final = ("systemctl", "show", "--property=Id,ActiveState,Job,MainPID,Slice,ControlGroup", "--")
-ROOT_SLICE: Final = "-.slice"
-"""`SHOW` is followed by the unit's name and by this one."""
-STOPPED_STATES: Final = ("inactive", "failed")
 
 KILL_INTERVAL: Final = 0.1
 """Seconds between two kills of the cgroup."""
 RETRY_DELAY: Final = 1.0
 """Seconds before systemd is asked again after an attempt that has not released the unit."""
-
-
-class Shown(NamedTuple):
-    """What `systemctl show` says about a unit."""
-
-    state: str
-    has_job: bool
-    has_main_process: bool
-    """True also if that process has left the cgroup, as with PAMName=."""
-    cgroup: str
-    """The cgroup that the unit has or will get. It is empty for a unit that has none, such as a target."""
-
-    @property
-    def is_idle(self) -> bool:
-        """True if the unit is active without a main process, as after a oneshot command."""
-        return self.state == "active" and not (self.has_job or self.has_main_process)
+LOGIN_DELAY: Final = 1.0
+"""Seconds after a start at which the guard looks for login sessions, which would outlive a crashed `su`."""
 
 
 @dataclass(slots=True, eq=False)
 class Unit(Resource):
     name: str = ""
+    members: list[str] = field(default_factory=list)
+    """The units that belong to this one, including itself, in their stop order."""
     cgroup: str = ""
+    triggered_cgroups: list[str] = field(default_factory=list)
     is_unanswered: bool = False
     """True if the last lookup before a start has timed out. systemd could then use an unknown cgroup."""
     has_processes: bool = True
-    """False once the unit has been seen active with an empty cgroup. Only its ExecStop can stop it then."""
-    is_examined: bool = False
-    """True once the guard has looked at the cgroup of the active unit, to decide `has_processes`."""
+    """False if a member's work can outlast its processes, so that systemd has to stop it."""
+    was_populated: bool = True
+    """False if the running unit had no processes. SIGKILL could then only hit its stop command."""
+    has_escaped: bool = False
+    """True once a process has been seen outside the cgroups."""
+    is_overdue: bool = False
+    """True if systemd has not stopped a populated unit within the stop timeout."""
+    outputs: list[str] = field(default_factory=list)
+    """The outputs of the queries of the current lookup."""
+    spared: list[str] = field(default_factory=list)
+    """The units that the current lookup leaves out."""
+    query_timeout: float = 0.0
     command: int = 0
     """The systemctl command whose result counts, or 0."""
     start: int = 0
@@ -77,7 +71,7 @@ class Unit(Resource):
     is_stopping: bool = False
     """True if `command` is a stop, and False if it is a query."""
     is_inactive: bool = False
-    """True if systemd has shown the unit inactive during this release, so that only the cgroup is left."""
+    """True if systemd has shown all members inactive during this release, so only processes are left."""
     ask_at: float = 0.0
     give_up_at: float = inf
     reason: str = ""
@@ -86,34 +80,92 @@ class Unit(Resource):
     def ends_at_once(self) -> bool:
         return self.has_processes
 
+    @property
+    def is_plain(self) -> bool:
+        """True if the unit is only its cgroup, so that a planned stop needs no new lookup."""
+        return len(self.members) <= 1 and not self.has_escaped
+
+    @property
+    def stop_command(self) -> list[str]:
+        """The command that stops all members. A trigger starts nothing once its stop is queued."""
+        return ["systemctl", "stop", *(self.members or [self.name])]
+
+    @property
+    def _cgroups(self) -> tuple[str, ...]:
+        return tuple(filter(None, (self.cgroup, *self.triggered_cgroups)))
+
+    def look_at_processes(self, context: Context, event: object = None) -> None:
+        """Have the descendants noted that have left the cgroups, while their parents still live."""
+        context.emit(LookAtCgroup(self.id, self._cgroups))
+
+    # Lookups.
+
+    def look_up_again(self, context: Context, event: object = None) -> None:
+        self._show(context, STUCK_TIMEOUT)
+
     def _show(self, context: Context, timeout: float) -> None:
-        self.command = run_tool(context, self, [*SHOW, self.name, ROOT_SLICE], {}, timeout)
-        self.is_stopping = False
+        """Begin a lookup. It spares what another service names, and what another step still runs."""
+        service = context.named_units.get(full_name(self.name))
+        held = (unit for unit in context.resources.values() if isinstance(unit, Unit) and unit.state is HELD)
+        self.spared = [name for name, other in context.named_units.items() if other != service]
+        self.spared += [full_name(unit.name) for unit in held]
+        self.outputs, self.query_timeout, self.is_stopping = [], timeout, False
+        self._ask(context)
+
+    def _ask(self, context: Context) -> list[Member] | None:
+        found = find_members(self.name, self.spared, self.outputs)
+        if not isinstance(found, Query):
+            return found
+        self.command = run_tool(context, self, list(found.argv), {}, self.query_timeout)
+        return None
+
+    def _learn(self, context: Context, event: Finished) -> list[Member] | None:
+        """Continue a lookup. Return the members, [] after a failure, or None while it lasts."""
+        self.outputs.append(event.output)
+        members = [] if event.status else self._ask(context)
+        if members is not None:
+            self.command, self.outputs, self.spared = 0, [], []
+        if members:
+            self._adopt(context, members)
+        return members
+
+    def _adopt(self, context: Context, members: list[Member]) -> None:
+        recorded = self._cgroups, self.has_processes
+        cgroups = {member.name: member.cgroup for member in members}
+        self.members = list(cgroups)
+        self.cgroup = cgroups.pop(self.name)
+        # systemd forgets what a stopped trigger has started if the trigger's file is gone.
+        earlier = self.triggered_cgroups if self.state is RELEASING else []
+        self.triggered_cgroups = sorted({*earlier, *cgroups.values()} - {""})
+        self.has_processes = not any(member.needs_stop for member in members)
+        context.is_dirty |= recorded != (self._cgroups, self.has_processes)
+        if not all(member.is_stopped for member in members):
+            main_pids = tuple(pid for member in members for pid in member.main_pids)
+            context.emit(LookAtCgroup(self.id, self._cgroups, main_pids))
+
+    # A unit that is held.
 
     def _acquire(self, context: Context, event: Acquire) -> None:
-        self.state, self.has_processes, self.is_examined, context.is_dirty = ACQUIRING, True, False, True
+        self.state, self.was_populated, self.is_overdue, context.is_dirty = ACQUIRING, True, False, True
         self._show(context, event.request.timeout if isinstance(event.request, Run) else STUCK_TIMEOUT)
 
     def _on_shown_while_held(self, context: Context, event: Finished) -> None:
         if event.command == self.start and not event.status and self.state is HELD:
-            self._show(context, STUCK_TIMEOUT)
-        if event.command != self.command:
-            return
-        self.is_unanswered = self.state is ACQUIRING and event.timed_out
-        self.state, self.command = HELD, 0
-        shown = self._learn(context, event)
-        if shown is not None and shown.is_idle:
-            context.emit(LookAtCgroup(self.id, self.cgroup))
-
-    def _learn(self, context: Context, event: Finished) -> Shown | None:
-        shown = None if event.status else parse_shown(event.output)
-        if shown is not None and shown.cgroup != self.cgroup:
-            self.cgroup, context.is_dirty = shown.cgroup, True
-        return shown
+            self.look_up_again(context)
+            context.set_deadline(self, context.now + LOGIN_DELAY)
+        if event.command == self.command and self._learn(context, event) is not None:
+            self.is_unanswered = self.state is ACQUIRING and event.timed_out
+            self.state = HELD
 
     def _on_cgroup_seen_while_held(self, context: Context, event: CgroupSeen) -> None:
-        if (self.has_processes, self.is_examined) != (event.is_populated, True):
-            self.has_processes, self.is_examined, context.is_dirty = event.is_populated, True, True
+        self.was_populated = event.is_populated
+        self.has_escaped |= event.has_escaped
+
+    # The release.
+
+    @property
+    def _is_killed(self) -> bool:
+        return self.has_processes or self.is_overdue or self.is_inactive
 
     def _release(self, context: Context, event: Release) -> None:
         if self.state is not RELEASING:
@@ -124,12 +176,14 @@ class Unit(Resource):
 
     def _continue(self, context: Context, event: object = None) -> None:
         is_starting = is_changing(context, self.component)  # systemd may not know of that start yet
-        if self.has_processes and self.cgroup:
-            context.emit(KillCgroup(self.id, self.cgroup))
+        if context.now >= self.give_up_at and self.was_populated and not self._is_killed:
+            self.is_overdue, self.give_up_at = True, context.now + STUCK_TIMEOUT  # others now take over
+        if self._is_killed and self._cgroups:
+            context.emit(KillCgroup(self.id, self._cgroups))
         if self.state is RELEASING and context.now >= self.give_up_at:
             self.fail(context, f"{self.name} has not stopped: {self.reason}")
         elif self.is_inactive:
-            context.emit(LookAtCgroup(self.id, self.cgroup))
+            self.look_at_processes(context)
         elif self.state is RELEASING and not self.command and context.now >= self.ask_at and not is_starting:
             self._show(context, self.give_up_at - context.now)
         context.set_deadline(self, context.now + KILL_INTERVAL)
@@ -142,17 +196,18 @@ class Unit(Resource):
             if event.status:
                 self.reason = describe_failure(["systemctl", "stop"], event)
             self._show(context, max(self.give_up_at - context.now, RETRY_DELAY))
-        elif (shown := self._learn(context, event)) is None:
+        elif (members := self._learn(context, event)) is None:
+            return
+        elif not members:
             self.reason, self.ask_at = describe_failure(SHOW[:2], event), context.now + RETRY_DELAY
-        elif shown.state in STOPPED_STATES and not shown.has_job:
+        elif (left := next((member for member in members if not member.is_stopped), None)) is None:
             self.is_inactive, self.reason = True, "processes are left in its cgroup"
-            self.has_processes = True  # ExecStop has finished, so whatever is left may be killed
             self._continue(context)
         elif context.now >= self.ask_at:
-            if shown.is_idle and not self.is_examined:  # further kills would end its ExecStop
-                self.has_processes, context.is_dirty = False, True
-            stop = [*KILL_UNIT, self.name] if self.has_processes else ["systemctl", "stop", self.name]
-            self.reason, self.ask_at = f"it is {shown.state}", context.now + RETRY_DELAY
+            is_alone = self.cgroup and len(members) == 1
+            stop = [*KILL_UNIT, self.name] if self._is_killed and is_alone else self.stop_command
+            self.reason = f"{'it' if left.name == self.name else left.name} is {left.state}"
+            self.ask_at = context.now + RETRY_DELAY
             timeout = max(self.give_up_at - context.now, RETRY_DELAY)
             self.command, self.is_stopping = run_tool(context, self, stop, {}, timeout), True
 
@@ -168,22 +223,9 @@ class Unit(Resource):
         ACQUIRING: {Finished: _on_shown_while_held, Release: _release, CgroupSeen: ignore, Timeout: ignore},
         HELD: {
             Acquire: _acquire, Finished: _on_shown_while_held,
-            CgroupSeen: _on_cgroup_seen_while_held, Release: _release, Timeout: ignore, Upgraded: ignore,
+            CgroupSeen: _on_cgroup_seen_while_held, Release: _release, Timeout: look_at_processes,
+            Upgraded: look_up_again,
         },
         RELEASING: {**_ENDING, Finished: _on_finished_while_releasing},
         STUCK: {**_ENDING, Finished: ignore, Acquire: _acquire},
     }  # fmt: skip
-
-
-def parse_shown(output: str) -> Shown | None:
-    """Parse the output of SHOW. Return None if it is not understood."""
-    unit, _, root = (
-        dict(line.partition("=")[::2] for line in part.split("\n")) for part in output.partition("\n\n")
-    )
-    if "ActiveState" not in unit:
-        return None
-    cgroup = unit.get("ControlGroup", "")
-    if not cgroup and unit.get("Slice") and unit.get("Id"):
-        cgroup = cgroup_of(unit["Id"], unit["Slice"], root.get("ControlGroup", ""))
-    has_job, has_main_process = (unit.get(name, "") not in ("", "0") for name in ("Job", "MainPID"))
-    return Shown(unit["ActiveState"], has_job, has_main_process, cgroup)

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from fnmatch import fnmatchcase
 from typing import Final
 
 from aisexec_guard.kernel.processes import read, signal_if
@@ -27,8 +28,8 @@ def _hierarchies() -> Iterator[tuple[bytes, str, str]]:
                 yield label, os.fsdecode(fields[3]).rstrip("/"), os.fsdecode(fields[4])
 
 
-def _own(label: bytes) -> str:
-    lines = (line.split(b":", 2) for line in read("/proc/self/cgroup").split(b"\n") if line)
+def _cgroup_of(process: int | str, label: bytes) -> str:
+    lines = (line.split(b":", 2) for line in read(f"/proc/{process}/cgroup").split(b"\n") if line)
     return next((os.fsdecode(path) for _, name, path in lines if name == label), "..")
 
 
@@ -36,17 +37,39 @@ def own_cgroup(name: str) -> Iterator[str]:
     """Yield the directory of a cgroup `name` below this process's own, for each cgroup v2 mount."""
     with suppress(OSError):
         for label, root, directory in _hierarchies():
-            if not label and ".." not in (own := _own(label)):
+            if not label and ".." not in (own := _cgroup_of("self", label)):
                 yield f"{directory}{own.removeprefix(root).rstrip('/')}/{name}"
 
 
-def unit_directory(cgroup: str) -> str:
-    """Return the directory of a unit's cgroup, or "" if it has none or holds the guard. Raises OSError."""
-    for label, root, directory in _hierarchies() if cgroup else ():
-        if f"{_own(label)}/".startswith(f"{cgroup.rstrip('/')}/"):
-            break
-        if cgroup.startswith(f"{root}/") and os.path.isdir(path := directory + cgroup.removeprefix(root)):
-            return path
+def unit_directories(cgroups: Iterable[str]) -> list[str]:
+    """Return the directories of those cgroups that exist and do not hold the guard. Raises OSError.
+
+    The last part of a cgroup's name may be a glob pattern.
+    """
+    return [path for cgroup in cgroups for path in _directories(cgroup)]
+
+
+def _directories(cgroup: str) -> list[str]:
+    parent, _, pattern = cgroup.rpartition("/")
+    for label, root, directory in _hierarchies():
+        place, own = directory + parent.removeprefix(root), _cgroup_of("self", label)
+        if not (pattern and cgroup.startswith(f"{root}/")):
+            continue
+        names = [pattern]
+        if "*" in pattern:
+            with suppress(FileNotFoundError):
+                names = [name for name in os.listdir(place) if fnmatchcase(name, pattern)]
+        if found := [name for name in names if os.path.isdir(f"{place}/{name}")]:
+            return [f"{place}/{name}" for name in found if not f"{own}/".startswith(f"{parent}/{name}/")]
+    return []
+
+
+def directory_of(pid: int) -> str:
+    """Return the directory of a process's cgroup, or "" if that is unknown or holds the guard."""
+    with suppress(OSError):
+        for label, _, _ in _hierarchies():
+            if "*" not in (cgroup := _cgroup_of(pid, label)) and (found := _directories(cgroup)):
+                return found[0]
     return ""
 
 

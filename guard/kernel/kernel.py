@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 from typing import Any
 
 from aisexec_guard.core import effects
-from aisexec_guard.core.events import CgroupSeen, MountsSeen, Observed
+from aisexec_guard.core.events import MountsSeen, Observed
 from aisexec_guard.core.processes import KILLED
 from aisexec_guard.core.unit_names import parse_command, unit_stopped_by
-from aisexec_guard.kernel import cgroups
 from aisexec_guard.kernel.addresses import Addresses
 from aisexec_guard.kernel.drop_ins import DropIns
 from aisexec_guard.kernel.jobs import Emit, Job, Jobs, end_at_once
@@ -21,6 +19,7 @@ from aisexec_guard.kernel.mounts import Mounts
 from aisexec_guard.kernel.record_file import RecordFile
 from aisexec_guard.kernel.systemd import Systemd
 from aisexec_guard.kernel.unit_jobs import UnitJobs
+from aisexec_guard.kernel.unit_processes import UnitProcesses
 from aisexec_guard.kernel.unit_watches import UnitWatches
 from aisexec_guard.kernel.watches import Watches
 from aisexec_guard.protocol import Notice, Report, Unwatch, Watch, WatchLink
@@ -40,6 +39,7 @@ class Kernel:
         addresses, systemd = Addresses(loop, emit), Systemd(loop)
         self._unit_jobs = UnitJobs(systemd, emit, jobs.spawn)
         self._unit_watches = UnitWatches(systemd, self._report)
+        unit_processes = UnitProcesses(lambda text: self._report(Notice(text)))
         self._links = Links(loop, addresses, self._report)
         self._watches = Watches(loop, self._report, jobs.will_report)
         jobs.on_reaped = self._watches.on_reaped
@@ -53,8 +53,8 @@ class Kernel:
             effects.Freeze: partial(self._signal, Job.freeze),
             effects.Thaw: partial(self._signal, Job.thaw),
             effects.LookAtProcesses: lambda effect: jobs.look(effect.resource),
-            effects.KillCgroup: lambda effect: cgroups.kill(cgroups.unit_directory(effect.cgroup)),
-            effects.LookAtCgroup: self._look_at_cgroup,
+            effects.KillCgroup: unit_processes.kill,
+            effects.LookAtCgroup: lambda effect: emit(unit_processes.look(effect)),
             effects.SetDropIn: lambda effect: drop_ins.set(*effect),
             effects.ResetDropIns: lambda effect: drop_ins.reset(),
             effects.ProbeAddress: addresses.probe,
@@ -73,8 +73,8 @@ class Kernel:
         self._emit(Observed(report))
 
     def _spawn(self, effect: effects.Spawn) -> None:
-        command = parse_command(effect.argv)
-        changes_unit = unit_stopped_by(effect.argv) or (command is not None and command.verb != "is-active")
+        is_job = tuple(effect.argv[:2]) in (("systemctl", "start"), ("systemctl", "stop"))
+        changes_unit = is_job or unit_stopped_by(effect.argv)
         if changes_unit and self.drop_ins.is_pending:
             self._waiting[effect.resource] = effect
         else:
@@ -101,12 +101,6 @@ class Kernel:
             end_at_once(self._emit, effect.resource, KILLED, "")
         self._unit_jobs.cancel(effect.resource)
         self.jobs.kill(effect.resource)
-
-    def _look_at_cgroup(self, effect: effects.LookAtCgroup) -> None:
-        is_populated = True  # unless the kernel shows otherwise
-        with suppress(OSError):
-            is_populated = cgroups.is_populated(cgroups.unit_directory(effect.cgroup))
-        self._emit(CgroupSeen(effect.resource, is_populated))
 
     def _look_at_mounts(self, effect: effects.LookAtMounts) -> None:
         self._emit(MountsSeen(effect.resource, self._mounts.table()))

@@ -26,7 +26,10 @@ BORDER = {
 
 SHARED = {"aisexec.exit_codes", "aisexec.icmap", "aisexec.limits", "aisexec_ipc.ratelimit", "aisexec.version"}
 
+UNIT_DEFINITION = {"aisexec_guard.core.unit_members", "aisexec_guard.core.unit_names"}
+
 BELOW_SERVICES = {
+    *UNIT_DEFINITION,
     "aisexec.config.types", "aisexec.journal", "aisexec.totem", "aisexec_guard.protocol", *SHARED, *BORDER,
 }
 
@@ -129,6 +132,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.net.settings",
         "aisexec.services.fencing.fence_agents",
         "aisexec.services.fencing.fence_topology",
+        *UNIT_DEFINITION,
         "aisexec_guard.kernel.addresses",
         "aisexec_guard.kernel.identity",
         "aisexec_guard.kernel.netlink",
@@ -141,7 +145,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.totem", "aisexec.exit_codes", "aisexec_guard._linux", "aisexec_ipc.ratelimit",
         "aisexec_ipc.layout",
     },
-    "aisexec.config.types": {"aisexec.totem", "aisexec_guard.protocol", *SHARED, *BORDER},
+    "aisexec.config.types": {"aisexec.totem", "aisexec_guard.protocol", *UNIT_DEFINITION, *SHARED, *BORDER},
     "aisexec.services.base": BELOW_SERVICES,
     "aisexec.services": BELOW_SERVICES,
     "aisexec.node": {"aisexec.services", *BELOW_SERVICES},

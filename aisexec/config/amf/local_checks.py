@@ -41,24 +41,39 @@ def check_on_this_node(step: Step, component: Component, builder: Builder, *, fo
     if component.mount[0] and not follows_agent:  # An agent such as DRBD's creates the device.
         _warn(step.item, machine.device_problem(component.mount[0]), "set it up", builder)
     if step.item.key == "unit":
-        _object(step.item, machine.unit_problem(component.instantiate[-1]), "install it", builder)
-    if step.item.key == "unit" and (unit := machine.started_at_boot(component.instantiate[-1])):
-        what = f"{unit} starts at boot, even if the service runs on another node"
-        _object(step.item, what, f"systemctl disable --now {unit}", builder)
-    if step.item.key == "unit" and (parts := machine.grouped_units(component.systemd_unit)):
-        what = f"{component.systemd_unit} only groups other units, so their failures would go unnoticed"
-        _object(step.item, what, f"write unit = {' and unit = '.join(parts)} instead", builder)
+        _check_unit(step.item, component.systemd_unit, builder)
     if step.item.key == "run":
         _check_own_unit(step.item, component, builder)
-    if step.item.key == "unit" and (line := machine.ordered_after_daemon(component.instantiate[-1])):
-        what = f"{line} forms an ordering cycle, because the cluster orders its units before the daemon"
-        _warn(step.item, what, "remove it with 'systemctl edit --full'", builder)
     if component.user:
         problem = machine.account_problem(component.user)
         _object(step.lines["user"], problem, "create it, with the same id on all nodes", builder)
     if "directory" in step.lines:
         problem = machine.directory_problem(component.directory)
         _warn(step.lines["directory"], problem and f"{component.directory}: {problem}", "create it", builder)
+
+
+def _check_unit(item: Item, unit: str, builder: Builder) -> None:
+    machine = builder.machine
+    _object(item, machine.unit_problem(unit), "install it", builder)
+    members = machine.unit_members(unit) or [unit]
+    for enabled in filter(None, dict.fromkeys(map(machine.started_at_boot, members))):
+        is_other = enabled in members and enabled not in (unit, f"{unit}.service")
+        subject = f"{enabled} belongs to {unit} and" if is_other else enabled
+        what = f"{subject} starts at boot, even if the service runs on another node"
+        _object(item, what, f"systemctl disable --now {enabled}", builder)
+    if parts := machine.grouped_units(unit):
+        what = f"{unit} only groups other units, so their failures would go unnoticed"
+        _object(item, what, f"write unit = {' and unit = '.join(parts)} instead", builder)
+    if line := machine.ordered_after_daemon(unit):
+        what = f"{line} forms an ordering cycle, because the cluster orders its units before the daemon"
+        _warn(item, what, "remove it with 'systemctl edit --full'", builder)
+    for member in members:
+        if command := machine.login_command(member):
+            what = f"{member} runs {command}, so a program that detaches can leave it and survive a stop"
+            _warn(item, what, f"set User= instead, with 'systemctl edit --full {member}'", builder)
+    if unit.endswith(".automount"):
+        what = f"the stop of {unit} detaches its file system even while that is in use"
+        _warn(item, what, "write a mount line instead", builder)
 
 
 def _is_shipped(item: Item, component: Component) -> bool:

@@ -1,36 +1,42 @@
-"""Tells from `systemctl show` which systemd units do their work without processes, as nfs-server does.
+"""Tells from `systemctl show` which units only systemd can end, such as nfs-server or one with a socket.
 
-The guard cannot end such a unit by killing it, so other nodes wait for its stop timeout.
+Other nodes wait for the stop timeout of such a unit. The definition is the guard's.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
-SHOW_UNIT_TYPE: Final = ("systemctl", "show", "--property=LoadState", "--property=Type,RemainAfterExit")
+from aisexec.config.types.cluster import Unit
+from aisexec_guard.core.unit_members import KIND_PROPERTIES, is_awaited, parse_properties
+from aisexec_guard.core.unit_names import full_name
+
+SHOW_UNIT_TYPE: Final = ("systemctl", "show", f"--property={KIND_PROPERTIES}")
 """The command whose output `parse_unit_types` reads, without the names of the units."""
 
-_OTHER_TYPES: Final = (
-    ".socket", ".device", ".mount", ".automount", ".swap", ".target", ".path", ".timer", ".slice", ".scope",
-)  # fmt: skip
+
+def named_units(units: Iterable[Unit]) -> dict[str, int]:
+    """Return the group that names each systemd unit, by the unit's full name."""
+    steps = ((step.systemd_unit, unit.group) for unit in units for step in unit.components)
+    return {full_name(name): group for name, group in steps if name}
 
 
 def is_service(unit: str) -> bool:
-    """Return True for a service unit. Any other unit counts as having no processes."""
-    return not unit.endswith(_OTHER_TYPES)
+    """Return True for a service unit. Any other unit is always awaited."""
+    return full_name(unit).endswith(".service")
 
 
 def parse_unit_types(services: Sequence[str], output: str) -> dict[str, bool]:
-    """Return for each service unit whether it may be active without processes.
+    """Return for each service unit whether a takeover waits for its stop timeout.
 
     A unit that systemd has not loaded is left out, and so are all units if the output is incomplete.
     """
-    blocks = [set(block.splitlines()) for block in output.strip().split("\n\n")]
+    blocks = parse_properties(output)
     if len(blocks) != len(services):
         return {}
     return {
-        name: not lines.isdisjoint(("Type=oneshot", "RemainAfterExit=yes"))
-        for name, lines in zip(services, blocks, strict=True)
-        if "LoadState=loaded" in lines
+        name: is_awaited(name, properties)
+        for name, properties in zip(services, blocks, strict=True)
+        if properties.get("LoadState") == "loaded"
     }

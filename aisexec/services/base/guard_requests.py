@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from aisexec.services.base.programs import RELEASE_WITHOUT_HANDOVER, Command, GuardLost, Mount, ProgramEvent
@@ -13,6 +13,10 @@ from aisexec_guard import protocol
 NEEDS_NEW_GUARD: Final = (
     "needs a newer guard than that of release 1.4.0; move the services off this node and restart its daemon"
 )
+
+UNIT_NAME_MAX: Final = 255
+"""systemd accepts no longer name, and only ASCII."""
+UNITS_PER_REQUEST: Final = 32
 
 NOT_EXECUTED: Final = 127
 """The exit status with which shells report a command that could not be executed."""
@@ -25,6 +29,7 @@ class GuardRequests(ABC):
         self._release = VERSION
         self._allowed_pause = protocol.AllowPause(0.0)
         """What the present guard has been told."""
+        self._named_units: Mapping[str, int] = {}
         self._leaves_running = self._has_handed_over = False
         self._has_inherited_lease = False
         """True from the re-adoption of a guard until this daemon gives it a lease."""
@@ -70,6 +75,18 @@ class GuardRequests(ABC):
         self._send(protocol.StartTimeout(command.start_timeout))
         request = protocol.Start(number, component, *self._parts(command), *_identity(command))
         self._begin(request, lambda problem: protocol.Started(number, problem))
+
+    def name_units(self, services: Mapping[str, int]) -> None:
+        self._named_units = services
+        names = [name for name in services if name.isascii() and len(name) <= UNIT_NAME_MAX]
+        for first in range(0, len(names), UNITS_PER_REQUEST):
+            part = {name: services[name] for name in names[first : first + UNITS_PER_REQUEST]}
+            self._send(protocol.NameUnits(part, first == 0, first + len(part) == len(names)))
+
+    def _on_recalled(self, report: protocol.Recalled) -> None:
+        """Note the release of an upgraded guard, and repeat what the older one may have rejected."""
+        self._release = report.release
+        self.name_units(self._named_units)
 
     def plan_stop(self, plan: protocol.StopPlan) -> None:
         self._send(plan)

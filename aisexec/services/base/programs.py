@@ -129,6 +129,9 @@ class Programs(Protocol):
         """Start a component's main process. `Started` follows, and `Ended` if it exits without being stopped.
         """
 
+    def name_units(self, services: Mapping[str, int]) -> None:
+        """Tell the guard the number of the service that names each systemd unit."""
+
     def plan_stop(self, plan: StopPlan) -> None:
         """Tell the guard a component's stop order and timeout, before the component starts or if they change.
         """
@@ -215,6 +218,9 @@ class NoPrograms:
         pass
 
     def start(self, number: int, component: str, command: Command) -> None:
+        pass
+
+    def name_units(self, services: Mapping[str, int]) -> None:
         pass
 
     def plan_stop(self, plan: StopPlan) -> None:

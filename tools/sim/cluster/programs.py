@@ -287,7 +287,7 @@ class SimulatedPrograms(GuardRequests):
             case protocol.Notice(text):
                 self._warn(text)
             case protocol.Recalled():
-                self._release = report.release
+                self._on_recalled(report)
             case protocol.Held():
                 self._held.append(report)
             case protocol.AllHeld():

@@ -174,13 +174,13 @@ class FakeKernel(Machine):
     # Units and workloads.
 
     def _kill_cgroup(self, effect: effects.KillCgroup) -> None:
-        for process in self.systemd.processes_in(effect.cgroup):
+        for process in self.systemd.processes_in(effect.cgroups):
             if not process.component:
-                self.harmed.append(f"killed the foreign {process.name} in cgroup {effect.cgroup!r}")
+                self.harmed.append(f"killed the foreign {process.name} in the cgroups {effect.cgroups}")
             process.kill()
 
     def _look_at_cgroup(self, effect: effects.LookAtCgroup) -> None:
-        is_populated = bool(effect.cgroup and self.systemd.processes_in(effect.cgroup))
+        is_populated = bool(self.systemd.processes_in(effect.cgroups))
         self.post(CgroupSeen(effect.resource, is_populated))
 
     def start_workload(self, name: str, component: str, *, is_guarded: bool = True) -> None:

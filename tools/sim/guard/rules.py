@@ -185,7 +185,7 @@ class Rules:
     def _takes_time(self, component: str) -> bool:
         assert self.core is not None
         if (unit := self.core.context.find(component, Unit)) is not None and unit.has_processes:
-            return False  # the guard has not seen it active yet, so it cannot know that it has none
+            return False  # it is a trigger, or systemd has yet to tell the guard its kind
         things = self._kernel.holdings.get(component, ())
         return any(one.is_guarded and one.kind in (Kind.MOUNT, Kind.WORKLOAD) for one in things)
 

@@ -1,12 +1,13 @@
-"""A systemd that can stall, with its units and their cgroups."""
+"""A systemd that can stall, with its units, their triggers and their cgroups."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from fnmatch import fnmatchcase
 from typing import Final
 
+from aisexec_guard.core.unit_members import SHOW
 from aisexec_guard.core.unit_names import full_name
-from aisexec_guard.core.units import SHOW
 from aisexec_tools.sim.guard.machine import Action, Machine, Thing
 from aisexec_tools.sim.guard.processes import Group, Process
 
@@ -29,6 +30,10 @@ class Unit(Thing):
     """True for Restart=always."""
     parts: tuple[str, ...] = ()
     """The units that this one only groups. Nothing but `systemctl show` knows of them."""
+    triggers = ""
+    """The unit that this socket, timer or path starts. A template stands for Accept=yes."""
+    wants: tuple[str, ...] = ()
+    """The units that start with this one."""
     can_stop = True
     state = "inactive"
     job = ""
@@ -36,6 +41,7 @@ class Unit(Thing):
 
     def __init__(self, name: str) -> None:
         super().__init__(name)
+        self.has_processes = not name.endswith((".socket", ".timer", ".path"))
         self.cgroup, self.group = f"/{SLICE}/{name}", Group()
         self.waiting: list[Callable[[int], object]] = []
         """The clients of the job, which get an exit status. A new job has a new list."""
@@ -60,10 +66,30 @@ class Systemd:
             unit.group.on_emptied = lambda: self._when_responsive(lambda: self._on_emptied(unit))
         return self.units[name]
 
-    def processes_in(self, cgroup: str) -> list[Process]:
-        """Return the processes in and below a cgroup."""
-        inside = (one for one in self.units.values() if f"{one.cgroup}/".startswith(f"{cgroup.rstrip('/')}/"))
-        return [process for unit in inside for process in unit.group.processes]
+    def processes_in(self, cgroups: Sequence[str]) -> list[Process]:
+        """Return the processes in and below some cgroups, whose names may be patterns."""
+        return [
+            process
+            for unit in self.units.values()
+            if any(fnmatchcase(f"{unit.cgroup}/", f"{cgroup.rstrip('/')}/*") for cgroup in cgroups)
+            for process in unit.group.processes
+        ]
+
+    def fire(self, name: str) -> None:
+        """Let a socket get a connection, a timer elapse or a path change."""
+        trigger = self.unit(name)
+
+        def start() -> None:
+            if trigger.state == "active":
+                template = self.unit(trigger.triggers)
+                unit = self.unit(template.name.replace("@.", f"@{len(self.units)}-client."))
+                unit.stop_time = template.stop_time
+                self.start(unit.name, trigger.component)
+
+        self._when_responsive(start)
+
+    def _expand(self, name: str) -> list[str]:
+        return [known for known in self.units if fnmatchcase(known, name)] if "*" in name else [name]
 
     def stall(self, seconds: float) -> None:
         """Answer nothing for some time. Requests still take effect later, even if their clients have died."""
@@ -89,9 +115,10 @@ class Systemd:
 
     def systemctl(self, process: Process) -> None:
         """The program systemctl."""
-        verb, *names = (word for word in process.argv[1:] if not word.startswith("--"))
+        verb, *patterns = (word for word in process.argv[1:] if not word.startswith("--"))
 
         def execute() -> None:
+            names = [name for pattern in patterns for name in self._expand(pattern)]
             if verb == "show":
                 process.finish(0.0, 0, "\n\n".join(self._show(name, process) for name in names))
             elif verb == "is-active":
@@ -102,9 +129,20 @@ class Systemd:
                 self.start(names[0], process.component, lambda status: process.finish(0.0, status))
             else:
                 assert verb == "stop", process.argv
-                self.stop(names[0], lambda status: process.finish(0.0, status, "it does not end" * status))
+                self._stop_all(names, process)
 
         self._when_responsive(execute)
+
+    def _stop_all(self, names: list[str], process: Process) -> None:
+        statuses: list[int] = []
+
+        def on_stopped(status: int) -> None:
+            statuses.append(status)
+            if len(statuses) == len(names):
+                process.finish(0.0, max(statuses), "it does not end" * max(statuses))
+
+        for name in names:
+            self.stop(name, on_stopped)
 
     def kill_unit(self, process: Process) -> None:
         """The script KILL_UNIT. Each of its three commands needs the script to be alive."""
@@ -125,13 +163,18 @@ class Systemd:
         if name == "-.slice":
             return "Id=-.slice\nActiveState=active\nJob=\nSlice=\nControlGroup=/"
         unit = self.unit(name)
-        if tuple(process.argv[: len(SHOW)]) == SHOW:  # the guard asks so only for a unit that it takes over
+        # The guard asks so only for a unit that it takes over, and for the units related to that one.
+        if tuple(process.argv[: len(SHOW)]) == SHOW and not process.component.startswith("copies="):
             self._adopt(unit, process.component)
         values = {
             "Id": unit.name,
             "ActiveState": unit.state,
             "LoadState": "not-found" if name in self.missing else "loaded",
             "Type": "simple" if unit.has_processes else "oneshot",
+            "RemainAfterExit": "no" if unit.has_processes or not unit.name.endswith(".service") else "yes",
+            "Triggers": unit.triggers,
+            "TriggeredBy": " ".join(key for key, other in self.units.items() if other.triggers == unit.name),
+            "Accept": "yes" if "@." in unit.triggers else "no",
             "TimeoutStartUSec": unit.start_timeout,
             "ExecStart": f"{{ path=/bin/{'true' if unit.parts else 'server'} ; }}",
             "ConsistsOf": " ".join(unit.parts),
@@ -170,6 +213,8 @@ class Systemd:
             done(0)
         else:
             unit.component, unit.state, unit.job, unit.waiting = component, "activating", "start", [done]
+            for wanted in unit.wants:
+                self.start(wanted, component)
             if unit.has_processes:
                 unit.main = main = Process(self._machine, unit.name, component, unit.group)
                 main.stop_time = unit.stop_time

@@ -1,4 +1,4 @@
-"""Which systemd units work without processes, and which of those only group other units.
+"""Which systemd units only systemd can end, and which of those only group other units.
 
 A takeover waits for the stop timeouts of the former, and the latter make their services degraded.
 """
@@ -11,7 +11,7 @@ from itertools import combinations
 
 from aisexec.config.types.cluster import Component
 from aisexec.config.types.unit_groups import SHOW_GROUP, parse_parts
-from aisexec.config.types.unit_properties import SHOW_UNIT_TYPE, is_service, parse_unit_types
+from aisexec.config.types.unit_properties import SHOW_UNIT_TYPE, is_service, named_units, parse_unit_types
 from aisexec.services.base.programs import Command, Ran
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.prober import PROBE_TIMEOUT, UNITS_PER_QUERY
@@ -38,6 +38,7 @@ class UnitTypes:
 
     def read(self, units: Sequence[str]) -> None:
         """Ask about all units of amf.conf, and ignore the answers to earlier queries."""
+        self._host.programs.name_units(named_units(self._host.table.cluster.units))
         while self._requests:
             self._host.dispatcher.cancel(self._requests.pop())
         self._host.dispatcher.cancel(self._group_request)
@@ -84,7 +85,7 @@ class UnitTypes:
 
     @property
     def without_processes(self) -> frozenset[str]:
-        """The units that are known to have no processes."""
+        """The units that are known not to end with their processes."""
         return frozenset(name for name, lacks in self._lacks_processes.items() if lacks)
 
     def alternatives(self, units: Iterable[str]) -> Iterator[frozenset[str]]:

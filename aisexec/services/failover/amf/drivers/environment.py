@@ -68,6 +68,8 @@ class Host:
 
     This node is allowed to promote its replicas of these groups.
     """
+    active_members: dict[str, list[str]] = field(default_factory=dict)
+    """For a systemd unit with other members, those that its last probe has found running."""
     guard_stop_failure: str | None = None
     """Why the guard cannot stop all services, while it keeps trying. The text names the components."""
     unfencing_problem: str = ""

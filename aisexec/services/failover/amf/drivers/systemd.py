@@ -14,15 +14,12 @@ from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
 UNIT_NOT_RUNNING: Final = (3, 4)
 """The exit statuses of `systemctl is-active` for a systemd unit that is inactive or does not exist."""
 
-SHOW_ACTIVE_STATE: Final = ("systemctl", "show", "--property=ActiveState", "--value")
+SHOW_ACTIVE_STATE: Final = ("systemctl", "show", "--property=ActiveState,TriggeredBy")
 
 SHOW_LOAD_STATE: Final = ("systemctl", "show", "--property=LoadState", "--value")
 
 MISSING_STATES: Final = {"not-found": "is not installed", "masked": "is masked"}
 """The values of LoadState in which a systemd unit cannot be started, with their descriptions."""
-
-STOPPED_STATES: Final = ("inactive", "failed")
-"""The values of ActiveState in which a systemd unit neither runs nor is about to."""
 
 SHOW_START_TIMEOUT: Final = ("systemctl", "show", "--property=TimeoutStartUSec", "--value")
 

@@ -24,7 +24,7 @@ from aisexec.services.failover.amf.health.waits import advice_for, is_for_resour
 from aisexec.services.failover.amf.messages import FIT, Shortfall
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.table.failures import is_exhausted
-from aisexec.services.failover.amf.table.records import ACTIVE, ONLY_GROUPS, STANDBY, Phase
+from aisexec.services.failover.amf.table.records import ACTIVE, ACTIVE_MEMBERS, ONLY_GROUPS, STANDBY, Phase
 from aisexec.services.failover.amf.table.state import Table, has_single_active
 from aisexec_ipc.health import NAMED_MAX, Health, Release, ServiceHealth, abbreviate
 from aisexec_ipc.layouts.amf import Entity, Presence
@@ -331,8 +331,13 @@ class _Service:
             return None
         names, where = [view.names[one] for one in nodes], view.named(nodes)
         advice = Advice.of(act(Act.STOP_BY_HAND, *names, subject=self.instance.label))
+        members = "".join(
+            f" On {unit.label}, {trouble.reason}."
+            for unit in self.present
+            if (trouble := self.table.troubles.get(unit.number)) and ACTIVE_MEMBERS in trouble.reason
+        )
         if not self.holders and _is_switched_off(self.table, group, [self.instance.number]):
-            reason = f"It should be stopped, but runs on {where} outside cluster control."
+            reason = f"It should be stopped, but runs on {where} outside cluster control.{members}"
             return Verdict(Health.DEGRADED, reason, advice)
         reason = f"A second copy runs on {where} outside cluster control, which can corrupt its data."
         if unchecked := [one for one in nodes if group.number in view.copies[one].unchecked]:
@@ -344,7 +349,7 @@ class _Service:
             else:
                 reason += " it cannot be stopped."
                 advice |= Advice.of(act(Act.READ_LOG, *names))
-        return Verdict(Health.FAILED, reason, advice)
+        return Verdict(Health.FAILED, reason + members, advice)
 
     def _cannot_stop(self) -> Verdict | None:
         for unit in self.present:

@@ -80,7 +80,7 @@ class LocalUnits:
         self._actions = SerialActions(self._recorder, dispatcher.dispatch)
         notifier = AgentNotifier(dispatcher, reports, table)
         self.host = Host(context, table, self._actions, dispatcher, Registry(context), reports, notifier)
-        self._prober = Prober(self.host)
+        self._prober = Prober(self.host, self.report_troubles)
         self.inventory = Inventory(context)
         self.neighbours = Neighbours(self.inventory)
         self.sweeper = Sweeper(self.host, self._prober, self.neighbours)

@@ -6,23 +6,32 @@ the copy on another node.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from enum import Enum, auto
+from functools import partial
 from typing import Any, Final
 
 from aisexec.config.types.cluster import Component, Kind
 from aisexec.config.types.stop_time import command_timeout
+from aisexec.config.types.unit_properties import named_units
 from aisexec.services.base.programs import Command, Ran
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.agent import AgentDriver
 from aisexec.services.failover.amf.drivers.environment import Host
-from aisexec.services.failover.amf.drivers.systemd import SHOW_ACTIVE_STATE, STOPPED_STATES
+from aisexec.services.failover.amf.drivers.systemd import SHOW_ACTIVE_STATE
 from aisexec.services.failover.amf.names import short_name
 from aisexec.totem.types import LOG_ERR, LOG_WARNING
+from aisexec_guard.core.unit_members import (
+    STOPPED_STATES,
+    Query,
+    find_members,
+    has_other_members,
+    parse_properties,
+)
 
 PROBE_TIMEOUT: Final = 30.0
 
-UNITS_PER_QUERY: Final = 50
+UNITS_PER_QUERY: Final = 26
 """The maximum number of systemd units in one query, because the guard truncates long output."""
 
 
@@ -42,11 +51,18 @@ def can_be_probed(component: Component) -> bool:
     return component.kind is Kind.AGENT or bool(component.systemd_unit)
 
 
+def _without_answer(result: Ran) -> Finding:
+    return Finding.UNANSWERED if result.timed_out else Finding.STOPPED  # the command fails without systemd
+
+
 class Prober:
     """Runs probes and stops through the guard. They need no lease, and processes they leave are killed."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: Host, on_members_probed: Callable[[], None]) -> None:
         self._host = host
+        self._on_members_probed = on_members_probed
+        self._members: dict[str, list[str]] = {}
+        """For each systemd unit in `Host.active_members`, all its members in their stop order."""
         self.unanswered: dict[int, float] = {}
         """The timeout of each command that the guard has not answered yet, by request number."""
 
@@ -66,23 +82,61 @@ class Prober:
         self._run(on_result, component.name, probe, timeout)
 
     def probe_units(self, components: Sequence[Component], done: Callable[[list[Finding]], None]) -> None:
-        """Ask systemd about several units with one command."""
+        """Ask systemd about several units with one command, and then about the other members of each."""
         assert len(components) <= UNITS_PER_QUERY
+        units, findings = [component.systemd_unit for component in components], list[Finding]()
+        had_members = not self._members.keys().isdisjoint(units)
 
+        def on_result(result: Ran, *found: Finding) -> None:
+            findings.extend(found)
+            blocks = parse_properties(result.output)
+            for index, unit in list(enumerate(units))[len(findings) :]:
+                if result.status or result.timed_out:
+                    findings.append(_without_answer(result))
+                elif len(blocks) != len(units) or has_other_members(unit, blocks[index]):
+                    spared = named_units(self._host.table.cluster.units)  # each has a probe of its own
+                    self._probe_members(unit, spared, [], partial(on_result, result))
+                    return
+                else:
+                    self._forget_members(unit)
+                    is_stopped = blocks[index].get("ActiveState") in STOPPED_STATES
+                    findings.append(Finding.STOPPED if is_stopped else Finding.RUNNING)
+            done(findings)
+            if had_members or not self._members.keys().isdisjoint(units):
+                self._on_members_probed()
+
+        self._run(on_result, "systemd", Command((*SHOW_ACTIVE_STATE, *units), {}), PROBE_TIMEOUT)
+
+    def _probe_members(
+        self, unit: str, spared: Collection[str], outputs: list[str], done: Callable[[Finding], None]
+    ) -> None:
         def on_result(result: Ran) -> None:
-            states = result.output.split() if result.status == 0 else []  # the command fails without systemd
-            found = [Finding.STOPPED if one in STOPPED_STATES else Finding.RUNNING for one in states]
-            rest = Finding.UNANSWERED if result.timed_out else Finding.STOPPED
-            done((found + [rest] * len(components))[: len(components)])
+            if result.status or result.timed_out:
+                done(_without_answer(result))
+            else:
+                self._probe_members(unit, spared, [*outputs, result.output], done)
 
-        query = Command((*SHOW_ACTIVE_STATE, *(one.systemd_unit for one in components)), {})
-        self._run(on_result, "systemd", query, PROBE_TIMEOUT)
+        found = find_members(unit, spared, outputs)
+        if isinstance(found, Query):
+            self._run(on_result, "systemd", Command(found.argv, {}), PROBE_TIMEOUT)
+        elif active := [member.name for member in found if not member.is_stopped]:
+            self._host.active_members[unit], self._members[unit] = active, [member.name for member in found]
+            done(Finding.RUNNING)
+        else:
+            self._forget_members(unit)
+            done(Finding.STOPPED)
+
+    def _forget_members(self, unit: str) -> None:
+        self._members.pop(unit, None)
+        self._host.active_members.pop(unit, None)
 
     def stop(self, component: Component, agent: AgentDriver, done: Callable[[Ran], None]) -> None:
         """Run a component's stop command."""
         command, timeout = Command(component.terminate, {}), component.times.terminate or ocf.STOP_TIMEOUT
         if component.kind is Kind.AGENT:
             command = agent.stop_remains_command(component, timeout)
+        elif members := self._members.get(component.systemd_unit):
+            command = Command(("systemctl", "stop", *members), {})
         elif command_timeout(component):
             command, timeout = agent.stop_command(component), command_timeout(component)
         self._run(done, component.name, command, timeout)
@@ -90,6 +144,8 @@ class Prober:
     def log_found(self, component: Component) -> None:
         """Log that a copy is about to be stopped."""
         text = f"{short_name(component.name)} is already running outside cluster control; stopping it"
+        if active := self._host.active_members.get(component.systemd_unit):
+            text += f" ({', '.join(active)})"
         self._host.context.log(LOG_WARNING, text)
 
     def log_stuck(self, component: Component, problem: str) -> None:

@@ -7,8 +7,9 @@ from typing import Final
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import TroubleReport
 from aisexec.services.failover.amf.names import short_name
+from aisexec.services.failover.amf.runner.inventory import State
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
-from aisexec.services.failover.amf.table.records import ACTIVE, IS_BUSY, ONLY_GROUPS
+from aisexec.services.failover.amf.table.records import ACTIVE, ACTIVE_MEMBERS, IS_BUSY, ONLY_GROUPS
 from aisexec_ipc.layouts.amf import Presence
 from aisexec_ipc.steps import abbreviate
 
@@ -44,6 +45,10 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
     for one in unit.components if unit.neighbours.parts else ():
         if one.name in unit.running and (parts := unit.neighbours.parts.get(one.systemd_unit)):
             return TroubleReport(number, f"{one.systemd_unit}{ONLY_GROUPS}{abbreviate(parts)}")
+    for record in unit.records.configured.values() if host.active_members else ():
+        is_copy = record.state in (State.RUNNING, State.STUCK) and not record.policy.is_owned
+        if is_copy and (active := host.active_members.get(record.component.systemd_unit)):
+            return TroubleReport(number, f"{ACTIVE_MEMBERS}{abbreviate(active)}")
     return TroubleReport(number)
 
 

@@ -58,6 +58,7 @@ class PendingStep(NamedTuple):
 IS_BUSY: Final = " is still busy: "
 """Follows a step's name in the reason of a `Trouble` while the step's stop waits for something."""
 
+ACTIVE_MEMBERS: Final = "these of its systemd units are active: "
 ONLY_GROUPS: Final = " only groups units that the cluster does not supervise: "
 """Follows the name of a systemd unit in the reason of a `Trouble`, and precedes the names of its parts."""
 
