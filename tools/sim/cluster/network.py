@@ -267,6 +267,11 @@ class Network(Agenda):
             getcurrent().parent = self._parked.pop(self.woken.pop(0))
         return held
 
+    @property
+    def has_blocked_process(self) -> bool:
+        """True if a daemon is waiting in the middle of a turn."""
+        return bool(self._parked)
+
     def park(self, process: Process) -> None:
         """Block the calling process, and run the rest of the simulation until it is woken."""
         self._parked[process] = getcurrent()

@@ -312,6 +312,9 @@ class Simulation:
         if not network.services:
             return
         self._settle(network.now + self.settings.token)  # a final message may still be in flight
+        # Workers with a backlog keep the cluster from settling, so look for a moment between two messages.
+        if not self._is_at_one_position():
+            network.run(network.now + self.settings.token, self.events_max, self._is_at_one_position)
         for node in network.nodes.values():
             node.hold("end")
 
@@ -331,6 +334,11 @@ class Simulation:
         self._settle(network.now + self.settings.token)  # a token that is held early delays safe messages
         for node in network.nodes.values():
             node.hold("rest")
+
+    def _is_at_one_position(self) -> bool:
+        """Return True if all running nodes have delivered the same messages, and are between two turns."""
+        positions = {node.position() for node in self.network.nodes.values() if node.up}
+        return len(positions) <= 1 and not self.network.has_blocked_process
 
     def _last_step(self) -> float:
         """Return the time of the last step or of healing. Workload steps may follow the last fault."""
