@@ -9,11 +9,12 @@ from aisexec.services.data.evt.engine import Evt
 from aisexec.services.data.kv.engine import KeyValue
 from aisexec.services.data.msg.engine import Msg
 from aisexec.services.durable.engine import Durable
+from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import Ledger
-from aisexec_ipc.state_keys import CATCHING_UP_KEY, COPYING
 from aisexec_tools.sim.checkers import rolling_restart
 from aisexec_tools.sim.cluster.history import Ended, Notified
 from aisexec_tools.sim.cluster.node import Node
+from aisexec_tools.sim.plans.plan import Step
 from tests.conftest import variant
 from tests.sim.test_kv_faults import checked, client, simulate
 
@@ -271,8 +272,13 @@ def test_announced_restart_outlasts_new_rings_and_counts_from_the_exit():
 
 
 @pytest.mark.parametrize("behind", [LOADS, COPIES], ids=["loading", "copying"])
-@pytest.mark.parametrize(("previous", "loser"), [(None, 1), (1, 2), (2, 2)])
-def test_current_store_wins_a_fence_race_unless_a_node_cannot_know_that(behind, previous, loser):
+@pytest.mark.parametrize(("previous", "loser"), [(None, 1), (1, 2), (2, 1)])
+def test_current_store_wins_a_fence_race_unless_a_node_cannot_know_that(monkeypatch, behind, previous, loser):
+    def may_be_behind(durable, *nodeids, current=Durable.may_be_behind):
+        """Ignore a catch-up on the node that stands for release 1.6.0."""
+        return durable.context.nodeid != previous and current(durable, *nodeids)
+
+    monkeypatch.setattr(Durable, "may_be_behind", may_be_behind)
     head = TWO.replace("0 start 1", f"0 release {previous} previous\n0 start 1") if previous else TWO
     simulation = simulate(head + STORE + behind + "6.2 partition 1/2 12\nheal 19\n")
     found = data_at(simulation, 17, 2)
@@ -281,18 +287,43 @@ def test_current_store_wins_a_fence_race_unless_a_node_cannot_know_that(behind, 
     assert previous or found[0][0]
 
 
-def test_halves_never_choose_the_same_delay_while_a_catch_up_ends():
-    simulation = simulate(TWO + STORE + COPIES + "heal 14\n")
-    nodes, seen = simulation.network.nodes, []
+@pytest.mark.parametrize(
+    "behind", [LOADS, COPIES + "6.2 restart 1 0.1\n"], ids=["loading", "restarted while copying"]
+)
+def test_halves_never_choose_the_same_delay_during_a_catch_up(behind):
+    simulation = simulate(TWO + STORE + behind + "heal 14\n")
+    network, seen = simulation.network, []
 
     def look():
-        fences = {nodeid: nodes[nodeid].executive.services[Ledger.id].fences for nodeid in (1, 2)}
+        fences = {nodeid: network.nodes[nodeid].executive.services[Ledger.id].fences for nodeid in (1, 2)}
         seen.append((fences[1].race_delay(1, 2), fences[2].race_delay(2, 1)))
-        durable = nodes[1].executive.services[Durable.id]
-        if durable.behind or durable.is_unconfirmed:
-            simulation.network.later(POLL / 10, look)
+        if network.now < 7 or seen[-1] != seen[0]:
+            network.later(POLL / 5, look)
 
-    when(simulation, lambda: nodes[1].executive.map.text(CATCHING_UP_KEY) == COPYING, look, since=6)
+    network.later(4.9, look)
     checked(simulation)
-    assert (seen[0], seen[-1]) == ((5, 0), (0, 5))
-    assert all(first != second for first, second in seen)
+    assert seen[0] == seen[-1] == (0, 5)
+    assert set(seen) == {(0, 5), (10, 5)}
+
+
+@pytest.mark.parametrize("wait_for_all", [1, variant(0, tier="all")])
+@pytest.mark.parametrize("ms", [ms if ms in (7, 12) else variant(ms, tier="all") for ms in range(14)])
+def test_link_failure_during_a_rejoin_fences_at_most_one_node_and_keeps_the_store(ms, wait_for_all):
+    head = TWO.replace("two_node=1", f"two_node=1 wait_for_all={wait_for_all}")
+    simulation = simulate(head + STORE + COPIES + "22 start 1\n22 start 2\nheal 27\n")
+    network, expected = simulation.network, []
+    returning, peer = network.nodes[1], network.nodes[2]
+
+    def note_loser():
+        has_returned = peer.executive.services[Ledger.id].decision.absences[1].wait.released != Use.ALL
+        expected.append({1} if has_returned else {2} if returning.executive.quorate else set())
+
+    def cut_link():
+        simulation.conductor.do(Step(network.now, "partition", ("1/2", "14")))
+        network.later(3, note_loser)
+
+    when(simulation, lambda: peer.executive.sync.running, lambda: network.later(ms / 1000, cut_link), 5.7)
+    found = [data_at(simulation, 26.9, nodeid) for nodeid in (1, 2)]
+    checked(simulation)
+    assert [fenced(simulation)] == expected
+    assert found == [[(3, 0, 0)]] * 2

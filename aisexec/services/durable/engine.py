@@ -318,10 +318,10 @@ class Durable(Service):
         """True until the view is committed. Before that, a new member could not go on without this node."""
         return self.is_writable and not self._agreement.view_committed
 
-    @property
-    def is_unconfirmed(self) -> bool:
-        """True if other nodes may count this one as `behind`, although it does not do so itself."""
-        return self._agreement.wanted and self._lineage is None and self.context.nodeid not in self.behind
+    def may_be_behind(self, nodeid: int, peer: int) -> bool:
+        """Return True if, as far as this node knows, `peer` may have current state that `nodeid` lacks."""
+        awaits_view = nodeid == self.context.nodeid and self._agreement.wanted and self._lineage is None
+        return (awaits_view or nodeid in self.behind) and peer not in self.behind
 
     def counters(self) -> Mapping[str, int]:
         agreement, writer = self._agreement, self._writer

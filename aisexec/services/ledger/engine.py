@@ -467,7 +467,6 @@ class Ledger(Service):
         # Rule EMPTY: a corosync node holds nothing, as if it had left cleanly (assumption 5 in
         # docs/internals/ledger.md).
         ring.left |= dict.fromkeys(ring.members - self.context.aisexec_members, Use.ALL)
-        self.fences.on_releases_known()
 
     def on_synchronised(self) -> None:
         self.facts.ring.is_synchronised = True

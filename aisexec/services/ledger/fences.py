@@ -33,12 +33,9 @@ class FailedTests(NamedTuple):
 
 
 class DurableState(Protocol):
-    """The attributes of the durable-state service that decide a fence race."""
+    """The part of the durable-state service that decides a fence race."""
 
-    behind: frozenset[int]
-
-    @property
-    def is_unconfirmed(self) -> bool: ...
+    def may_be_behind(self, nodeid: int, peer: int) -> bool: ...
 
 
 class Fences:
@@ -67,8 +64,6 @@ class Fences:
         self.store_rank: Callable[[int, str], int] = lambda nodeid, name: 0
         """Returns True if the key-value store has the named node as its leader, which wins a fence race."""
         self.durable: DurableState | None = None
-        self._ranks_by_state: set[int] = set()
-        """The nodes known to consider durable state in a fence race, which release 1.6.0 does not."""
         self.is_two_node = self.is_leaving = False
         self.known_off: set[int] = set()
         """The nodes that this node knows to be off, but whose `ConfirmOff` has not yet been delivered."""
@@ -138,13 +133,6 @@ class Fences:
         for nodeid in members:
             self.lost_at.pop(nodeid, None)
             self.fencing.cancel(nodeid)
-
-    def on_releases_known(self) -> None:
-        """Remember how the members rank nodes, because both halves of a split must do so alike."""
-        context = self._context
-        self._ranks_by_state -= self._facts.ring.members
-        if not context.previous_release:
-            self._ranks_by_state |= context.aisexec_members
 
     def on_term(self, *, continues: bool) -> None:
         """Announce again, in the new term, the fences whose `ConfirmOff` has not been delivered.
@@ -334,17 +322,15 @@ class Fences:
     def _place_in_race(self, fencer: int, target: int) -> int:
         """Return how many fence delays `fencer` waits.
 
-        Between nodes of equal rank, current durable state decides, and then the lower node id.
+        Between nodes of equal rank, the higher id always waits for one delay, as in release 1.6.0. The lower
+        id goes before or after it. So the delays differ even if the nodes disagree about a catch-up.
         """
-        own, other, durable = self._rank(fencer), self._rank(target), self.durable
+        own, other = self._rank(fencer), self._rank(target)
         if own != other:
             return int(own < other)
-        if durable is None or not {fencer, target} <= self._ranks_by_state:
-            return int(fencer > target)
-        if fencer == self._context.nodeid < target and durable.is_unconfirmed:
-            # The target may have missed the end of this node's catch-up, and so may take either place.
-            return 2
-        return int((fencer in durable.behind, fencer) > (target in durable.behind, target))
+        if fencer > target:
+            return 1
+        return 2 if self.durable is not None and self.durable.may_be_behind(fencer, target) else 0
 
     def _rank(self, nodeid: int) -> tuple[int, int]:
         """Return a node's priority in a fence race, where the higher value wins.
