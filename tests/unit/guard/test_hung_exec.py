@@ -10,7 +10,7 @@ import pytest
 
 from aisexec_guard.protocol import Clean, Lease, Start, Started
 from tests.harness.disk import can_mount, made_disk
-from tests.harness.sandbox import only_child
+from tests.harness.sandbox import inner_pid, only_child
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, alive, soon
 from tests.unit.guard.machine import Machine
@@ -59,6 +59,9 @@ def test_other_programs_end_with_the_lease(machine):
     others.append(start(guard, "last", "sleep", "1000"))
     waits_in = Path(f"/proc/{hung}/wchan").read_text
     wait_until(lambda: "sigtimedwait" in waits_in(), TIMEOUT, "the program has opened its file")
+    # Not every kernel holds the lock of exec(2) during the flush, so a FIFO makes sure that a reader blocks.
+    machine.call("mkfifo", source / "fifo")
+    machine.call("mount", "--bind", source / "fifo", f"/proc/{inner_pid(hung)}/stat")
     os.kill(server, signal.SIGSTOP)
     try:
         os.kill(hung, signal.SIGUSR1)
