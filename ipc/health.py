@@ -81,6 +81,7 @@ class NoticeKind(StrEnum):
     QUEUE_NEARLY_FULL = "queue_nearly_full"
     DISK_NEARLY_FULL = "disk_nearly_full"
     DISK_SLOW = "disk_slow"
+    LINK_DOWN = "link_down"
     CERTIFICATE_EXPIRING = "certificate_expiring"
 
     @property

@@ -57,7 +57,7 @@ class History(Service):
         self.store = Store()
         self.running: dict[int, tuple[Running, ...]] = {}
         """The slow actions that each member is running, this node included."""
-        self._node_events = NodeEvents(context, self.add)
+        self.node_events = NodeEvents(context, self.add)
         self._unsent: dict[Entry, None] = {}
         """This node's new entries, in order. They are all in `store`."""
         self._backlog: dict[Entry, None] = {}
@@ -79,11 +79,11 @@ class History(Service):
                 self.context.log(LOG_WARNING, f"{text}. The history lacks the events that only this file had")
 
     def start(self) -> None:
-        self._node_events.on_start()
+        self.node_events.on_start()
 
     def on_leaving(self) -> bool:
         self._is_leaving = True
-        self._node_events.on_leaving()
+        self.node_events.on_leaving()
         if self._store_timer is not None:
             self._write()
         return False
@@ -215,7 +215,7 @@ class History(Service):
         self._has_newcomers |= bool(change.joined)
         for nodeid in set(change.left) - {self.context.nodeid}:
             self.running.pop(nodeid, None)
-        self._node_events.on_configuration(change)
+        self.node_events.on_configuration(change)
 
     def on_synchronised(self) -> None:
         self._is_synchronised = True
@@ -223,9 +223,9 @@ class History(Service):
             self._backlog = dict.fromkeys(self.store.entries)
             self._sent_running = () if self._sent_running == () else None
         self._has_newcomers, self._backlog_due = False, self.context.now + BACKLOG_DELAY
-        self._node_events.on_synchronised()
+        self.node_events.on_synchronised()
         self._send_soon()
 
     def on_quorum_changed(self) -> None:
         if self._is_synchronised:
-            self._node_events.on_quorum_known()
+            self.node_events.on_quorum_known()

@@ -1,4 +1,4 @@
-"""Records the starts and stops of daemons, and the changes of membership and quorum."""
+"""Records the starts and stops of daemons, and the changes of membership, quorum and links."""
 
 from __future__ import annotations
 
@@ -41,6 +41,11 @@ class NodeEvents:
     def on_leaving(self) -> None:
         what = "restarting" if self._context.machine.is_restarting else "shutting down"
         self._record(self._context.nodeid, f"the daemon is {what}")
+
+    def on_links_changed(self, down: str) -> None:
+        """Record which of this node's redundant links are down, or that none is."""
+        text = f"a redundant link is down: {down}" if down else "all links to the other members are up"
+        self._record(self._context.nodeid, text)
 
     def on_configuration(self, change: Configuration) -> None:
         self._companions.difference_update(change.left)

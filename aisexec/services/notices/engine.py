@@ -1,4 +1,4 @@
-"""The notice service: warns before a store, a queue or a disk runs out, and says which nodes catch up.
+"""The notice service: warns of a full store, queue or disk and of dead links, and says which nodes catch up.
 
 It decides nothing: only the log, the status and the alerts use it. It takes no part in synchronisation, which
 a failover waits for.
@@ -15,10 +15,12 @@ from aisexec.services.data.kv.engine import KeyValueSocket
 from aisexec.services.data.msg.engine import Msg
 from aisexec.services.disk.faults import CHECK_INTERVAL, printable
 from aisexec.services.durable.engine import Durable
+from aisexec.services.history.engine import History
 from aisexec.services.notices import messages
 from aisexec.services.notices.certificates import certificate_readings
 from aisexec.services.notices.gauges import DiskGauge, QueueGauge, store_readings
 from aisexec.services.notices.latches import Finding, Latches, Reading
+from aisexec.services.notices.links import LinkGauge
 from aisexec.services.notices.wording import CLEARED, describe
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING, Configuration
 from aisexec_ipc.health import Notice, NoticeKind
@@ -36,11 +38,13 @@ class Notices(Service):
     name: ClassVar[str] = "aisexec notices"
     subsystem: ClassVar[str] = "MAIN"
 
-    def __init__(self, context: Context, durable: Service | None, store: Service, queues: Msg) -> None:
+    def __init__(
+        self, context: Context, durable: Service | None, store: Service, queues: Msg, history: History
+    ) -> None:
         super().__init__(context)
-        self._durable, self._store, self._queues = durable, store, queues
+        self._durable, self._store, self._queues, self._history = durable, store, queues, history
         self.latches = Latches()
-        self._queue_gauge, self._disk_gauge = QueueGauge(), DiskGauge()
+        self._queue_gauge, self._disk_gauge, self._link_gauge = QueueGauge(), DiskGauge(), LinkGauge()
         self._reports: dict[int, tuple[Finding, ...]] = {}
         """The last report of each other member."""
         self._sent: tuple[Finding, ...] | None = ()
@@ -49,7 +53,8 @@ class Notices(Service):
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
-        return cls(context, others.get(Durable.id), others[KeyValueSocket.id], cast("Msg", others[Msg.id]))
+        queues, history = cast("Msg", others[Msg.id]), cast("History", others[History.id])
+        return cls(context, others.get(Durable.id), others[KeyValueSocket.id], queues, history)
 
     def notices(self, names: Mapping[int, str]) -> list[Notice]:
         """Return the notices of the named members, the most urgent first."""
@@ -86,7 +91,10 @@ class Notices(Service):
     def check(self) -> None:
         """Take the readings, log the notices that begin or end, and report any change to the members."""
         raised, before = self.latches.raised, set(self.latches.raised)
+        links_before = raised.get(NoticeKind.LINK_DOWN)
         self.latches.update(self._readings())
+        if (links := raised.get(NoticeKind.LINK_DOWN)) != links_before:
+            self._history.node_events.on_links_changed(links.subject if links else "")
         for kind in sorted(before - raised.keys()):
             self.context.log(LOG_NOTICE, CLEARED[kind])
         for kind in sorted(raised.keys() - before):
@@ -98,6 +106,7 @@ class Notices(Service):
         machine = self.context.machine
         live_bytes = 0 if self._durable is None else self._durable.counters()["bytes"]
         yield from self._disk_gauge.readings(machine.state_dir, machine.disk_probe(), live_bytes)
+        yield from self._link_gauge.readings(self.context)
         yield from certificate_readings(self.context)
         if self.has_replicas:
             yield from self._queue_gauge.readings(self._queues.table, self._queues.calls.limits)

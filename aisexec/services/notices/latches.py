@@ -22,7 +22,7 @@ class Finding(NamedTuple):
 
     kind: NoticeKind
     subject: str = ""
-    """The limit of the store, the queue, the directory, the file, or the value of CATCHING_UP_KEY."""
+    """The limit of the store, the queue, the directory, the file, the links, or CATCHING_UP_KEY's value."""
     detail: str = ""
     """The figures, as a phrase."""
 

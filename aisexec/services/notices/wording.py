@@ -16,6 +16,7 @@ CLEARED: Final = {
     NoticeKind.QUEUE_NEARLY_FULL: "All queues have room again",
     NoticeKind.DISK_NEARLY_FULL: "The state directory has enough free space again",
     NoticeKind.DISK_SLOW: "The disk of the state directory is no longer slow",
+    NoticeKind.LINK_DOWN: "All links to the other members are up",
     NoticeKind.CERTIFICATE_EXPIRED: "The expired certificates have been replaced or removed",
     NoticeKind.CERTIFICATE_EXPIRING: "No further certificate is about to expire",
 }
@@ -47,6 +48,9 @@ def describe(finding: Finding, node: str = "") -> Notice:
         case NoticeKind.CERTIFICATE_EXPIRED | NoticeKind.CERTIFICATE_EXPIRING:
             reason = f"The certificate {place} {detail}."
             advice = Advice.of(act(Act.REMOVE_CAUSE, subject=renewal(subject)))
+        case NoticeKind.LINK_DOWN:
+            reason = f"A redundant link of {node or 'this node'} is down: {subject}."
+            advice = Advice.of(act(Act.REPAIR_LINK, *nodes))
         case NoticeKind.CATCHING_UP:
             work = "reading its journal" if subject == LOADING else "copying the store from another node"
             reason = f"{node or 'This node'} is {work}, and does not yet count for durability."

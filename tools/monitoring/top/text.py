@@ -14,6 +14,7 @@ from aisexec_tools.common.health import (
     DurableHealth,
     Health,
     NodeHealth,
+    NoticeKind,
     Problem,
     ServiceHealth,
     abbreviate,
@@ -102,7 +103,7 @@ def notes(reading: Reading) -> list[str]:
         found.append(" ".join(filter(None, (durable.reason, _step(durable)))))
     members = {node.nodeid for node in reading.members}
     down = [link for link in reading.links if not link.connected and link.nodeid in members]
-    if down:
+    if down and all(notice.kind != NoticeKind.LINK_DOWN for notice in reading.health.notices):
         names = [f"{link.number} to {reading.label(link.nodeid)}" for link in down]
         found.append(f"Link down: {abbreviate(names)}")
     return [printable(note) for note in (*found, *reading.health.warnings)]
