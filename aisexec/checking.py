@@ -13,11 +13,13 @@ from aisexec.config.machine import (
     Machine,
     describe_agent,
     describe_resource,
+    harmless_mount_units,
     services_without_processes,
     this_machine,
 )
 from aisexec.config.model import Effective
 from aisexec.config.objections import searching_files, strictly_effective
+from aisexec.config.types.mount_units import mount_units
 from aisexec.config.types.stop_time import systemd_units
 from aisexec.exit_codes import ExitCode
 from aisexec.net.interfaces import interface_addresses
@@ -43,7 +45,9 @@ def configuration_to_start(options: Options) -> tuple[Loaded, Effective] | ExitC
         return ExitCode.OK if config is not None else loaded.exit_code
     if options.explain:
         units = services_without_processes(systemd_units(config.amf.units))
-        print(explain(config, failover_report(loaded.values, config, describe_resource, units)), end="")
+        harmless = harmless_mount_units(mount_units(config.amf.units))
+        takeover = failover_report(loaded.values, config, describe_resource, units, harmless)
+        print(explain(config, takeover), end="")
         return ExitCode.OK
     return loaded, config
 

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Sequence, Set
 
 from aisexec.config.amf.protection import manual_failovers, unprotected_services
 from aisexec.config.failover_report import ring_loss, ring_terms
 from aisexec.config.load import Loaded, file_paths
+from aisexec.config.machine import harmless_mount_units
 from aisexec.config.model import Derived, Effective, Quorum
 from aisexec.config.paths import key_path
 from aisexec.config.store_pause import longest_pause, patroni_timeouts
 from aisexec.config.types.disks import DISK_REMEDY
 from aisexec.config.types.failover_time import failover_times
+from aisexec.config.types.mount_units import mount_units
 from aisexec.net.knet.settings import KnetSettings
 from aisexec.totem.ticks import drop_time, tick_of
 from aisexec_ipc.votes import TieBreaker, votes_needed
@@ -49,7 +51,8 @@ def files_in_use(loaded: Loaded) -> str:
 
 def failure_report(loaded: Loaded, config: Effective) -> str:
     """Return the lines of `aisctl config check` and `aisexec -t` about the loss of a node."""
-    return takeover_report(loaded, config) + store_report(loaded, config) + protection_report(loaded, config)
+    protection = protection_report(loaded, config, harmless_mount_units(mount_units(config.amf.units)))
+    return takeover_report(loaded, config) + store_report(loaded, config) + protection
 
 
 def takeover_report(loaded: Loaded, config: Effective) -> str:
@@ -75,12 +78,12 @@ def takeover_report(loaded: Loaded, config: Effective) -> str:
     )
 
 
-def protection_report(loaded: Loaded, config: Effective) -> str:
+def protection_report(loaded: Loaded, config: Effective, harmless: Set[str] = frozenset()) -> str:
     """Return the lines about the services that no fence device or watchdog protects, if there are any."""
-    lines = [f"Unprotected: {one}" for one in unprotected_services(loaded.values, config.amf)]
+    lines = [f"Unprotected: {one}" for one in unprotected_services(loaded.values, config.amf, harmless)]
     if lines:
         lines.append("To protect services, require a fence device or set self_fence in section amf")
-    manual = manual_failovers(loaded.values, config.quorum, config.amf)
+    manual = manual_failovers(loaded.values, config.quorum, config.amf, harmless)
     lines += (
         f"{NO_FAILOVER}: {group.label} mounts a disk, so it is taken over from {', '.join(nodes)} only after"
         " 'aisctl node confirm-off'"

@@ -62,11 +62,16 @@ def ring_terms(loss: Loss) -> str:
 
 
 def failover_report(
-    root: Values, config: Effective, describe: Describe, without_processes: Set[str] = frozenset()
+    root: Values,
+    config: Effective,
+    describe: Describe,
+    without_processes: Set[str] = frozenset(),
+    harmless: Set[str] = frozenset(),
 ) -> list[str]:
     """Return the lines of `aisexec --explain` that say how long each service takes to fail over.
 
-    `without_processes` has the service units of systemd that are known to have no processes.
+    `without_processes` has the service units of systemd that are known to have no processes, and `harmless`
+    the mount units that are known to mount no exclusive disk.
     """
     quorum, loss = config.quorum, ring_loss(config)
     if not quorum.provider:
@@ -75,7 +80,7 @@ def failover_report(
     if len(config.nodes) == 1:
         return ["none, because there is no other node"]
     loss = loss._replace(fence_awaits_lease=fence_awaits_lease(config))
-    return takeover_report(root, quorum, loss, config.amf, describe, without_processes)
+    return takeover_report(root, quorum, loss, config.amf, describe, without_processes, harmless)
 
 
 def takeover_report(
@@ -85,6 +90,7 @@ def takeover_report(
     cluster: Cluster,
     describe: Describe,
     without_processes: Set[str] = frozenset(),
+    harmless: Set[str] = frozenset(),
 ) -> list[str]:
     """Return the lines of `failover_report` for several nodes with a quorum provider."""
     section, nodes = root.one("amf"), root.one("nodelist").all("node")
@@ -109,7 +115,7 @@ def takeover_report(
         loss = loss._replace(reset_time=RESET_FACTOR * root.one("resources").value("watchdog_timeout"))
     elif is_required:
         loss = loss._replace(fence_delay=0.0, awaits_lease=not all(cut_power))
-    manual = [group.number for group in manual_failovers(root, quorum, cluster)]
+    manual = [group.number for group in manual_failovers(root, quorum, cluster, harmless)]
     lines = takeover_lines(loss, cluster, describe, without_processes, manual)
     return [*lines, "immediately if the node shuts down cleanly"]
 

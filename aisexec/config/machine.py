@@ -18,6 +18,7 @@ from aisexec.config.limits import KEY_SIZE_MIN
 from aisexec.config.resolver import IPAddress, Resolver
 from aisexec.config.types.cluster import OCF_ROOT
 from aisexec.config.types.expiry import Expiry
+from aisexec.config.types.mount_units import SHOW_MOUNT, MountKind, parse_mount_kinds
 from aisexec.config.types.unit_properties import SHOW_UNIT_TYPE, is_service, parse_unit_types
 from aisexec.net import _libcrypto
 from aisexec.net.knet.settings import COMPRESSIONS
@@ -367,18 +368,29 @@ def describe_resource(program: str) -> str:
 
 def services_without_processes(units: Sequence[str]) -> set[str]:
     """Return the service units among these systemd units that do not end with their processes."""
-    import subprocess  # imported late because only `--explain` needs it
+    services = list(filter(is_service, units))
+    types = parse_unit_types(services, _show_units(SHOW_UNIT_TYPE, services))
+    return {name for name, lacks_processes in types.items() if lacks_processes}
 
-    if not (services := list(filter(is_service, units))):
-        return set()
+
+def harmless_mount_units(units: Sequence[str]) -> set[str]:
+    """Return those of these mount units that mount no exclusive disk on this machine."""
+    kinds = parse_mount_kinds(units, _show_units(SHOW_MOUNT, units), {})
+    return {name for name, kind in kinds.items() if kind is not MountKind.DISK}
+
+
+def _show_units(command: Sequence[str], units: Sequence[str]) -> str:
+    if not units:
+        return ""
+    import subprocess  # imported late because only the reports on a configuration need it
+
     try:
         answer = subprocess.run(
-            [*SHOW_UNIT_TYPE, *services], stdin=subprocess.DEVNULL, capture_output=True, timeout=AGENT_TIMEOUT
+            [*command, *units], stdin=subprocess.DEVNULL, capture_output=True, timeout=AGENT_TIMEOUT
         )
     except (OSError, subprocess.TimeoutExpired):
-        return set()
-    types = parse_unit_types(services, answer.stdout.decode("utf-8", "replace"))
-    return {name for name, lacks_processes in types.items() if lacks_processes}
+        return ""
+    return answer.stdout.decode("utf-8", "replace")
 
 
 def _describe(command: Sequence[str], environ: Mapping[str, str]) -> str:

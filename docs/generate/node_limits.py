@@ -164,6 +164,11 @@ FAILOVER: Final = (
         "All new steps wait for that node, and its removed services stop even in maintenance mode.",
     ),
     Limit(
+        "Reports about the mount units of absent nodes that a member passes on",
+        count(amf.MOUNT_SOURCES_MAX),
+        "A node that has missed a further report goes by the other reports and its own unit.",
+    ),
+    Limit(
         "Size of the file that saves administrative state, such as which services an operator has stopped",
         size(admin_state.ADMIN_STATE_BYTES_MAX),
         "The node does not restore that state when it starts.",

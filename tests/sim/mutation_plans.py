@@ -689,6 +689,7 @@ SHOWS: dict[str, Plan] = {
     "amf-no-rest": parse(AMF_MAINTENANCE),
     "amf-owner-overruled": parse(AMF_MAINTENANCE.replace(" cluster", " safSi=two,safApp=two")),
     "amf-disk-after-lease": parse(AMF_DISK_STAYS_MOUNTED),
+    "amf-unit-no-disk": parse(AMF_DISK_STAYS_MOUNTED.replace("=agent", "=unit").replace("wedged", "busy")),
     "amf-disk-stays-free": parse(AMF_DISK_AFTER_RETURN),
     "amf-mount-forgotten": parse(AMF_UNMOUNT_FAILS),
     "amf-after-ignored": parse(AMF_ROLES),

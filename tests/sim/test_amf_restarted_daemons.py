@@ -4,7 +4,7 @@ import pytest
 
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import NAMES, Failover
-from tests.sim.test_amf_disks import confirm_off
+from tests.sim.test_amf_disks import confirm_off, power_cycle
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -71,3 +71,32 @@ def test_moved_disk_waits_for_a_lost_node_that_has_reported_it():
     assert not cluster.wait(lambda: {"beta", "gamma"} & set(mounted_on(cluster)), 30)
     confirm_off(cluster, "alpha")
     assert cluster.wait(lambda: cluster.running("b"), 20), cluster.why("b", "beta")
+
+
+@pytest.mark.parametrize(("change", "end"), [("reload", "return"), ("restart", "confirm-off")])
+def test_former_host_of_a_disk_outlasts_restarts_until_it_has_let_go(change, end):
+    cluster = Failover(service("a", "alpha", MOUNT) + service("b", "beta gamma"), 3)
+    if change == "restart":
+        cluster.with_own_files()
+    assert cluster.start().runs("a", "alpha")
+    cluster.pass_time(2)
+    cluster.node("alpha").power_off()
+    cluster.pass_time(8)
+    moved = service("b", "beta gamma", "mount = UUID=1 /srv")
+    if change == "reload":
+        cluster.reload(moved, at="beta")
+        cluster.pass_time(1)
+    else:
+        cluster.conf(moved)
+    power_cycle(cluster, "beta", "gamma")
+    assert not cluster.wait(lambda: mounted_on(cluster), 25)
+    if end == "return":
+        cluster.node("alpha").start()
+    else:
+        confirm_off(cluster, "alpha")
+    assert cluster.wait(lambda: mounted_on(cluster), 10), cluster.why("b", "beta")
+    cluster.pass_time(2)
+    if end == "return":
+        cluster.node("alpha").power_off()
+    power_cycle(cluster, "beta", "gamma")
+    assert cluster.wait(lambda: mounted_on(cluster), 25), cluster.why("b", "beta")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from contextlib import suppress
 
 from aisexec.config.fence_keys import fence_topology
@@ -33,10 +33,14 @@ def check_self_fence(root: Values, quorum: Quorum, problems: Problems) -> None:
         problems.error(where, what, "use a quorum device or three nodes, or set fence instead")
 
 
-def manual_failovers(root: Values, quorum: Quorum, cluster: Cluster) -> dict[Group, list[str]]:
+def manual_failovers(
+    root: Values, quorum: Quorum, cluster: Cluster, harmless: Set[str] = frozenset()
+) -> dict[Group, list[str]]:
     """Return the services with an exclusive disk, each with the nodes that only an operator can take it from.
+
+    `harmless` has the mount units that are known to mount no such disk.
     """
-    groups = [group for group in cluster.groups if needs_disk_proof(cluster, group)]
+    groups = [group for group in cluster.groups if needs_disk_proof(cluster, group, harmless)]
     has_watchdog = root.one("amf").value("self_fence") == "yes" and not quorum.proof_needed_by
     if has_watchdog or not (groups and quorum.provider):
         return {}
@@ -46,7 +50,7 @@ def manual_failovers(root: Values, quorum: Quorum, cluster: Cluster) -> dict[Gro
     return {group: names for group, names in nodes.items() if names}
 
 
-def unprotected_services(root: Values, cluster: Cluster) -> Iterator[str]:
+def unprotected_services(root: Values, cluster: Cluster, harmless: Set[str]) -> Iterator[str]:
     """Yield a line for each service that can fail over from a node that has no fence and no watchdog."""
     if not cluster.groups or root.one("amf").value("self_fence") == "yes":
         return
@@ -56,11 +60,11 @@ def unprotected_services(root: Values, cluster: Cluster) -> Iterator[str]:
         exposed = [unit.node for unit in units if unit.nodeid and unit.nodeid not in fenced]
         if not exposed or len(units) < 2 or (len(group.instances) == 1 and not group.active):
             continue
-        if needs_disk_proof(cluster, group) and root.one("quorum").value("provider"):
+        if needs_disk_proof(cluster, group, harmless) and root.one("quorum").value("provider"):
             continue  # it is never taken over by time
         steps = (one for unit in units for one in unit.components if one.kind is not Kind.CLEANUP)
         risk = "may run twice if its node freezes"
-        if has_exclusive_disk(cluster, group):
+        if has_exclusive_disk(cluster, group, harmless):
             risk = "may be mounted twice, which destroys its files, if its node freezes or is isolated"
         elif any(one.kind in (Kind.AGENT, Kind.COMMANDS) or command_timeout(one) for one in steps):
             risk = "may run twice if its node freezes, or is isolated and fails to stop it"

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import combinations
 from typing import NamedTuple
 
-from aisexec.config.types.cluster import Cluster, Group
-from aisexec.config.types.disks import device_of, is_disk
+from aisexec.config.types.cluster import Cluster, Component, Group
+from aisexec.config.types.disks import device_of, is_disk, may_be_disk
 
 
 class Disk(NamedTuple):
@@ -44,19 +44,19 @@ def _hosts(cluster: Cluster, group: Group) -> frozenset[int]:
     return frozenset(cluster.units[number].nodeid for number in group.units)
 
 
-def _users_by_device(cluster: Cluster) -> dict[str, list[Group]]:
+def _users_by_device(cluster: Cluster, counts: Callable[[Component], bool]) -> dict[str, list[Group]]:
     users: dict[str, list[Group]] = {}
     for group in (group for group in cluster.groups if group.is_single_copy):
         steps = (step for number in group.units for step in cluster.units[number].components)
-        for device in dict.fromkeys(map(device_of, filter(is_disk, steps))):
+        for device in dict.fromkeys(map(device_of, filter(counts, steps))):
             users.setdefault(device, []).append(group)
     return users
 
 
 def disk_users(cluster: Cluster) -> dict[Disk, list[Group]]:
-    """Return each disk with the services that mount it."""
+    """Return each disk, and each mount unit that may be one, with the services that mount it."""
     found: dict[Disk, list[Group]] = {}
-    for device, groups in _users_by_device(cluster).items():
+    for device, groups in _users_by_device(cluster, may_be_disk).items():
         disks: dict[Disk, list[Group]] = {}
         for group in groups:
             hosts = _hosts(cluster, group)
@@ -69,7 +69,7 @@ def disk_users(cluster: Cluster) -> dict[Disk, list[Group]]:
 
 def disk_conflicts(cluster: Cluster) -> Iterator[DiskConflict]:
     """Yield the conflicts. Services that `with` or `nodes` keeps on one node have none."""
-    for device, groups in _users_by_device(cluster).items():
+    for device, groups in _users_by_device(cluster, is_disk).items():
         places = [
             (group.label, _hosts(cluster, group), _leaders(cluster, group))
             for group in sorted(groups, key=lambda group: group.label)

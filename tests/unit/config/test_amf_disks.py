@@ -7,6 +7,7 @@ from aisexec.config.amf.load import build_cluster
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
 from aisexec.config.types.disks import has_exclusive_disk, needs_disk_proof
+from aisexec.config.types.mount_units import MountKind, parse_mount_kinds
 
 NODES = [Node(1, "192.0.2.1", "alpha"), Node(2, "192.0.2.2", "beta")]
 AGENT = "agent = ocf:heartbeat:Filesystem directory=/srv"
@@ -76,3 +77,24 @@ def test_digest_without_the_option_is_that_of_release_150(line):
 def test_option_is_refused_without_a_disk():
     _, problems = built("mount = nas:/data /srv\nunfenced_takeover = yes")
     assert "applies only to a service that mounts a disk" in str(problems.errors[0])
+
+
+@pytest.mark.parametrize(
+    ("shown", "earlier", "kind"),
+    [
+        ("What=/dev/sdb Type=ext4", None, MountKind.DISK),
+        ("What=tank/data Type=zfs", None, MountKind.DISK),
+        ("What=", None, MountKind.DISK),
+        ("What=nas:/srv LoadState=masked", None, MountKind.DISK),
+        ("What=nas:/srv Type=nfs Options=vers=4", MountKind.DISK, MountKind.OTHER),
+        ("What=/dev/sdb Type=gfs2", None, MountKind.OTHER),
+        ("What=/data Options=bind", None, MountKind.BIND),
+        ("What=/dev/sda ActiveState=active", MountKind.BIND, MountKind.BIND),
+        ("What=/dev/sda ActiveState=active", MountKind.OTHER, MountKind.DISK),
+        ("What=/dev/sda", MountKind.BIND, MountKind.DISK),
+    ],
+)
+def test_kind_of_a_mount_unit(shown, earlier, kind):
+    output = "\n".join(["LoadState=loaded", "ActiveState=inactive", *shown.split()])
+    assert parse_mount_kinds(["a.mount"], output, {"a.mount": earlier}) == {"a.mount": kind}
+    assert parse_mount_kinds(["a.mount", "b.mount"], output, {}) == {}

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.config.explain import explain, protection_report
+from aisexec.config.explain import explain, failure_report, protection_report
 from aisexec.config.failover_report import TIMES_MAX, failover_report, ring_loss
 from aisexec.config.load import Loaded, load
 from aisexec.config.store_pause import FENCE_TIME, RESUME_TIME, longest_pause
@@ -105,6 +105,16 @@ def test_check_names_a_disk_that_nothing_protects(tmp_path, nodes, settings, res
     text = protection_report(loaded, derived(loaded))
     assert said in text
     assert bool(said) is bool(text)
+
+
+@pytest.mark.parametrize(("source", "waits"), [("/dev/sdb", True), ("", True), ("nas:/srv", False)])
+def test_check_asks_systemd_what_a_mount_unit_mounts(tmp_path, monkeypatch, source, waits):
+    (tmp_path / "amf.conf").write_text("service files {\nunit = srv.mount\n}\n")
+    (tmp_path / "systemctl").write_text(f"#!/bin/sh\necho LoadState=loaded; echo What={source}\n")
+    (tmp_path / "systemctl").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    loaded = cluster(tmp_path, 3, "", "")
+    assert ("No automatic failover: files" in failure_report(loaded, derived(loaded))) is waits
 
 
 def test_fastest_of_many_services_share_a_line(tmp_path: Path) -> None:

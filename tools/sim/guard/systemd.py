@@ -21,6 +21,8 @@ NOT_ACTIVE, NOT_INSTALLED = 3, 5
 class Unit(Thing):
     """A unit. It belongs to the component that has started it last."""
 
+    source = "/dev/disk"
+    """What= of a mount unit."""
     start_time = stop_time = 0.0
     start_timeout = ""
     """TimeoutStartUSec as systemctl shows it. The fake does not enforce it."""
@@ -41,7 +43,7 @@ class Unit(Thing):
 
     def __init__(self, name: str) -> None:
         super().__init__(name)
-        self.has_processes = not name.endswith((".socket", ".timer", ".path"))
+        self.has_processes = not name.endswith((".socket", ".timer", ".path", ".mount"))
         self.cgroup, self.group = f"/{SLICE}/{name}", Group()
         self.waiting: list[Callable[[int], object]] = []
         """The clients of the job, which get an exit status. A new job has a new list."""
@@ -179,6 +181,7 @@ class Systemd:
             "ExecStart": f"{{ path=/bin/{'true' if unit.parts else 'server'} ; }}",
             "ConsistsOf": " ".join(unit.parts),
             "Job": "7" if unit.job else "",
+            "What": unit.source,
             "MainPID": "100" if unit.main else "0",
             "Slice": SLICE,
             "ControlGroup": unit.cgroup if unit.group.processes else "",
@@ -228,7 +231,7 @@ class Systemd:
             unit.waiting.append(done)
         elif unit.state in ("inactive", "failed"):
             done(0)
-        elif not unit.can_stop:
+        elif not unit.can_stop or self._is_busy_mount(unit):
             done(1)
         else:
             self._finish(unit, "deactivating", 1)  # this cancels a start
@@ -237,6 +240,9 @@ class Systemd:
                 self._finish_after(unit, 0.0 if unit.has_processes else unit.stop_time, "inactive")
             for process in unit.group.processes[:]:
                 process.terminate()
+
+    def _is_busy_mount(self, unit: Unit) -> bool:
+        return unit.name.endswith(".mount") and self._machine.fault_time("busy", unit.component) > 0
 
     def _finish_after(self, unit: Unit, seconds: float, state: str) -> None:
         job = unit.waiting

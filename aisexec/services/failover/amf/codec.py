@@ -12,6 +12,7 @@ from enum import IntEnum
 from itertools import starmap
 from typing import Annotated, Any, Final, NamedTuple
 
+from aisexec.config.types.mount_units import MountKind
 from aisexec.config.types.resources import KEY_SIZE, unpack_key
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.base.service import AnomalyError
@@ -46,6 +47,8 @@ from aisexec.services.failover.amf.messages import (
     Leftover,
     LeftoverReport,
     MismatchIdle,
+    MountSource,
+    MountSources,
     NodeIdle,
     NodeLeaving,
     NodeRunning,
@@ -139,6 +142,7 @@ _REPLICA_REPORT, _CHECKSUM = 24, 90
 _TERM, _RECORD_STATUS = struct.Struct("<q"), struct.Struct("<Iq??")
 _FITNESS, _TROUBLE, _KEEP, _STOPPING = 16, 40, 48, 49
 _DISK_CLAIMS, _DISK_CLAIM = 80, struct.Struct("<II?")
+_MOUNT_SOURCES, _MOUNT_SOURCE = 81, struct.Struct("<IBHH")
 _DISKS_FREE, _OLD_GUARD = 56, 57
 _FAILURES = 58
 _COPIES = 60
@@ -178,6 +182,7 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
     DiskClaims: lambda m: _Fields(
         Function.CONTINUE, m.ring, _DISK_CLAIMS, payload=b"".join(starmap(_DISK_CLAIM.pack, m.claims))
     ),
+    MountSources: lambda m: _Fields(Function.CONTINUE, detail=_MOUNT_SOURCES, payload=_pack_sources(m)),
     DisksFree: lambda m: _Fields(
         Function.CONTINUE, m.term, _DISKS_FREE, m.nodeid, payload=_pack_numbers(m.instances)
     ),
@@ -283,8 +288,9 @@ def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
         return DiskClaims(op.number, _unpack_claims(payload))
     if op.detail == _DISKS_FREE:
         return DisksFree(op.number, op.unit, _unpack_numbers(payload))
-    if op.detail in (_LEFTOVERS, _WAITS):
-        return (_unpack_leftovers if op.detail == _LEFTOVERS else _unpack_waits)(op, payload)
+    lists = {_LEFTOVERS: _unpack_leftovers, _WAITS: _unpack_waits, _MOUNT_SOURCES: _unpack_sources}
+    if op.detail in lists:
+        return lists[op.detail](op, payload)
     if op.detail == _COPIES:
         groups = _unpack_numbers(payload)
         return CopyReport(op.number, groups[: op.unit], groups[op.unit :])
@@ -395,6 +401,15 @@ def _unpack_claims(payload: bytes) -> tuple[DiskClaim, ...]:
     if len(payload) % _DISK_CLAIM.size:
         raise ValueError(f"disk claims cannot have {len(payload)} bytes")
     return tuple(map(DiskClaim._make, _DISK_CLAIM.iter_unpack(payload)))
+
+
+def _pack_sources(report: MountSources) -> bytes:
+    return b"".join(_pack_named(_MOUNT_SOURCE, (node, kind), unit, "") for node, unit, kind in report.sources)
+
+
+def _unpack_sources(op: AmfOp, payload: bytes) -> AmfMessage:
+    entries = _unpack_named(_MOUNT_SOURCE, payload)
+    return MountSources(tuple(MountSource(node, unit, MountKind(kind)) for node, kind, unit, _ in entries))
 
 
 def _pack_leftovers(report: LeftoverReport) -> bytes:

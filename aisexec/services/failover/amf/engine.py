@@ -60,6 +60,7 @@ from aisexec.services.failover.amf.messages import (
     Hello,
     LeftoverReport,
     MismatchIdle,
+    MountSources,
     NodeIdle,
     NodeLeaving,
     NodeRunning,
@@ -296,6 +297,7 @@ class Amf(Service):
             self.local.on_guard_event(event)
         if isinstance(event, Resumed | Clean):
             self._takeover.stop_times.read()
+            self._takeover.disks.mount_units.read()
         self._self_fencing.after_guard_event(event)
         self._supervisor.after_guard_event()
 
@@ -412,10 +414,8 @@ class Amf(Service):
         match message:
             case RenewLease() if sender == self.context.nodeid:
                 self._service_lease.lease.on_renewed(message.serial)
-            case DiskClaims():
-                self._takeover.disks.shared.on_report(sender, message)
-            case DisksFree():
-                self._takeover.disks.on_free(message)
+            case DiskClaims() | DisksFree() | MountSources():
+                self._takeover.disks.on_message(sender, message)
             case OldGuardMounts():
                 self._old_guards.on_report(sender, message)
             case Go():

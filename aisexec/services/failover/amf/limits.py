@@ -69,3 +69,6 @@ NOTIFICATIONS_REMEMBERED_MAX: Final = 4096
 
 REMAINS_MAX: Final = 1024
 """The most leftovers, new steps or waits in one report. New steps wait for a node with more leftovers."""
+
+MOUNT_SOURCES_MAX: Final = 1024
+"""The most reports of absent nodes' mount units that a member passes on. Those of disks come first."""

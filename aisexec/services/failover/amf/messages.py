@@ -11,6 +11,7 @@ from collections.abc import Callable
 from enum import IntEnum
 from typing import Final, NamedTuple
 
+from aisexec.config.types.mount_units import MountKind
 from aisexec.config.types.resources import ResourceKey
 from aisexec.services.failover.amf.names import EntityRef
 from aisexec_ipc.layouts.amf import Operation, Presence
@@ -208,6 +209,20 @@ class DiskClaims(NamedTuple):
 
     ring: int
     claims: tuple[DiskClaim, ...]
+
+
+class MountSource(NamedTuple):
+    """What a systemd mount unit mounts on a node."""
+
+    nodeid: int
+    unit: str
+    kind: MountKind
+
+
+class MountSources(NamedTuple):
+    """The mount units of the sender and of absent nodes. The message does not change the table."""
+
+    sources: tuple[MountSource, ...]
 
 
 class OldGuardMounts(NamedTuple):
@@ -521,7 +536,7 @@ AmfMessage = (
     Go | EnterPhase | ReleaseNode | Continue | Hello | NodeIdle | NodeLeaving | NodeRunning | DaemonRestarting
     | RenewLease | LeaseConfirmed | MismatchIdle | ReloadApplied | OrphansStopped | UnitReport | AdminCommand
     | AdminState | SetAttribute | RestoreAttribute | NotifyAgents | AgentNotified | TableChecksum
-    | LeftoverReport | WaitReport
+    | LeftoverReport | WaitReport | MountSources
     | ReplicaReport | CopyReport
     | FitnessReport | ReleaseUnit | Keep | NodeStopping | DisksFree | DiskClaims | OldGuardMounts
 )  # fmt: skip

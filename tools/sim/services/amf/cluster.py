@@ -135,6 +135,14 @@ DISK_STEPS = {
         env=(("OCF_RESKEY_device", "/dev/disk"), ("OCF_RESKEY_directory", "/data")),
         times=Times(instantiate=0.0, terminate=0.5),
     ),
+    "unit": Component(
+        "disk",
+        Kind.COMMANDS,
+        instantiate=("systemctl", "start", "data.mount"),
+        terminate=("systemctl", "stop", "data.mount"),
+        cleanup=(*KILL_UNIT, "data.mount"),
+        times=Times(terminate=0.5, cleanup=0.5),
+    ),
 }
 
 SHORT = Times(instantiate=2.0, terminate=0.5, set_role=0.8, remove_role=0.8, end=0.5)

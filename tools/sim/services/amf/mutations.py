@@ -13,6 +13,7 @@ from aisexec.services.failover.alerts.engine import Alerts
 from aisexec.services.failover.alerts.history import AlertHistory
 from aisexec.services.failover.amf.admin import what_if
 from aisexec.services.failover.amf.cluster.disks import ExclusiveDisks
+from aisexec.services.failover.amf.cluster.mount_units import MountUnits
 from aisexec.services.failover.amf.cluster.self_fencing import SelfFencing
 from aisexec.services.failover.amf.cluster.stop_times import StopTimes
 from aisexec.services.failover.amf.cluster.sync import TableSync
@@ -224,6 +225,11 @@ def _amf_disk_after_lease() -> Patches:
 @mutation("amf-disk-stays-free", "a node that has rejoined counts as without a disk", "one mount")
 def _amf_disk_stays_free() -> Patches:
     return [(ExclusiveDisks, "on_new_ring", lambda self, members: None)]
+
+
+@mutation("amf-unit-no-disk", "the reports that a mount unit is a disk are ignored", "one mount")
+def _amf_unit_no_disk() -> Patches:
+    return [(MountUnits, "is_harmless", lambda self, disk: disk.device.endswith(".mount"))]
 
 
 @mutation("amf-after-ignored", "a service does not wait for its dependencies", "steps")

@@ -3,6 +3,9 @@
 The table places each service by itself, so it may assign two of them to different nodes. Each member
 therefore reports which of these disks it has or wants. A node that has the disk keeps it, and among the
 others the order of delivery decides. A reload or a new ring discards all reports.
+
+Two nodes must not each be first for a disk that the other needs as well. So all queues have the nodes in the
+same order, and a service claims no further disk while another node has mounted one of its disks.
 """
 
 from __future__ import annotations
@@ -33,7 +36,7 @@ class SharedDisks:
         self.users = {disk: groups for disk, groups in users.items() if len(groups) > 1}
         """The disks that several services name. A claim refers to one by its position."""
         self._queues: dict[Disk, dict[int, Claimant]] = {disk: {} for disk in self.users}
-        """The claimants of each disk by node, in the order in which their claims were first delivered."""
+        """The claimants of each disk by node, in the order in which the nodes have last added a claim."""
         self._reported: set[int] = set()
 
     def report(self, claims: Sequence[DiskClaim]) -> None:
@@ -41,16 +44,18 @@ class SharedDisks:
         self._reports.send(DiskClaims, DiskClaims(self._status.ring_seq, tuple(claims)))
 
     def on_report(self, sender: int, report: DiskClaims) -> None:
-        """Replace a member's claims. Those that it repeats keep their place."""
+        """Replace a member's claims. If one of them is new, the member goes to the end of all queues."""
         if report.ring != self._status.ring_seq:
             return
         groups = self._status.table.cluster.groups
         claims = {disk: Claimant(sender, groups[group].label, has) for disk, group, has in report.claims}
-        for position, queue in enumerate(self._queues.values()):
+        queues = list(enumerate(self._queues.values()))
+        has_new = any(position in claims and sender not in queue for position, queue in queues)
+        for position, queue in queues:
+            if has_new or position not in claims:
+                queue.pop(sender, None)
             if position in claims:
                 queue[sender] = claims[position]
-            else:
-                queue.pop(sender, None)
         self._reported.add(sender)
 
     def holders(self, disk: Disk) -> list[Claimant]:

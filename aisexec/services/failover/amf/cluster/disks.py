@@ -5,7 +5,7 @@ An absent node is a *suspect* until it is proven off, cut off from storage or re
 a member has held the disk without it. docs/internals/amf.md explains why that is enough.
 
 The node that is to start the service decides, and the table is not involved. disk_claims.py decides
-between members whose services name the same disk.
+between members whose services name the same disk, and mount_units.py which mount units are disks.
 """
 
 from __future__ import annotations
@@ -15,11 +15,13 @@ from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Component, Group, Unit
 from aisexec.config.types.disk_users import Disk, disk_users
-from aisexec.config.types.disks import device_of, is_disk
+from aisexec.config.types.disks import device_of, may_be_disk
 from aisexec.config.types.resources import ResourceKind
 from aisexec.services.failover.amf.cluster.disk_claims import Claimant, SharedDisks
+from aisexec.services.failover.amf.cluster.disk_record import DiskFile, DiskRecord
+from aisexec.services.failover.amf.cluster.mount_units import MountUnits
 from aisexec.services.failover.amf.cluster.status import NodeStatus
-from aisexec.services.failover.amf.messages import DiskClaim, DisksFree, Send
+from aisexec.services.failover.amf.messages import DiskClaim, DiskClaims, DisksFree, MountSources, Send
 from aisexec.services.failover.amf.runner import leftovers
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
@@ -51,10 +53,15 @@ class ExclusiveDisks:
         self._send = send
         self._local, self._context = local, local.host.context
         self._ledger = ledger
+        self._file = DiskFile(self._context)
+        stored = self._file.record
+        self.mount_units = MountUnits(local.host, status, stored.sources)
+        earlier = [disk for disk in stored.disks if not self.mount_units.is_harmless(disk)]
         self._load()
-        self._former_hosts: set[int] = set()
-        """The nodes that may have a disk which a reload has taken from them."""
-        self._new: set[Disk] = set()
+        removed = (disk for disk in earlier if disk not in self._disks)
+        self._former_hosts = set(stored.former_hosts).union(*(disk.hosts for disk in removed))
+        """The nodes that may have a disk which a change of amf.conf has taken from them."""
+        self._new = self._disks.keys() - (stored.disks - stored.new)
         """The disks that may be a former host's under another name, because a reload has added them since."""
         self._leftovers_seen: leftovers.LeftoverIndex | None = None
         self._free: set[tuple[Disk, int]] = set()
@@ -71,6 +78,8 @@ class ExclusiveDisks:
 
     def _load(self) -> None:
         self._disks = disk_users(self._status.table.cluster)
+        self._configured = frozenset(self._disks)
+        self.mount_units.load()
         self._of_group: dict[int, dict[str, Disk]] = {}
         """The disks by group number and device."""
         for disk, groups in self._disks.items():
@@ -101,13 +110,32 @@ class ExclusiveDisks:
         disks = self._of_group.get(unit.config.group)
         if not disks or step.name in unit.held or (step.standby and step.name not in unit.running):
             return None
-        for disk in (disk for disk in disks.values() if not self._steps_on(unit, disk)):
+        for disk in disks.values() if unit.is_assigned_active else ():
+            if self.mount_units.is_pending(disk.device) and not self._steps_on(unit, disk):
+                reason = f"it is not yet known what {disk.device} mounts"
+                return DiskWait(self._status.nodeid, "", reason, NO_ADVICE)
+        needed = self._needed_by(unit)
+        for disk in list(filter(self._is_mounted_elsewhere, needed)) or needed:
             for nodeid in self._unproven(disk) if self._wants_proof(unit.group) else ():
                 reason = f"{self._ledger.fences.name_of(nodeid)} may still have its disk mounted"
                 return DiskWait(nodeid, "", reason, self._ledger.explain.way_out(nodeid))
             if claimant := self.shared.ahead(disk):
                 return self._wait_behind(claimant, disk)
         return None
+
+    def _is_exclusive(self, disk: Disk) -> bool:
+        """Return False for a harmless mount unit, unless the disk of an absent node may have become that."""
+        is_in_doubt = disk in self._new and not self._former_hosts <= self._ledger.facts.ring.members
+        return is_in_doubt or not self.mount_units.is_harmless(disk)
+
+    def _exclusive(self, group: Group) -> list[Disk]:
+        return list(filter(self._is_exclusive, self._of_group.get(group.number, {}).values()))
+
+    def _needed_by(self, unit: LocalUnit) -> list[Disk]:
+        return [disk for disk in self._exclusive(unit.group) if not self._steps_on(unit, disk)]
+
+    def _is_mounted_elsewhere(self, disk: Disk) -> bool:
+        return any(holder.nodeid != self._status.nodeid for holder in self.shared.holders(disk))
 
     def _wait_behind(self, claimant: Claimant, disk: Disk) -> DiskWait:
         nodeid, service, _ = claimant
@@ -118,14 +146,14 @@ class ExclusiveDisks:
 
     def mounted_twice(self, group: Group) -> str:
         """Describe a disk of this group that several members have mounted, or return an empty string."""
-        for disk in self._of_group.get(group.number, {}).values():
+        for disk in self._exclusive(group):
             if len(holders := sorted(self.shared.holders(disk))) > 1:
                 uses = [f"{service} on {self._ledger.fences.name_of(node)}" for node, service, _ in holders]
                 return f"{disk.device} is mounted by {abbreviate(uses)}"
         return ""
 
     def _wants_proof(self, group: Group) -> bool:
-        is_checked = group.number in self._of_group and self._ledger.has_provider
+        is_checked = self._ledger.has_provider and bool(self._exclusive(group))
         return is_checked and not self._status.table.cluster.units[group.units[0]].unfenced_takeover
 
     def needs_proof(self, group: Group) -> bool:
@@ -140,7 +168,7 @@ class ExclusiveDisks:
 
     def suspects(self, group: Group) -> list[int]:
         """Return the absent nodes for which a start of this group on another node has to wait."""
-        disks = self._of_group[group.number].values() if self._wants_proof(group) else ()
+        disks = self._exclusive(group) if self._wants_proof(group) else ()
         nodes = {nodeid for disk in disks for nodeid in self._unproven(disk)}
         return sorted(nodeid for nodeid in nodes if self._status.table.nodes_of(group) != {nodeid})
 
@@ -186,6 +214,11 @@ class ExclusiveDisks:
         status = self._status
         if self._ledger.has_provider and (self._disks or self._former_hosts):
             self._clear_suspects(is_void=is_void)
+        if self.mount_units.own:
+            self.mount_units.update(set(self._starting_mount_units()))
+        new, former_hosts = frozenset(self._new), frozenset(self._former_hosts)
+        if self._ledger.has_provider:
+            self._file.store(DiskRecord(self._configured, new, former_hosts, self.mount_units.sources))
         if self.shared.users and status.synchronised and status.participates and self._local.is_known:
             self.shared.report(list(self._claims()))
         due = [unit for unit, (step, wait) in self._waiting.items() if self._find_wait(unit, step) != wait]
@@ -193,11 +226,21 @@ class ExclusiveDisks:
             del self._waiting[number]
         return due
 
+    def _starting_mount_units(self) -> Iterator[str]:
+        for disk in self._disks:
+            for unit in self._local_units(disk) if disk.device in self.mount_units.own else ():
+                if unit.is_assigned_active and not self._steps_on(unit, disk):
+                    yield disk.device
+
+    def _may_claim(self, unit: LocalUnit, disk: Disk) -> bool:
+        others = (other for other in self._needed_by(unit) if other != disk)
+        return unit.is_assigned_active and not any(map(self._is_mounted_elsewhere, others))
+
     def _claims(self) -> Iterator[DiskClaim]:
         for position, disk in enumerate(self.shared.users):
             units = self._local_units(disk)
             holders = [unit for unit in units if self._steps_on(unit, disk)]
-            for unit in (holders or [unit for unit in units if unit.is_assigned_active])[:1]:
+            for unit in (holders or [unit for unit in units if self._may_claim(unit, disk)])[:1]:
                 yield DiskClaim(position, unit.config.group, bool(holders))
 
     def _clear_suspects(self, *, is_void: bool) -> None:
@@ -207,12 +250,22 @@ class ExclusiveDisks:
         if status.synchronised and self._former_hosts:
             clean = {nodeid for nodeid in table.present if status.leftovers.get(nodeid) == ()}
             self._former_hosts -= clean.difference(table.leftovers, *table.orphans.values())
+        self._former_hosts -= set(filter(self._is_gone, self._former_hosts))
         if not self._former_hosts:
             self._new.clear()
         if self._is_in_term and not is_void and self._has_unproven_host and self._is_holding_proof:
             self._set_free(disk for disk in self._disks if self._unproven(disk) and self._holds(disk))
         if self._is_in_term and status.synchronised and status.participates:
             self._announce()
+
+    def _is_gone(self, nodeid: int) -> bool:
+        """Return True if an absent node has provably stopped everything, or has left the nodelist."""
+        decision, facts = self._ledger.decision, self._ledger.facts
+        if decision.term is None or nodeid in facts.ring.members:
+            return False
+        if (absence := decision.absences.get(nodeid)) is None:
+            return nodeid not in facts.memory.charters.nodes
+        return Use.SERVICES in absence.wait.proven
 
     def _learn_former_hosts(self) -> None:
         """Take the former hosts from the members' reports, because this daemon may have missed the reload."""
@@ -229,7 +282,7 @@ class ExclusiveDisks:
         self._former_hosts |= hosts
         for unit in status.table.cluster.units if hosts else ():
             disks = self._of_group.get(unit.group, {})
-            for step in filter(is_disk, unit.components):
+            for step in filter(may_be_disk, unit.components):
                 if device_of(step) in disks and outlook.is_new(leftovers.Use.of(step)):
                     self._new.add(disks[device_of(step)])
 
@@ -273,7 +326,7 @@ class ExclusiveDisks:
     def _steps_on(unit: LocalUnit, disk: Disk) -> set[str]:
         """Return the unit's steps that may have the disk mounted, or are being restarted in place."""
         steps = (step for step in unit.components if step.name in unit.running or step.name in unit.held)
-        return {step.name for step in steps if is_disk(step) and device_of(step) == disk.device}
+        return {step.name for step in steps if may_be_disk(step) and device_of(step) == disk.device}
 
     def _holds(self, disk: Disk) -> bool:
         """Return True if this node has begun to mount the disk, and has not finished unmounting it.
@@ -299,7 +352,16 @@ class ExclusiveDisks:
 
     # Events.
 
-    def on_free(self, message: DisksFree) -> None:
+    def on_message(self, sender: int, message: DiskClaims | DisksFree | MountSources) -> None:
+        """Record a member's report."""
+        if isinstance(message, DiskClaims):
+            self.shared.on_report(sender, message)
+        elif isinstance(message, MountSources):
+            self.mount_units.on_report(sender, message)
+        else:
+            self._on_free(message)
+
+    def _on_free(self, message: DisksFree) -> None:
         """Record a member's knowledge, unless its term is over."""
         cluster, term = self._status.table.cluster, self._ledger.decision.term
         if term is None or term.time != message.term or message.nodeid in self._ledger.facts.ring.members:
@@ -318,9 +380,11 @@ class ExclusiveDisks:
 
     def on_reload(self) -> None:
         """Switch to the new definitions. An absent node still has the old ones, and whatever they gave it."""
-        suspects = {disk: self._unproven(disk) for disk in self._disks}
+        before = self._configured
+        suspects = {disk: self._unproven(disk) for disk in filter(self._is_exclusive, self._disks)}
         self._load()
-        members, added = self._ledger.facts.ring.members, self._disks.keys() - suspects.keys()
+        self.mount_units.read()
+        members, added = self._ledger.facts.ring.members, self._disks.keys() - before
         doubtful = self._former_hosts.union(*suspects.values())
         earlier: dict[str, list[Disk]] = {}
         for disk, nodes in suspects.items():

@@ -4,6 +4,7 @@ from typing import get_args
 
 import pytest
 
+from aisexec.config.types.mount_units import MountKind
 from aisexec.config.types.resources import UNKNOWN_KEY
 from aisexec.services.base.service import AnomalyError
 from aisexec.services.failover.amf.codec import (
@@ -43,6 +44,8 @@ from aisexec.services.failover.amf.messages import (
     Leftover,
     LeftoverReport,
     MismatchIdle,
+    MountSource,
+    MountSources,
     NodeIdle,
     NodeLeaving,
     NodeRunning,
@@ -197,6 +200,7 @@ NEW_MESSAGES = [Keep(8, (0, 3)), NodeStopping(8), DisksFree(2**62, 3, (0, 3)), O
 NEW_MESSAGES += [DiskClaims(8, (DiskClaim(0, 2, True), DiskClaim(1, 0, False)))]
 NEW_MESSAGES += [CopyReport(8, (0, 3), (3,))]
 WITH_ENTRIES = [
+    MountSources((MountSource(2, "srv.mount", MountKind.BIND),)),
     LeftoverReport(8, (Leftover(UNKNOWN_KEY, "db,safApp=db", "/dev/sdb", True, False),), None),
     LeftoverReport(8, (), (1, 2**64 - 1)),
     WaitReport(8, ((3, Wait(WaitReason.LEFTOVER, 2, "büro", "/dev/sdb")),)),
