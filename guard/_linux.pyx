@@ -29,6 +29,12 @@ cdef extern from *:
     #ifndef __NR_pidfd_send_signal
     #define __NR_pidfd_send_signal COMMON_CALL(424)
     #endif
+    #ifndef __NR_open_tree
+    #define __NR_open_tree COMMON_CALL(428)
+    #endif
+    #ifndef OPEN_TREE_CLONE
+    #define OPEN_TREE_CLONE 1
+    #endif
     #ifndef __NR_pidfd_open
     #define __NR_pidfd_open COMMON_CALL(434)
     #endif
@@ -55,6 +61,9 @@ cdef extern from *:
     const long NR_pidfd_send_signal "__NR_pidfd_send_signal"
     const unsigned long MFD_CLOEXEC
     const long NR_statx "__NR_statx"
+    const long NR_open_tree "__NR_open_tree"
+    const long NR_setns "__NR_setns"
+    const long OPEN_TREE_CLONE
     const long AT_FDCWD
     const long AT_STATX_DONT_SYNC
     const unsigned long c_MNT_DETACH "MNT_DETACH"
@@ -134,6 +143,14 @@ def cached_device(bytes path not None):
     cdef unsigned int status[64]  # struct statx, whose header older C libraries lack
     checked(syscall(NR_statx, AT_FDCWD, <const char *>path, AT_STATX_DONT_SYNC, 0UL, status))
     return status[34], status[35]  # stx_dev_major and stx_dev_minor
+
+
+def clone_mount(bytes path not None):
+    return checked(syscall(NR_open_tree, AT_FDCWD, <const char *>path, OPEN_TREE_CLONE))
+
+
+def setns(int fd):
+    checked(syscall(NR_setns, <long>fd, 0UL))
 
 
 def mlockall(int flags):

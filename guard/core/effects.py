@@ -192,13 +192,20 @@ class ReleaseMount(NamedTuple):
     resource: int
     identity: MountIdentity
     evicts: bool
-    """If True, the users of `identity.device` are killed, provided that `node` is still busy."""
-    unmounts: bool
+    """If True, the users of the disk are killed, provided that it is still busy."""
+    unmounts: bool = False
     """If True, the mount is unmounted, provided that its path still leads to `identity`."""
-    is_lazy: bool
-    is_forced: bool
-    node: str
+    is_lazy: bool = False
+    is_forced: bool = False
+    node: str = ""
     """The path of the block device, or empty."""
+    removes_copies: bool = False
+    """If True, other namespaces lose their copies once the disk has no user, and no mount in the guard's."""
+    dataset: str = ""
+    pool: str = ""
+    """A ZFS dataset or pool takes the place of `node`."""
+    subvolumes: Sequence[str] = ()
+    """Further device numbers that files on the disk report."""
 
 
 class AbortMount(NamedTuple):

@@ -144,9 +144,11 @@ class MountReleased(NamedTuple):
     resource: int
     table: Sequence[Entry]
     is_busy: bool = False
-    """True unless the block device, if there is one, has been seen to be free."""
+    """True unless the disk, if there is one, has been seen to be free."""
     users: str = ""
     problem: str = ""
+    subvolume: str = ""
+    """The device number that the files of a lazily detached mount of a disk report."""
 
 
 Event = (

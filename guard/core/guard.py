@@ -11,6 +11,7 @@ from typing import Any, Final
 from aisexec_guard.core import record as records
 from aisexec_guard.core import upgrade as upgrades
 from aisexec_guard.core.addresses import Address
+from aisexec_guard.core.delegated_disks import add_missing_disks
 from aisexec_guard.core.effects import (
     AdoptLeftovers,
     AnnounceAddresses,
@@ -148,6 +149,7 @@ class Guard:
         context.now, self._has_executive = now, has_executive
         context.named_units = records.member(record, "named_units", dict)
         resources = [context.add(one) for one in records.resources_after_crash(record)]
+        add_missing_disks(context)
         older = records.plans_before_release_1_6(record, resources, DEFAULT_TIMEOUT)
         self._stops.plans = {**{plan.component: plan for plan in older}, **records.plans_from(record)}
         leftovers = context.add(
@@ -519,6 +521,7 @@ class Guard:
         requests.keys, requests.numbers = dict(snapshot["keys"]), dict(snapshot["numbers"])
         context.named_units = records.member(snapshot, "named_units", dict)
         self._renew(Lease(*snapshot["lease"]))
+        add_missing_disks(context)
         self._deliver_to(lambda one: True, Upgraded())
         for kind, *members in snapshot["watches"]:
             watch = requests.watches[members[0]] = _WATCHES[kind](*members)

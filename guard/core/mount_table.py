@@ -29,6 +29,17 @@ class Entry(NamedTuple):
     root: str
     directory: str
     source: str
+    type: str = ""
+    is_read_only: bool = False
+
+    @property
+    def is_zfs(self) -> bool:
+        return self.type in ("zfs", "fuse.zfs")
+
+    def is_of_zfs(self, dataset: str, pool: str) -> bool:
+        """Return True for a mount of this dataset, or of any dataset or snapshot in this pool."""
+        own_pool = re.split("[/@]", self.source)[0] if self.is_zfs else ""
+        return bool(own_pool) and (self.source == dataset or own_pool == pool)
 
     @property
     def identity(self) -> MountIdentity:
@@ -40,8 +51,10 @@ def parse(text: bytes) -> list[Entry]:
     """
     table = []
     for fields in (line.split(b" ") for line in text.split(b"\n") if line):
-        names = fields[3], fields[4], fields[fields.index(b"-", 6) + 2]
-        table.append(Entry(int(fields[0]), int(fields[1]), fields[2].decode(), *map(_unescape, names)))
+        kind, source = fields[fields.index(b"-", 6) + 1 :][:2]
+        device, root, directory, name, type_name = map(_unescape, (*fields[2:5], source, kind))
+        mount_id, parent, is_read_only = int(fields[0]), int(fields[1]), fields[5].startswith(b"ro")
+        table.append(Entry(mount_id, parent, device, root, directory, name, type_name, is_read_only))
     return table
 
 

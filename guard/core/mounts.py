@@ -1,7 +1,8 @@
 """A mounted file system.
 
 A disk is released when its device can be opened exclusively, because the kernel may write to it until then.
-Any other file system is released when it is detached.
+A ZFS dataset is a disk that is released when no namespace mounts it. Any other file system is released when
+it is detached, and so is the mount of a disk that another step of the service still holds.
 """
 
 from __future__ import annotations
@@ -60,12 +61,18 @@ class FileSystem(Resource):
     node: str = ""
     """The path of the block device, or empty if the file system is not on a disk."""
     node_number: str = ""
+    dataset: str = ""
+    """The name of the ZFS dataset, which has no block device."""
+    subvolumes: list[str] = field(default_factory=list)
+    """The device numbers by which the users of other steps' detached btrfs subvolumes are found."""
     mount_id: int = -1
     device: str = ""
     root: str = ""
     """With `mount_id` and `device`, this is the identity. `device` is empty while that is unknown."""
     is_own: bool = False
     """True if the file system was mounted nowhere before. Only then may its users be disturbed."""
+    spares_users: bool = False
+    """True if the configuration forbids killing the users."""
     is_lost: bool = False
     """True if the device may have been free, and so mounted by others, while no guard watched it."""
     is_asked_again: bool = False
@@ -81,6 +88,24 @@ class FileSystem(Resource):
     def identity(self) -> MountIdentity:
         return MountIdentity(self.mount_id, self.device, self.root)
 
+    @property
+    def is_disk(self) -> bool:
+        return bool(self.node or self.dataset)
+
+    def _sibling(self, context: Context, *names: str) -> FileSystem | None:
+        """Return another step of the service that holds the disk with one of these numbers or names.
+
+        A step of another service does not count, because that service may stay when this one moves.
+        """
+        service = self.component.rpartition("=")[2]
+        for other in context.resources.values():
+            if isinstance(other, FileSystem) and other is not self and other.is_disk and other.device:
+                is_same = {other.device, other.node, other.node_number, other.dataset} & {*names} - {""}
+                is_held = other.mount_id >= 0 or not other.is_lost
+                if is_same and is_held and other.component.rpartition("=")[2] == service:
+                    return other
+        return None
+
     def _find(self, context: Context, table: Sequence[Entry]) -> Entry | None:
         """Return the mount. Once it has gone, its id is dropped: a new mount of the device may get it."""
         entry = find(table, self.identity)
@@ -88,6 +113,8 @@ class FileSystem(Resource):
             entry = None  # while no guard watched, the whole identity may have passed to another mount
         if entry is None and self.mount_id >= 0:
             self.mount_id, context.is_dirty = -1, True
+        if entry is not None and not self.dataset and entry.is_of_zfs(self.source, ""):
+            self.dataset, context.is_dirty = self.source, True  # the record of release 1.6.0 lacks it
         return entry
 
     # Mounting.
@@ -131,7 +158,8 @@ class FileSystem(Resource):
         context.answer(Mounted(self.number, problem[:TEXT_MAX]))
 
     def _on_resolved(self, context: Context, event: MountResolved) -> None:
-        if problem := event.problem or _obstacle(self.source, event):
+        is_shared = self._sibling(context, event.number, event.node, self.source) is not None
+        if problem := event.problem or _obstacle(self.source, event, is_shared=is_shared):
             self._refuse(context, problem)
         elif context.now >= context.lease:
             context.set_deadline(self, context.now + LEASE_POLL_INTERVAL)
@@ -173,7 +201,7 @@ class FileSystem(Resource):
         return True
 
     def _adopt(self, context: Context, table: Sequence[Entry], entry: Entry) -> None:
-        self.is_lost = False
+        self.is_lost, self.subvolumes = False, []
         self.mount_id, self.device, self.root = entry.identity
         is_only = _is_only(table, entry)
         self.is_own = (is_only or entry.device == self.node_number) and not is_root_device(
@@ -181,6 +209,9 @@ class FileSystem(Resource):
         )
         if self.is_own and not self.node and entry.source.startswith("/dev/loop"):
             self.node = entry.source
+        self.dataset = self.source if entry.is_of_zfs(self.source, "") else ""
+        if self.is_disk and (sibling := self._sibling(context, self.device)) is not None:
+            self.is_own = sibling.is_own
         context.is_dirty = True
 
     def _look(self, context: Context, event: object = None) -> None:
@@ -219,14 +250,17 @@ class FileSystem(Resource):
             self.fail(context, self.reason or f"flushing and unmounting {self.directory} timed out")
             return
         if context.now >= self.retry_at and self.helpers < HELPERS_MAX:
-            if self.device:
-                context.emit(LookAtMounts(self.id))
-            else:
-                self.helpers += 1
-                context.emit(ResolveMount(self.id, self.source, ""))
+            self._begin_attempt(context)
         if context.now >= self.retry_at:  # a helper that hangs must not keep the eviction from beginning
             self.retry_at = self.evict_at if context.now < self.evict_at else inf
         context.set_deadline(self, min(self.retry_at, self.give_up_at))
+
+    def _begin_attempt(self, context: Context) -> None:
+        if self.device:
+            self._look(context)
+        else:
+            self.helpers += 1
+            context.emit(ResolveMount(self.id, self.source, ""))
 
     def _retry(self, context: Context, reason: str) -> None:
         self.reason = reason[:TEXT_MAX]
@@ -259,26 +293,39 @@ class FileSystem(Resource):
         if self.state is not RELEASING or not self.device:
             return
         entry = self._find(context, event.table)
-        if entry is None and not self.node:
+        if entry is None and not self.is_disk:
             self._forget(context)
             return
         if entry is not None:
             self.is_lost = False
         is_late = context.now >= self.evict_at
-        unmounts = entry is not None and covering(event.table, entry) is None
-        evicts = is_late and bool(self.node) and self.is_own and not self.is_lost
-        # A lazy unmount would take the mounts inside with it.
-        is_lazy = is_late and not self.node and entry is not None and inner(event.table, entry) is None
-        # Force fails the requests of every mount of the file system. Mounts of one NFS export share it.
-        is_forced = is_late and not self.node and self.is_own and _is_only(event.table, entry)
+        is_last = self.is_disk and self._sibling(context, self.device) is None
+        may_disturb = is_last and self.is_own and not self.is_lost
         self.helpers += 1
-        context.emit(ReleaseMount(self.id, self.identity, evicts, unmounts, is_lazy, is_forced, self.node))
+        effect = ReleaseMount(
+            self.id,
+            self.identity,
+            evicts=is_late and may_disturb and not self.spares_users,
+            unmounts=entry is not None and covering(event.table, entry) is None,
+            # A lazy unmount would take the mounts inside with it.
+            is_lazy=is_late and not is_last and entry is not None and inner(event.table, entry) is None,
+            # Force fails the requests of every mount of the file system. Mounts of one NFS export share it.
+            is_forced=is_late and not self.is_disk and self.is_own and _is_only(event.table, entry),
+            node=self.node,
+            removes_copies=may_disturb,
+            dataset=self.dataset,
+            subvolumes=self.subvolumes,
+        )
+        context.emit(effect)
 
     def _on_released(self, context: Context, event: MountReleased) -> None:
         self.helpers -= 1
         assert self.helpers >= 0
         entry = self._find(context, event.table)
-        if entry is None and not event.is_busy:
+        if entry is None and self.is_disk and (sibling := self._sibling(context, self.device)) is not None:
+            sibling.subvolumes = sorted({*sibling.subvolumes, *self.subvolumes, event.subvolume} - {""})
+            self._forget(context)
+        elif entry is None and not event.is_busy:
             self._forget(context)
         elif entry is not None and (covered := _covered(event.table, entry)):
             self._retry(context, covered)
@@ -298,12 +345,12 @@ class FileSystem(Resource):
 
     def _on_changed_while_releasing(self, context: Context, event: MountsChanged) -> None:
         """Release a detached file system even if its helper hangs on the server."""
-        if self.device and self._find(context, event.table) is None and not self.node:
+        if self.device and self._find(context, event.table) is None and not self.is_disk:
             self._forget(context)
 
     def _abort(self, context: Context, event: Hung) -> None:
         """Free processes that wait for a hung server. Not even SIGKILL ends such a wait for FUSE."""
-        if self.is_own and not self.node:
+        if self.is_own and not self.is_disk:
             context.emit(AbortMount(self.id, self.identity))
 
     _ENDING: ClassVar[Row] = {
@@ -342,12 +389,14 @@ def _covered(table: Sequence[Entry], entry: Entry) -> str:
     return f"{entry.directory} is covered by a mount of {other.source} on {other.directory}: unmount that"
 
 
-def _obstacle(source: str, seen: MountResolved) -> str:
+def _obstacle(source: str, seen: MountResolved, *, is_shared: bool) -> str:
     """Return the reason why a device must not be mounted on a directory, or ""."""
     for entry in reversed(seen.table):
         if entry.directory == seen.directory:
             return f"{seen.directory} is already mounted from {entry.source}: unmount it{FSTAB_HINT}"
+    if is_shared:  # another step of the service has found the disk free
+        return ""
     for entry in seen.table:
-        if entry.device == seen.number:
+        if entry.device == seen.number or entry.is_of_zfs(source, ""):
             return f"{source} is already mounted on {entry.directory}: unmount it{FSTAB_HINT}"
     return f"{source} is in use: {seen.users or 'by the kernel'}" if seen.is_busy else ""

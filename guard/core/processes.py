@@ -175,12 +175,13 @@ class Processes(Resource):
 
     def _release(self, context: Context, event: Release) -> None:
         self.mute()
-        if event.is_urgent or event.timeout <= 0 or self.rank is not Rank.PROCESSES:
+        if event.is_urgent or event.timeout <= 0 or self.rank is Rank.FIRST:
             self._kill(context)
         elif self.state is not RELEASING:
             self.state = RELEASING
             context.set_deadline(self, context.now + event.timeout)
-            if not event.is_asked:
+            # The unmount has told a FUSE server to exit, and a signal could cut its last writes short.
+            if not event.is_asked and self.rank is not Rank.LAST:
                 context.emit(Terminate(self.id))
         elif self.killed_at == inf:
             context.set_deadline(self, min(self.deadline, context.now + event.timeout))

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from aisexec_guard.core.addresses import Address
 from aisexec_guard.core.commands import StopCommand
+from aisexec_guard.core.delegated_disks import DelegatedDisk
 from aisexec_guard.core.effects import UNKNOWN_DEVICE
 from aisexec_guard.core.mounts import FileSystem
 from aisexec_guard.core.processes import Processes
@@ -24,17 +25,20 @@ Json = dict[str, Any]
 
 KINDS: Final[dict[str, type[Resource]]] = {
     "processes": Processes, "command": StopCommand, "unit": Unit, "address": Address, "mount": FileSystem,
+    "disk": DelegatedDisk,
 }  # fmt: skip
 _NAMES: Final = {kind: name for name, kind in KINDS.items()}
 
+_OF_MOUNT: Final = (
+    "component", "source", "directory", "is_attempted", "node", "node_number", "mount_id", "device", "root",
+    "is_own", "dataset", "subvolumes",
+)  # fmt: skip
 AFTER_CRASH: Final = {
     "command": ("component", "argv", "env", "is_last"),
     "unit": ("component", "name", "cgroup", "triggered_cgroups", "has_processes"),
     "address": ("component", "address", "interface"),
-    "mount": (
-        "component", "source", "directory", "is_attempted", "node", "node_number", "mount_id", "device",
-        "root", "is_own",
-    ),
+    "mount": _OF_MOUNT,
+    "disk": (*_OF_MOUNT, "pool", "may_be_bind", "spares_users"),
 }  # fmt: skip
 """The members that a guard needs to release what its crashed predecessor held."""
 

@@ -10,6 +10,7 @@ from typing import Any, Final
 from aisexec_guard.core import units
 from aisexec_guard.core.addresses import Address
 from aisexec_guard.core.commands import StopCommand
+from aisexec_guard.core.delegated_disks import watch_disk
 from aisexec_guard.core.effects import AnnounceAddresses, Identity, Observe, SetDropIn
 from aisexec_guard.core.mounts import FileSystem
 from aisexec_guard.core.processes import KILLED, Processes, Role, spawn
@@ -119,6 +120,8 @@ class Requests:
             and isinstance(request, Run | Start)
         ):
             self._record_ending(request)
+            if request.ending:
+                watch_disk(context, component)
         if component in self._deferred or self._must_wait(component):
             self._deferred.setdefault(component, []).append(request)
             return

@@ -172,7 +172,8 @@ class Stops:
 
     def _advance(self, component: str, stop: _Stop) -> bool:
         context = self._context
-        for resource in self.resources(component):
+        # A file system comes first, because it must see its mount before an agent's stop removes that.
+        for resource in sorted(self.resources(component), key=lambda held: not isinstance(held, FileSystem)):
             # A failure may be due to another resource, such as a process that has not died yet.
             is_due = resource.id not in stop.begun or (
                 stop.is_urgent and resource.state is STUCK and stop.begun[resource.id] != self._releases

@@ -61,3 +61,9 @@ def mount_unit(directory: str) -> str:
     """Return the unit's name for a mount point without symbolic links, as `systemd-escape --path` does."""
     name = _NOT_PLAIN.sub(lambda match: b"\\x%02x" % match[0][0], os.fsencode(directory).strip(b"/"))
     return f"{name.decode().replace('/', '-') or '-'}.mount"
+
+
+def mount_point(unit: str) -> str:
+    """Return the directory of a mount or automount unit. systemd requires the unit's name to spell it."""
+    path = os.fsencode(unit.rpartition(".")[0]).replace(b"-", b"/").strip(b"/")
+    return "/" + os.fsdecode(re.sub(rb"\\x([0-9a-f]{2})", lambda match: bytes([int(match[1], 16)]), path))

@@ -65,7 +65,7 @@ def install_and_init(site):
 def site(tmp_path_factory):
     if reason := debian.missing():
         pytest.skip(reason)
-    site = Site("12", tmp_path_factory.mktemp("site"), NAMES, package_for("12"), "nginx")
+    site = Site("12", tmp_path_factory.mktemp("site"), NAMES, package_for("12"), "postgresql")
     try:
         install_and_init(site)
         for machine in site.machines.values():
@@ -168,10 +168,10 @@ def shared_disk(site, directory):
 
 HOLDERS = {
     "bind mount": ("mount --bind /srv/data /export", "umount /export", "is also mounted on /export"),
-    "container": (
-        "systemd-run --unit=box unshare --mount sh -c 'touch /run/box; exec sleep 999'",
-        "systemctl stop box",
-        "the mount namespace of",
+    "namespace without processes": (
+        "mount -t tmpfs --make-private none /export; touch /export/box; unshare --mount=/export/box true",
+        "umount /export/box",
+        "still in use by the kernel",
     ),
 }
 """How to keep the disk in use, how to end that, and what the log says meanwhile."""
@@ -185,7 +185,6 @@ def test_disk_is_not_mounted_while_a_lost_node_can_write(site, start, tmp_path, 
         alpha, beta, _ = start(FILES.replace("OPTION", ""))
         see(alpha, "test -e /run/written")
         alpha.run(hold)
-        see(alpha, "test -e /run/box || mountpoint /export")
         site.network.unplug(1)
         see(beta, "aisctl service why files", "waits for an operator")
         see(alpha, "journalctl --no-pager -u corosync | grep 'cannot be stopped'", why)
@@ -203,6 +202,43 @@ def test_disk_is_not_mounted_while_a_lost_node_can_write(site, start, tmp_path, 
             assert disk.at_takeover is None
             alpha.run(release)
         see(beta, "test -e /run/written")
+
+
+MOUNTERS = {
+    "agent": "agent = ocf:heartbeat:Filesystem device=/dev/sdb directory=/srv/data fstype=ext4",
+    "unit": "unit = srv-data.mount",
+}
+MOUNT_UNIT = "[Mount]\nWhat=/dev/sdb\nWhere=/srv/data\n"
+SANDBOXES = """\
+mkdir /srv/data/sub
+run='systemd-run -p Type=exec -p ProtectSystem=strict'
+$run --unit=idle -p ReadWritePaths=/srv/data/sub sleep 999
+$run --unit=hidden -p InaccessiblePaths=/srv/data/sub sleep 999
+$run --unit=writer -p ReadWritePaths=/srv/data/sub sh -c 'while date; do sleep 1; done >/srv/data/sub/log'
+"""
+
+
+@pytest.mark.parametrize(("mounter", "cause"), [("agent", "move"), ("unit", "cut")])
+def test_disk_of_an_agent_or_unit_is_free_before_the_takeover(site, start, tmp_path, mounter, cause):
+    services = FILES.replace("mount = /dev/sdb /srv/data", f"{MOUNTERS[mounter]}\n    stop = 10s")
+    for machine in site.machines.values():
+        # The agent insists on these programs, but calls neither if ext4 is loaded and its unmount succeeds.
+        machine.run("for name in modprobe fuser; do ln -sf /bin/false /usr/local/bin/$name; done")
+        if mounter == "unit":
+            machine.path("/run/systemd/system/srv-data.mount").write_text(MOUNT_UNIT)
+    with shared_disk(site, tmp_path):
+        alpha, beta, _ = start(services.replace("OPTION", "    unfenced_takeover = yes\n"))
+        see(alpha, "test -e /run/written")
+        see(beta, "aisctl status", "healthy (3 of 3")
+        alpha.run(SANDBOXES)
+        if cause == "move":
+            beta.run("aisctl service move files beta")
+        else:
+            alpha.run("systemd-run --unit=shell -p Type=exec env --chdir=/srv/data sleep 999")
+            site.network.unplug(1)
+            see(alpha, "journalctl --no-pager -u corosync", "The guard has stopped all services")
+        see(beta, "test -e /run/written")
+        alpha.run("systemctl is-active idle; test -z \"$(ls /srv/data)\"")
 
 
 def test_slow_neighbour_does_not_delay_the_unmount(site, start, tmp_path):

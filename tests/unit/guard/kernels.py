@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from aisexec_guard.kernel.drop_ins import UNIT_VARIABLE
-from aisexec_guard.kernel.mount_helper import mount_table
+from aisexec_guard.kernel.mount_copies import mount_table
 from aisexec_guard.protocol import Clean, Heard, Lease, Stop, Stopped
 from aisexec_tools.sim.guard.processes import Process
 from tests.drop_in.debian import DebianMachine
@@ -307,7 +307,8 @@ class InSandbox(OnRealKernel):
         self._host, self._neighbour = network.hosts.values()
         self._cleanup, self._users, self._own = cleanup, [], self._addresses()
         cleanup.callback(lambda: [process.wait(TIMEOUT) for process in self._users])
-        sandbox = cleanup.enter_context(closing(Sandbox(directory, [disk])))
+        devices = filter(os.path.exists, [disk, "/dev/fuse", "/dev/loop-control"])
+        sandbox = cleanup.enter_context(closing(Sandbox(directory, devices)))
         self.disk, self.path, self.init = disk, sandbox.path, sandbox.init
         self.enter = self._host.enter(sandbox.enter)
         for one in (self.place, self.other):

@@ -436,7 +436,7 @@ def test_nested_mount_is_named_and_left_alone(machine, kind):
 def test_disk_is_not_released_while_another_namespace_has_a_copy(machine):
     assert mount(machine) == ""
     container = machine.copy_namespace("container")
-    begin_unmount(machine, 0)
+    begin_unmount(machine)
     reason = f"{machine.place} is used by the mount namespace of {container}"
     assert machine.guard.expect(Busy).reason == reason
     machine.has(processes=["container"], is_disk_busy=True)

@@ -121,28 +121,19 @@ def test_users_of_a_disk_are_killed_in_the_end(machine, use, how):
     os.close(os.open(machine.disk, os.O_RDONLY | os.O_EXCL))
 
 
-@pytest.mark.tier("ci", after=1)
-@pytest.mark.parametrize("copy", ["bind mount", "namespace"])
-def test_disk_is_not_released_while_a_copy_of_its_mount_exists(machine, copy):
+def test_disk_is_not_released_while_a_bind_mount_of_it_exists(machine):
     assert machine.mount(stop_timeout=2.0) == ""
     export = machine.place.with_name("export")
     machine.path(export).mkdir()
-    if copy == "bind mount":
-        machine.call("mount", "--bind", machine.place, export)
-        copy_of_both = machine.sleeper("unshare", "--mount", "sleep", "1000")
-        why = f"is also mounted on {export}"
-    else:
-        container = machine.sleeper("unshare", "--mount", "sleep", "1000")
-        why = f"the mount namespace of {container.name}"
+    machine.call("mount", "--bind", machine.place, export)
+    copy_of_both = machine.sleeper("unshare", "--mount", "sleep", "1000")
+    why = f"is also mounted on {export}"
     problem = machine.expire(StopFailed).problem
     while why not in problem:  # on a slow machine, the first attempt can time out
         problem = machine.guard.expect(StopFailed).problem
-    if copy == "bind mount":
-        copy_of_both.kill()
-        machine.call("umount", export)
-    else:
-        assert container.is_alive, "it has no file there"
-        container.kill()
+    assert copy_of_both.is_alive, "its end would not free the disk"
+    copy_of_both.kill()
+    machine.call("umount", export)
     while isinstance(machine.guard.expect(StopFailed | Clean), StopFailed):
         pass
     os.close(os.open(machine.disk, os.O_RDONLY | os.O_EXCL))

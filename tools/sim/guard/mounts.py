@@ -9,7 +9,7 @@ from typing import Final
 from aisexec_guard.core.effects import AbortMount, LookAtMounts, ReleaseMount, ResolveMount
 from aisexec_guard.core.events import Event, MountReleased, MountResolved, MountsChanged, MountsSeen
 from aisexec_guard.core.mount_table import Entry, MountIdentity
-from aisexec_tools.sim.guard.machine import Action, Kind, Machine, Thing
+from aisexec_tools.sim.guard.machine import Action, Kind, Machine, Thing, service_of
 from aisexec_tools.sim.guard.processes import Process
 
 ROOT_DISK: Final = "/dev/root"
@@ -25,11 +25,13 @@ class FileSystem(Thing):
     is_pinned = False
     """True while the kernel itself uses the file system, as for a loop device or an NFS export."""
     is_hung = False
+    server: Process | None = None
+    """The FUSE server. It exits after its `stop_time` when the file system ends."""
 
-    def __init__(self, source: str, number: str, component: str) -> None:
+    def __init__(self, source: str, number: str, component: str, kind: str = "") -> None:
         super().__init__(source, component)
-        self.number = number
-        self.is_disk = not number.startswith("0:")
+        self.number, self.type = number, kind
+        self.is_disk = not number.startswith("0:") or kind == "zfs"
         self.waiting: list[Action] = []
         """What continues when the hung server answers, or is given up."""
 
@@ -40,12 +42,19 @@ class Mount(Thing):
     def __init__(self, number: int, system: FileSystem, directory: str, parent: Mount | None) -> None:
         super().__init__(directory)
         self.id, self.system, self.directory, self.parent = number, system, directory, parent
-        self.root = "/"
+        self.root, self.is_bind = "/", False
         self.users: list[Process] = []
         self.is_attached = True
         """False in another mount namespace, and after a lazy unmount."""
         self.namespace: Process | None = None
         """The process whose exit ends the other mount namespace in which this mount is."""
+        self.is_needed = False
+        """True for a copy that cannot be removed, or beneath which its process could write."""
+
+    @property
+    def entry(self) -> Entry:
+        parent, system = self.parent.id if self.parent else 0, self.system
+        return Entry(self.id, parent, system.number, self.root, self.directory, system.name, system.type)
 
     @property
     def identity(self) -> MountIdentity:
@@ -68,6 +77,8 @@ class Mounts:
     def power_off(self) -> None:
         root = FileSystem(ROOT_DISK, self.disk_number(ROOT_DISK), "")
         self.mounts, self.systems = [Mount(1, root, "/", None)], {root.number: root}
+        self.pools: set[str] = set()
+        """The imported ZFS pools."""
 
     def forget_guard(self) -> None:
         self._guard += 1
@@ -84,13 +95,7 @@ class Mounts:
 
     @property
     def table(self) -> list[Entry]:
-        return [
-            Entry(
-                one.id, one.parent.id if one.parent else 0, *one.identity[1:], one.directory, one.system.name
-            )
-            for one in self.mounts
-            if one.is_attached
-        ]
+        return [mount.entry for mount in self.mounts if mount.is_attached]
 
     def at(self, path: str) -> Mount:
         """Return the mount to which a path leads."""
@@ -109,7 +114,9 @@ class Mounts:
 
     # What programs and bystanders do.
 
-    def mount(self, source: str, directory: str, component: str = "", *, is_bind: bool = False) -> Mount:
+    def mount(
+        self, source: str, directory: str, component: str = "", *, is_bind: bool = False, kind: str = ""
+    ) -> Mount:
         """Mount a device, a server's file system, or with `is_bind` a directory."""
         anonymous = (f"0:{minor}" for minor in count(40))
         number = self.disk_number(source) or next(one for one in anonymous if one not in self.systems)
@@ -117,9 +124,9 @@ class Mounts:
         system = origin.system if origin else self.systems.get(number)
         is_new = system is None
         if system is None:
-            system = self.systems[number] = FileSystem(source, number, component)
+            system = self.systems[number] = FileSystem(source, number, component, kind)
         mount = self._add(system, directory, self.at(directory))
-        mount.component = component
+        mount.component, mount.is_bind = component, is_bind
         if origin is not None:
             mount.root = f"{origin.root.rstrip('/')}/{source.removeprefix(origin.directory).strip('/')}"
         self._machine.hold(system if is_new and system.is_disk else mount)
@@ -134,10 +141,10 @@ class Mounts:
         )
         return self.mounts[-1]
 
-    def copy_into_namespace(self, mount: Mount, process: Process) -> Mount:
+    def copy_into_namespace(self, mount: Mount, process: Process, *, is_needed: bool = True) -> Mount:
         """Give a process a mount namespace with a copy of a mount, as a container has."""
         copy = self._add(mount.system, mount.directory, None)
-        copy.is_attached, copy.namespace = False, process
+        copy.is_attached, copy.namespace, copy.is_needed = False, process, is_needed
         process.on_exit.append(lambda status: self._collect())
         return copy
 
@@ -166,9 +173,21 @@ class Mounts:
             self._machine.harmed.append(f"unmounted a foreign mount on {mount.directory}")
         mount.is_attached = False
         self._machine.drop(mount, by_itself=by_itself)
+        self._pass_on(mount)
         self._collect(by_itself=by_itself)
         self._post(MountsChanged(self.table))
         return True
+
+    def _pass_on(self, gone: Mount) -> None:
+        """Make a disk the holding of another step of the service that has mounted the same device."""
+        system = gone.system
+        for mount in self.mounts:
+            is_heir = mount.system is system and mount.is_attached and not mount.is_bind
+            is_holder = system.component == gone.component and self._machine.holds(system)
+            if is_heir and is_holder and service_of(mount.component) == service_of(gone.component):
+                self._machine.drop(system)
+                system.component = mount.component
+                self._machine.hold(system)
 
     def pin(self, system: FileSystem, *, is_pinned: bool) -> None:
         system.is_pinned = is_pinned
@@ -199,15 +218,23 @@ class Mounts:
         for system in list(self.systems.values()):
             if not system.is_pinned and not any(one.system is system for one in self.mounts):
                 self._machine.drop(self.systems.pop(system.number), by_itself=by_itself)
+                if system.server is not None:
+                    system.server.finish(system.server.stop_time)
 
     def _users(self, number: str) -> list[Process]:
         mounts = (one for one in self.mounts if one.system.number == number)
         return [user for one in mounts for user in one.users if user.is_alive]
 
+    def _copies(self, number: str) -> list[Mount]:
+        """Return the copies in other namespaces that have outlasted all mounts in the guard's."""
+        mounts = [mount for mount in self.mounts if mount.system.number == number]
+        is_mounted = any(mount.is_attached for mount in mounts)
+        return [copy for copy in mounts if copy.namespace and not is_mounted]
+
     def _describe_users(self, number: str) -> str:
         """Name the users of a device, or else the other mount namespaces that have it."""
-        copies = (one.namespace for one in self.mounts if one.system.number == number)
-        holders = ", ".join(dict.fromkeys(one.name for one in copies if one is not None))
+        copies = [copy for copy in self._copies(number) if copy.is_needed] or self._copies(number)
+        holders = ", ".join(dict.fromkeys(copy.namespace.name for copy in copies if copy.namespace))
         return _names(self._users(number)) or (holders and f"the mount namespace of {holders}")
 
     def mount_command(self, process: Process) -> None:
@@ -217,9 +244,10 @@ class Mounts:
 
         def act(fails: bool) -> bool:
             if not fails:
-                self.mount(source, directory, process.component, is_bind="bind" in words)
+                kind = "zfs" if "zfs" in words else ""
+                mount = self.mount(source, directory, process.component, is_bind="bind" in words, kind=kind)
                 if any(word.startswith("fuse") for word in words) and not process.is_killed:
-                    Process(self._machine, "fuse", process.component, process.group)
+                    mount.system.server = Process(self._machine, "fuse", process.component, process.group)
             return fails
 
         def answer(has_failed: bool) -> None:
@@ -252,13 +280,13 @@ class Mounts:
         self._machine.perform("resolve", self._owner_of(effect.resource), act, answer)
 
     def release(self, effect: ReleaseMount) -> None:
-        guard, number = self._guard, self.disk_number(effect.node)
+        guard = self._guard
 
         def act(fails: bool) -> MountReleased | None:
             if guard != self._guard:
                 return None
-            if effect.evicts and number in self.systems:
-                self._evict(self.systems[number])
+            for system in self._systems_on_disk(effect) if effect.evicts else ():
+                self._evict(system, self._users(system.number))
             problem = "Input/output error" if fails else ""
             if effect.unmounts and not fails and (mount := self._reachable(effect.identity)) is not None:
                 if effect.is_forced:
@@ -269,18 +297,38 @@ class Mounts:
                 is_lazy = effect.is_lazy and not self._children(mount)
                 if not self.unmount(mount, is_lazy=is_lazy, by_itself=False):
                     problem = "Device or resource busy"
-            if number:
-                users = self._describe_users(effect.identity.device)
+            for system in self._systems_on_disk(effect) if effect.removes_copies and not problem else ():
+                self._remove_copies(system, evicts=effect.evicts)
+            if systems := self._systems_on_disk(effect):
+                users = ", ".join(filter(None, (self._describe_users(system.number) for system in systems)))
             else:  # the users of a bind mount's device are not all users of the bind mount
                 own = (one for one in self.mounts if problem and one.id == effect.identity.mount_id)
                 users = _names([user for one in own for user in one.users if user.is_alive])
-            return MountReleased(effect.resource, (), number in self.systems, users, problem)
+            is_busy = bool(systems) or effect.pool in self.pools
+            return MountReleased(effect.resource, (), is_busy, users, problem)
 
         def answer(event: MountReleased | None) -> None:
             if event is not None and guard == self._guard:
                 self._post(event._replace(table=self.table))
 
         self._machine.perform("unmount", self._owner_of(effect.resource), act, answer)
+
+    def _systems_on_disk(self, effect: ReleaseMount) -> list[FileSystem]:
+        visible = (mount.entry for mount in self.mounts if mount.is_attached or mount.namespace)
+        numbers = {entry.device for entry in visible if entry.is_of_zfs(effect.dataset, effect.pool)}
+        numbers.add(self.disk_number(effect.node))
+        return [system for system in self.systems.values() if system.number in numbers]
+
+    def _remove_copies(self, system: FileSystem, *, evicts: bool) -> None:
+        copies = self._copies(system.number)
+        if dependants := [copy.namespace for copy in copies if copy.is_needed and copy.namespace]:
+            self._evict(system, dependants if evicts else [])
+        elif copies and not self._users(system.number):
+            if not system.component:
+                self._machine.harmed.append(f"removed a copy of the foreign {system.name}")
+            for copy in copies:
+                copy.namespace = None
+            self._collect()
 
     def abort(self, effect: AbortMount) -> None:
         if (mount := self._reachable(effect.identity)) is not None:
@@ -295,8 +343,8 @@ class Mounts:
             self._machine.harmed.append(f"forced the unmount of the foreign file system {mount.system.name}")
         self.recover(mount.system)
 
-    def _evict(self, system: FileSystem) -> None:
-        for process in self._users(system.number):
+    def _evict(self, system: FileSystem, users: list[Process]) -> None:
+        for process in users:
             if not system.component:
                 self._machine.harmed.append(f"killed {process.name}, a user of the foreign {system.name}")
             process.kill()
