@@ -250,7 +250,7 @@ class ExclusiveDisks:
         if status.synchronised and self._former_hosts:
             clean = {nodeid for nodeid in table.present if status.leftovers.get(nodeid) == ()}
             self._former_hosts -= clean.difference(table.leftovers, *table.orphans.values())
-        self._former_hosts -= set(filter(self._is_gone, self._former_hosts))
+        self._former_hosts = {nodeid for nodeid in self._former_hosts if not self._is_gone(nodeid)}
         if not self._former_hosts:
             self._new.clear()
         if self._is_in_term and not is_void and self._has_unproven_host and self._is_holding_proof:
