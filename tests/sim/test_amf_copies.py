@@ -275,6 +275,58 @@ def test_many_services_need_few_commands_at_a_time(monkeypatch):
     assert max(peak) == PROBES_AT_ONCE_MAX
 
 
+# Triggers.
+
+
+def with_sockets(conf):
+    """Return a cluster whose nodes have started db.socket at boot."""
+    cluster = Failover(conf)
+    for name in ("alpha", "beta", "gamma"):
+        systemd(cluster, name).start_at_boot("db.socket").triggers = "db.service"
+        systemd(cluster, name).unit("db.service").wants = ("db.socket",)
+    cluster.start().pass_time(3)
+    assert places(cluster) == ["alpha"]
+    return cluster
+
+
+def serves_a_client(cluster, name):
+    systemd(cluster, name).fire("db.socket")
+    return systemd(cluster, name).unit("db.service").state == "active"
+
+
+@pytest.mark.parametrize("named", ["db.service", "db.socket"])
+def test_socket_starts_nothing_on_a_standby_or_a_lost_node(named):
+    cluster = with_sockets(UNIT.replace("db.service", f"{named}\n stop = 3s"))
+    assert [serves_a_client(cluster, name) for name in ("alpha", "beta")] == [True, False]
+    assert cluster.engine("beta")._takeover.stop_times.of_node(1) == 3
+    cluster.partition([1], [2, 3])
+    assert cluster.wait(lambda: "beta" in places(cluster), 60)
+    assert [serves_a_client(cluster, name) for name in ("alpha", "beta")] == [False, True]
+
+
+def test_status_names_a_socket_that_listens_on_a_standby():
+    cluster = with_sockets(UNIT)
+    systemd(cluster, "beta").start("db.socket")
+    cluster.pass_time(PROBE_INTERVAL)
+    assert health(cluster).state is Health.FAILED
+    assert health(cluster).reason.endswith("On beta, these of its systemd units are active: db.socket.")
+    systemd(cluster, "beta").stop("db.socket")
+    cluster.pass_time(6)
+    assert health(cluster).state is Health.HEALTHY
+
+
+def test_stop_of_a_socket_spares_the_unit_of_another_service():
+    cluster = with_sockets(UNIT.replace("db.service", "db.socket"))
+    other = "service own {\n unit = db\n nodes = alpha\n}\n"
+    cluster.reload(UNIT.replace("db.service", "db.socket") + other)
+    assert cluster.wait(lambda: cluster.running("own", "unit"), 20)
+    main = systemd(cluster, "alpha").unit("db").main
+    assert cluster.order(Operation.LOCK, "db") == "OK"
+    assert cluster.wait(lambda: not places(cluster), 20)
+    cluster.pass_time(1)
+    assert main.is_alive
+
+
 # Units that only group others.
 
 

@@ -9,9 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from aisexec.config import unit_files
 from aisexec.config.machine import Machine, OwnUnit, has_subnet
 from aisexec.config.objections import strictly_effective
-from aisexec.config.unit_files import own_unit
+from aisexec.config.unit_files import login_command, own_unit
 from tests.unit.config.support import configure, machine
 
 NGINX = 'run = /usr/sbin/nginx -g "daemon off;"'
@@ -121,3 +122,38 @@ def test_subnets_are_those_of_the_kernel() -> None:
 def test_a_device_line_is_told_its_syntax(tmp_path: Path, node: Machine, line: str, advice: str) -> None:
     (error,) = errors(tmp_path, node, f"address = 192.0.2.10/24\n{line}")
     assert error.endswith(advice)
+
+
+def test_enabled_trigger_is_refused_like_an_enabled_unit(
+    tmp_path: Path, node: Machine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def show(command: list[str]) -> str:
+        relation = "TriggeredBy=mariadb.socket\n" * command[-2].endswith(".service")
+        return f"Id={command[-2]}\n{relation}LoadState=loaded\nActiveState=inactive\n\nId=-.slice\n"
+
+    monkeypatch.setattr(unit_files, "_output_of", show)
+    node = replace(node, unit_members=unit_files.unit_members)
+    assert errors(tmp_path, node, "unit = mariadb") == []
+    (tmp_path / "system/multi-user.target.wants/mariadb.socket").touch()
+    (error,) = errors(tmp_path, node, "unit = mariadb")
+    assert "mariadb.socket belongs to mariadb and starts at boot" in error
+    assert "systemctl disable --now mariadb.socket" in error
+
+
+@pytest.mark.parametrize(
+    ("command", "warns"),
+    [
+        ("/bin/su - app -c serve", True),
+        ("-runuser -l app -c serve", True),
+        ("/bin/sh -c 'cd /srv; su - app -c serve'", True),
+        ("/usr/bin/gosu app serve", False),
+        ("/usr/bin/serve --language su --port 80", False),
+    ],
+)
+def test_unit_that_runs_su_gets_a_warning(tmp_path: Path, node: Machine, command: str, warns: bool) -> None:
+    (tmp_path / "app.service").write_text(f"[Service]\nExecStart={command}\n")
+    (tmp_path / "amf.conf").write_text("service web {\nunit = app\n}\n")
+    node = replace(node, login_command=partial(login_command, directories=[str(tmp_path)]))
+    loaded = configure(tmp_path)
+    assert strictly_effective(loaded, node, [str(tmp_path / "amf.conf")])
+    assert any("set User= instead" in str(problem) for problem in loaded.problems.found) == warns

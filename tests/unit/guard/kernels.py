@@ -157,7 +157,8 @@ class OnFakeKernel(Scripted):
 
     def state(self):
         kernel, processes = self.kernel, self._processes()
-        units = [one.name for one in kernel.systemd.units.values() if kernel.holds(one)]
+        held = filter(kernel.holds, kernel.systemd.units.values())
+        units = [unit.name for unit in held if not unit.triggers]
         return _state({
             "processes": list(processes),
             "frozen": [name for name, one in processes.items() if one.is_stopped],
@@ -218,6 +219,12 @@ class OnFakeKernel(Scripted):
         unit = self.kernel.systemd.unit(name)
         unit.has_processes = kind != "without processes"
         unit.restarts, unit.stop_time = (True, inf) if kind == "stubborn" else (False, 0.0)
+
+    def install_socket(self, name, service):
+        self.kernel.systemd.unit(name).triggers = service
+
+    def connect(self, name):
+        self.kernel.systemd.fire(name)
 
     def remove_unit(self, name):
         self.kernel.systemd.missing.add(name)
@@ -386,7 +393,17 @@ class InContainer(OnRealKernel):
         self._begin(cleanup)
 
     def install_unit(self, name, kind):
-        self.path(f"/etc/systemd/system/{name}").write_text(f"[Service]\n{UNITS[kind]}\n")
+        text = f"[Unit]\nStartLimitIntervalSec=0\n[Service]\n{UNITS[kind]}\n"
+        self.path(f"/etc/systemd/system/{name}").write_text(text)
+
+    def install_socket(self, name, service):
+        line = "Accept=yes" if "@." in service else f"Service={service}"
+        self.path(f"/etc/systemd/system/{name}").write_text(f"[Socket]\nListenStream=/run/%n\n{line}\n")
+
+    def connect(self, name):
+        """Connect from inside, because systemd needs the client's pid to give an instance a new name."""
+        script = "import sys, _socket; _socket.socket(_socket.AF_UNIX).connect_ex(sys.argv[1])"
+        self.call("python3", "-IS", "-c", script, f"/run/{name}")
 
     def remove_unit(self, name):
         self.path(f"/etc/systemd/system/{name}").unlink(missing_ok=True)

@@ -135,6 +135,11 @@ class RandomRun:
                 unit = self.kernel.systemd.unit(name.replace("=", ""))
                 unit.has_processes, unit.restarts = kind == "unit", draw.random() < 0.3
                 unit.start_time, unit.stop_time = draw.choice((0, 0.4, 3)), draw.choice((0, 0.4))
+                if draw.random() < 0.3:
+                    systemd, socket = self.kernel.systemd, unit.name.replace(".service", ".socket")
+                    systemd.unit(socket).triggers, unit.wants = unit.name, (socket,)
+                    for _ in range(10):
+                        self.kernel.later(draw.uniform(0, 20), lambda: systemd.fire(socket))
                 self._ask(p.Run, name, ["systemctl", "start", unit.name], {}, [*p.KILL_UNIT, unit.name], 2.0)
             case "address":
                 self._ask(p.AddAddress, name, self._address(name), "", draw.random() < 0.8)

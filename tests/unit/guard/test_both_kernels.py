@@ -25,6 +25,7 @@ from aisexec_guard.protocol import (
     Lease,
     Mount,
     Mounted,
+    NameUnits,
     Ran,
     RemoveAddress,
     Run,
@@ -531,9 +532,9 @@ def test_next_guard_releases_everything_on_record(machine):
 UNIT = "web.service"
 
 
-def systemctl(machine, *words):
-    keeps = words[0] == "start"
-    return run(machine, "systemctl", *words, UNIT, ending=[*KILL_UNIT, UNIT], keeps=keeps)[0]
+def systemctl(machine, *words, unit=UNIT, component="web"):
+    keeps, ending = words[0] == "start", [*KILL_UNIT, unit]
+    return run(machine, "systemctl", *words, unit, component=component, ending=ending, keeps=keeps)[0]
 
 
 def start_unit(machine, kind):
@@ -600,3 +601,58 @@ def test_unit_ends_with_the_lease_while_systemd_does_not_answer(machine):
         machine.gets()
     machine.expect_clean()
     machine.has()
+
+
+# Triggers.
+
+SOCKET = "web.socket"
+
+
+def is_active(machine, unit):
+    return run(machine, "systemctl", "is-active", "--quiet", unit, component="probe", keeps=False)[0] == 0
+
+
+@WITH_SYSTEMD
+@pytest.mark.parametrize(("named", "service"), [(UNIT, UNIT), (SOCKET, UNIT), (SOCKET, "web@.service")])
+def test_socket_and_its_service_are_released_together(machine, named, service):
+    machine.install_unit(service, "plain")
+    machine.install_socket(SOCKET, service)
+    for cause in ("systemctl stop", "request", "lease", "crash"):
+        machine.start_unit(SOCKET)
+        assert systemctl(machine, "start", unit=named) == 0
+        machine.connect(SOCKET)
+        machine.wait(lambda: machine.state().processes, "the service runs")
+        if cause == "systemctl stop":
+            assert systemctl(machine, "stop", unit=named) == 0
+        elif cause == "lease":
+            with machine.stalled_systemd():
+                machine.expire()
+                machine.gets()
+                machine.connect(SOCKET)
+            machine.expect_clean()
+        else:
+            release(machine, cause, lambda: stop(machine))
+        assert not is_active(machine, SOCKET)
+        machine.connect(SOCKET)
+        machine.has()
+
+
+@WITH_SYSTEMD
+def test_second_hop_and_unit_of_another_service_are_left_alone(machine):
+    machine.install_unit(UNIT, "plain")
+    for name in (SOCKET, "second.socket"):
+        machine.install_socket(name, UNIT)
+    machine.start_unit("second.socket")
+    assert systemctl(machine, "start", unit=SOCKET) == 0
+    assert stop(machine) == ""
+    assert is_active(machine, "second.socket")
+
+    assert systemctl(machine, "start", unit=SOCKET) == 0
+    machine.guard.send(NameUnits({UNIT: 1}, is_last=False))
+    machine.guard.send(NameUnits({SOCKET: 2}, is_first=False))
+    assert run(machine, "systemctl", "start", UNIT, component="other")[0] == 0
+    machine.gets(processes=[UNIT])
+    assert systemctl(machine, "stop", unit=SOCKET) == 0
+    assert stop(machine) == ""
+    assert not is_active(machine, SOCKET)
+    machine.has(processes=[UNIT])

@@ -1,7 +1,7 @@
 """Tests of states that the scripts for the fake and the real kernel do not reach."""
 
 from aisexec_guard.core import upgrade
-from aisexec_guard.core.effects import Observe, Reexecute, Spawn
+from aisexec_guard.core.effects import KillCgroup, Observe, Reexecute, Spawn
 from aisexec_guard.core.events import Emptied, Executed, Exited, ReexecuteFailed, Tick
 from aisexec_guard.core.guard import Guard
 from aisexec_guard.kernel import cgroups
@@ -57,3 +57,19 @@ def test_upgrade_that_yields_to_a_request_begins_without_another_event():
     assert [type(one) for one in guard.handle(Tick(), 0.0)] == [Observe]
     assert guard.wake_at == 0.0
     assert Spawn in map(type, guard.handle(Tick(), 0.0))
+
+
+def test_upgraded_guard_learns_what_a_timer_of_release_1_6_triggers():
+    timer = {"kind": "unit", "id": 1, "component": "job", "name": "job.timer", "has_processes": False}
+    snapshot = {
+        "format": 1, "release": "2", "resources": [{**timer, "is_examined": True}], "plans": [], "last_id": 1,
+        "reports_busy": True, "lease": [9.0, True], "pause": [0.0], "keys": {}, "numbers": {}, "ended": {},
+        "watches": [],
+    }  # fmt: skip
+    guard, rest = Guard(""), "ActiveState=active\n\nId=-.slice"
+    effects = guard.resume(snapshot, 0.0)
+    for output in (f"Id=job.timer\n{rest}", "Triggers=a.service", f"Id=a.service\nControlGroup=/a\n{rest}"):
+        (query,) = (effect.resource for effect in effects if isinstance(effect, Spawn))
+        effects = guard.handle(Exited(query, 0, output), 0.0)
+        guard.handle(Emptied(query), 0.0)
+    assert KillCgroup(1, ("/a",)) in guard.handle(Tick(), 9.0)

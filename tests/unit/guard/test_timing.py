@@ -23,6 +23,7 @@ from aisexec_guard.protocol import (
     Stopped,
     StopPlan,
 )
+from aisexec_tools.sim.guard.processes import Process
 from tests.unit.guard.virtual import VirtualGuardClient
 
 EXPIRED = Clean("the lease expired")
@@ -252,7 +253,7 @@ def test_second_stop_of_everything_takes_the_place_of_a_pending_retry(guard):
 
 
 def test_unit_without_processes_gets_its_stop_although_the_lease_ends_just_after_its_start(guard):
-    """The guard has not examined the unit yet. SIGKILL would end its ExecStop, which alone can stop it."""
+    """SIGKILL would end its ExecStop, which alone can stop it."""
     kernel, commands = guard.kernel, []
     kernel.systemd.unit("nfs").has_processes, kernel.times["exec"] = False, 0.01
     kernel.find_program = lambda one: commands.append([*one.argv]) or kernel.installed_program(one)
@@ -260,6 +261,22 @@ def test_unit_without_processes_gets_its_stop_although_the_lease_ends_just_after
     expire(guard)
     assert guard.expect(Clean) == EXPIRED
     assert [one for one in commands if "show" not in one][1:] == [["systemctl", "stop", "nfs"]]
+
+
+def test_processes_of_a_unit_that_needs_its_stop_are_killed_at_the_stop_timeout(guard):
+    unit = guard.kernel.systemd.unit("nfs")
+    unit.has_processes = False
+    guard.send(StopPlan("nfs", "nfs", 0, [], 5.0))
+    guard.call(Run, "nfs", ["systemctl", "start", "nfs"], {}, [*KILL_UNIT, "nfs"], LONG, answer=Ran)
+    helper = Process(guard.kernel, "helper", "nfs", unit.group)
+    helper.stop_time = LONG
+    guard.sleep(2.0)
+    expire(guard)
+    guard.sleep(4.8)
+    assert helper.is_alive
+    guard.sleep(0.4)
+    assert not helper.is_alive
+    assert guard.expect(Clean) == EXPIRED
 
 
 # Pauses.
