@@ -35,7 +35,7 @@ _OF_MOUNT: Final = (
 )  # fmt: skip
 AFTER_CRASH: Final = {
     "command": ("component", "argv", "env", "is_last"),
-    "unit": ("component", "name", "cgroup", "triggered_cgroups", "has_processes"),
+    "unit": ("component", "name", "cgroup", "triggered_cgroups", "has_processes", "was_populated"),
     "address": ("component", "address", "interface"),
     "mount": _OF_MOUNT,
     "disk": (*_OF_MOUNT, "pool", "may_be_bind", "spares_users"),

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple
@@ -59,11 +58,13 @@ def cgroup_of(unit: str, slice_name: str, root: str) -> str:
 
 def mount_unit(directory: str) -> str:
     """Return the unit's name for a mount point without symbolic links, as `systemd-escape --path` does."""
-    name = _NOT_PLAIN.sub(lambda match: b"\\x%02x" % match[0][0], os.fsencode(directory).strip(b"/"))
+    path = directory.encode(errors="surrogateescape").strip(b"/")
+    name = _NOT_PLAIN.sub(lambda match: b"\\x%02x" % match[0][0], path)
     return f"{name.decode().replace('/', '-') or '-'}.mount"
 
 
 def mount_point(unit: str) -> str:
     """Return the directory of a mount or automount unit. systemd requires the unit's name to spell it."""
-    path = os.fsencode(unit.rpartition(".")[0]).replace(b"-", b"/").strip(b"/")
-    return "/" + os.fsdecode(re.sub(rb"\\x([0-9a-f]{2})", lambda match: bytes([int(match[1], 16)]), path))
+    path = unit.rpartition(".")[0].encode(errors="surrogateescape").replace(b"-", b"/").strip(b"/")
+    path = re.sub(rb"\\x([0-9a-f]{2})", lambda match: bytes([int(match[1], 16)]), path)
+    return "/" + path.decode(errors="surrogateescape")

@@ -158,6 +158,7 @@ class Unit(Resource):
             self.state = HELD
 
     def _on_cgroup_seen_while_held(self, context: Context, event: CgroupSeen) -> None:
+        context.is_dirty |= self.was_populated != event.is_populated
         self.was_populated = event.is_populated
         self.has_escaped |= event.has_escaped
 
