@@ -24,6 +24,9 @@ OF_KIND = {
     "patroni": "postgresql patroni python3-etcd libnghttp2-14",
     "postgresql": "postgresql resource-agents openssh-server python3 logrotate",
     "nginx": "openssh-server nginx curl python3 logrotate",
+    "servers": (
+        "openssh-server python3 logrotate curl mariadb-server redis-server haproxy apache2 samba smbclient"
+    ),
     "fresh": "openssh-server iputils-ping",
 }
 """The packages installed on each kind of machine."""
@@ -67,6 +70,7 @@ mount -t overlay -o "lowerdir=$2,upperdir=$1/upper,workdir=$1/work" none "$1/roo
 """
 
 # systemd needs its own cgroup hierarchy for its services. Pairs of a mount point and a directory follow $3.
+# The root is moved to /, because a unit with PrivateUsers=yes cannot start in a mere chroot.
 BOOT = f"""\
 {OVERLAY}
 echo "$3" >"$1/root/etc/hostname"
@@ -76,7 +80,9 @@ while [ $# -gt 0 ]; do mkdir -p "$root$1"; mount --bind "$2" "$root$1"; shift 2;
 set -- "$root"
 {MOUNTS}
 mount -t cgroup2 cgroup2 "$root/sys/fs/cgroup"
-exec chroot "$root" env -i container=test PATH=/usr/sbin:/usr/bin:/sbin:/bin /lib/systemd/systemd
+cd "$root"
+mount --no-mtab --move . /
+exec chroot . env -i container=test PATH=/usr/sbin:/usr/bin:/sbin:/bin /lib/systemd/systemd
 """
 
 # Runs a script without systemd, with the host's network, resolver and certificates.

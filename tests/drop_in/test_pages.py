@@ -31,6 +31,7 @@ ELSEWHERE = {
     "coming-from-pacemaker": "tests/drop_in/test_agents.py and tests/unit/tools/test_amf_import.py",
     "etcd-gateway": "tests/cluster/test_pages.py",
     "storage": "tests/vm/test_drbd.py",
+    "recipes": "tests/drop_in/test_recipes.py",
     "gfs2": "tests/vm/test_gfs2.py",
     "kubernetes": "tests/drop_in/test_kubernetes.py",
     "moving-from-corosync": "tests/drop_in/test_debian.py",
