@@ -182,7 +182,7 @@ def test_registration_reports_that_a_reload_has_dropped_are_repeated(monkeypatch
     assert first.take_callbacks() == []
     cluster.reload(PAIR.replace("backup-units = 1", "backup-units = 2"))
     cluster.pass_time(2)
-    assert (first.take_callbacks(), second.take_callbacks()) == (["ACTIVE"], [])
+    assert (first.take_callbacks(), second.take_callbacks()) == (["STANDBY"], ["ACTIVE"])
 
 
 def test_component_that_two_nodes_register_at_once_keeps_its_role_on_only_one(monkeypatch):
