@@ -58,16 +58,17 @@ def _may_wait(history: History, sample: Sample, name: str) -> bool:
     edition = seen.edition_at(at)
     maintained = {period.target for period in seen.maintenances if period.asked_at <= at < period.ended_at}
     failing = [holding for holding in seen.held_at(at) if holding.resource in sample.failing]
-    stuck = {holding.service for holding in failing}
+    # A stop that has failed after the lease holds the services that ran on that node when the lease expired.
+    unfenced = [] if history.has_fence else failing
+    blocked = {held.nodeid: held.abandoned_at for held in unfenced if held.abandoned_at <= at}
+    unreleased = [held for held in seen.holdings if held.abandoned_at == blocked.get(held.nodeid)]
+    stuck = {holding.service for holding in failing + unreleased}
     if name in maintained | stuck:
         return True
     if name not in edition:
         return False
     steps = edition[name].steps
-    nodes = common_nodes(edition, name, sample.members)
-    # A guard that cannot stop everything after its lease neither starts nor releases any service.
-    blocked = {holding.nodeid for holding in failing if holding.abandoned_at <= at}
-    if not nodes or (blocked & set(edition[name].nodes or sample.members) and not history.has_fence):
+    if not common_nodes(edition, name, tuple(node for node in sample.members if node not in blocked)):
         return True
     if _has_unfenced_node(history, sample) and "disk" in map(kind_of, steps):
         return True
@@ -76,7 +77,7 @@ def _may_wait(history: History, sample: Sample, name: str) -> bool:
         _may_be_the_same(history, at, name, step, holding)
         for holding in seen.holdings
         # The cluster does not know what an owner has stopped.
-        if holding.since <= at and (at < holding.until or holding.is_stopped_by_hand)
+        if holding.since <= at and (at < holding.until or holding.is_stopped_by_hand or holding in unreleased)
         if holding.service in lingering
         for step in steps
     )

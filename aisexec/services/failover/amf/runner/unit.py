@@ -76,6 +76,7 @@ class UnitRunner:
             return
         unit, starting = self.unit, self.unit.starting
         unit.update_held()
+        self._decline_if_blocked()
         if starting and unit.mode is not Mode.HOLD and not unit.may_continue_start(starting):
             self._resume(None, StartCancelled())
         elif not self._waiter.awaited:
@@ -84,6 +85,22 @@ class UnitRunner:
             self._reporter.confirm_assignments(only_stops=True)
         self._reporter.report_failures()
         self._reporter.report_trouble()
+
+    def _decline_if_blocked(self) -> None:
+        """Fail an assigned unit that runs nothing, if the guard refuses all starts after a failed stop.
+
+        The service then moves on, as after any failed start. The guard answers no request for a stop
+        meanwhile, so a unit that ran when the guard began to stop everything stays busy.
+        """
+        unit, host = self.unit, self._env.host
+        if host.guard_stop_failure is None or not host.has_guard_report or host.table.has_previous_release:
+            return
+        is_awaited = any(assignment.may_be_active for assignment in unit.assignments.values())
+        is_idle = not (unit.running or unit.is_busy or unit.held or unit.records.has_unowned_work)
+        if is_awaited and is_idle and unit.config.nodeid and not (unit.failure or unit.is_in_maintenance):
+            unit.failure, unit.auto_repair = "the node cannot stop another service", False
+            unit.retry_delay = unit.escalation.next_retry_delay(host.context.now)
+            self._reporter.send_failure()
 
     def _resume(self, event: Any, error: Exception | None = None) -> None:
         assert not self._is_executing, "a step must not resume its own unit"
