@@ -220,5 +220,6 @@ def _disk_of_agent(command: StopCommand) -> DelegatedDisk | None:
         return None
     return DelegatedDisk(
         directory=posixpath.normpath(parameter("directory")),
+        agents_device=parameter("device"),
         spares_users=parameter("force_unmount").lower() in ("false", "no", "off", "0"),
     )

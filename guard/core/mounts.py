@@ -65,6 +65,8 @@ class FileSystem(Resource):
     """The name of the ZFS dataset, which has no block device."""
     subvolumes: list[str] = field(default_factory=list)
     """The device numbers by which the users of other steps' detached btrfs subvolumes are found."""
+    agents_device: str = ""
+    """The device as amf.conf spells it, if an agent mounts it."""
     mount_id: int = -1
     device: str = ""
     root: str = ""
@@ -95,16 +97,24 @@ class FileSystem(Resource):
     def _sibling(self, context: Context, *names: str) -> FileSystem | None:
         """Return another step of the service that holds the disk with one of these numbers or names.
 
-        A step of another service does not count, because that service may stay when this one moves.
+        A step of another service does not count, because that service may stay when this one moves. Two
+        agents that spell the device alike do count, because the cluster keeps such a disk on one node.
         """
         service = self.component.rpartition("=")[2]
         for other in context.resources.values():
             if isinstance(other, FileSystem) and other is not self and other.is_disk and other.device:
                 is_same = {other.device, other.node, other.node_number, other.dataset} & {*names} - {""}
                 is_held = other.mount_id >= 0 or not other.is_lost
-                if is_same and is_held and other.component.rpartition("=")[2] == service:
+                is_alike = self.agents_device and self.agents_device == other.agents_device
+                if is_same and is_held and (is_alike or other.component.rpartition("=")[2] == service):
                     return other
         return None
+
+    def _serves_another_step(self, context: Context) -> bool:
+        """Return True if a step that is not being stopped has mounted the same disk."""
+        others = (other for other in context.resources.values() if isinstance(other, FileSystem))
+        mounted = (other for other in others if other.state is HELD and other.mount_id >= 0)
+        return any(other.is_disk and other.device == self.device for other in mounted)
 
     def _find(self, context: Context, table: Sequence[Entry]) -> Entry | None:
         """Return the mount. Once it has gone, its id is dropped: a new mount of the device may get it."""
@@ -300,7 +310,7 @@ class FileSystem(Resource):
             self.is_lost = False
         is_late = context.now >= self.evict_at
         is_last = self.is_disk and self._sibling(context, self.device) is None
-        may_disturb = is_last and self.is_own and not self.is_lost
+        may_disturb = is_last and self.is_own and not self.is_lost and not self._serves_another_step(context)
         self.helpers += 1
         effect = ReleaseMount(
             self.id,

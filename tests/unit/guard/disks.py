@@ -58,12 +58,12 @@ os.execvp(sys.argv[1], sys.argv[1:])
 
 
 class WithAgents:
-    def start_agent(self, agent, **parameters):
+    def start_agent(self, agent, step="disk=files", **parameters):
         env = {"OCF_ROOT": "/usr/lib/ocf", "OCF_RESOURCE_TYPE": agent, "OCF_RESOURCE_INSTANCE": "files"}
         env |= {f"OCF_RESKEY_{name}": value for name, value in parameters.items()}
         env["OCF_RESKEY_CRM_meta_timeout"] = "20000"
         start, stop = ([f"{AGENTS}/{agent}", action] for action in ("start", "stop"))
-        ran = self.guard.call(Run, "disk=files", start, env, stop, NEVER, answer=Ran)
+        ran = self.guard.call(Run, step, start, env, stop, NEVER, answer=Ran)
         assert ran.status == 0, ran
 
 
@@ -72,14 +72,15 @@ class FakeDisks(WithAgents, OnFakeKernel):
         super().__init__()
         self.kernel.programs |= {f"{AGENTS}/Filesystem": self._filesystem, f"{AGENTS}/ZFS": self._zfs}
 
-    def _try_unmount(self):
+    def _try_unmount(self, place):
         mounts = self.kernel.mounts
-        return not mounts.is_mounted(self.place) or mounts.unmount(mounts.at(self.place))
+        return not mounts.is_mounted(place) or mounts.unmount(mounts.at(place))
 
     def _filesystem(self, process):
+        device, place = process.env["OCF_RESKEY_device"], process.env["OCF_RESKEY_directory"]
         if process.argv[1] == "start":
-            self.kernel.mounts.mount(self.disk, self.place, process.component)
-        process.exit(0 if process.argv[1] == "start" or self._try_unmount() else 1)
+            self.kernel.mounts.mount(device, place, process.component)
+        process.exit(0 if process.argv[1] == "start" or self._try_unmount(place) else 1)
 
     def _zfs(self, process):
         mounts, status = self.kernel.mounts, 0
@@ -87,7 +88,7 @@ class FakeDisks(WithAgents, OnFakeKernel):
             mounts.pools.add(POOL)
             mounts.mount(DATASET, self.place, process.component, kind="zfs")
         elif "/run/broken" not in self.kernel.workloads:
-            self._try_unmount()
+            self._try_unmount(self.place)
             if not (status := int(self._is_dataset_mounted())):
                 mounts.pools.clear()
         process.exit(status)

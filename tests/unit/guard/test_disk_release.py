@@ -252,6 +252,29 @@ def test_only_the_last_step_that_holds_a_disk_evicts(machine, first):
     machine.has()
 
 
+@pytest.mark.parametrize("steps", [(STEP, "disk=mail"), ("disk=mail", STEP)])
+def test_agents_of_two_services_that_name_one_device_stop_in_turn(steps):
+    acquire(machine := FakeDisks(), "Filesystem")
+    machine.start_agent("Filesystem", "disk=mail", device=machine.disk, directory=machine.other)
+    machine.use(machine.other if steps[0] == STEP else machine.place, "server")
+    assert stop(machine, step=steps[0]) == ""
+    assert machine.state().processes == ("server",)
+    assert stop(machine, step=steps[1]) == ""
+    machine.has()
+
+
+def test_agents_of_two_services_that_spell_a_device_differently_fail_without_killing():
+    acquire(machine := FakeDisks(), "Filesystem")
+    machine.kernel.mounts.add_alias("LABEL=data", machine.disk)
+    machine.start_agent("Filesystem", "disk=mail", device="LABEL=data", directory=machine.other)
+    machine.use(machine.other, "server")
+    assert stop(machine) == f"{machine.disk} is also mounted on {machine.other}"
+    assert machine.state().processes == ("server",)
+    machine.expire()
+    machine.expect_clean()
+    machine.has()
+
+
 @ONLY_REAL
 @EACH_RELEASE
 def test_two_btrfs_subvolumes_are_mounted_and_released(machine, cause):

@@ -42,7 +42,7 @@ class Mount(Thing):
     def __init__(self, number: int, system: FileSystem, directory: str, parent: Mount | None) -> None:
         super().__init__(directory)
         self.id, self.system, self.directory, self.parent = number, system, directory, parent
-        self.root, self.is_bind = "/", False
+        self.root, self.is_bind, self.source = "/", False, ""
         self.users: list[Process] = []
         self.is_attached = True
         """False in another mount namespace, and after a lazy unmount."""
@@ -126,7 +126,7 @@ class Mounts:
         if system is None:
             system = self.systems[number] = FileSystem(source, number, component, kind)
         mount = self._add(system, directory, self.at(directory))
-        mount.component, mount.is_bind = component, is_bind
+        mount.component, mount.is_bind, mount.source = component, is_bind, source
         if origin is not None:
             mount.root = f"{origin.root.rstrip('/')}/{source.removeprefix(origin.directory).strip('/')}"
         self._machine.hold(system if is_new and system.is_disk else mount)
@@ -179,12 +179,13 @@ class Mounts:
         return True
 
     def _pass_on(self, gone: Mount) -> None:
-        """Make a disk the holding of another step of the service that has mounted the same device."""
+        """Make a disk the holding of another step that is in the same service, or spells it alike."""
         system = gone.system
         for mount in self.mounts:
             is_heir = mount.system is system and mount.is_attached and not mount.is_bind
             is_holder = system.component == gone.component and self._machine.holds(system)
-            if is_heir and is_holder and service_of(mount.component) == service_of(gone.component):
+            is_sibling = service_of(mount.component) == service_of(gone.component)
+            if is_heir and is_holder and (is_sibling or (mount.component and mount.source == gone.source)):
                 self._machine.drop(system)
                 system.component = mount.component
                 self._machine.hold(system)
