@@ -88,8 +88,10 @@ class Prober:
         had_members = not self._members.keys().isdisjoint(units)
 
         def on_result(result: Ran, *found: Finding) -> None:
-            findings.extend(found)
             blocks = parse_properties(result.output)
+            for finding in found:  # a failed query about the members must not hide a unit that runs
+                state = blocks[len(findings)].get("ActiveState") if len(blocks) == len(units) else None
+                findings.append(Finding.RUNNING if state and state not in STOPPED_STATES else finding)
             for index, unit in list(enumerate(units))[len(findings) :]:
                 if result.status or result.timed_out:
                     findings.append(_without_answer(result))
