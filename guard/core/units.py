@@ -175,7 +175,7 @@ class Unit(Resource):
             self.reason = "systemd does not answer"
         self._continue(context)
 
-    def _continue(self, context: Context, event: object = None) -> None:
+    def _continue(self, context: Context, event: Timeout | None = None) -> None:
         is_starting = is_changing(context, self.component)  # systemd may not know of that start yet
         if context.now >= self.give_up_at and self.was_populated and not self._is_killed:
             self.is_overdue, self.give_up_at = True, context.now + STUCK_TIMEOUT  # others now take over
