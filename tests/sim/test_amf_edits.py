@@ -220,10 +220,20 @@ heal 11
 """
 
 
-@pytest.mark.parametrize("edit", ["rename base other", variant("with db web"), variant("with base web")])
+@pytest.mark.parametrize(
+    "edit", ["rename base other", "nodes base 2", variant("with db web"), variant("with base web")]
+)
 def test_new_dependency_is_refused_until_the_maintenance_ends(edit):
     result = run(parse(NEW_DEPENDENCY.format(edit)))
     assert not result.failed, result.what
     _, refused, advised, applied = result.history.logbook
     assert " ".join(advised.argv).removesuffix(" --no-wait") in refused.errors
     assert (refused.status, applied.status) == (1, 0)
+
+
+@pytest.mark.tier("all")
+def test_stopping_a_needed_service_in_its_maintenance_leaves_the_dependent_running():
+    steps = "8 maintain base on\n9 stop-by-hand base\n"
+    result = run(parse(NEW_DEPENDENCY.partition("9 conf.")[0].replace("program1", "unit2") + steps))
+    assert not result.failed, result.what
+    assert any(holding.is_stopped_by_hand for holding in result.history.edits.holdings)

@@ -203,9 +203,9 @@ def _limits(group: Group) -> object:
 
 
 def disturbed_maintenance(old: Cluster, new: Cluster, maintenance: Maintenance) -> Iterator[str]:
-    """Yield a refusal for each new dependency that could stop a running service in maintenance.
+    """Yield a refusal for each change of dependencies that could stop a running service in maintenance.
 
-    Placement follows `with` and `after` at once, so maintenance cannot defer them as it does changed steps.
+    Placement follows `with`, `after` and `nodes` at once, so maintenance cannot defer them as it does steps.
     """
     after = {group.name: group for group in new.groups if group.enabled}
     before = {group.name: group for group in old.groups}
@@ -215,9 +215,14 @@ def disturbed_maintenance(old: Cluster, new: Cluster, maintenance: Maintenance) 
         for now in chain:  # the list grows
             was = before[now.name]
             pairs = (was.beside, now.beside), (was.needs, now.needs)
-            if any(set(_names(new, has)) - set(_names(old, had)) for had, has in pairs):
+            is_tied = any(set(_names(new, has)) - set(_names(old, had)) for had, has in pairs)
+            hosts = {old.units[number].nodeid for number in was.units}
+            lost = hosts - {new.units[number].nodeid for number in now.units}
+            is_moved = was is not group and any((was.name, nodeid) in maintenance.places for nodeid in lost)
+            if is_tied or is_moved:
+                option = "`with` or `after`" if is_tied else "`nodes`"
                 yield (
-                    f"{group.label} is in maintenance, and the new `with` or `after` of {now.label} could"
+                    f"{group.label} is in maintenance, and the new {option} of {now.label} could"
                     f" stop it. First run: aisctl maintenance off --service {group.label}"
                 )
                 break
