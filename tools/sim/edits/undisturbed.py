@@ -38,7 +38,9 @@ def check(history: History) -> None:
 
 def _is_exception(history: History, period: Maintenance, holding: Holding, at: float) -> bool:
     seen, name, since = history.edits, holding.service, period.asked_at - QUIET
-    if not all(_is_at_rest(seen, other, period) for other in seen.related(name, period.since)):
+    later = ((sample.at - QUIET, sample.at) for sample in seen.samples if period.since < sample.at < at)
+    spans = [(since, period.since), *(span for span in later if span[1] + QUIET < at)]
+    if not any(is_at_rest(seen, name, *span) for span in spans):
         return True
     editions = seen.editions_between(since, at + INSTALL_TIME)
     needed = {name}.union(*(needed_by(edition, name) for edition in editions))
@@ -52,18 +54,30 @@ def _is_exception(history: History, period: Maintenance, holding: Holding, at: f
         return False
     if any(name not in edition for edition in editions):
         return True
-    lists = [service.nodes for edition in editions for other, service in edition.items() if other in needed]
-    if any(nodes and not hosts <= set(nodes) for nodes in lists):
+    own_hosts = {held.nodeid for held in used if held.service == name}
+    if any(edition[name].nodes and not own_hosts <= set(edition[name].nodes) for edition in editions):
         return True
-    if any(held.abandoned_at <= at or (held.is_stopped_by_hand and held.service != name) for held in used):
+    if any(held.abandoned_at <= at for held in used):
+        return True
+    if any(_has_failed(seen, held, at) for held in used if held.service != name):
         return True
     is_changed = any(edition[name].steps != editions[0][name].steps for edition in editions)
     return is_changed and any(isinstance(record, Ended) for record in records)
 
 
-def _is_at_rest(seen: Observations, name: str, period: Maintenance) -> bool:
-    """Return True if a service ran as defined, in an intact cluster, when a maintenance began."""
-    since, until = period.asked_at - QUIET, period.since
+def _has_failed(seen: Observations, held: Holding, at: float) -> bool:
+    """Return True if an owner has stopped a resource, and the maintenance that allowed it has ended."""
+    periods = (period for period in seen.maintenances if period.target in (CLUSTER, held.service))
+    is_covered = any(period.since <= held.until and at < period.until for period in periods)
+    return held.is_stopped_by_hand and held.until <= at and not is_covered
+
+
+def is_at_rest(seen: Observations, name: str, since: float, until: float) -> bool:
+    """Return True if a service and its related ones ran as defined in an intact cluster during a period."""
+    return all(_runs_as_defined(seen, other, since, until) for other in seen.related(name, until))
+
+
+def _runs_as_defined(seen: Observations, name: str, since: float, until: float) -> bool:
     rings = {sample.members for sample in seen.samples if since <= sample.at <= until}
     definitions = {edition.get(name, Service()) for edition in seen.editions_between(since, until)}
     own = [held for held in seen.holdings if held.service == name and held.since <= until]

@@ -6,12 +6,14 @@ A service must run unless it has a reason to wait, or a service that `with` or `
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import product
 from typing import Final
 
 from aisexec_tools.sim.cluster.history import History, Started, Violation
 from aisexec_tools.sim.edits.editions import Service, common_nodes
-from aisexec_tools.sim.edits.observations import Holding, Sample
+from aisexec_tools.sim.edits.observations import CLUSTER, Holding, Sample
 from aisexec_tools.sim.edits.resources import kind_of, resource_of
+from aisexec_tools.sim.edits.undisturbed import QUIET, is_at_rest
 
 PROPERTY = "unrelated services"
 
@@ -41,22 +43,57 @@ def overdue(history: History, sample: Sample) -> Iterator[str]:
 
 
 def _may_start_services(history: History, sample: Sample) -> bool:
-    """Return False in a maintenance of nodes, and while only an operator can release an absent node."""
-    begun = (period for period in history.edits.maintenances if period.asked_at <= sample.at)
-    of_nodes = [period for period in begun if not period.is_of_service]
-    if not sample.members or any(sample.at < period.ended_at for period in of_nodes):
+    """Return False in the cluster's maintenance, and while only an operator can release an absent node."""
+    seen, absent = history.edits, history.weights.keys() - sample.members
+    if not sample.members or (absent and history.votes.two_node and not history.has_fence):
         return False
-    return not (_has_unfenced_node(history, sample) and (of_nodes or history.votes.two_node))
+    for period in (period for period in seen.maintenances if period.asked_at <= sample.at):
+        lost = {nodeid for nodeid in absent if period.target in (CLUSTER, f"node{nodeid}")}
+        if sample.at < period.ended_at and (lost or period.target == CLUSTER):
+            return False
+        later = (other.members for other in seen.samples if period.ended_at + QUIET < other.at <= sample.at)
+        if lost and not history.has_fence and lost.difference(*later):
+            return False  # the node was lost in its maintenance, or just as that ended
+    return True
 
 
-def _has_unfenced_node(history: History, sample: Sample) -> bool:
-    return len(sample.members) < len(history.weights) and not history.has_fence
+def _on_maintained_nodes(history: History, sample: Sample) -> dict[int, set[str]]:
+    """Return the members in maintenance, each with the services that it ran or may have been starting."""
+    seen = history.edits
+    found: dict[int, set[str]] = {}
+    for period, nodeid in product(seen.maintenances, sample.members):
+        if period.target == f"node{nodeid}" and period.asked_at <= sample.at < period.ended_at:
+            since, names = period.asked_at - QUIET, found.setdefault(nodeid, set())
+            own = (held for held in seen.holdings if held.nodeid == nodeid and held.since <= sample.at)
+            names.update(held.service for held in own if since < held.until or held.is_stopped_by_hand)
+            edition = seen.edition_at(period.asked_at)
+            allowed = (name for name in edition if nodeid in (edition[name].nodes or sample.members))
+            names.update(name for name in allowed if not is_at_rest(seen, name, since, period.asked_at))
+    return found
+
+
+def _may_lack_disk(history: History, sample: Sample, name: str) -> bool:
+    """Return True if an absent, unfenced node may have a service's disk, or any disk after a change."""
+    absent = set() if history.has_fence else history.weights.keys() - sample.members
+    editions = history.edits.editions_between(0.0, sample.at)
+    services = (service for edition in editions for service in edition.values())
+    there = (service for service in services if absent.intersection(service.nodes or absent))
+    suspected, own = {disk for service in there for disk in _disks(service)}, _disks(editions[-1][name])
+    related = history.edits.related(name, sample.at)
+    is_changed = any(later.get(other) != editions[0].get(other) for later in editions for other in related)
+    return bool(own and suspected) if is_changed else bool(own & suspected)
+
+
+def _disks(service: Service) -> set[str]:
+    return {resource_of(step) for step in service.steps if kind_of(step) == "disk"}
 
 
 def _may_wait(history: History, sample: Sample, name: str) -> bool:
     seen, at = history.edits, sample.at
     edition = seen.edition_at(at)
     maintained = {period.target for period in seen.maintenances if period.asked_at <= at < period.ended_at}
+    paused = _on_maintained_nodes(history, sample)
+    maintained.update(*paused.values())
     failing = [holding for holding in seen.held_at(at) if holding.resource in sample.failing]
     # A stop that has failed after the lease holds the services that ran on that node when the lease expired.
     unfenced = [] if history.has_fence else failing
@@ -68,9 +105,9 @@ def _may_wait(history: History, sample: Sample, name: str) -> bool:
     if name not in edition:
         return False
     steps = edition[name].steps
-    if not common_nodes(edition, name, tuple(node for node in sample.members if node not in blocked)):
+    if not common_nodes(edition, name, set(sample.members).difference(blocked, paused)):
         return True
-    if _has_unfenced_node(history, sample) and "disk" in map(kind_of, steps):
+    if _may_lack_disk(history, sample, name):
         return True
     lingering = {other for cause in maintained | stuck for other in seen.related(cause, at)}
     return any(
@@ -94,7 +131,10 @@ def _may_be_the_same(history: History, at: float, name: str, step: str, holding:
         for edition in editions
     ]
     is_lost = not set.intersection(*spellings)
-    is_new = any(step not in edition.get(name, Service()).steps for edition in seen.editions_between(0.0, at))
+    # A step has had its wait once its service has started it.
+    own = (held for held in seen.holdings if (held.service, held.resource) == (name, resource_of(step)))
+    recent = seen.editions_between(max((held.since for held in own if held.since <= at), default=0.0), at)
+    is_new = any(step not in edition.get(name, Service()).steps for edition in recent)
     if not is_lost:
         return False
     # A new daemon knows neither what a lost step was, nor which steps are new.
