@@ -421,7 +421,10 @@ class Clean(NamedTuple):
 
 
 class StopFailed(NamedTuple):
-    """The guard has failed to stop everything. It keeps trying, and sends Clean only after a success."""
+    """The guard has failed to stop everything. It keeps trying, and sends Clean only after a success.
+
+    A new executive first gets one Held for each remaining component, if the guard can name them all.
+    """
 
     problem: str
 

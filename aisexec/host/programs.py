@@ -380,6 +380,10 @@ class GuardedPrograms(GuardRequests):
             return launch("stopper", *argv[1:])
         return [str(AGENTS_COMMANDS / "aisexec-dlm") if word == DLM_AGENT else word for word in argv]
 
+    @property
+    def unstopped(self) -> list[str]:
+        return [held.component for held in self._held]
+
     def lease(self, until: float, *, outlives: bool = False) -> None:
         self._outlives, self._has_inherited_lease = outlives, False
         # Use the previous offset: `until` may date from before a suspend, whose duration must count.

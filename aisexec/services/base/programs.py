@@ -187,6 +187,10 @@ class Programs(Protocol):
         this.
         """
 
+    @property
+    def unstopped(self) -> list[str]:
+        """At a `StopFailed` before the first `Clean`: all that the guard holds, or [] if it has not said."""
+
     def lease(self, until: float, *, outlives: bool = False) -> None:
         """Let components run until `until`. After that the guard stops them itself and sends `Clean`.
 
@@ -260,6 +264,10 @@ class NoPrograms:
 
     def keep(self, component: str, key: str) -> None:
         pass
+
+    @property
+    def unstopped(self) -> list[str]:
+        return []
 
     def lease(self, until: float, *, outlives: bool = False) -> None:
         pass

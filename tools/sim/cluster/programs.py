@@ -264,6 +264,10 @@ class SimulatedPrograms(GuardRequests):
         self.software.install(component, command)
         super().start(number, component, command)
 
+    @property
+    def unstopped(self) -> list[str]:
+        return [held.component for held in self._held]
+
     def lease(self, until: float, *, outlives: bool = False) -> None:
         self._lease = protocol.Lease(self._node.common(until), outlives)
         self._has_sent_lease, self._has_inherited_lease = True, False

@@ -291,8 +291,7 @@ class Amf(Service):
             self._supervisor.on_guard_clean(event)
             self._attributes.forget_transient()
         elif isinstance(event, StopFailed):
-            # The guard is stopping everything. A restarted daemon has no lease of its own that would show it.
-            self._supervisor.void_assignments("stopped by the guard")
+            self._supervisor.on_guard_stop_failed()
         else:
             self.local.on_guard_event(event)
         if isinstance(event, Resumed | Clean):

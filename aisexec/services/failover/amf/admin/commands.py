@@ -133,7 +133,8 @@ class Commands:
     def why(self, target: EntityRef) -> list[str]:
         """Return the lines of `aisctl service why`."""
         table = self._status.table
-        lines = list(why(table, target, self._context.wall_time))
+        awaits_members = bool(self._status.awaited) and self._ledger.decision.term is not None
+        lines = list(why(table, target, self._context.wall_time, awaits_members=awaits_members))
         if target.entity is Entity.INSTANCE:
             view, instance = self._health.view(), table.cluster.instances[target.number]
             service, group = service_health(view, instance), table.cluster.groups[instance.group]

@@ -21,10 +21,10 @@ from aisexec_ipc.layouts.amf import Admin, Entity, HaState, Presence
 ORDINALS = ("first", "second", "third")
 
 
-def why(table: Table, target: EntityRef, now: int) -> Iterator[str]:
+def why(table: Table, target: EntityRef, now: int, *, awaits_members: bool = False) -> Iterator[str]:
     """Yield lines that explain the state of an entity. `now` is in nanoseconds since 1970."""
     cluster = table.cluster
-    yield from _why_nothing_moves(table)
+    yield from _why_nothing_moves(table, awaits_members=awaits_members)
     if target.entity is Entity.INSTANCE:
         yield from _why_instance(table, cluster.instances[target.number], now)
         return
@@ -37,8 +37,10 @@ def why(table: Table, target: EntityRef, now: int) -> Iterator[str]:
         yield f"{cluster.groups[one.group].label} on {one.label}: {_describe_unit(table, one, now)}"
 
 
-def _why_nothing_moves(table: Table) -> Iterator[str]:
-    if not table.may_assign:
+def _why_nothing_moves(table: Table, *, awaits_members: bool) -> Iterator[str]:
+    if not table.may_assign and awaits_members:
+        yield "No services start until every member has stopped or reported what it runs."
+    elif not table.may_assign:
         yield "No services start in this partition: it has no quorum, or another partition may run them."
     elif table.phase is not Phase.WORKING:
         away = [node.name for node in table.cluster.nodes if not table.nodes[node.nodeid].ready]

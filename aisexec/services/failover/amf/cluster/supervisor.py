@@ -78,6 +78,8 @@ class Supervisor:
         """True if this node's assignments are invalid, so it must stop its units and report that it is idle.
         """
         self._idle_reason = RESTARTED
+        self._unstopped: list[str] = []
+        """The components of an earlier daemon that the guard cannot stop, until it reports `Clean`."""
         self._left_in_ring: int | None = None
         """The ring in which this node's `NodeLeaving` was delivered.
 
@@ -151,6 +153,7 @@ class Supervisor:
         `units` are the units whose entries in the table have changed. Return True if the mode has changed, in
         which case all units have been re-evaluated.
         """
+        self._inherit_failed_stop()
         self.update_lease()
         has_new_mode = self.update_mode()
         # Update the lease again, because `update_mode` may have ended re-adoption.
@@ -381,9 +384,27 @@ class Supervisor:
         self._on_guard_ready()
         self.recheck()
 
+    def on_guard_stop_failed(self) -> None:
+        """Note that the guard is stopping everything. A restarted daemon has no lease that would show it."""
+        self.void_assignments("stopped by the guard")
+        if not self._status.is_guard_ready:
+            self._unstopped = self._context.machine.programs.unstopped
+
+    def _inherit_failed_stop(self) -> None:
+        """Continue the earlier daemon's stop, once this node has a table that records that daemon's work."""
+        status = self._status
+        if not self._unstopped or status.lifecycle is not Lifecycle.STARTING:
+            return
+        if status.synchronised and status.is_ready and self.remains.can_report:
+            self.update_mode()
+            self._local.inherit_unstopped(self._unstopped)
+            self._are_all_units_due = True
+            self._on_guard_ready()
+
     def on_guard_clean(self, event: Clean) -> None:
         """Handle the guard's report that nothing runs: it has just started, or it has stopped everything."""
-        is_first = not self._status.is_guard_ready
+        is_first = not self._status.is_guard_ready or bool(self._unstopped)
+        self._unstopped = []
         self.service_lease.pause_recovery.cancel()
         if not is_first:
             self._context.log(LOG_WARNING, f"The guard has stopped all services on this node: {event.reason}")

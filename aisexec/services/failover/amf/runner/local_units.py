@@ -39,6 +39,7 @@ from aisexec.services.failover.amf.runner.recovery import Budget
 from aisexec.services.failover.amf.runner.sweeper import STRAY_KEY, Sweeper
 from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours
+from aisexec.services.failover.amf.runner.unit_steps import PROMOTED_SUFFIX
 from aisexec.services.failover.amf.table.renaming import (
     match_units,
     under_held_names,
@@ -373,6 +374,24 @@ class LocalUnits:
         for unit, components in by_unit.items():
             self.runners[unit].on_guard_resumed(components)
         self._check(self.inventory.probed)  # an earlier daemon may not have finished its first probes
+
+    def inherit_unstopped(self, names: Iterable[str]) -> None:
+        """Count the components that the guard cannot stop as running, until it has stopped everything.
+
+        All units that the table shows as active here count too, because one may have a stray that only the
+        earlier daemon knew. Any replica among them may be a primary.
+        """
+        steps = [
+            step.name
+            for unit in self.neighbours.units.values()
+            if any(assignment.may_be_active for assignment in unit.assignments.values())
+            for step in filter(unit.controls, unit.components)
+        ]
+        replicas = {without_node(name) for name, found in self.components.items() if found.component.promotes}
+        held = {without_node(name): name for name in (*steps, *names)}
+        self.on_guard_resumed(
+            [Held(name, PROMOTED_SUFFIX if step in replicas else "", 0) for step, name in held.items()]
+        )
 
     def on_guard_stopped_all(self) -> None:
         """Reset all units after the guard has stopped everything."""

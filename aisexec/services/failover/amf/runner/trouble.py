@@ -20,7 +20,8 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
     """Return the unit's most serious problem. The reason is empty if it has none."""
     number, host = unit.config.number, unit.env.host
     if unit.assignments and not host.has_guard_report:
-        return TroubleReport(number, NO_REPORT, is_unknown=True)
+        cause = "" if host.guard_stop_failure is None else ", because a stop has failed"
+        return TroubleReport(number, NO_REPORT + cause, is_unknown=True)
     if unit.stop_obstacle and unit.subject is not None:
         reason = f"{short_name(unit.subject.name)}{IS_BUSY}{unit.stop_obstacle}"
         return TroubleReport(number, reason, has_failed=bool(failure_of(unit) or _served(unit)))
