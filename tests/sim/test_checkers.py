@@ -63,6 +63,7 @@ from aisexec_tools.sim.cluster.history import (
 from aisexec_tools.sim.plans.plan import Votes
 from tests.sim.test_kv_checkers import BAD as OF_STORE
 from tests.sim.test_service_checkers import BAD as OF_SERVICES
+from tests.sim.test_transition_checkers import PAIRS
 
 A, B, C = (1, 0), (2, 0), (3, 0)
 LONE = {A: RingId(1, 5), B: RingId(2, 5), C: RingId(3, 5)}
@@ -302,8 +303,8 @@ def test_corrupted_history_is_rejected(
 
 
 def test_each_checker_has_bad_histories() -> None:
-    of_store = {bad[0].check for bad in OF_STORE.values()}
-    assert {bad[1] for bad in BAD} | {bad[1] for bad in OF_SERVICES} | of_store == set(ALL)
+    others = {bad[0].check for bad in (*OF_STORE.values(), *PAIRS.values())}
+    assert {bad[1] for bad in BAD} | {bad[1] for bad in OF_SERVICES} | others == set(ALL)
 
 
 def test_only_limits_are_checked_after_corrupted_frames() -> None:

@@ -53,7 +53,7 @@ def _image(nodeid: int, entries: Mapping[bytes, Value]) -> DiskImage:
     position = max(position, int.from_bytes(entries.get(POSITION, b""), "little"))
     try:
         state = State(view.number, position, _contents(entries)) if is_complete else None
-    except (IncompleteError, KeyError):
+    except (IncompleteError, KeyError, ValueError):
         state = None
     return DiskImage(nodeid, newest, state)
 

@@ -1,0 +1,76 @@
+"""The checkers of catch-ups, restarts and edits tell a bad history from a similar good one."""
+
+from math import inf
+from types import SimpleNamespace
+
+import pytest
+
+from aisexec.services.durable.view_change import EPOCH_RINGS
+from aisexec_tools.sim.checkers import rolling_restart
+from aisexec_tools.sim.cluster.history import History, Snapshot, Violation
+from aisexec_tools.sim.cluster.shutdowns import SHUTDOWNS, Exited
+from aisexec_tools.sim.durable import acknowledged, complete_state, go_on, two_disks
+from aisexec_tools.sim.durable.samples import Contents, DiskImage, DiskSample, State
+from aisexec_tools.sim.edits import one_holder, undisturbed, unrelated
+from aisexec_tools.sim.edits.editions import Service
+from aisexec_tools.sim.edits.observations import CLUSTER, Holding, Maintenance, Observations, Sample
+
+NODES = 1, 2, 3
+JOB = 7
+"""A job that was acknowledged at the time 1."""
+
+
+def three_nodes(**fields):
+    votes = SimpleNamespace(device=False, two_node=False, tie_breaker=False)
+    return History(votes=votes, weights=dict.fromkeys(NODES, 1), **fields)
+
+
+def disk(nodeid, ring_seq, jobs):
+    state = None if jobs is None else State((ring_seq, 0), len(jobs), Contents(messages=jobs))
+    return DiskImage(nodeid, (ring_seq, 0), state)
+
+
+def next_view(jobs):
+    return three_nodes(disks=[DiskSample(2, (disk(1, 1, {JOB}),)), DiskSample(3, (disk(1, 2, jobs),))])
+
+
+def forced_view(jobs):
+    before = (disk(1, 1, {JOB}),)
+    return three_nodes(disks=[DiskSample(2, before, before), DiskSample(3, (disk(1, EPOCH_RINGS, jobs),))])
+
+
+def second_disk(jobs):
+    return three_nodes(disks=[DiskSample(2, (disk(1, 1, {JOB}), disk(2, 1, jobs)))])
+
+
+def exit_with(only_copies):
+    return three_nodes(records=[Snapshot(5, (1, 0), SHUTDOWNS, "sample", None, Exited(only_copies, 1.0))])
+
+
+def move(started_at, maintenance_until=0):
+    """Return a history in which node 1 unmounts a disk at the time 100, and node 2 mounts it."""
+    holdings = [Holding(1, "disk1", "db", 1, 100), Holding(2, "disk1", "db", started_at)]
+    samples = [Sample(at, NODES, frozenset()) for at in range(2, 200)]
+    periods = [Maintenance(CLUSTER, 50, 50, maintenance_until, maintenance_until)] * bool(maintenance_until)
+    return three_nodes(edits=Observations([(0, {"db": Service(("disk1",))})], holdings, periods, samples))
+
+
+PAIRS = {
+    "no state during a copy": (complete_state, next_view({JOB}), next_view(None)),
+    "a new state lacks a job": (complete_state, next_view({JOB}), next_view(set())),
+    "go-on drops a job": (go_on, forced_view({JOB}), forced_view(set())),
+    "a job is on one disk": (two_disks, second_disk({JOB}), second_disk(set())),
+    "the only copy leaves": (rolling_restart, exit_with(()), exit_with(("checkpoints",))),
+    "mounted twice": (one_holder, move(101), move(99)),
+    "moved in maintenance": (undisturbed, move(101, 90), move(101, 110)),
+    "never started": (unrelated, move(101), move(inf)),
+}
+
+
+@pytest.mark.parametrize("name", PAIRS)
+def test_only_the_bad_history_is_rejected(name, monkeypatch):
+    monkeypatch.setattr(acknowledged, "_jobs", lambda history: [acknowledged._queued(1, JOB, "jobs", inf)])
+    checker, good, bad = PAIRS[name]
+    checker.check(good)
+    with pytest.raises(Violation):
+        checker.check(bad)
