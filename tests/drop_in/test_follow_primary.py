@@ -1,4 +1,4 @@
-"""Runs aisexec-follow-primary between two PostgreSQL servers, without a cluster and without a network."""
+"""Runs the recipe's scripts on two PostgreSQL servers, without a cluster and without a network."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ import pytest
 
 from aisexec_tools.lab import command
 from tests.drop_in.database import AS_POSTGRES, PROGRAMS
+from tests.drop_in.year.recipe import PAGE, initdb_options
 from tests.harness.node import ROOT
 from tests.harness.wait import wait_until
 
@@ -90,7 +91,9 @@ def pair():
         Path(directory).chmod(0o755)
         first, second = servers = Server(Path(directory, "a")), Server(Path(directory, "b"))
         try:
-            postgres("initdb", "-k", "-N", "-D", first.data, "--auth=trust", "--wal-segsize=1")
+            (first.home / "password").write_text("secret")
+            options = *initdb_options(ROOT / PAGE).split(), f"--pwfile={first.home}/password"
+            postgres("initdb", *options, "-N", "-D", first.data, "--wal-segsize=1")
             with (first.data / "postgresql.conf").open("a") as file:
                 file.write(SETTINGS)
             first.start()
@@ -165,3 +168,38 @@ def test_replica_that_was_ahead_of_the_new_primary_has_diverged(pair):
         assert len(second.copies) == 1
     finally:
         third.stop()
+
+
+def start_like_the_agent(server):
+    log = server.home / "log"
+    (server.data / "standby.signal").touch()
+    script = shutil.copy(ROOT / "libais/ocf/bin/aisexec-pg_ctl", server.home)
+    env = os.environ | {"OCF_RESKEY_psql": str(PROGRAMS / "psql"), "OCF_RESKEY_logfile": str(log)}
+    words = *AS_POSTGRES, script, "-D", server.data, "-l", log, "-o", f"-k {server.home}", "-W", "start"
+    return subprocess.run(words, env=env, cwd="/", capture_output=True, text=True, timeout=60)
+
+
+def test_start_fails_with_the_cause_when_the_server_exits(pair):
+    first, _ = pair
+    assert first.ask("select count(*) from pg_hba_file_rules where auth_method = 'trust'").strip() == "0"
+    first.stop()
+    for file in (first.data / "postgresql.conf", first.data / "pg_hba.conf"):
+        correct = file.read_text()
+        file.write_text(f"{correct}max_conections = 5\n")
+        failed = start_like_the_agent(first)
+        assert failed.returncode == 1
+        assert file.name in failed.stderr
+        file.write_text(correct)
+    assert start_like_the_agent(first).returncode == 0
+    assert first.rows
+
+
+def test_max_connections_is_lowered_on_the_primary_first(pair):
+    first, second = pair
+    for server in pair:
+        with (server.data / "postgresql.conf").open("a") as file:
+            file.write("max_connections = 20\n")
+        postgres("pg_ctl", "restart", "-D", server.data, "-l", server.home / "log")
+        first.ask("insert into numbers select max(n) + 1 from numbers")
+        wait_until(lambda: second.rows == first.rows, 20, (second.home / "log").read_text)
+    assert second.ask("show max_connections").strip() == "20"

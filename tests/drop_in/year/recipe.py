@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -16,6 +17,12 @@ AS_POSTGRES = "setpriv --reuid=postgres --regid=postgres --init-groups env -C /"
 PASSWORD = "secret"
 
 
+def initdb_options(page: Path) -> str:
+    """Return the options of the page's `initdb` command, without the one that asks for a password."""
+    options: str = re.findall(r"`initdb ([^`]+)`", page.read_text())[0]
+    return options.removesuffix(" --pwprompt")
+
+
 class Recipe:
     """The page of this checkout, or that of an earlier commit."""
 
@@ -25,6 +32,7 @@ class Recipe:
             page = directory / "postgresql.md"
             page.write_bytes(subprocess.check_output(["git", "show", f"{commit}:{PAGE}"], cwd=ROOT))
         self._blocks = [block.text for block in blocks([page])]
+        self._initdb = initdb_options(page)
         self.amf_conf = self._block("service db {")
 
     def _block(self, words: str) -> str:
@@ -39,7 +47,7 @@ class Recipe:
     def create_database(self, first: DebianMachine, second: DebianMachine) -> None:
         """Create the database with the client's user and table, and copy it."""
         first.path("/run/password").write_text(PASSWORD)
-        first.run(f"{AS_POSTGRES} {PROGRAMS}/initdb -N --data-checksums --pwfile=/run/password /srv/pg/data")
+        first.run(f"{AS_POSTGRES} {PROGRAMS}/initdb -N {self._initdb} --pwfile=/run/password /srv/pg/data")
         with first.path("/srv/pg/data/postgresql.conf").open("a") as file:
             file.write(self._block("listen_addresses"))
         with first.path("/srv/pg/data/pg_hba.conf").open("a") as file:
