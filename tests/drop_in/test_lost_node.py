@@ -11,6 +11,7 @@ import re
 import shutil
 import subprocess
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
@@ -136,6 +137,16 @@ class Disk:
                 return
             last = current
 
+    def wait_for_release(self, processes):
+        """Assert that alpha's device is free and these entries of its /proc have gone before beta mounts."""
+
+        def is_released():
+            released = not any(process.exists() for process in processes) and is_free(self.alpha)
+            assert self.sectors(self.beta) == self._before, "beta has mounted the disk before alpha's release"
+            return released
+
+        wait_until(is_released, TIMEOUT, "alpha has released the disk", poll=0.002)
+
     def close(self):
         self._done.set()
         self._thread.join()
@@ -218,25 +229,42 @@ $run --unit=writer -p ReadWritePaths=/srv/data/sub sh -c 'while date; do sleep 1
 """
 
 
-@pytest.mark.parametrize(("mounter", "cause"), [("agent", "move"), ("unit", "cut")])
+@pytest.mark.parametrize(("mounter", "cause"), [("agent", "move"), ("unit", "cut"), ("unit", "confirm-off")])
 def test_disk_of_an_agent_or_unit_is_free_before_the_takeover(site, start, tmp_path, mounter, cause):
     services = FILES.replace("mount = /dev/sdb /srv/data", f"{MOUNTERS[mounter]}\n    stop = 10s")
     for machine in site.machines.values():
         # The agent insists on these programs, but calls neither if ext4 is loaded and its unmount succeeds.
         machine.run("for name in modprobe fuser; do ln -sf /bin/false /usr/local/bin/$name; done")
+        machine.run("mount --make-rshared /")  # systemd does this on a real machine only
         if mounter == "unit":
             machine.path("/run/systemd/system/srv-data.mount").write_text(MOUNT_UNIT)
-    with shared_disk(site, tmp_path):
-        alpha, beta, _ = start(services.replace("OPTION", "    unfenced_takeover = yes\n"))
+            # No udev announces /dev/sdb here. systemd waits for that unless /sys is read-only.
+            machine.run("mount -o remount,bind,ro /sys; systemctl daemon-reexec")
+    with shared_disk(site, tmp_path) as disk:
+        option = "    unfenced_takeover = yes\n" if cause == "cut" else ""
+        alpha, beta, _ = start(services.replace("OPTION", option))
         see(alpha, "test -e /run/written")
-        see(beta, "aisctl status", "healthy (3 of 3")
+        see(beta, "aisctl status", "healthy (3 of 3" if option else "does not fail over if alpha is lost")
         alpha.run(SANDBOXES)
-        if cause == "move":
-            beta.run("aisctl service move files beta")
-        else:
+        see(alpha, "test -s /srv/data/sub/log")
+        if mounter == "unit":  # with WorkingDirectory=, systemd would stop the shell together with the mount
             alpha.run("systemd-run --unit=shell -p Type=exec env --chdir=/srv/data sleep 999")
-            site.network.unplug(1)
-            see(alpha, "journalctl --no-pager -u corosync", "The guard has stopped all services")
+        pids = alpha.run("pgrep -ox writer; systemctl show --value --property=MainPID writer").split()
+        writers = [alpha.path(f"/proc/{pid}") for pid in pids]
+        assert [writer.exists() for writer in writers] == [True, True]
+        assert not is_free(disk.alpha)
+        with ThreadPoolExecutor() as pool:
+            release = pool.submit(disk.wait_for_release, writers)
+            if cause == "move":
+                beta.run("aisctl service move files beta")
+            else:
+                site.network.unplug(1)
+                see(alpha, "journalctl --no-pager -u corosync", "The guard has stopped all services")
+            release.result()
+        if cause == "confirm-off":
+            see(beta, "aisctl service why files", "waits for an operator")
+            assert disk.at_takeover is None
+            beta.run("aisctl node confirm-off --yes alpha")
         see(beta, "test -e /run/written")
         alpha.run("systemctl is-active idle; test -z \"$(ls /srv/data)\"")
 
