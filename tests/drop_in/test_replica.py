@@ -428,6 +428,21 @@ def test_restored_backup_does_not_promote_the_replica_that_was_current_then(dire
         env.wait_for_writes_on(new)
 
 
+@pytest.mark.tier("all")
+@pytest.mark.timeout(400)
+def test_commits_continue_without_a_replica_whose_node_was_renamed(directory: Path) -> None:
+    env = Pair(directory)
+    with env.cluster as cluster:
+        primary, replica = env.start()
+        for file in (node.configuration for node in cluster.nodes.values()):
+            file.write_text(file.read_text().replace(f"name: node{replica.nodeid}", "name: renamed"))
+        env.restarted_by(lambda: reload(primary))
+        wait_until(env.is_synchronous, 3 * TIMEOUT, env.logs)
+        assert env.writer.ask("select application_name from pg_stat_replication") == "renamed\n"
+        replica.stop()
+        env.wait_for_writes_on(primary)
+
+
 def reload(node: Node) -> None:
     node.run([sys.executable, "-m", "aisexec_tools.corosync.cfgtool", "-R"])
 

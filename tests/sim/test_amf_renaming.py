@@ -10,6 +10,8 @@ from aisexec.config.amf.grammar import parse
 from aisexec.config.amf.load import build_cluster
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
+from aisexec.services.configuration.distribution.messages import Action
+from aisexec.services.configuration.distribution.preview import service_changes
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import Admin, Entity, Operation
 from aisexec_tools.sim.cluster.history import Notified
@@ -28,11 +30,11 @@ service db {
 """
 
 
-def rename(cluster, *names):
+def rename(cluster, *names, services=SERVICES):
     """Give all nodes files in which the nodes have these names."""
     problems = Problems()
     listed = [Node(nodeid, f"192.0.2.{nodeid}", name) for nodeid, name in enumerate(names, start=1)]
-    renamed = build_cluster(parse(SERVICES.encode(), "amf.conf", problems), listed, problems)
+    renamed = build_cluster(parse(services.encode(), "amf.conf", problems), listed, problems)
     for node in cluster.nodes.values():
         node.options = replace(node.options, amf=renamed)
 
@@ -84,3 +86,20 @@ def test_renaming_nodes_moves_and_restarts_nothing(apply, names):
     assert cluster.order(Operation.SI_SWAP, "web", names[1]) == "OK"
     assert cluster.runs("web", "beta")
     assert cluster.running("web", "mount") == ["beta"]
+
+
+def test_replicas_restart_if_their_agent_gets_node_names():
+    services = SERVICES.replace("redis", "pgsql")
+    cluster = Failover(services).start()
+    assert cluster.runs("web", "alpha")
+    cluster.pass_time(2)
+    old, begin = cluster.engine().table.cluster, len(cluster.history.records)
+    rename(cluster, "alpha", "beta", "third", services=services)
+    changes = service_changes(old, cluster.node("alpha").options.amf, {})
+    assert [(change.service, change.action) for change in changes] == [("db", Action.RESTART)]
+    for _ in range(2):  # the second reload changes nothing
+        reload(cluster)
+        cluster.pass_time(2)
+    restarts = sorted(event for event in events(cluster, begin) if event[1] != "demoted")
+    assert restarts == [(nodeid, event) for nodeid in (1, 2, 3) for event in ("ended", "runs")]
+    assert [service.reason for service in cluster.health().services if service.name == "db"] == [""]

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence, Set
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from aisexec.config.types.cluster import DEFAULT_TIMES, Component, Kind
+from aisexec.config.types.cluster import DEFAULT_TIMES, Cluster, Component, Group, Kind
 
 LONE_NAMES: Final = frozenset(("safComp=program", "safComp=unit"))
 """The names of a service's only program. It gets another name when the service gets a second program."""
@@ -71,6 +71,19 @@ def _can_become(old: Component, new: Component, reloadable: Set[str]) -> bool:
 def changed_variables(old: Component, new: Component) -> set[str]:
     """Return the environment variables that are added, removed or changed, such as an agent's parameters."""
     return {name for name, _ in dict(old.env).items() ^ dict(new.env).items()}
+
+
+def restarts_for_node_names(old: Cluster, was: Group, new: Cluster) -> bool:
+    """Return True if a service's agent gets the names of its nodes, and one of those nodes is renamed.
+
+    All replicas restart, because the primary knows its synchronous standby by the old name, too.
+    """
+    replica = old.units[was.units[0]].replica if was.units else None
+    if replica is None or not replica.takes_node_list:
+        return False
+    names = {node.nodeid: node.name for node in new.nodes}
+    units = (old.units[number] for number in was.units)
+    return any(names.get(unit.nodeid, unit.node) != unit.node for unit in units)
 
 
 def with_running_names(new: Steps, running: Steps) -> tuple[Component, ...]:

@@ -11,7 +11,13 @@ from aisexec.config.types.cluster import Cluster, Component, Group, Kind
 from aisexec.config.types.disk_users import disk_conflicts
 from aisexec.config.types.options import ExecutiveOptions, Reconfiguration
 from aisexec.config.types.resources import ResourceKey, resource_key
-from aisexec.config.types.step_changes import Steps, changed_variables, step_changes, with_running_names
+from aisexec.config.types.step_changes import (
+    Steps,
+    changed_variables,
+    restarts_for_node_names,
+    step_changes,
+    with_running_names,
+)
 from aisexec.icmap import Value
 from aisexec.services.configuration.distribution.messages import Action, ServiceChange
 from aisexec_ipc.votes import TieBreaker, is_two_node, votes_needed
@@ -125,6 +131,8 @@ def _difference(old: Cluster, was: Group, new: Cluster, now: Group, agents: Agen
     changed = (nodeid for nodeid in after if before.get(nodeid, after[nodeid]) != after[nodeid])
     effects = [_step_effect(before[nodeid], after[nodeid], agents) for nodeid in changed]
     effects += _placement_effect(old, was, new, now)
+    if restarts_for_node_names(old, was, new):
+        effects.append((Action.RESTART, "a node is renamed, and its agent uses the names of the nodes"))
     if _limits(was) != _limits(now):
         effects.append((Action.UPDATE, "its limits change"))
     if not effects:

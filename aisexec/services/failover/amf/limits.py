@@ -72,3 +72,12 @@ REMAINS_MAX: Final = 1024
 
 MOUNT_SOURCES_MAX: Final = 1024
 """The most reports of absent nodes' mount units that a member passes on. Those of disks come first."""
+
+FOLLOW_TIME: Final = 10.0
+"""Seconds that a replica's agent may spend on the notification of a new primary before the status says so."""
+
+ROLE_CHECK_INTERVAL: Final = 2.0
+"""Seconds between two tests of a replica's role while its service is in maintenance."""
+
+LOGGED_LINES_MAX: Final = 50
+"""The most lines that are logged of the output of a failed start or `prepare` command. The last are kept."""

@@ -13,6 +13,7 @@ from aisexec.services.failover.amf.admin.service_maintenance import (
     disturbed_maintenance,
     obstacle_to_maintenance,
 )
+from aisexec.services.failover.amf.health.replicas import has_trouble, repair_replica, switchover_by_hand
 from aisexec.services.failover.amf.messages import AdminCommand
 from aisexec.services.failover.amf.names import EntityRef, in_words, units_of
 from aisexec.services.failover.amf.table.commands import (
@@ -24,6 +25,7 @@ from aisexec.services.failover.amf.table.commands import (
 )
 from aisexec.services.failover.amf.table.fitness import assess, shortfalls
 from aisexec.services.failover.amf.table.preferences import follower_problems
+from aisexec.services.failover.amf.table.records import NOT_FOLLOWING
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import NO_OP, Entity, Operation
@@ -43,15 +45,28 @@ _OK: Final = Verdict(CsError.OK)
 def validate_request(table: Table, command: AdminCommand) -> Verdict:
     """Validate a command before it is sent.
 
-    Unlike `validate`, also refuse to move a service off a lost node.
+    Unlike `validate`, also refuse to move a service off a lost node, and what could lose a replica's data.
     """
-    verdict = validate(table, command)
-    if verdict.error is not CsError.OK or command.operation is not Operation.SI_SWAP:
+    verdict, reason = validate(table, command), ""
+    if verdict.error is not CsError.OK:
         return verdict
-    units = (table.cluster.units[unit] for unit in table.actives(command.target.number))
-    lost = next((unit.node for unit in units if unit.nodeid and unit.nodeid not in table.present), "")
-    reason = f"it may still run on the lost node {lost}. {confirm_off(lost).text}"
-    return Verdict(CsError.BAD_OPERATION, reason) if lost else _OK
+    if command.operation is Operation.SI_SWAP:
+        reason = _danger_of_move(table, command)
+    group = service_of(table, command.target) if command.operation is Operation.MAINTENANCE_OFF else None
+    if group is not None and (switchover := switchover_by_hand(table, group)):
+        reason = f"the {switchover[0]}; {switchover[1].clause}"
+    return Verdict(CsError.BAD_OPERATION, reason) if reason else _OK
+
+
+def _danger_of_move(table: Table, command: AdminCommand) -> str:
+    units = table.cluster.units
+    for unit in (units[number] for number in table.actives(command.target.number)):
+        if unit.nodeid and unit.nodeid not in table.present:
+            return f"it may still run on the lost node {unit.node}. {confirm_off(unit.node).text}"
+    _, destination = units_to_swap(table, command)
+    if destination is not None and has_trouble(table, target := units[destination], NOT_FOLLOWING):
+        return f"on {target.label}, {NOT_FOLLOWING}; {repair_replica(table, target).clause}"
+    return ""
 
 
 def validate(table: Table, command: AdminCommand) -> Verdict:

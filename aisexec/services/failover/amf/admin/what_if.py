@@ -11,7 +11,8 @@ from aisexec.config.types.failover_time import failover_times
 from aisexec.config.types.stop_time import with_awaited
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.observer import Observer
-from aisexec.services.failover.amf.health.targets import reachable
+from aisexec.services.failover.amf.health.replicas import UNSCORED
+from aisexec.services.failover.amf.health.targets import reachable, takeover_problem
 from aisexec.services.failover.amf.health.view import View
 from aisexec.services.failover.amf.table.forecast import plan_without
 from aisexec.services.failover.amf.table.records import ACTIVE, Plan
@@ -59,7 +60,7 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
         ranked = ((_in_effect(view, one, release), is_own, one, release) for release, is_own, one in waits)
         release, _, nodeid, by_design = max(ranked, default=(Release.TIME, True, source.nodeid, Release.TIME))
         if target is None:
-            yield row._replace(note="nobody")
+            yield row._replace(note=_without_target(view, cluster.groups[source.group], lost, then))
         elif table.is_in_maintenance(target.nodeid):
             yield row._replace(note=f"nobody: {target.label} is in maintenance")
         elif target.nodeid in view.unadmitted:
@@ -71,6 +72,18 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
         else:
             after = round(1000 * seconds[source.group])
             yield row._replace(note=target.label, nodeid=target.nodeid, presence=release, after=after)
+
+
+def _without_target(view: View, own: Group, lost: Set[int], then: Plan) -> str:
+    """Return the note for a service that the plan `then` lacks. An agent may yet score a replica."""
+    table = view.table
+    for group in (own, *reachable(table, own, lambda other: other.beside + other.needs)):
+        if any(ACTIVE in then[instance].values() for instance in group.instances):
+            continue
+        for unit in (table.cluster.units[number] for number in group.units):
+            if unit.nodeid not in lost and takeover_problem(view, unit) == UNSCORED:
+                return f"unknown: the agent has not scored the replica of {group.label} on {unit.label}"
+    return "nobody"
 
 
 def _in_effect(view: View, nodeid: int, release: Release) -> Release:

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Set
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.failover.amf.health.replicas import BARRED, is_barred
 from aisexec.services.failover.amf.table.records import ACTIVE, Phase
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
@@ -20,6 +21,8 @@ DATA_NOTES: Final[Mapping[DataState, str]] = {
 def data_note(table: Table, unit: Unit) -> str:
     """Return why the data of a member's replica bars it from promotion, or an empty string."""
     group = table.cluster.groups[unit.group]
+    if unit.nodeid in table.present and is_barred(table, unit):
+        return BARRED
     is_known = unit.nodeid in table.present and bool(table.record_statuses(group))
     return DATA_NOTES.get(table.data_state(group, unit.nodeid), "") if is_known else ""
 

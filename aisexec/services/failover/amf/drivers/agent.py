@@ -34,6 +34,12 @@ class AgentDriver(ProcessDriver):
         """The name of the component that is or might be in the promoted role, or an empty string."""
         self.preparing_for: list[str] | None = None
         """The primaries that the running `prepare` command was told of, or None if no such command runs."""
+        self.may_not_follow = False
+        """True if the notify action for the latest promotion is overdue or has timed out.
+
+        Agents connect a replica to the new primary in that action. Its exit status means nothing, because
+        Pacemaker ignores it.
+        """
 
     @property
     def other_primaries(self) -> list[str]:
@@ -65,6 +71,7 @@ class AgentDriver(ProcessDriver):
 
     def start(self, component: Component) -> Steps:
         """Read the agent's metadata, probe the resource, stop any leftover, then start and monitor it."""
+        self.may_not_follow &= not component.promotes
         yield from self._read_metadata(component)
         times = self.effective(component).times
         probe = yield from self._probe(component)
@@ -141,7 +148,7 @@ class AgentDriver(ProcessDriver):
         confirmed a demotion.
         """
         timeout = self._timeout(component, operation, ocf.START_TIMEOUT)
-        self.promoted = component.name
+        self.promoted, self.may_not_follow = component.name, False
         is_announced = yield from self._notify_before(component, operation)
         result = yield from self._act(component, Action(operation, timeout), keeps=True)
         if result.status:

@@ -27,7 +27,8 @@ def with_progress(view: View, instance: Instance, health: ServiceHealth) -> Serv
     if health.state is Health.FAILED and instance.name in view.down_since:
         down_since = view.down_since[instance.name]
         since = min(since or down_since, down_since)
-    if health.in_transition:
+    # A service can also be down for long because its only current replica does not start.
+    if health.in_transition or (health.state is Health.FAILED and any(unit.replica for unit in units)):
         last_failure = _last_failure(view, units, since or 0.0)
         failure = f"The last attempt has failed: {last_failure}." if last_failure else ""
         waits = [text for text in dict.fromkeys(_waits(view, group)) if text not in reason]

@@ -10,6 +10,7 @@ from aisexec.config.types.disks import DISK_REMEDY
 from aisexec.services.failover.amf.cluster.disks import MOUNT_ONCE
 from aisexec.services.failover.amf.health.nodes import SAME_DEFINITIONS, end_maintenance
 from aisexec.services.failover.amf.health.progress import are_dependencies_coming, with_progress
+from aisexec.services.failover.amf.health.replicas import UNSCORED, repair_replica, switchover_by_hand
 from aisexec.services.failover.amf.health.targets import (
     NO_VOTE,
     clear_unit,
@@ -455,6 +456,8 @@ class _Service:
     def _left_to_owner(self) -> Verdict | None:
         if self.group.number not in self.table.maintained:
             return None
+        if switchover := switchover_by_hand(self.table, self.group):
+            return Verdict(Health.UNKNOWN, f"Its maintenance cannot end: the {switchover[0]}.", switchover[1])
         reason = f"It is in maintenance on {self._where(self.active)}: it is neither checked nor restarted."
         return Verdict(Health.UNKNOWN, reason, end_service_maintenance(self.group))
 
@@ -529,7 +532,10 @@ class _Service:
             reason = "It has no failover target: amf.conf gives it only one node."
             return Verdict(Health.DEGRADED, reason, configure("add another node to its 'nodes' in amf.conf"))
         if len(self.active) == 1 and all(problems.values()):
-            reason = f"It has no failover target ({self._listed(spares, problems)})."
+            # Some agents score a replica only when the primary is gone.
+            is_open = UNSCORED in problems.values()
+            what = "It is unknown whether it can fail over" if is_open else "It has no failover target"
+            reason = f"{what} ({self._listed(spares, problems)})."
             return Verdict(Health.DEGRADED, reason, step)
         if needed := [unit for unit in self.active if unit.nodeid and not view.survives(unit.nodeid)]:
             reason = f"It cannot fail over: without {needed[0].label}, the other nodes would have no quorum."
@@ -574,7 +580,8 @@ class _Service:
                     Health.DEGRADED, f"It has failed on {unit.label}: {fault}.", clear_unit(table, unit)
                 )
             if trouble := table.troubles.get(unit.number):
-                return Verdict(Health.DEGRADED, f"On {unit.label}, {trouble.reason}.", self.why)
+                step = repair_replica(table, unit) or self.why
+                return Verdict(Health.DEGRADED, f"On {unit.label}, {trouble.reason}.", step)
         for unit in (one for one in self.present if is_exhausted(table, one.number)):
             reason = f"It has reached its migration_threshold on {unit.label}, which is now its last choice."
             return Verdict(Health.DEGRADED, reason, clear_unit(table, unit))

@@ -7,9 +7,9 @@ from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.health.nodes import SAME_DEFINITIONS, clear_node, end_maintenance
+from aisexec.services.failover.amf.health.replicas import repair_replica, replica_problem
 from aisexec.services.failover.amf.health.view import View
 from aisexec.services.failover.amf.messages import FIT, Shortfall
-from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Entity
 from aisexec_ipc.steps import NAMED_MAX, NO_ADVICE, Act, Advice, Condition, Fact, act, aisctl
@@ -74,13 +74,7 @@ def _own_problem(table: Table, unit: Unit) -> str:
     # otherwise it is a past restart loop, which does not prevent a start.
     if trouble and (trouble.has_failed or trouble.is_unknown or unit.replica or unit.is_sa_aware):
         return trouble.reason
-    if unit.replica is None:
-        return ""
-    group = table.cluster.groups[unit.group]
-    data = table.data_state(group, unit.nodeid)
-    if data is not DataState.CURRENT:
-        return f"its data {'is' if data is DataState.STALE else 'may be'} out of date"
-    return "" if unit.number in (table.scores(group) or ()) else "its replica cannot be promoted yet"
+    return "" if unit.replica is None else replica_problem(table, unit)
 
 
 def repair_shortfall(shortfall: Shortfall, *names: str) -> Advice:
@@ -128,4 +122,6 @@ def _remedy(view: View, unit: Unit) -> tuple[int, Advice]:
     if (trouble := table.troubles.get(unit.number)) and trouble.has_failed:
         return 2, Advice.of(act(Act.REMOVE_CAUSE, unit.label))
     fitness = table.fitness.get(unit.number, FIT)
-    return 2, repair_shortfall(fitness.shortfall, unit.label) if fitness.reason else NO_ADVICE
+    if fitness.reason:
+        return 2, repair_shortfall(fitness.shortfall, unit.label)
+    return 2, repair_replica(table, unit)

@@ -27,8 +27,8 @@ from aisexec.services.base.programs import (
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.drivers import ocf
-from aisexec.services.failover.amf.limits import SLOW_ACTION_TIME
-from aisexec.services.failover.amf.names import short_name
+from aisexec.services.failover.amf.limits import LOGGED_LINES_MAX, SLOW_ACTION_TIME
+from aisexec.services.failover.amf.names import resource_name, short_name
 from aisexec.services.failover.amf.runner.action_results import (
     CHECK,
     PROBE,
@@ -38,10 +38,12 @@ from aisexec.services.failover.amf.runner.action_results import (
     action_name,
     last_output,
     outcome_of,
+    without_secrets,
 )
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.history.engine import History
 from aisexec.services.history.entries import RUN, Entry, Running
+from aisexec.totem.types import LOG_WARNING
 from aisexec_ipc.history import EventKind
 
 FIRST_CHECK: Final = "first check"
@@ -257,6 +259,14 @@ class ActionRecorder:
         outcome = outcome_of(result, is_agent=is_agent, has_failed=has_failed)
         entry = self._entry(action, outcome, result.output, has_failed=has_failed)
         self._history.add(entry._replace(status=None if result.timed_out else result.status))
+        if has_failed and action.name in ("prepare", START):
+            self._log_output(action, result.output)
+
+    def _log_output(self, action: _Action, output: str) -> None:
+        """Log an output of several lines, because the one that the history keeps may not be the error."""
+        lines = without_secrets(action.unit, output).strip().splitlines()
+        for line in lines[-LOGGED_LINES_MAX:] if len(lines) > 1 else ():
+            self._context.log(LOG_WARNING, f"{resource_name(action.component.name)} {action.name}: {line}")
 
     def _entry(self, action: _Action, outcome: str, output: str, *, has_failed: bool) -> Entry:
         context = self._context

@@ -8,18 +8,27 @@ from typing import Any
 
 from aisexec.config.types.cluster import Component, Kind
 from aisexec.services.base.programs import Watched
+from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.dispatcher import TimerFired
 from aisexec.services.failover.amf.drivers.environment import Fault, UnitEnvironment
 from aisexec.services.failover.amf.drivers.process import ProcessDriver
 from aisexec.services.failover.amf.drivers.systemd import is_systemd_check, watch_systemd_unit
+from aisexec.services.failover.amf.limits import ROLE_CHECK_INTERVAL
 
 
 class Checks:
     """Runs each component's check command periodically, except where systemd reports failures itself."""
 
     def __init__(
-        self, env: UnitEnvironment, drivers: Mapping[Kind, ProcessDriver], is_suspended: Callable[[], bool]
+        self,
+        env: UnitEnvironment,
+        drivers: Mapping[Kind, ProcessDriver],
+        is_suspended: Callable[[], bool],
+        promoted: Callable[[], str],
     ) -> None:
+        self._promoted = promoted
+        self.is_promoted_by_hand = False
+        """True if checks are suspended, and the agent has last reported the standby replica as promoted."""
         self._env = env
         self._is_suspended = is_suspended
         self._postponed: dict[str, Component] = {}
@@ -66,8 +75,10 @@ class Checks:
 
     def resume(self) -> None:
         """Run the checks that became due while checks were suspended."""
+        self.is_promoted_by_hand = False
         while self._postponed:
             _, component = self._postponed.popitem()
+            self.pause(component)
             self._pending[self._env.host.dispatcher.call_later(self._env.waiter, 0.0)] = component
 
     def stop(self, component: Component) -> None:
@@ -104,7 +115,13 @@ class Checks:
             return None
         if self._is_suspended():
             self._postponed[component.name] = component
-            return None
+            if not component.promotes or component.name == self._promoted():
+                return None
+            if not isinstance(event, TimerFired):  # only the role of a standby replica matters
+                if not event.timed_out:
+                    self.is_promoted_by_hand = event.status in ocf.PROMOTED
+                self._pending[host.dispatcher.call_later(self._env.waiter, ROLE_CHECK_INTERVAL)] = component
+                return None
         if isinstance(event, TimerFired):
             number = host.dispatcher.register(self._env.waiter)
             self._pending[number] = component

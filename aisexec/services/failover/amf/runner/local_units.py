@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from aisexec.config.types.cluster import Component, Kind, Unit
-from aisexec.config.types.step_changes import Steps, with_running_names
+from aisexec.config.types.step_changes import Steps, restarts_for_node_names, with_running_names
 from aisexec.services.base.programs import GuardLost, Held, ProgramEvent, Ran
 from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.drivers.agent_notifier import AgentNotifier
@@ -16,6 +16,7 @@ from aisexec.services.failover.amf.drivers.environment import Host, Mode
 from aisexec.services.failover.amf.drivers.mount import frees_busy_mounts
 from aisexec.services.failover.amf.drivers.registry import Registry
 from aisexec.services.failover.amf.drivers.serial_actions import SerialActions
+from aisexec.services.failover.amf.limits import FOLLOW_TIME
 from aisexec.services.failover.amf.messages import (
     AgentNotified,
     ErrorReported,
@@ -108,6 +109,9 @@ class LocalUnits:
             for needed in gone.units_of(gone.group.needs):
                 earlier = (other for other in needed.removed_dependents if other.is_busy)
                 needed.removed_dependents = [*earlier, gone]
+        for kept in (runner for number, runner in before.items() if number in staying):
+            if restarts_for_node_names(host.table.cluster, kept.unit.group, cluster):
+                kept.request_restart("restarting because a node has been renamed")
         # Removed units get a copy of the host that keeps the old table, because their unit numbers are valid
         # only in that table.
         detached = replace(host, mode=Mode.HOLD, is_supervising=False, is_detached=True)
@@ -456,9 +460,27 @@ class LocalUnits:
         if unit and copy and copy.name in unit.running and unit.starting is not copy:
             action = unit.agent.notify_command(copy, message)
             if action is not None:
-                host.programs.run(host.dispatcher.register(acknowledge), copy.name, *action)
+                has_new_primary = message.after and message.operation == "promote" and not unit.agent.promoted
+                on_result = self._await_following(unit) if has_new_primary else acknowledge
+                host.programs.run(host.dispatcher.register(on_result), copy.name, *action)
                 return
         acknowledge()
+
+    def _await_following(self, unit: LocalUnit) -> Callable[[Ran], None]:
+        """Return the handler for the notify action after a promotion, which needs no acknowledgement."""
+
+        def report(*, is_late: bool) -> None:
+            unit.agent.may_not_follow = is_late and not unit.agent.promoted
+            self.report_troubles()
+
+        def on_result(result: Ran) -> None:
+            timer.cancel()
+            report(is_late=result.timed_out)
+
+        if unit.follow_timer is not None:
+            unit.follow_timer.cancel()
+        timer = unit.follow_timer = self.host.context.call_later(FOLLOW_TIME, lambda: report(is_late=True))
+        return on_result
 
     def on_agent_notified(self, sender: int, message: AgentNotified) -> None:
         """Record a node's acknowledgement of an agent notification, if this node sent the notification."""

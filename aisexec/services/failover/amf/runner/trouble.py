@@ -9,7 +9,14 @@ from aisexec.services.failover.amf.messages import TroubleReport
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.runner.inventory import State
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
-from aisexec.services.failover.amf.table.records import ACTIVE, ACTIVE_MEMBERS, IS_BUSY, ONLY_GROUPS
+from aisexec.services.failover.amf.table.records import (
+    ACTIVE,
+    ACTIVE_MEMBERS,
+    IS_BUSY,
+    NOT_FOLLOWING,
+    ONLY_GROUPS,
+    PROMOTED_BY_HAND,
+)
 from aisexec_ipc.layouts.amf import Presence
 from aisexec_ipc.steps import abbreviate
 
@@ -33,11 +40,14 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
         return TroubleReport(number, unit.stop_failure, has_failed=True)
     reason = failure_of(unit) or (interruption_of(unit) if _served(unit) else "")
     if unit.is_left_to_owner:  # a recorded fault may be the owner's restart
+        reason = PROMOTED_BY_HAND if unit.checks.is_promoted_by_hand else reason
         return TroubleReport(number, reason, is_unknown=bool(reason))
     if reason:
         return TroubleReport(number, reason, has_failed=True)
     if host.unfencing_problem and not unit.running:  # a takeover would fail
         return TroubleReport(number, f"the node is not unfenced: {host.unfencing_problem}", has_failed=True)
+    if unit.agent.may_not_follow and unit.running:
+        return TroubleReport(number, NOT_FOLLOWING)
     for name, problem in unit.checks.problems.items():
         return TroubleReport(number, f"{short_name(name)} {problem}")
     loop = unit.escalation.loop

@@ -62,7 +62,8 @@ class UnitRunner:
         self._probed_for: Component | None = None
         """The step whose start is waiting for the results of `look_for_copies`."""
         self._retry_timer = 0
-        self._restart_requested = False
+        self._restart_note = ""
+        """Why a restart has been requested, or an empty string."""
         self._is_executing = False
         self._steps_without_waiting = 0
         self._loop = self._run()
@@ -134,10 +135,10 @@ class UnitRunner:
         if mode is Mode.HOLD and not unit.restarts_in_place:
             return steps.readopt(unit.to_readopt.pop()) if unit.to_readopt and unit.is_supervised else None
         follows_table = mode is Mode.RUN
-        if self._restart_requested and follows_table:
-            self._restart_requested = False
+        if self._restart_note and follows_table:
+            note, self._restart_note = self._restart_note, ""
             if unit.has_controlled_running:
-                return steps.restart()
+                return steps.restart(note)
         if wait := waits.may_change(unit):
             return steps.readopt(unit.to_readopt.pop()) if unit.to_readopt else self._wait(wait)
         if (change := self._changes.next_step()) is not None:
@@ -363,8 +364,12 @@ class UnitRunner:
 
     def restart(self) -> None:
         """Restart the unit's running components at an operator's request."""
-        self._restart_requested = self.unit.has_controlled_running
+        self.request_restart("restarting at an operator's request")
         self.reconcile()
+
+    def request_restart(self, note: str) -> None:
+        """Have a later step restart the running components. The history gets `note`."""
+        self._restart_note = note if self.unit.has_controlled_running else ""
 
     def reconfigure(self, config: Unit) -> None:
         """Switch to the unit's configuration in a reloaded amf.conf."""

@@ -11,6 +11,7 @@ from aisexec.config.types.cluster import Component, Group, Kind, Recovery, Unit
 from aisexec.config.types.step_changes import StepChanges, step_changes
 from aisexec.config.types.stop_time import command_timeout
 from aisexec.services.base.programs import StopPlan
+from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.drivers import csi_assignments
 from aisexec.services.failover.amf.drivers.address import AddressDriver
 from aisexec.services.failover.amf.drivers.agent import AgentDriver
@@ -97,14 +98,18 @@ class LocalUnit:
             Kind.MOUNT: MountDriver(env),
             Kind.EXTERNAL: self.proxied,
         }
-        self.checks = Checks(env, self.drivers, lambda: self.is_left_to_owner)
+        self.checks = Checks(env, self.drivers, lambda: self.is_left_to_owner, lambda: self.agent.promoted)
         self.escalation = Escalation(self.group)
         self.retry_delay = RETRY_DELAY_MIN
         """Seconds until the unit is tried again after it has failed too often."""
+        self.follow_timer: Alarm | None = None
+        """Sets `AgentDriver.may_not_follow`, unless the notify action ends first."""
         self.reset()
 
     def reset(self) -> None:
         """Return to the state in which nothing runs."""
+        if self.follow_timer is not None:
+            self.follow_timer.cancel()
         self.checks.clear()
         self.env.faults.clear()
         self.env.stop_plans.clear()

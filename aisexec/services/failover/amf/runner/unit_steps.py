@@ -227,9 +227,12 @@ class UnitSteps:
 
     # Failures.
 
-    def restart(self) -> Steps:
-        """Stop all components for an operator's restart command. Later steps start them again."""
-        self._reporter.send_presence(Presence.RESTARTING, "restarting at an operator's request")
+    def restart(self, note: str) -> Steps:
+        """Stop all components for a requested restart. Later steps start them again."""
+        unit, replica = self._unit, self._unit.replica
+        self._reporter.send_presence(Presence.RESTARTING, note)
+        if replica and replica.takes_node_list and replica.name in unit.running - unit.outdated:
+            yield from unit.agent.update_stop_command(replica)  # the guard's may have a node's old name
         yield from self.stop_all()
 
     def recover(self, fault: Fault) -> Steps:

@@ -58,6 +58,10 @@ class PendingStep(NamedTuple):
 IS_BUSY: Final = " is still busy: "
 """Follows a step's name in the reason of a `Trouble` while the step's stop waits for something."""
 
+NOT_FOLLOWING: Final = "its replica may not follow the primary: the agent's notify action has not finished"
+PROMOTED_BY_HAND: Final = "its replica has been promoted outside cluster control"
+"""Two reasons of a `Trouble`, for which commands are refused."""
+
 ACTIVE_MEMBERS: Final = "these of its systemd units are active: "
 ONLY_GROUPS: Final = " only groups units that the cluster does not supervise: "
 """Follows the name of a systemd unit in the reason of a `Trouble`, and precedes the names of its parts."""

@@ -1,0 +1,67 @@
+"""Says why a replica cannot take over, and whether that is the agent's verdict or the cluster's."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.failover.amf.table.records import NOT_FOLLOWING, PROMOTED_BY_HAND, STANDBY
+from aisexec.services.failover.amf.table.replica_record import DataState
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.health import abbreviate
+from aisexec_ipc.steps import NO_ADVICE, Act, Advice, act, aisctl
+
+BARRED: Final = "the agent bars its replica with a negative score"
+UNSCORED: Final = "the agent has not scored its replica"
+
+
+def has_trouble(table: Table, unit: Unit, reason: str) -> bool:
+    """Return True if a member's unit reports this trouble."""
+    trouble = table.troubles.get(unit.number)
+    return unit.nodeid in table.present and trouble is not None and trouble.reason == reason
+
+
+def _is_standby(table: Table, unit: Unit) -> bool:
+    return any(given.role is STANDBY and given.done for given in table.unit_assignments[unit.number].values())
+
+
+def is_barred(table: Table, unit: Unit) -> bool:
+    """Return True if a unit runs a standby replica whose score is negative."""
+    return unit.replica is not None and _is_standby(table, unit) and table.is_barred_by_agent(unit)
+
+
+def replica_problem(table: Table, unit: Unit) -> str:
+    """Return why a unit's replica could not be promoted now, or "" if it could."""
+    group = table.cluster.groups[unit.group]
+    if unit.number in (table.scores(group) or ()):
+        return ""
+    if is_barred(table, unit):
+        return BARRED
+    if (data := table.data_state(group, unit.nodeid)) is not DataState.CURRENT:
+        return f"its data {'is' if data is DataState.STALE else 'may be'} out of date"
+    is_unscored = _is_standby(table, unit) and table.score(unit) is None
+    return UNSCORED if is_unscored else "its replica cannot be promoted yet"
+
+
+def repair_replica(table: Table, unit: Unit) -> Advice:
+    """Return the advice for a replica that runs but may not replicate. It is empty for other units."""
+    is_late = has_trouble(table, unit, NOT_FOLLOWING)
+    if unit.replica is None or not (is_late or is_barred(table, unit)):
+        return NO_ADVICE
+    parameters = dict(unit.replica.env)
+    log = parameters.get("OCF_RESKEY_logfile") or parameters.get("OCF_RESKEY_log") or "the database's own log"
+    read = act(Act.REMOVE_CAUSE, unit.label, subject=f"if this lasts, look for the cause in {log}")
+    restart = aisctl("service", "restart", f"{table.cluster.groups[unit.group].label}/{unit.label}")
+    return Advice.of(read, restart) if is_late else Advice.of(read)
+
+
+def switchover_by_hand(table: Table, group: Group) -> tuple[str, Advice] | None:
+    """Describe the replicas that were promoted during a service's maintenance, and say what to do."""
+    units = [table.cluster.units[number] for number in group.units]
+    promoted = [unit.label for unit in units if has_trouble(table, unit, PROMOTED_BY_HAND)]
+    if not promoted:
+        return None
+    primary = abbreviate([unit.label for unit in units if unit.number in table.actives(group.instances[0])])
+    what = f"replica on {abbreviate(promoted)} has been promoted by hand, and the cluster would stop it"
+    subject = f"switch back by hand, so that {primary or 'the former primary'} is the primary with all data"
+    return what, Advice.of(act(Act.REMOVE_CAUSE, subject=subject))
