@@ -334,7 +334,9 @@ class FileSystem(Resource):
         entry = self._find(context, event.table)
         if entry is None and self.is_disk and (sibling := self._sibling(context, self.device)) is not None:
             sibling.subvolumes = sorted({*sibling.subvolumes, *self.subvolumes, event.subvolume} - {""})
-            self._forget(context)
+            # Only the helper that has detached a subvolume knows it, and a slower one may answer first.
+            if event.subvolume or not (self.helpers and self.node and self.device != self.node_number):
+                self._forget(context)
         elif entry is None and not event.is_busy:
             self._forget(context)
         elif entry is not None and (covered := _covered(event.table, entry)):

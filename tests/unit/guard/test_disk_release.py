@@ -5,10 +5,13 @@ import shutil
 from contextlib import ExitStack
 from math import inf
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from aisexec_guard.core.delegated_disks import DelegatedDisk
+from aisexec_guard.core.events import MountReleased
+from aisexec_guard.core.mounts import ABSENT, RELEASING, FileSystem
 from aisexec_guard.core.unit_names import mount_point, mount_unit
 from aisexec_guard.protocol import (
     KILL_UNIT,
@@ -289,6 +292,17 @@ def test_two_btrfs_subvolumes_are_mounted_and_released(machine, cause):
         release(machine, cause, lambda: stop(machine, step="second=files") or stop(machine))
         machine.has()
         assert is_free(disk)
+
+
+def test_detached_subvolume_is_passed_on_although_a_slower_helper_answers_first():
+    disk = {"node": "/dev/sdb", "node_number": "8:16", "device": "0:50"}
+    last = FileSystem(id=1, component="first=files", mount_id=70, **disk)
+    detached = FileSystem(id=2, component="second=files", mount_id=71, state=RELEASING, helpers=2, **disk)
+    context = Mock(resources={1: last, 2: detached})
+    for subvolume, state in ("", RELEASING), ("0:52", ABSENT):
+        detached._on_released(context, MountReleased(2, [], is_busy=True, subvolume=subvolume))
+        assert detached.state is state
+    assert last.subvolumes == ["0:52"]
 
 
 @ONLY_REAL
