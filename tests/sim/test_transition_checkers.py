@@ -11,7 +11,7 @@ from aisexec_tools.sim.cluster.history import History, Snapshot, Violation
 from aisexec_tools.sim.cluster.shutdowns import SHUTDOWNS, Exited
 from aisexec_tools.sim.durable import acknowledged, complete_state, go_on, two_disks
 from aisexec_tools.sim.durable.samples import Contents, DiskImage, DiskSample, State
-from aisexec_tools.sim.edits import one_holder, undisturbed, unrelated
+from aisexec_tools.sim.edits import newest_data, one_holder, undisturbed, unrelated
 from aisexec_tools.sim.edits.editions import Service
 from aisexec_tools.sim.edits.observations import CLUSTER, Holding, Maintenance, Observations, Sample
 
@@ -55,6 +55,13 @@ def move(started_at, maintenance_until=0):
     return three_nodes(edits=Observations([(0, {"db": Service(("disk1",))})], holdings, periods, samples))
 
 
+def rename(replica_until):
+    """Return a history in which node 1 is the primary from the time 50, and node 2 under a new name later."""
+    primaries = [Holding(1, "data1", "db", 50, 60), Holding(2, "data1", "pg", 100)]
+    replicas = [Holding(2, "data1", "db", 1, replica_until), Holding(2, "data2", "other", 1), *primaries]
+    return three_nodes(edits=Observations(replicas=replicas, primaries=primaries))
+
+
 PAIRS = {
     "no state during a copy": (complete_state, next_view({JOB}), next_view(None)),
     "a new state lacks a job": (complete_state, next_view({JOB}), next_view(set())),
@@ -63,6 +70,7 @@ PAIRS = {
     "the only copy leaves": (rolling_restart, exit_with(()), exit_with(("checkpoints",))),
     "mounted twice": (one_holder, move(101), move(99)),
     "moved in maintenance": (undisturbed, move(101, 90), move(101, 110)),
+    "stale under a new name": (newest_data, rename(60), rename(40)),
     "never started": (unrelated, move(101), move(inf)),
 }
 

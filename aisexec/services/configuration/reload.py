@@ -183,7 +183,7 @@ class Reload(Service):
         self._number = max(self._number + 1, int(self.context.now * 1_000_000))
         self._round = ours = Round(self._number, answers)
         ours.alarm = self.context.call_later(RELOAD_CHECK_TIMEOUT, lambda: self._on_timeout(ours))
-        self.context.read_configuration(lambda result: self._on_own_file_read(ours, result))
+        self._read(lambda result: self._on_own_file_read(ours, result))
 
     def _on_own_file_read(self, ours: Round, result: ConfigResult) -> None:
         if self._round is not ours:
@@ -375,7 +375,11 @@ class Reload(Service):
         self._reading, self._read_at = True, self.context.now
         rounds = {nodeid: self._checked[nodeid].round for nodeid in asked}
         unchecked, self._unchecked_reload = self._unchecked_reload, False
-        self.context.read_configuration(lambda result: self._on_file_read(rounds, unchecked, result))
+        self._read(lambda result: self._on_file_read(rounds, unchecked, result))
+
+    def _read(self, then: Callable[[ConfigResult], None]) -> None:
+        review = (lambda result: result) if self._definitions is None else self._definitions.review
+        self.context.read_configuration(lambda result: then(review(result)))
 
     def _on_read_timer(self) -> None:
         self._read_later = None

@@ -41,7 +41,7 @@ from aisexec_tools.sim.checkers import (
 )
 from aisexec_tools.sim.cluster.history import History
 from aisexec_tools.sim.durable import complete_state, go_on, two_disks
-from aisexec_tools.sim.edits import one_holder, undisturbed, unrelated
+from aisexec_tools.sim.edits import newest_data, one_holder, undisturbed, unrelated
 from aisexec_tools.sim.services import ckpt, kv, msg
 from aisexec_tools.sim.services.amf import fenced, maintained, one_active, one_mount
 from aisexec_tools.sim.services.lck import exclusion
@@ -50,7 +50,7 @@ from aisexec_tools.sim.services.registry import SERVICES
 Checker = Callable[[History], None]
 """A checker raises Violation if the history breaks its property."""
 
-WITH_EDITS: tuple[Checker, ...] = (one_holder.check, undisturbed.check, unrelated.check)
+WITH_EDITS: tuple[Checker, ...] = (one_holder.check, undisturbed.check, unrelated.check, newest_data.check)
 """The checkers for a plan that edits amf.conf. The other checkers of AMF know services by their names."""
 
 ALL: tuple[Checker, ...] = (

@@ -14,7 +14,7 @@ NONE: Final = "-"
 """The word for an empty list."""
 
 FILE_VERBS: Final = {
-    "conf.add": "SERVICE STEPS: append steps, such as disk1,ip2; they leave the services that have them",
+    "conf.add": "SERVICE STEPS: append steps, such as disk1,ip2,data1; they leave their other services",
     "conf.drop": "STEPS: remove steps",
     "conf.swap": "STEP STEP: exchange two steps, or replace one by an unused one or by another spelling",
     "conf.rename": "SERVICE SERVICE: rename the first service",

@@ -9,6 +9,7 @@ from aisexec.services.failover.amf.drivers.process import NO_OPERATION
 from aisexec_tools.sim.cluster.agents import DOES_NOT_RUN, FAILED, FIXED, METADATA, RUNS, is_agent_action
 from aisexec_tools.sim.cluster.node import Node
 from aisexec_tools.sim.edits.observations import Holding, Observations
+from aisexec_tools.sim.edits.replicas import WatchedReplicas
 from aisexec_tools.sim.edits.resources import AGENT, STEPS, kind_of, resource_of
 from aisexec_tools.sim.guard.machine import Thing, service_of
 from aisexec_tools.sim.guard.mounts import FileSystem
@@ -16,7 +17,9 @@ from aisexec_tools.sim.guard.processes import Process, Program
 
 _METADATA: Final = METADATA.replace('interval="500ms"', 'interval="5s"') + '<parameter name="config"/>'
 
-_RESOURCES: Final = {spelling: resource_of(step) for step, spelling in STEPS.items()}
+_RESOURCES: Final = {
+    spelling: resource_of(step) for step, spelling in STEPS.items() if kind_of(step) != "data"
+}
 """The resources by the names that the fake kernel gives them."""
 
 
@@ -25,6 +28,7 @@ class WatchedKernel:
         self._node, self._observations = node, observations
         self._kernel = kernel = node.guard.kernel
         self._held: dict[Thing, Holding] = {}
+        self._replicas = WatchedReplicas(node, observations)
         self._stop_times: dict[str, float] = {}
         self.failing: set[str] = set()
         """The resources whose stops fail."""
@@ -39,7 +43,10 @@ class WatchedKernel:
         self._record_change(thing, by_itself)
         self._note_expired_lease()
         node = self._node
-        if not self._kernel.holds(thing):
+        if thing.name in node.guard.software.agents.started:
+            if not self._kernel.holds(thing):
+                self._replicas.on_stopped(thing.name)
+        elif not self._kernel.holds(thing):
             if thing in self._held:
                 self._held.pop(thing).until = node.now
         elif thing not in self._held:

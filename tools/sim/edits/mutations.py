@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from aisexec.config.types.resources import ResourceKey
 from aisexec.services.failover.amf.runner import waits
-from aisexec_tools.sim.edits import one_holder, undisturbed, unrelated
+from aisexec.services.failover.amf.table.data_sets import DataSet
+from aisexec_tools.sim.edits import newest_data, one_holder, undisturbed, unrelated
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
 
 MUTATIONS = Mutations("edits")
@@ -23,3 +24,8 @@ def _waits_for_all() -> Patches:
 @MUTATIONS.add("edit-ignores-dependent", "a change restarts a dependent in maintenance", undisturbed.PROPERTY)
 def _ignores_dependent() -> Patches:
     return [(waits, "may_change", lambda unit: None)]
+
+
+@MUTATIONS.add("edit-record-by-name", "a renamed service gets a new record of replicas", newest_data.PROPERTY)
+def _record_by_name() -> Patches:
+    return [(DataSet, "may_be", DataSet.has_name_of)]

@@ -66,6 +66,9 @@ class Observations:
     holdings: list[Holding] = field(default_factory=list)
     maintenances: list[Maintenance] = field(default_factory=list)
     samples: list[Sample] = field(default_factory=list)
+    replicas: list[Holding] = field(default_factory=list)
+    """The periods in which a node runs a replica of some data, in any role."""
+    primaries: list[Holding] = field(default_factory=list)
 
     def editions_between(self, since: float, until: float) -> list[Edition]:
         """Return the editions that were in force during a period, oldest first."""

@@ -1,4 +1,4 @@
-"""The exclusive resources of an edited cluster, each with several spellings.
+"""The exclusive resources and the replicated data of an edited cluster, each with several spellings.
 
 A plan names a step by its resource, such as `disk1`, or by another spelling of it, such as `disk1:2`.
 """
@@ -18,6 +18,7 @@ _SPELLINGS: Final = {
     "unit": ("server#.service", "server#"),
     "vm": ("port=#", "port=# config=other"),
     "program": ("/bin/program#", "/bin/program# -v"),
+    "data": ("port=#", "port=# config=other"),
 }
 
 _LINES: Final = {
@@ -26,6 +27,7 @@ _LINES: Final = {
     "unit": "unit = {spelling}",
     "vm": f"agent = ocf:sim:{AGENT} {{spelling}}",
     "program": "run = {spelling}",
+    "data": "agent = ocf:sim:Database {spelling}",
 }
 
 STEPS: Final = {
@@ -36,7 +38,8 @@ STEPS: Final = {
 }
 """How amf.conf spells the resource of each step."""
 
-RESOURCES: Final = tuple(step for step in STEPS if ":" not in step)
+RESOURCES: Final = tuple(step for step in STEPS if ":" not in step and not step.startswith("data"))
+"""The exclusive resources. Data is none, because each node has a replica of it."""
 
 
 def resource_of(step: str) -> str:
@@ -50,4 +53,6 @@ def kind_of(step: str) -> str:
 def lines_of(step: str) -> list[str]:
     """Return the lines of a step in amf.conf."""
     line = _LINES[kind_of(step)].format(spelling=STEPS[step], resource=resource_of(step))
+    if kind_of(step) == "data":
+        return [line, "standby = all"]
     return [line] if kind_of(step) in ("ip", "disk") else [line, f"stop = {STOP_TIMEOUT}s"]

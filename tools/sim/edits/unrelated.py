@@ -37,7 +37,8 @@ def overdue(history: History, sample: Sample) -> Iterator[str]:
     seen = history.edits
     held = {(holding.service, holding.resource) for holding in seen.held_at(sample.at)}
     for name, service in seen.edition_at(sample.at).items() if _may_start_services(history, sample) else ():
-        is_down = any((name, resource_of(step)) not in held for step in service.steps)
+        exclusive = (step for step in service.steps if kind_of(step) != "data")
+        is_down = any((name, resource_of(step)) not in held for step in exclusive)
         if is_down and not any(_may_wait(history, sample, other) for other in seen.related(name, sample.at)):
             yield name
 

@@ -24,6 +24,12 @@ EDITS: Final = {
 }  # fmt: skip
 """The weight of each kind of edit."""
 
+REPLICATED_EVERY: Final = 5
+"""One in so many seeds edits replicated services."""
+
+DATA_NAMES: Final = {"data1": "pqrs", "data2": "tuvw"}
+"""The names of each data set's service. One that took over another's name could continue the wrong record."""
+
 
 def draw_edits(seed: int, count: int | None = None) -> Plan:
     """Return the plan of a seed, by default for two or three nodes."""
@@ -31,7 +37,8 @@ def draw_edits(seed: int, count: int | None = None) -> Plan:
     nodes = tuple(range(1, (count or draw.choice((2, 3))) + 1))
     fence = draw.random() < 0.5
     setup = Setup(fence=float(fence), device=float(len(nodes) == 2 and not fence and draw.random() < 0.5))
-    planner = _Planner(draw, nodes)
+    has_replicas = seed % REPLICATED_EVERY == REPLICATED_EVERY - 1
+    planner = (_ReplicaPlanner if has_replicas else _Planner)(draw, nodes)
     planner.first_file()
     for _ in range(draw.randint(2, 5)):
         planner.episode()
@@ -162,3 +169,33 @@ class _Planner:
                 self._add(verb, nodeid)
                 self._add("start", nodeid, delay=draw.choice((0.5, 2.0, draw.uniform(2, 30))))
         self._pause()
+
+
+class _ReplicaPlanner(_Planner):
+    """Renames, respells, moves and removes replicated services, so that some replicas miss a primary."""
+
+    def first_file(self) -> None:
+        for data, names in DATA_NAMES.items():
+            self._add("conf.add", names[0], data)
+        self._now = BEGIN
+
+    def episode(self) -> None:
+        super().episode()
+        if self._draw.random() < 0.6:
+            self._now += BEGIN
+            self._add("conf.remove", self._service())
+            self._add("conf.apply")
+            self._now += BEGIN
+
+    def _edit(self, kind: str) -> None:
+        draw = self._draw
+        for data, names in DATA_NAMES.items():
+            name, new = next((name for name in names if name in self._draft.services), ""), draw.choice(names)
+            if not name:
+                self._add("conf.add", new, data)
+            elif kind == "respell":
+                self._add("conf.swap", data, data + ":1")
+            else:
+                self._add("conf.rename", name, new)
+            if draw.random() < 0.7:
+                self._add("conf.nodes", new, self._node_list())

@@ -15,7 +15,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import ClassVar, Final
 
-from aisexec.config.types.options import Reconfiguration
+from aisexec.config.types.options import ConfigResult, Reconfiguration
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.configuration.definitions import codec
 from aisexec.services.configuration.definitions.codec import Function
@@ -57,6 +57,8 @@ class Definitions(Service):
         self._sent_vote = NO_FILE, False
         self.on_progress: Callable[[], None] = lambda: None
         """Called whenever `is_change_pending` may have become False."""
+        self.review: Callable[[ConfigResult], ConfigResult] = lambda result: result
+        """Adds the refusals and warnings that depend on the services' state to the check of a new file."""
         self._warning = FileWarning(context)
         self._stored: Version | None = None
         """The version in the state file, or None if the file is empty or missing."""

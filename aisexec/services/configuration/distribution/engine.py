@@ -61,6 +61,7 @@ from aisexec.services.configuration.distribution.messages import (
 )
 from aisexec.services.configuration.distribution.preview import NO_MAINTENANCE, Maintenance
 from aisexec.services.configuration.distribution.round import Round, base_of, node_names
+from aisexec.services.failover.amf.admin.replica_edits import review
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.history.engine import History
 from aisexec.totem.types import LOG_NOTICE, Configuration
@@ -95,6 +96,8 @@ class Distribution(Service):
         self._history = history
         self._definitions = definitions
         self._amf = amf
+        if amf is not None:
+            definitions.review = lambda result: review(amf.table, context.previous_release, result)
         self._is_encrypted = context.options.encrypted
         self._outbox = Outbox(context, UNSENT_MAX, 4 * PACKED_FILES_BYTES_MAX)
         self.catalogue = Catalogue(context, self._load, self._report_installed)
@@ -273,6 +276,7 @@ class Distribution(Service):
         if self._proposals.get(proposer) is not proposal:
             return
         context, serial = self.context, proposal.message.serial
+        result = self._definitions.review(result)
         proposal.checked = good = result.reconfiguration
         if good is None:
             self._send(Verdict(proposer, serial, _shortened(result.errors or ("the check has failed",))))

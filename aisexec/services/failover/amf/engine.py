@@ -410,6 +410,8 @@ class Amf(Service):
             self._supervisor.holdings.record()
         ring = events.Ring(self.status.ring_seq, self.status.all_report)
         events.on_message(self.table, ring, sender, message, time)
+        if isinstance(message, events.RecordInput):
+            self._attributes.persist()
         match message:
             case RenewLease() if sender == self.context.nodeid:
                 self._service_lease.lease.on_renewed(message.serial)

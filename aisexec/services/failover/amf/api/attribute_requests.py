@@ -99,7 +99,7 @@ class AttributeRequests:
         """Save a write that the table has applied, and acknowledge it if a local client is waiting for it."""
         key = AttributeKey(message.nodeid, message.name, message.persistent)
         if key.persistent:
-            self._persist()
+            self.persist()
         is_own = sender == self._context.nodeid
         if is_own and isinstance(message, SetAttribute) and message.request in self._pending:
             client = self._pending.pop(message.request)
@@ -120,9 +120,10 @@ class AttributeRequests:
 
     def save(self) -> None:
         """Write the attribute file even if nothing has changed, for example because the last write failed."""
-        self._persist(again=True)
+        self.persist(again=True)
 
-    def _persist(self, *, again: bool = False) -> None:
+    def persist(self, *, again: bool = False) -> None:
+        """Write the attribute file if the table has newer persistent attributes, or if `again` is set."""
         before = dict(self._own.persistent())
         for key, one in self._status.table.attributes.persistent():
             if key not in before or before[key].time < one.time:
@@ -140,7 +141,7 @@ class AttributeRequests:
             is_missing = known is None and (one.value is not None or key.persistent)
             if is_missing or (known is not None and known.time < one.time):
                 self._send(RestoreAttribute(*key, one.value, one.time))
-        self._persist()
+        self.persist()
 
     def fail_pending_writes(self) -> None:
         """Answer TRY_AGAIN to the writes in flight.

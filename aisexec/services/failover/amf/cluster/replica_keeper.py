@@ -17,9 +17,11 @@ from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import RecordStatus, ReplicaReport, RestoreAttribute
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
-from aisexec.services.failover.amf.table.attributes import ATTRIBUTES_FILE, unpack_attributes
+from aisexec.services.failover.amf.table.attributes import ATTRIBUTES_FILE, AttributeKey, unpack_attributes
+from aisexec.services.failover.amf.table.data_sets import identity_of
+from aisexec.services.failover.amf.table.data_updates import for_previous_release, has_all_records
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
-from aisexec.services.failover.amf.table.replica_record import DataState, ReplicaRecord, record_key
+from aisexec.services.failover.amf.table.replica_record import DataState, ReplicaRecord
 from aisexec.services.failover.amf.table.state import Table, has_one_primary
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import Ledger
@@ -61,7 +63,7 @@ class ReplicaKeeper:
         had it at startup, or if this node has since been certain that its version was the newest.
         """
         self._certain: dict[str, int] = {}
-        """For each service, the ledger's `lineage` when this node last knew that it had the newest record.
+        """For each record, the ledger's `lineage` when this node last knew that it had the newest version.
 
         `lineage` is a counter that increases whenever this node might have missed a term. While the counter
         is unchanged, no other partition can have written a newer record.
@@ -81,6 +83,7 @@ class ReplicaKeeper:
         cluster = self._status.table.cluster
         self._groups = [group for group in cluster.groups if has_one_primary(cluster, group)]
         self._local.host.recorded_primaries.clear()
+        self._has_adapted_records = False
 
     def on_new_ring(self) -> None:
         """Start collecting reports again: a new member may bring a newer record."""
@@ -91,7 +94,8 @@ class ReplicaKeeper:
     def on_data_loss_accepted(self, instance: int) -> None:
         """Treat the record that an operator has forced as the newest one, and write it to disk."""
         cluster = self._status.table.cluster
-        self._certain[cluster.groups[cluster.instances[instance].group].label] = self._ledger.decision.lineage
+        group = cluster.groups[cluster.instances[instance].group]
+        self._certain[self._name(group)] = self._ledger.decision.lineage
         self._save()
 
     @property
@@ -105,7 +109,7 @@ class ReplicaKeeper:
         table = self._status.table
         for group in filter(table.guards_replicas, self._groups):
             if self._active_unit(group) is not None:
-                record, committed = table.replica_record(group), self._committed.get(group.label)
+                record, committed = table.replica_record(group), self._committed.get(self._name(group))
                 if committed is None or self._is_proposing(group):
                     return False
                 if not record.current | committed.current <= _followers(table, group):
@@ -126,6 +130,7 @@ class ReplicaKeeper:
         status, table = self._status, self._status.table
         if self._groups and status.synchronised and status.participates:
             if table.all_have_ledger:
+                self._adapt_to_previous_release()
                 self._note_disk()
                 self._send_report()
             else:
@@ -136,9 +141,12 @@ class ReplicaKeeper:
 
     # What this node knows.
 
+    def _name(self, group: Group) -> str:
+        return self._status.table.record_key(group).name
+
     def _note_disk(self) -> None:
         table = self._status.table
-        versions = {group.label: table.replica_record(group).version for group in self._groups}
+        versions = {self._name(group): table.replica_record(group).version for group in self._groups}
         if self._context.machine.is_synced(ATTRIBUTES_FILE):
             self._on_disk, self._interval = versions, POLL_INTERVAL_MIN
         elif versions != self._on_disk and (self._timer is None or not self._timer.pending):
@@ -153,12 +161,12 @@ class ReplicaKeeper:
         term = self._ledger.decision.term
         records = []
         for group in self._groups:
-            name = record_key(group).name
+            name = self._name(group)
             is_certain = term is not None and self._is_certain(group, term.time)
             if is_certain:
-                self._certain[group.label] = self._ledger.decision.lineage
+                self._certain[name] = self._ledger.decision.lineage
                 self._remembered.add(name)
-            stored = self._on_disk.get(group.label, 0)
+            stored = self._on_disk.get(name, 0)
             records.append(RecordStatus(group.number, stored, is_certain, name in self._remembered))
         report = ReplicaReport(self._status.ring_seq, term.time if term else 0, tuple(records))
         self._reports.send(ReplicaReport, report)
@@ -167,8 +175,8 @@ class ReplicaKeeper:
         """Return True if no absent node can have a newer record of this group than the members have."""
         table = self._status.table
         if self._may_peer_continue(group):
-            self._certain.pop(group.label, None)
-        if self._certain.get(group.label) == self._ledger.decision.lineage or self._is_primary(group):
+            self._certain.pop(self._name(group), None)
+        if self._certain.get(self._name(group)) == self._ledger.decision.lineage or self._is_primary(group):
             return True
         statuses = table.record_statuses(group)
         if not statuses or table.replica_reports[self._status.nodeid].term != term:
@@ -206,7 +214,13 @@ class ReplicaKeeper:
     def _is_primary(self, group: Group) -> bool:
         unit, table = self._active_unit(group), self._status.table
         is_valid = self._local.host.mode is Mode.RUN
-        return is_valid and unit is not None and unit.number in table.actives(group.instances[0])
+        if not is_valid or unit is None or unit.number not in table.actives(group.instances[0]):
+            return False
+        if table.replica_record(group).primary == unit.nodeid:
+            return True
+        # An assignment outlasts an edit that gives the service other data, and proves nothing about that.
+        local = self._local.runners[unit.number].unit
+        return bool(local.agent.promoted) and identity_of(local.components) == identity_of(unit.components)
 
     def _has_started_replica(self, group: Group) -> bool:
         """Return True if the local replica is fully started.
@@ -235,7 +249,8 @@ class ReplicaKeeper:
     # Changing the record.
 
     def _is_proposing(self, group: Group) -> bool:
-        sent, record = self._reports.sent(record_key(group)), self._status.table.replica_record(group)
+        table = self._status.table
+        sent, record = self._reports.sent(table.record_key(group)), table.replica_record(group)
         return isinstance(sent, RestoreAttribute) and sent.time > record.version
 
     def _update_group(self, group: Group) -> None:
@@ -257,8 +272,8 @@ class ReplicaKeeper:
         record = table.replica_record(group)
         if not self._is_committed(group, record):
             return False
-        self._committed[group.label] = record
-        is_certain = self._certain.get(group.label) == self._ledger.decision.lineage
+        self._committed[self._name(group)] = record
+        is_certain = self._certain.get(self._name(group)) == self._ledger.decision.lineage
         is_current = is_certain and table.data_state(group, here) is DataState.CURRENT
         is_assigned = self._local.host.mode is Mode.RUN or self._status.is_leaving
         may_act = is_assigned and table.may_assign and self._ledger.decision.term is not None
@@ -275,9 +290,16 @@ class ReplicaKeeper:
             return False
         advanced = record.advanced(here, _followers(table, group))
         if advanced != record:
-            key = record_key(group)
+            key = table.record_key(group)
             self._reports.send(key, RestoreAttribute(*key, advanced.text, advanced.version))
         return advanced == record
+
+    def _adapt_to_previous_release(self) -> None:
+        table = self._status.table
+        if table.has_previous_release and not self._has_adapted_records and has_all_records(table):
+            self._has_adapted_records = True
+            for message in for_previous_release(table, self._context.wall_time):
+                self._reports.send(AttributeKey(0, message.name, persistent=True), message)
 
     def _withdraw_records(self) -> None:
         """Delete the records while some member has no quorum provider, and therefore no ledger.
@@ -287,8 +309,8 @@ class ReplicaKeeper:
         table = self._status.table
         for group in self._groups:
             if self._ledger.decision.term is not None:
-                self._certain[group.label] = self._ledger.decision.lineage
-            key = record_key(group)
+                self._certain[self._name(group)] = self._ledger.decision.lineage
+            key = table.record_key(group)
             if table.attributes.value(key) is not None and not self._is_proposing(group):
                 version = table.replica_record(group).version + 1
                 self._reports.send(key, RestoreAttribute(*key, None, version))

@@ -46,7 +46,9 @@ from aisexec_ipc.steps import (
 
 NOT_BY_HAND: Final = Advice(caution="Do not start it by hand.")
 NAME_THE_PARTS: Final = configure("replace that 'unit' line in amf.conf by one for each of those units")
-UNDECIDED: Final = "No replica is promoted, because after a restore it is unknown which has the newest data."
+UNDECIDED: Final = (
+    "No replica is promoted, because after a restore or an edit it is unknown which has the newest data."
+)
 
 ADVISED_MAX: Final = 8
 """The most nodes in one service's advice. A page has many services, and must fit into one response."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from aisexec.services.failover.amf.limits import ATTRIBUTES_MAX
 
@@ -42,6 +42,14 @@ class Attribute(NamedTuple):
 
 class Attributes(dict[AttributeKey, Attribute]):
     """A set of node attributes."""
+
+    derived: Any = None
+    """The cache of `Table.record_matches`. Each write of a cluster attribute empties it."""
+
+    def __setitem__(self, key: AttributeKey, attribute: Attribute) -> None:
+        super().__setitem__(key, attribute)
+        if not key.nodeid:
+            self.derived = None
 
     def has_room(self, key: AttributeKey) -> bool:
         """Return True if the key exists or ATTRIBUTES_MAX allows one more."""

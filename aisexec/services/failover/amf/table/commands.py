@@ -8,10 +8,9 @@ from typing import Final
 from aisexec.config.types.cluster import Group
 from aisexec.services.failover.amf.messages import AdminCommand
 from aisexec.services.failover.amf.names import EntityRef, units_of
-from aisexec.services.failover.amf.table import updates
+from aisexec.services.failover.amf.table import data_updates, updates
 from aisexec.services.failover.amf.table.preferences import note_operator_move
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
-from aisexec.services.failover.amf.table.replica_record import record_key
 from aisexec.services.failover.amf.table.stamps import Setting, Stamps
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Admin, Entity, Operation
@@ -69,8 +68,10 @@ def carry_out(table: Table, command: AdminCommand, time: int) -> None:
         note_operator_move(table, table.cluster.units[destination])
     elif operation is Operation.PROMOTE_WITH_DATA_LOSS:
         group = table.cluster.groups[table.cluster.instances[target.number].group]
+        if not table.has_previous_release:
+            data_updates.assign_records(table, time)
         record = table.replica_record(group).overridden(command.destination, time)
-        table.attributes.put(record_key(group), record.text, record.version)
+        table.attributes.put(table.record_key(group), record.text, record.version)
         table.mark_group(group.number)
     elif operation is Operation.SG_ADJUST:
         for unit in units_of(table.cluster, target):

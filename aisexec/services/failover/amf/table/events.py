@@ -16,6 +16,7 @@ from aisexec.services.failover.amf.messages import (
     Go,
     Keep,
     LeaseConfirmed,
+    LeftoverReport,
     NodeIdle,
     NodeLeaving,
     NodeRunning,
@@ -29,7 +30,7 @@ from aisexec.services.failover.amf.messages import (
     SetAttribute,
     UnitReport,
 )
-from aisexec.services.failover.amf.table import updates
+from aisexec.services.failover.amf.table import data_updates, updates
 from aisexec.services.failover.amf.table.assignments import (
     release,
     require_confirmations_again,
@@ -51,6 +52,9 @@ _RingMessage = (
     | ReplicaReport
 )  # fmt: skip
 """The messages that count only in the ring for which they were sent."""
+
+RecordInput = ReplicaReport | ReloadApplied | LeftoverReport
+"""The messages at which the records of replicas are adapted to amf.conf."""
 
 
 class Ring(NamedTuple):
@@ -88,6 +92,8 @@ def on_message(table: Table, ring: Ring, sender: int, message: AmfMessage, time:
                 updates.put_attribute(table, key, message.value, message.time, if_newer=True)
             else:
                 updates.put_attribute(table, key, message.value, time, if_newer=False)
+    if isinstance(message, RecordInput):
+        data_updates.on_report(table, time)
 
 
 def _on_ring_message(table: Table, ring: Ring, sender: int, message: _RingMessage, time: int) -> None:

@@ -12,7 +12,6 @@ from enum import Enum, auto
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from aisexec.config.types.cluster import Group
 from aisexec.services.failover.amf.table.attributes import AttributeKey, Attributes
 
 RECORD_PREFIX: Final = "aisexec-replicas-"
@@ -100,14 +99,14 @@ def _epoch_at(time: int) -> int:
     return time // 10**9 * EPOCH
 
 
-def record_key(group: Group) -> AttributeKey:
-    """Return the key of the attribute that holds a group's record."""
-    return AttributeKey(0, RECORD_PREFIX + group.label, persistent=True)
+def record_key(name: str) -> AttributeKey:
+    """Return the key of the attribute that holds a record. `Table.record_key` finds that of a group."""
+    return AttributeKey(0, RECORD_PREFIX + name, persistent=True)
 
 
-def read_record(attributes: Attributes, group: Group, nodes: frozenset[int]) -> ReplicaRecord:
+def read_record(attributes: Attributes, key: AttributeKey, nodes: frozenset[int]) -> ReplicaRecord:
     """Return a group's record. Without a valid one, all of the group's `nodes` are current."""
-    value, version = attributes.get(record_key(group), (None, 0))
+    value, version = attributes.get(key, (None, 0))
     return _parse(value, version, nodes)
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from aisexec.services.failover.amf.table.attributes import AttributeKey, pack_persistent, unpack_attributes
+from aisexec.services.failover.amf.table.data_sets import stored_data_sets
 from aisexec.services.failover.amf.table.replica_record import RECORD_PREFIX, ReplicaRecord
 
 
@@ -19,10 +20,11 @@ def restored_attributes(own: bytes, saved: bytes, replicated: Iterable[str], tim
     that has lost a service's record may have had the newest one, so it leaves the choice to an operator.
     """
     names = {key.name for key in unpack_attributes(saved) if key.name.startswith(RECORD_PREFIX)}
-    names.update(RECORD_PREFIX + service for service in replicated)
+    attributes, undecided = unpack_attributes(own), ReplicaRecord.undecided(time)
+    known = {data.service: name for name, data in stored_data_sets(attributes).items() if not data.is_retired}
+    names.update(RECORD_PREFIX + known.get(service, service) for service in replicated)
     if not names:
         return saved
-    attributes, undecided = unpack_attributes(own), ReplicaRecord.undecided(time)
     for key in (AttributeKey(0, name, persistent=True) for name in sorted(names)):
         if key not in attributes:
             attributes.put(key, undecided.text, undecided.version)

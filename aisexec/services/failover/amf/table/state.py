@@ -13,7 +13,8 @@ from typing import Final
 from aisexec.config.types.cluster import Cluster, Group, Redundancy, Unit
 from aisexec.services.failover.amf.messages import FIT, Fitness, RecordStatus, ReplicaReport
 from aisexec.services.failover.amf.names import in_words, resource_name
-from aisexec.services.failover.amf.table.attributes import Attributes
+from aisexec.services.failover.amf.table.attributes import AttributeKey, Attributes
+from aisexec.services.failover.amf.table.data_sets import DataSet, Match, describe, match_records
 from aisexec.services.failover.amf.table.dependencies import missing_colocations, related_groups, stays_active
 from aisexec.services.failover.amf.table.records import (
     ACTIVE,
@@ -27,7 +28,12 @@ from aisexec.services.failover.amf.table.records import (
     Trouble,
     UnitState,
 )
-from aisexec.services.failover.amf.table.replica_record import DataState, ReplicaRecord, read_record
+from aisexec.services.failover.amf.table.replica_record import (
+    DataState,
+    ReplicaRecord,
+    read_record,
+    record_key,
+)
 from aisexec.services.failover.amf.table.stamps import Stamps
 from aisexec.services.failover.amf.table.ties import Ties, index_ties
 from aisexec_ipc.layouts.amf import Admin, Entity, Presence
@@ -361,9 +367,27 @@ class Table:
         assigned = self.assignments[group.instances[0]].items()
         return any(one.role is ACTIVE and self.cluster.units[n].nodeid in self.present for n, one in assigned)
 
+    def record_matches(self) -> Mapping[int, Match]:
+        """Return the record that belongs to the data of each group with one primary."""
+        attributes = self.attributes
+        if attributes.derived is None or attributes.derived[0] is not self.cluster:
+            attributes.derived = self.cluster, match_records(attributes, wanted_data(self.cluster))
+        matches: Mapping[int, Match] = attributes.derived[1]
+        return matches
+
+    def _record_match(self, group: Group) -> Match | None:
+        return None if self.has_previous_release else self.record_matches().get(group.number)
+
+    def record_key(self, group: Group) -> AttributeKey:
+        """Return the key of a group's record. Beside release 1.6.0, the group's name alone decides."""
+        match = self._record_match(group)
+        return record_key(group.label if match is None else match.name)
+
     def replica_record(self, group: Group) -> ReplicaRecord:
         """Return the record of the group's current replicas, in the newest version that any member has."""
-        return read_record(self.attributes, group, self.nodes_of(group))
+        if (match := self._record_match(group)) is not None and match.candidates:
+            return ReplicaRecord.undecided(0)
+        return read_record(self.attributes, self.record_key(group), self.nodes_of(group))
 
     def record_statuses(self, group: Group) -> Mapping[int, RecordStatus]:
         """Return each member's `RecordStatus` for the group.
@@ -463,6 +487,12 @@ def has_one_primary(cluster: Cluster, group: Group) -> bool:
     """Return True if the group has replicas, of which only one is promoted."""
     has_replicas = bool(group.units) and cluster.units[group.units[0]].replica is not None
     return has_replicas and has_single_active(group) and len(group.instances) == 1
+
+
+def wanted_data(cluster: Cluster) -> dict[int, DataSet]:
+    """Describe the data of each group that has one primary."""
+    groups = (group for group in cluster.groups if has_one_primary(cluster, group))
+    return {group.number: describe(cluster, group) for group in groups}
 
 
 def is_adoptable(group: Group) -> bool:

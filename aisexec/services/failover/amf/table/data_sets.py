@@ -1,0 +1,182 @@
+"""Finds the replica record that belongs to a service's data. See docs/internals/replicas.md.
+
+A record keeps the name under which it was created. A second attribute describes the data that it is about.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
+from itertools import chain, count
+from typing import Final, NamedTuple
+
+from aisexec.config.types.cluster import Cluster, Component, Group
+from aisexec.config.types.disks import source_of
+from aisexec.config.types.resources import resource_key
+from aisexec.services.failover.amf.names import resource_name
+from aisexec.services.failover.amf.table.attributes import AttributeKey, Attributes
+from aisexec.services.failover.amf.table.replica_record import RECORD_PREFIX, record_key
+
+DESCRIPTION_PREFIX: Final = "aisexec-data-"
+
+FORMER_IDENTITIES_MAX: Final = 8
+"""The number of earlier identities that a description keeps."""
+
+
+class DataSet(NamedTuple):
+    """The description of a record's data. For a record of release 1.6.0, only `service` is known."""
+
+    service: str
+    agent: str = ""
+    identity: str = ""
+    """A hash of the agent, its parameters and the replicas' mounts."""
+    resource: str = ""
+    """The resource name under which the agent's attributes are stored."""
+    former_resource: str = ""
+    former_identities: tuple[str, ...] = ()
+    nodes: frozenset[int] = frozenset()
+    """All nodes that have had a replica."""
+    upgraded: frozenset[int] = frozenset()
+    """The nodes that are known to run a release that reads descriptions."""
+    is_retired: bool = False
+    """True if the data may have been used under another record, so that no service may continue this one."""
+
+    @property
+    def text(self) -> str:
+        """The value of the description's attribute."""
+        return json.dumps(self, default=sorted)
+
+    def may_be(self, wanted: DataSet) -> bool:
+        """Return True if this could be the `wanted` data, with its parameters spelt differently."""
+        return not self.agent or (self.agent == wanted.agent and bool(self.nodes & wanted.nodes))
+
+    def is_same(self, wanted: DataSet) -> bool:
+        """Return True if the agent, parameters and mounts are equal, and the nodes overlap."""
+        return self.identity == wanted.identity and self.may_be(wanted)
+
+    def was_same(self, wanted: DataSet) -> bool:
+        """Return True if `is_same` holds, or has held before a change of the parameters or mounts."""
+        return wanted.identity in (self.identity, *self.former_identities) and self.may_be(wanted)
+
+    def has_name_of(self, wanted: DataSet) -> bool:
+        """Return True if the service's name is equal, and so is the agent as far as it is known."""
+        return self.service == wanted.service and self.agent in ("", wanted.agent)
+
+
+class Match(NamedTuple):
+    """The record that a service uses."""
+
+    name: str
+    wanted: DataSet
+    """The service's data as amf.conf describes it."""
+    candidates: tuple[str, ...] = ()
+    """If it is unclear whose data the service has, the records that may be about that data."""
+
+
+def description_key(name: str) -> AttributeKey:
+    """Return the key of the attribute that describes a record's data."""
+    return AttributeKey(0, DESCRIPTION_PREFIX + name, persistent=True)
+
+
+def identity_of(steps: Iterable[Component]) -> str:
+    """Return a hash of what locates the data of the replicas among these steps."""
+    keys = {resource_key(step).pack() for step in steps if _locates_data(step)}
+    return hashlib.sha256(b"".join(sorted(keys))).hexdigest()[:16]
+
+
+def _locates_data(step: Component) -> bool:
+    is_mount = bool(source_of(step).device) or step.systemd_unit.endswith((".mount", ".automount"))
+    return step.promotes or (step.standby and is_mount)
+
+
+def describe(cluster: Cluster, group: Group) -> DataSet:
+    """Return what amf.conf says about the data of a group with replicas."""
+    units = [cluster.units[number] for number in group.units]
+    replica, nodes = units[0].replica, frozenset(unit.nodeid for unit in units)
+    assert replica is not None
+    agent, resource = replica.instantiate[0], resource_name(replica.name)
+    identity = identity_of(step for unit in units for step in unit.components)
+    return DataSet(group.label, agent, identity, resource, nodes=nodes)
+
+
+def stored_data_sets(attributes: Attributes) -> dict[str, DataSet]:
+    """Return the description of each record, in the order of the records' names."""
+    names = {
+        key.name.removeprefix(prefix)
+        for key, (value, _) in attributes.persistent()
+        for prefix in (RECORD_PREFIX, DESCRIPTION_PREFIX)
+        if not key.nodeid and value is not None and key.name.startswith(prefix)
+    }
+    return {name: _parse(name, attributes.value(description_key(name))) for name in sorted(names)}
+
+
+def _parse(name: str, text: str | None) -> DataSet:
+    try:
+        *words, former, nodes, upgraded, is_retired = json.loads(text or "")
+        service, agent, identity, resource, former_resource = map(str, words)
+        lists = tuple(map(str, former)), frozenset(map(int, nodes)), frozenset(map(int, upgraded))
+        return DataSet(service, agent, identity, resource, former_resource, *lists, bool(is_retired))
+    except (ValueError, TypeError, OverflowError, RecursionError):
+        return DataSet(name)
+
+
+def match_records(attributes: Attributes, wanted: Mapping[int, DataSet]) -> dict[int, Match]:
+    """Return the record of each group, given the data that each one wants. No two groups get the same."""
+    stored = stored_data_sets(attributes)
+    continued = _continued(attributes, stored, wanted)
+    found = {number: Match(name, wanted[number]) for number, name in continued.items()}
+    in_use, taken = set(continued.values()), set(continued.values())
+    for number in sorted(wanted.keys() - continued.keys()):
+        data = wanted[number]
+        candidates = tuple(
+            name
+            for name, old in stored.items()
+            if old.was_same(data) or old.has_name_of(data) or (name not in in_use and old.may_be(data))
+        )
+        reusable = (name for name in candidates if stored[name].is_same(data))
+        numbered = chain([data.service], (f"{data.service}#{serial}" for serial in count(2)))
+        unused = (name for name in numbered if name not in stored or not stored[name].agent)
+        chosen = next(name for name in chain(reusable, unused) if name not in taken)
+        taken.add(chosen)
+        found[number] = Match(chosen, data, candidates)
+    return found
+
+
+def _continued(
+    attributes: Attributes, stored: Mapping[str, DataSet], wanted: Mapping[int, DataSet]
+) -> dict[int, str]:
+    """Return the record of each group that has a unique match, trying the strictest rule first."""
+    free = {name: old for name, old in stored.items() if not old.is_retired}
+    undescribed = {name for name, old in free.items() if not old.agent}
+
+    def by_data(old: DataSet, data: DataSet) -> bool:
+        # Release 1.6.0 looks a record up by the service's name, and so may have begun a second one.
+        is_only_record = old.service == data.service or old.nodes & data.nodes <= old.upgraded
+        return old.is_same(data) and is_only_record and data.service not in undescribed
+
+    def by_both(old: DataSet, data: DataSet) -> bool:
+        return old.has_name_of(data) and by_data(old, data)
+
+    def by_name(old: DataSet, data: DataSet) -> bool:
+        if old.agent and data.service in undescribed:
+            return False
+        others = (other for other in stored.values() if other is not old)
+        rivals = (other for other in others if old.agent or not other.is_retired)
+        return old.has_name_of(data) and not any(other.was_same(data) for other in rivals)
+
+    def fitting(rule: Callable[[DataSet, DataSet], bool], data: DataSet) -> list[str]:
+        names = [name for name, old in free.items() if rule(old, data)]
+        # A node with a new disk may have described the data again before it met the others.
+        return [name for name in names if attributes.value(record_key(name))] or names
+
+    found: dict[int, str] = {}
+    for rule in (by_both, by_data, by_name):
+        fits = {number: fitting(rule, data) for number, data in wanted.items() if number not in found}
+        claims = Counter(chain.from_iterable(fits.values()))
+        for number, names in fits.items():
+            if len(names) == 1 == claims[names[0]]:
+                found[number] = names[0]
+                del free[names[0]]
+    return found

@@ -1,0 +1,172 @@
+"""Adapts the replica records, their descriptions and the agents' attributes to the services in amf.conf.
+
+All members do this at the delivery of the same message, and store the result in one write of the attribute
+file. No table and no disk therefore has half of a rename.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from aisexec.config.types.cluster import Kind
+from aisexec.services.failover.amf.messages import RestoreAttribute
+from aisexec.services.failover.amf.names import resource_name
+from aisexec.services.failover.amf.table.attributes import Attribute, AttributeKey
+from aisexec.services.failover.amf.table.data_sets import (
+    DESCRIPTION_PREFIX,
+    FORMER_IDENTITIES_MAX,
+    DataSet,
+    description_key,
+    stored_data_sets,
+)
+from aisexec.services.failover.amf.table.replica_record import (
+    RECORD_PREFIX,
+    ReplicaRecord,
+    read_record,
+    record_key,
+)
+from aisexec.services.failover.amf.table.state import Table
+
+FIRST_VERSION_MAX: Final = 1 << 40
+"""A record's first description has this version minus the seconds since 1970, and later ones have the time.
+
+The description that a node with a new disk makes up therefore loses against any that the others have.
+"""
+
+
+def has_all_records(table: Table) -> bool:
+    """Return True if all members have sent their stored attributes, and have reported the same term."""
+    terms = {report.term for report in table.replica_reports.values()}
+    return table.replica_reports.keys() == table.present and len(terms) == 1 and all(terms)
+
+
+def on_report(table: Table, time: int) -> None:
+    """Update the records after a member has reported on its records or its leftovers."""
+    if table.all_have_ledger and not table.has_previous_release:
+        _note_leftover_primaries(table)
+        if has_all_records(table):
+            assign_records(table, time)
+
+
+def _note_leftover_primaries(table: Table) -> None:
+    """Drop the replicas that a primary may leave behind while it runs under a definition that is gone."""
+    groups, matches = table.cluster.groups, table.record_matches()
+    served = {match.name for number, match in matches.items() if table.has_primary(groups[number])}
+    for name in stored_data_sets(table.attributes).keys() - served if table.leftovers else ():
+        record = read_record(table.attributes, record_key(name), frozenset())
+        following = {record.primary} if table.is_in_maintenance(record.primary) else table.present
+        if record.primary in table.leftovers & table.present and not record.current <= following:
+            text = record._replace(current=record.current & following).text
+            table.attributes.put(record_key(name), text, record.version + 1)
+
+
+def assign_records(table: Table, time: int) -> None:
+    """Store which service has which record. If that is unclear, none of the service's replicas is current."""
+    attributes, stored = table.attributes, stored_data_sets(table.attributes)
+    matches = {match.name: match for match in table.record_matches().values()}
+    services = {match.wanted.service: match.wanted for match in matches.values()}
+    resources = {data.resource for data in services.values()}
+    doubted = {name for match in matches.values() for name in match.candidates}
+    described, renamed = {}, {}
+    for name, old in stored.items():
+        # Another agent under the same name may work on the same data.
+        successor = services.get(old.service)
+        is_replaced = successor is not None and (successor.agent != old.agent or old.is_same(successor))
+        is_retired = old.is_retired or is_replaced or name in doubted or not old.agent
+        resource = "" if old.resource in resources else old.resource
+        described[name] = old._replace(resource=resource, former_resource="", is_retired=is_retired)
+    for name, (_, data, candidates) in matches.items():
+        old = stored.get(name, data)
+        former = old.former_resource
+        if candidates:
+            undecided = ReplicaRecord.undecided(time)
+            attributes.put(record_key(name), undecided.text, undecided.version)
+        elif old.agent and old.resource != data.resource:
+            former = renamed[data.resource] = old.resource
+        identities = [key for key in (old.identity, *old.former_identities) if key not in ("", data.identity)]
+        described[name] = data._replace(
+            former_resource="" if former in resources else former,
+            former_identities=tuple(identities[:FORMER_IDENTITIES_MAX]),
+            nodes=old.nodes | data.nodes,
+            upgraded=old.upgraded | table.present,
+        )
+    for name, data in described.items():
+        if data != stored.get(name):
+            key = description_key(name)
+            attributes.put(key, data.text, time if key in attributes else FIRST_VERSION_MAX - time // 10**9)
+    _rename_attributes(table, renamed, stored)
+    _forward_attributes(table, described)
+
+
+def _rename_attributes(table: Table, renamed: Mapping[str, str], stored: Mapping[str, DataSet]) -> None:
+    """Give each new resource name in `renamed` the attributes of the old one. Names may be exchanged."""
+    owned = list(_agent_attributes(table, stored)) if renamed else []
+    successors = {old: new for new, old in renamed.items()}
+    in_use = {match.wanted.resource for match in table.record_matches().values()}
+    for owner, key, (_, time) in owned:
+        if owner in renamed or (owner in successors and owner in in_use):
+            table.attributes.put(key, None, time)
+    for owner, key, (value, time) in owned:
+        if owner in successors:
+            table.attributes.put(_renamed(key, owner, successors[owner]), value, time + 1)
+
+
+def _forward_attributes(table: Table, stored: Mapping[str, DataSet]) -> None:
+    """Pass on what a stopping agent or a returning node has written under a former resource name.
+
+    The old attribute is deleted once no agent can run under that name. Its tombstone is as old as the copy,
+    so that it is not passed on itself.
+    """
+    successors = {data.former_resource: data.resource for data in stored.values() if data.former_resource}
+    for owner, key, (value, time) in list(_agent_attributes(table, stored)) if successors else ():
+        if owner in successors:
+            copy = _renamed(key, owner, successors[owner])
+            table.attributes.put(copy, value, time if value is None else time + 1, if_newer=True)
+            if value is not None and not table.leftovers:
+                table.attributes.put(key, None, time + 1)
+
+
+def _renamed(key: AttributeKey, old: str, new: str) -> AttributeKey:
+    return key._replace(name=key.name.replace(old, new))
+
+
+def _agent_attributes(
+    table: Table, stored: Mapping[str, DataSet]
+) -> Iterator[tuple[str, AttributeKey, Attribute]]:
+    """Yield each persistent attribute that has a resource's name in its own, after the longest such name."""
+    steps = (step for unit in table.cluster.units for step in unit.components)
+    names = {resource_name(step.name) for step in steps if step.kind is Kind.AGENT}
+    names.update(name for data in stored.values() for name in (data.resource, data.former_resource) if name)
+    choices = "|".join(map(re.escape, sorted(names, reverse=True)))
+    pattern = re.compile(f"(?<![A-Za-z0-9])(?:{choices})(?![A-Za-z0-9])")
+    for key, attribute in sorted(table.attributes.persistent()):
+        is_record = key.name.startswith((RECORD_PREFIX, DESCRIPTION_PREFIX))
+        if not is_record and (found := pattern.search(key.name)):
+            yield found[0], key, attribute
+
+
+def for_previous_release(table: Table, time: int) -> Iterator[RestoreAttribute]:
+    """Yield the writes after which each service has an undescribed record of its name, as 1.6.0 expects.
+
+    A member of that release changes its table only by such messages. The records come first, so that an
+    interruption leaves no service with another's record.
+    """
+    attributes, stored = table.attributes, stored_data_sets(table.attributes)
+    matches, undecided = table.record_matches().values(), ReplicaRecord.undecided(time)
+    services = {match.wanted.service for match in matches}
+    unclear = [match for match in matches if match.candidates or match.name != match.wanted.service]
+
+    def write(key: AttributeKey, value: str | None, version: int) -> RestoreAttribute:
+        known = attributes[key].time if key in attributes else 0
+        return RestoreAttribute(*key, value, max(version, known + 1))
+
+    for match in unclear:
+        yield write(record_key(match.wanted.service), undecided.text, undecided.version)
+    doubted = {name for match in unclear for name in (match.name, *match.candidates)}
+    for name in sorted(doubted & stored.keys() - services):
+        yield write(description_key(name), stored[name]._replace(is_retired=True).text, time)
+    for key in map(description_key, sorted(services)):
+        if attributes.value(key) is not None:
+            yield write(key, None, time)

@@ -1,0 +1,211 @@
+"""The record of current replicas follows the data through edits of amf.conf."""
+
+from __future__ import annotations
+
+import pytest
+
+from aisexec.services.configuration.distribution.messages import Result
+from aisexec.services.configuration.reload import Reload
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.amf import Operation
+from tests.harness.failover import NAMES
+from tests.sim.test_amf_promotion import events, promoted
+from tests.sim.test_distribution import apply, make, request, write
+
+pytestmark = pytest.mark.tier("ci")
+
+
+def service(name, agent="pgsql port=1"):
+    return f"service {name} {{\n agent = ocf:heartbeat:{agent}\n standby = all\n nodes = alpha beta\n}}\n"
+
+
+DB, PG = service("db"), service("pg")
+WEB = "service web {\n run = /bin/web\n}\n"
+SETTLING = 3
+
+
+def started(count=2, previous="", text=DB):
+    """Return a cluster, the node of its primary and the node of its replica."""
+    cluster = make(count)
+    for name in NAMES[:count]:
+        write(cluster.node(name), text)
+        cluster.node(name).is_previous_release = name == previous
+    assert cluster.start().wait(lambda: promoted(cluster), 20)
+    cluster.pass_time(1)
+    (primary,) = promoted(cluster)
+    return cluster, primary, "beta" if primary == "alpha" else "alpha"
+
+
+def order(cluster, *words):
+    assert cluster.order(*words) == "OK"
+    cluster.pass_time(1)
+
+
+def edit(cluster, text, at="alpha"):
+    """Apply a file, and return the warnings of the preview."""
+    outcome = apply(cluster, text, at)
+    assert outcome.result is Result.APPLIED, outcome
+    cluster.pass_time(SETTLING)
+    return "".join(outcome.nodes[0].warnings)
+
+
+def leave_only_a_stale_replica(cluster, primary, replica):
+    order(cluster, Operation.LOCK, replica)
+    order(cluster, Operation.LOCK, primary)
+    order(cluster, Operation.UNLOCK, replica)
+
+
+def assert_waits_for(cluster, newest):
+    assert promoted(cluster) == []
+    order(cluster, Operation.UNLOCK, newest)
+    assert cluster.wait(lambda: promoted(cluster), 20)
+    assert promoted(cluster) == [newest]
+
+
+def assert_operator_chooses(cluster, name, node):
+    assert promoted(cluster) == []
+    assert "it is unknown which has the newest data" in "".join(cluster.why(name))
+    order(cluster, Operation.PROMOTE_WITH_DATA_LOSS, name, node)
+    assert promoted(cluster) == [node]
+
+
+def reboot(cluster, *names):
+    for name in names:
+        cluster.node(name).power_off()
+    for name in names:
+        cluster.node(name).power_on()
+    cluster.pass_time(3 * SETTLING)
+
+
+@pytest.mark.parametrize("texts", [[PG], [WEB, PG], [service(name, "pgsql port=2") for name in ("db", "pg")]])
+def test_renamed_service_promotes_no_stale_replica(texts):
+    cluster, primary, replica = started()
+    leave_only_a_stale_replica(cluster, primary, replica)
+    for text in texts:
+        assert edit(cluster, text) == ""
+    assert_waits_for(cluster, primary)
+
+
+def test_rollback_of_a_rename_finds_the_newest_record():
+    cluster, *nodes = started()
+    edit(cluster, PG)
+    (old,) = promoted(cluster)
+    (new,) = set(nodes) - {old}
+    order(cluster, Operation.SI_SWAP, "pg", new)
+    leave_only_a_stale_replica(cluster, new, old)
+    edit(cluster, DB)
+    assert_waits_for(cluster, new)
+
+
+def test_another_agent_does_not_inherit_the_record_of_its_name():
+    cluster, primary, replica = started(text=service("db", "redis"))
+    leave_only_a_stale_replica(cluster, primary, replica)
+    edit(cluster, WEB)
+    assert edit(cluster, service("db", "mariadb")) == ""
+    assert promoted(cluster) == [replica]
+
+
+def test_operator_chooses_after_an_unclear_edit_and_after_each_rollback():
+    cluster, _, replica = started()
+    for name, port in (("pg", 2), ("db", 1), ("pg", 2)):
+        assert f"unclear whose data {name} has" in edit(cluster, service(name, f"pgsql port={port}"))
+        assert_operator_chooses(cluster, name, replica)
+
+
+def test_primary_that_is_given_other_data_is_not_current_for_it():
+    cluster, primary, replica = started()
+    other = service("other", "pgsql port=2")
+    leave_only_a_stale_replica(cluster, primary, replica)
+    edit(cluster, DB + other)
+    assert promoted(cluster) == [replica]
+    edit(cluster, service("other"))
+    assert_waits_for(cluster, primary)
+
+
+def test_replica_that_misses_a_rename_deferred_by_maintenance_is_stale():
+    cluster, primary, replica = started()
+    order(cluster, Operation.MAINTENANCE_ON, primary)
+    edit(cluster, WEB)
+    assert promoted(cluster) == [primary]
+    order(cluster, Operation.MAINTENANCE_OFF, primary)
+    order(cluster, Operation.LOCK, primary)
+    edit(cluster, PG)
+    assert cluster.running("pg", "pgsql") == [replica]
+    assert_waits_for(cluster, primary)
+
+
+def test_node_that_returns_with_the_old_name_and_record_is_not_promoted():
+    cluster, primary, replica = started(3)
+    cluster.node(replica).power_off()
+    cluster.pass_time(3 * SETTLING)
+    edit(cluster, PG, primary)
+    assert promoted(cluster) == [primary]
+    assert cluster.order(Operation.LOCK, primary, at=primary) == "OK"
+    cluster.pass_time(1)
+    reboot(cluster, *NAMES[:3])
+    assert_waits_for(cluster, primary)
+
+
+@pytest.mark.tier("all")
+@pytest.mark.parametrize("lost", [("alpha",), ("beta",), ("alpha", "beta")])
+def test_power_loss_after_each_write_of_a_rename(lost):
+    for writes in range(1, 100):
+        cluster, primary, replica = started()
+        leave_only_a_stale_replica(cluster, primary, replica)
+        stored = []
+        for node in cluster.nodes.values():
+            node.disk.store = lambda *file, save=node.disk.store, log=stored: log.append(file) or save(*file)
+        request(cluster.node("alpha"), PG)
+        is_interrupted = cluster.wait(lambda log=stored, count=writes: len(log) >= count, SETTLING)
+        reboot(cluster, *lost)
+        assert promoted(cluster) == []
+        assert edit(cluster, DB) == ""
+        assert_waits_for(cluster, primary)
+        if not is_interrupted:
+            break
+    assert 4 < writes < 99
+
+
+@pytest.mark.parametrize("is_absent", [False, True])
+def test_rename_is_refused_until_all_nodes_are_upgraded(is_absent):
+    cluster, _, _ = started(3, previous="beta")
+    if is_absent:
+        cluster.node("beta").power_off()
+        cluster.pass_time(3 * SETTLING)
+    outcome, answers = apply(cluster, PG), []
+    assert outcome.result is Result.REFUSED
+    assert "beta may still run release 1.6.0" in outcome.nodes[0].errors[0]
+    cluster.conf(PG)
+    cluster.node("alpha").executive.services[Reload.id].request(answers.append)
+    cluster.node("alpha").carry_out()
+    assert cluster.wait(lambda: answers, 10)
+    assert answers != [CsError.OK]
+    cluster.conf(DB)
+    cluster.node("beta").is_previous_release = False
+    reboot(cluster, "beta")
+    assert edit(cluster, PG) == ""
+    assert promoted(cluster)
+
+
+@pytest.mark.parametrize("is_upgraded", [False, True])
+def test_rename_by_a_restart_during_the_upgrade_is_unclear(is_upgraded):
+    cluster, primary, replica = started(previous="beta")
+    leave_only_a_stale_replica(cluster, primary, replica)
+    for node in cluster.nodes.values():
+        write(node, PG)
+    cluster.node("beta").is_previous_release = not is_upgraded
+    reboot(cluster, "alpha", "beta")
+    assert_operator_chooses(cluster, "pg", replica)
+
+
+def test_downgrade_after_a_rename_demotes_no_primary():
+    cluster, _, _ = started(3)
+    edit(cluster, PG)
+    begin = len(cluster.history.records)
+    for is_previous in (True, False):
+        cluster.node("gamma").is_previous_release = is_previous
+        reboot(cluster, "gamma")
+        table = cluster.engine().table
+        record = table.replica_record(table.cluster.groups[0])
+        assert ([NAMES[record.primary - 1]], record.current) == (promoted(cluster), {1, 2})
+    assert events(cluster, begin) == []
