@@ -112,6 +112,15 @@ def test_operator_chooses_after_an_unclear_edit_and_after_each_rollback():
         assert_operator_chooses(cluster, name, replica)
 
 
+def test_operator_chooses_after_the_service_has_run_without_replicas():
+    cluster, primary, _ = started()
+    edit(cluster, DB.replace(" standby = all\n", ""))
+    order(cluster, Operation.LOCK, "db")
+    assert "unclear whose data db has" in edit(cluster, DB)
+    order(cluster, Operation.UNLOCK, "db")
+    assert_operator_chooses(cluster, "db", primary)
+
+
 def test_primary_that_is_given_other_data_is_not_current_for_it():
     cluster, primary, replica = started()
     other = service("other", "pgsql port=2")

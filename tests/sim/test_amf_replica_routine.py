@@ -154,3 +154,14 @@ def test_operator_chooses_the_replica_if_a_restored_node_has_lost_its_record(los
     assert cluster.order(Operation.PROMOTE_WITH_DATA_LOSS, "db", new) == "OK"
     database.work(SETTLING)
     assert database.primaries == [new]
+
+
+def test_excluding_the_absent_primary_does_not_make_a_stale_replica_current():
+    database = Database("device")
+    cluster, (stale,) = database.cluster, database.others
+    database.switch(stale, database.first, stale)
+    cluster.reload(DB.replace("standby = all", f"standby = all\n nodes = {stale}"), at=stale)
+    assert not cluster.wait(lambda: database.primaries, 2 * SETTLING)
+    assert "may have newer data" in database.why(stale)
+    assert cluster.order(Operation.PROMOTE_WITH_DATA_LOSS, "db", stale, at=stale) == "OK"
+    assert cluster.wait(lambda: database.primaries == [stale], SETTLING)

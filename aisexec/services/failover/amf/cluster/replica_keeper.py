@@ -185,7 +185,8 @@ class ReplicaKeeper:
             return True
         record = table.replica_record(group)
         intact = {nodeid for nodeid, one in statuses.items() if one.remembers or not record.version}
-        is_complete = table.nodes_of(group) <= table.present
+        # A contender that an edit has taken out of the service can still have the newest record.
+        is_complete = table.nodes_of(group) | record.contenders <= table.present
         return is_complete or record.contenders <= intact or current_voters(self._context).covers(intact)
 
     def _may_peer_continue(self, group: Group) -> bool:

@@ -46,6 +46,7 @@ def on_report(table: Table, time: int) -> None:
     """Update the records after a member has reported on its records or its leftovers."""
     if table.all_have_ledger and not table.has_previous_release:
         _note_leftover_primaries(table)
+        _retire_unmaintained_records(table, time)
         if has_all_records(table):
             assign_records(table, time)
 
@@ -60,6 +61,16 @@ def _note_leftover_primaries(table: Table) -> None:
         if record.primary in table.leftovers & table.present and not record.current <= following:
             text = record._replace(current=record.current & following).text
             table.attributes.put(record_key(name), text, record.version + 1)
+
+
+def _retire_unmaintained_records(table: Table, time: int) -> None:
+    """Retire the record of a service that no longer has one primary, because any of its nodes may write."""
+    matches = table.record_matches()
+    in_use = {match.name for match in matches.values()}
+    unrecorded = {group.label for group in table.cluster.groups if group.number not in matches}
+    for name, data in stored_data_sets(table.attributes).items():
+        if data.service in unrecorded and name not in in_use and not data.is_retired:
+            table.attributes.put(description_key(name), data._replace(is_retired=True).text, time)
 
 
 def assign_records(table: Table, time: int) -> None:
