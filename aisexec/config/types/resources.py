@@ -7,7 +7,6 @@ with those that they receive, so a change of the derivation is a change of the p
 
 from __future__ import annotations
 
-import hashlib
 import ipaddress
 import posixpath
 import struct
@@ -120,6 +119,13 @@ def _address_of(step: Component) -> str:
     return f"{address}%{device}" if has_zone else str(address)
 
 
+def short_hash(data: bytes, size: int = 8) -> bytes:
+    """Return the first bytes of the data's SHA-256."""
+    from hashlib import sha256  # imported late, because it loads OpenSSL, and most nodes have no amf.conf
+
+    return sha256(data).digest()[:size]
+
+
 def _hash(words: tuple[str, ...], size: int) -> int:
     data = "\0".join(words).encode(errors="surrogatepass")
-    return int.from_bytes(hashlib.sha256(data).digest()[:size], "big")
+    return int.from_bytes(short_hash(data, size), "big")

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Set
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Component
-from aisexec.config.types.resources import UNKNOWN_KEY, ResourceKey, ResourceKind, resource_key
+from aisexec.config.types.resources import UNKNOWN_KEY, ResourceKey, ResourceKind, resource_key, short_hash
 from aisexec.services.failover.amf.messages import Leftover, Wait, WaitReason
 from aisexec.services.failover.amf.names import service_label, service_of
 
@@ -31,7 +30,7 @@ class Use(NamedTuple):
     def checksum(self) -> int:
         """The 64 bits that stand for the use in a message."""
         data = self.key.pack() + self.service.encode(errors="surrogatepass")
-        return int.from_bytes(hashlib.sha256(data).digest()[:8], "big")
+        return int.from_bytes(short_hash(data), "big")
 
 
 class LeftoverIndex:

@@ -5,7 +5,6 @@ A record keeps the name under which it was created. A second attribute describes
 
 from __future__ import annotations
 
-import hashlib
 import json
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
@@ -14,7 +13,7 @@ from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Cluster, Component, Group
 from aisexec.config.types.disks import source_of
-from aisexec.config.types.resources import resource_key
+from aisexec.config.types.resources import resource_key, short_hash
 from aisexec.services.failover.amf.names import resource_name
 from aisexec.services.failover.amf.table.attributes import AttributeKey, Attributes
 from aisexec.services.failover.amf.table.replica_record import RECORD_PREFIX, record_key
@@ -83,7 +82,7 @@ def description_key(name: str) -> AttributeKey:
 def identity_of(steps: Iterable[Component]) -> str:
     """Return a hash of what locates the data of the replicas among these steps."""
     keys = {resource_key(step).pack() for step in steps if _locates_data(step)}
-    return hashlib.sha256(b"".join(sorted(keys))).hexdigest()[:16]
+    return short_hash(b"".join(sorted(keys))).hex()
 
 
 def _locates_data(step: Component) -> bool:
