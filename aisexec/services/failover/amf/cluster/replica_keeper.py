@@ -79,7 +79,7 @@ class ReplicaKeeper:
         self.on_reload()
 
     def on_reload(self) -> None:
-        """Find the services that have one primary, and have `update` decide anew which to promote."""
+        """Find the services that have one primary, and have `update` decide again which to promote."""
         cluster = self._status.table.cluster
         self._groups = [group for group in cluster.groups if has_one_primary(cluster, group)]
         self._local.host.recorded_primaries.clear()

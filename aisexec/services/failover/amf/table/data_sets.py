@@ -162,8 +162,8 @@ def _continued(
         if old.agent and data.service in undescribed:
             return False
         others = (other for other in stored.values() if other is not old)
-        rivals = (other for other in others if old.agent or not other.is_retired)
-        return old.has_name_of(data) and not any(other.was_same(data) for other in rivals)
+        candidates = (other for other in others if old.agent or not other.is_retired)
+        return old.has_name_of(data) and not any(other.was_same(data) for other in candidates)
 
     def fitting(rule: Callable[[DataSet, DataSet], bool], data: DataSet) -> list[str]:
         names = [name for name, old in free.items() if rule(old, data)]
