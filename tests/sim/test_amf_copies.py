@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from aisexec.services.base.programs import Clean
+from aisexec.services.failover.amf.drivers.systemd import SHOW_ACTIVE_STATE
 from aisexec.services.failover.amf.limits import PROBE_INTERVAL, PROBES_AT_ONCE_MAX
 from aisexec_ipc.health import Health
 from aisexec_ipc.layouts.amf import Operation
@@ -243,7 +244,7 @@ def test_nothing_in_maintenance_is_probed(entity, counts, monkeypatch):
 
 
 def is_probe(command):
-    return "--property=ActiveState" in command.argv
+    return SHOW_ACTIVE_STATE[-1] in command.argv
 
 
 def test_result_is_discarded_if_the_service_has_come_and_gone(monkeypatch):
