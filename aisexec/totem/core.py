@@ -131,9 +131,9 @@ class Core(CoreState):
         self.leavers: set[int] = set()
         self.failed_to_recv = False
         self.on_ring_lost: Callable[[], None] = lambda: None
-        self.on_join_from: Callable[[int, str], None] = lambda nodeid, sender: None
-        """Called with each other node's JOIN before it counts. It may raise FrameError to drop the JOIN."""
         """Called on the transition from OPERATIONAL to GATHER. It must not call back into the protocol."""
+        self.on_join_from: Callable[[int, str], None] = lambda nodeid, sender: None
+        """Called with another node's JOIN or commit token before it counts. A FrameError drops the frame."""
 
     def _init_queues(self) -> None:
         self.regular_q = SortQueue()

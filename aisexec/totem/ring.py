@@ -418,6 +418,8 @@ def _on_commit_token(core: Core, frame: bytes, sender: str) -> None:
         if probe is not None and not may_accept(core, probe, token):
             return
         if acceptable(core, token):
+            if core.me != token.nodeid == token.addr[token.memb_index - 1]:
+                core.on_join_from(token.nodeid, sender)  # only the representative needs every JOIN
             enter_commit(core, token)
     elif core.state is State.COMMIT:
         if complete(core, token):
