@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from aisexec.icmap import text
 from aisexec.services.durable.view_change import EPOCH_RINGS
 from aisexec_tools.sim.checkers import rolling_restart
 from aisexec_tools.sim.cluster.history import History, Snapshot, Violation
@@ -82,3 +83,22 @@ def test_only_the_bad_history_is_rejected(name, monkeypatch):
     checker.check(good)
     with pytest.raises(Violation):
         checker.check(bad)
+
+
+def failed_unmount(members, web_node=2, lease_end=10):
+    """Return a history with fencing in which node 2 cannot unmount a disk, and web stays down."""
+    edition = {"db": Service(("disk1",)), "web": Service(("ip1",))}
+    holdings = [
+        Holding(2, "disk1", "db", 1, failed_at=5, abandoned_at=lease_end),
+        Holding(web_node, "ip1", "web", 1, 10, abandoned_at=lease_end),
+    ]
+    samples = [Sample(at, members, frozenset({"disk1"})) for at in range(20, 100)]
+    keys = {"amf.fence": text("/bin/fence")}
+    return three_nodes(keys=keys, edits=Observations([(0, edition)], holdings, [], samples))
+
+
+def test_failed_stop_after_the_lease_excuses_only_the_services_of_a_node_that_quorum_needs():
+    unrelated.check(failed_unmount((2, 3)))
+    for bad in failed_unmount(NODES), failed_unmount((2, 3), 3), failed_unmount((2, 3), lease_end=inf):
+        with pytest.raises(Violation, match="web is down"):
+            unrelated.check(bad)

@@ -89,6 +89,14 @@ def _disks(service: Service) -> set[str]:
     return {resource_of(step) for step in service.steps if kind_of(step) == "disk"}
 
 
+def _is_spared(history: History, sample: Sample, nodeid: int) -> bool:
+    """Return True if a failed stop does not fence a member, because the others would lose their quorum."""
+    votes, weights = history.votes, history.weights
+    if nodeid not in sample.members or votes.two_node or votes.device or votes.tie_breaker:
+        return False
+    return 2 * sum(weights[other] for other in sample.members if other != nodeid) <= sum(weights.values())
+
+
 def _may_wait(history: History, sample: Sample, name: str) -> bool:
     seen, at = history.edits, sample.at
     edition = seen.edition_at(at)
@@ -97,7 +105,7 @@ def _may_wait(history: History, sample: Sample, name: str) -> bool:
     maintained.update(*paused.values())
     failing = [holding for holding in seen.held_at(at) if holding.resource in sample.failing]
     # A stop that has failed after the lease holds the services that ran on that node when the lease expired.
-    unfenced = [] if history.has_fence else failing
+    unfenced = [held for held in failing if not history.has_fence or _is_spared(history, sample, held.nodeid)]
     blocked = {held.nodeid: held.abandoned_at for held in unfenced if held.abandoned_at <= at}
     unreleased = [held for held in seen.holdings if held.abandoned_at == blocked.get(held.nodeid)]
     stuck = {holding.service for holding in failing + unreleased}
