@@ -237,3 +237,13 @@ def test_stopping_a_needed_service_in_its_maintenance_leaves_the_dependent_runni
     result = run(parse(NEW_DEPENDENCY.partition("9 conf.")[0].replace("program1", "unit2") + steps))
     assert not result.failed, result.what
     assert any(holding.is_stopped_by_hand for holding in result.history.edits.holdings)
+
+
+def test_taking_a_node_from_all_services_is_refused_until_its_maintenance_ends():
+    steps = "0 conf.add db unit1\n0 conf.nodes db 2,1\n8 maintain node2 on\n9 conf.nodes db 1\n9 conf.apply\n"
+    steps += "11 maintain node2 off\n11 conf.apply\n"
+    result = run(parse(NEW_DEPENDENCY.partition("0 conf.")[0] + steps))
+    assert not result.failed, result.what
+    _, refused, advised, applied = result.history.logbook
+    assert " ".join(advised.argv).removesuffix(" --no-wait") in refused.errors
+    assert (refused.status, applied.status) == (1, 0)

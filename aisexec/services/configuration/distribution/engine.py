@@ -197,6 +197,7 @@ class Distribution(Service):
             frozenset(groups[number].name for number in table.maintained),
             frozenset(filter(table.is_in_maintenance, {*table.nodes, *self.context.options.addresses})),
             frozenset((groups[unit.group].name, unit.nodeid) for unit in running),
+            frozenset(table.maintenance.intersection(self.context.members)),
         )
 
     def _refusal(self, change: Change) -> str:

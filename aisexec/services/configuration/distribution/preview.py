@@ -35,6 +35,8 @@ class Maintenance(NamedTuple):
     services: frozenset[str] = frozenset()
     nodes: frozenset[int] = frozenset()
     places: frozenset[tuple[str, int]] = frozenset()
+    members: frozenset[int] = frozenset()
+    """The members that are in a maintenance of their own, and not only in the cluster's."""
 
 
 NO_MAINTENANCE: Final = Maintenance()
@@ -211,10 +213,17 @@ def _limits(group: Group) -> object:
 
 
 def disturbed_maintenance(old: Cluster, new: Cluster, maintenance: Maintenance) -> Iterator[str]:
-    """Yield a refusal for each change of dependencies that could stop a running service in maintenance.
+    """Yield a refusal for each change that could stop a running service in maintenance.
 
     Placement follows `with`, `after` and `nodes` at once, so maintenance cannot defer them as it does steps.
+    A node's maintenance is stored under its name in amf.conf, and ends if no service has the node any more.
     """
+    for node in old.nodes:
+        if node.nodeid in maintenance.members and all(kept.nodeid != node.nodeid for kept in new.nodes):
+            yield (
+                f"{node.name} is in maintenance, and taking it from all services would stop what runs there."
+                f" First run: aisctl maintenance off {node.name}"
+            )
     after = {group.name: group for group in new.groups if group.enabled}
     before = {group.name: group for group in old.groups}
     protected = maintenance.services & after.keys() & {name for name, _ in maintenance.places}
