@@ -22,7 +22,8 @@ from tests.harness.reader import with_fencing
 from tests.harness.wait import wait_until
 
 PATRONI = os.environ.get("AISEXEC_PATRONI") or shutil.which("patroni")
-PAGE = {block.language: block.text for block in blocks([ROOT / "docs/operating/patroni.md"])}
+PAGE = {block.language: block.text for block in reversed([*blocks([ROOT / "docs/operating/patroni.md"])])}
+"""The first block in each language."""
 CONFIG = "/etc/corosync/patroni.yml"
 FENCE_SECONDS = 4.5
 """With the agent's status calls, fencing then takes almost the 5 s that `aisexec -t` assumes."""
@@ -178,7 +179,7 @@ def _configure(node, outlets):
     machine.prepare = f"{outlets.prepare}\nmount --bind $own/srv /srv"
     machine.add_users()
     text = PAGE["yaml"].replace("alpha", node.name).replace("192.0.2.1:", f"{machine.host.address}:")
-    text = text.replace("192.0.2.0/24", "10.77.0.0/24").replace("/usr/lib/postgresql/15/bin", str(PROGRAMS))
+    text = text.replace("192.0.2.0/24", "10.77.0.0/24").replace("VERSION", PROGRAMS.parent.name)
     # The machine shares the host's devices, and its /run has no directory for PostgreSQL's sockets.
     text += '  parameters: {unix_socket_directories: /srv/pg}\nwatchdog: {mode: "off"}\n'
     machine.path(CONFIG).write_text(text)

@@ -21,6 +21,7 @@ PACKAGING = (
     "ipc/layouts/",
     "libais/ocf/bin/",
     "tools/corosync/scripts/",
+    "tools/postgresql/scripts/",
     "tools/install",
     "setup.",
 )

@@ -1,0 +1,1 @@
+"""Health checks for PostgreSQL and Patroni."""
