@@ -184,6 +184,18 @@ SERVICE: Final = {
         "`yes`",
     ),
     "node_checks": Key("NAME ...", "Moves the service when one of these [node checks](#node-checks) fails."),
+    "leader_check": Key(
+        "NAME [COMMAND]",
+        "Runs the service only where this node check passes, so that it"
+        " [follows a leader](../operating/node-checks.md#follow-a-leader) that another program elects."
+        f" `aisctl service move` refuses, and shows COMMAND (up to {node_checks.SWITCHOVER_MAX} characters).",
+    ),
+    "takeover_check": Key(
+        "NAME",
+        "Names the node check that shows whether"
+        " [a node can take over](../operating/node-checks.md#check-that-a-node-can-take-over). It affects"
+        " the status and planned moves, but no failover.",
+    ),
     "cleanup": Key(
         "COMMAND",
         "Runs a command whenever the service has stopped on a node, even after a crash."

@@ -67,6 +67,7 @@ def standby(node: str, no_wait: bool, timeout: float) -> int:
     """Move all services off a node, and keep them off until `aisctl node unstandby`.
 
     The node keeps its vote. A service that no other node can run stops, and the command warns of that.
+    The command refuses to leave a service to a node on which its takeover_check fails.
     """
     with connect() as amf:
         rows = amf.entities()
@@ -144,6 +145,7 @@ def what_if(nodes: Sequence[str]) -> None:
             "to": row.note if row.nodeid else None,
             "seconds": row.after / 1000 if row.nodeid else None,
             "waits_for": Release(row.presence).name.lower(),
+            **({"needs_election": True} if row.role == HaState.STANDBY else {}),
             "note": "" if row.nodeid else row.note,
         }
         for row in rows

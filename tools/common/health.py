@@ -13,6 +13,7 @@ from aisexec_ipc.health import Problem as Problem
 from aisexec_ipc.health import Release as Release
 from aisexec_ipc.health import ServiceHealth as ServiceHealth
 from aisexec_ipc.health import abbreviate as abbreviate
+from aisexec_ipc.layouts.amf import HaState
 from libais import amf_admin
 from libais.errors import AccessError, CsException, InvalidParamError, LibraryError, TryAgainError
 
@@ -65,4 +66,5 @@ def takeover_delay(row: amf_admin.Row) -> str:
     if not row.nodeid:
         return ""
     seconds = f"{row.after / 1000:.1f} s"
-    return f"{seconds} + fencing" if row.presence == Release.FENCE else seconds
+    fencing = " + fencing" if row.presence == Release.FENCE else ""
+    return seconds + fencing + (" + election" if row.role == HaState.STANDBY else "")

@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import Final
 
 from aisexec.config.amf.building import Builder, suggest
 from aisexec.config.amf.check_options import count, duration, user
 from aisexec.config.amf.commands import argv
 from aisexec.config.amf.grammar import Block, Item
-from aisexec.config.types.cluster import LINK_CHECK, NodeCheck
+from aisexec.config.types.cluster import LINK_CHECK, Group, NodeCheck
 
 NODE_CHECKS_MAX: Final = 256
 """The most `node_check` blocks in a file."""
 PING_HOSTS_MAX: Final = 32
 WEIGHT_MAX: Final = 1_000_000
+SWITCHOVER_MAX: Final = 200
+"""The most characters in the command of a `leader_check` line."""
 
 # These scripts are part of the configuration digest, so a change would break rolling upgrades.
 PING: Final = """\
@@ -74,9 +77,44 @@ def node_checks_of(item: Item | None, builder: Builder) -> tuple[NodeCheck, ...]
     return tuple(known[name] for name in names if name in known)
 
 
+def with_role_checks(
+    group: Group, items: Mapping[str, Item], builder: Builder, *, has_replicas: bool
+) -> Group:
+    """Return the group with a service's `leader_check` and `takeover_check` lines."""
+    if (item := items.get("leader_check")) is not None:
+        name, *words = item.value.split(None, 1) or [""]
+        command = "".join(words)
+        if has_replicas or group.failback is not None:
+            other = "standby" if has_replicas else "failback"
+            what = f"'leader_check' and {other!r} both choose the service's node"
+            builder.problems.error(item.where, what, "remove one of them")
+        if len(command) > SWITCHOVER_MAX:
+            what = f"leader_check: the command is longer than {SWITCHOVER_MAX} characters"
+            builder.problems.error(item.where, what, "shorten it")
+        group = replace(group, leader_check=_role_check(group, item, name, builder), switchover=command)
+    if (item := items.get("takeover_check")) is not None:
+        group = replace(group, takeover_check=_role_check(group, item, item.value, builder))
+    return group
+
+
+def _role_check(group: Group, item: Item, name: str, builder: Builder) -> NodeCheck | None:
+    check, error = builder.node_checks.get(name), builder.problems.error
+    if check is None:
+        error(item.where, f"{item.key}: there is no node_check {name!r}", "name one node_check block")
+    elif not group.is_single_copy:
+        error(item.where, f"{item.key!r} applies only to a service that is active on one node", "remove it")
+    elif check in group.node_checks + group.role_checks:
+        what = f"{item.key}: the service already uses node_check {name} for another purpose"
+        error(item.where, what, "name it in only one of node_checks, leader_check and takeover_check")
+    elif check.stops or check.weight != 1:
+        what = f"'weight' and 'if_all_fail' do not apply to a {item.key}"
+        error(item.where, what, f"remove them from node_check {name}")
+    return check
+
+
 def warn_of_unused(root: Block, builder: Builder) -> None:
     """Warn about checks that no service names, because they never run."""
-    used = {check.name for group in builder.groups for check in group.node_checks}
+    used = {check.name for group in builder.groups for check in group.node_checks + group.role_checks}
     for block in root.named("node_check") if not builder.problems.errors else ():
         if block.name not in used:
             write = f"write node_checks = {block.name} in a service"

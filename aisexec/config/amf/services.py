@@ -21,7 +21,7 @@ from aisexec.config.amf.local_checks import (
     check_node_list,
     check_on_this_node,
 )
-from aisexec.config.amf.node_checks import node_checks_of
+from aisexec.config.amf.node_checks import node_checks_of, with_role_checks
 from aisexec.config.amf.placement import PLACEMENT_KEYS, SEPARATIONS, flag, with_placement
 from aisexec.config.amf.standby import arranged, replicas
 from aisexec.config.amf.steps import OPTION_KEYS, PROGRAMS, STEP_OPTIONS, steps_of
@@ -31,7 +31,7 @@ from aisexec.config.types.disks import may_be_disk
 
 SERVICE_KEYS: Final = (
     "nodes", "copies", "cleanup", "with", "after", "node_checks", "address_probe", "unfenced_takeover",
-    *PLACEMENT_KEYS, *FAILURE_KEYS, *HOOK_KEYS,
+    "leader_check", "takeover_check", *PLACEMENT_KEYS, *FAILURE_KEYS, *HOOK_KEYS,
 )  # fmt: skip
 
 
@@ -83,6 +83,7 @@ def add_service(block: Block, builder: Builder) -> None:
         instances = [replace(_instance(label, dn, components, 1), standby=0) for label in labels]
     group = with_failure_options(with_placement(group, items, builder), items, builder)
     group = replace(group, node_checks=node_checks_of(items.get("node_checks"), builder))
+    group = with_role_checks(group, items, builder, has_replicas=any(step.standby for step in components))
     group = replace(group, hooks=hooks_of(items, builder, is_here=is_here))
     for key in ("with", "after", *SEPARATIONS):
         if key in items:

@@ -439,6 +439,17 @@ class Group:
     """The number of failures on one node at which a `service` block moves to another. 0 means never."""
     failure_timeout: float = FAILURE_TIMEOUT
     """The time without a failure after which a node's failure count returns to zero. 0 means never."""
+    leader_check: NodeCheck | None = None
+    """Passes on the node that another program has elected. The group runs only there."""
+    switchover: str = ""
+    """The command with which an operator changes that leader. It is shown, and never run."""
+    takeover_check: NodeCheck | None = None
+    """Passes on the nodes that could take over. It affects reports and planned moves, but no failover."""
+
+    @property
+    def role_checks(self) -> tuple[NodeCheck, ...]:
+        """The leader check and the takeover check, as far as the group has them."""
+        return tuple(check for check in (self.leader_check, self.takeover_check) if check)
 
     @property
     def is_single_copy(self) -> bool:

@@ -108,12 +108,13 @@ class ClusterModel:
 
     @property
     def self_managed(self) -> tuple[Group, ...]:
-        """The replicated and externally managed services, whose programs control their own roles."""
+        """The services whose roles other programs control: replicated, external or following a leader."""
         services = self.services
         return tuple(
             group
             for group in services.groups
-            if any(
+            if group.leader_check
+            or any(
                 one.standby or one.kind is Kind.EXTERNAL
                 for number in group.units
                 for one in services.units[number].components

@@ -203,7 +203,8 @@ def _placement(cluster: Cluster, group: Group) -> object:
     has_csis = any(cluster.units[n].is_sa_aware for n in group.units)  # otherwise they only mirror the steps
     instances = [(one.name, has_csis and one.parts) for one in own]
     rules = group.redundancy, group.active, group.adjusts, group.failback, group.optional, group.node_checks
-    return [_names(cluster, one) for one in relations], instances, rules
+    checks = group.leader_check, group.switchover, group.takeover_check
+    return [_names(cluster, one) for one in relations], instances, rules, checks
 
 
 def _limits(group: Group) -> object:

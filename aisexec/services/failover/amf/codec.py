@@ -141,6 +141,7 @@ _REPLICA_REPORT, _CHECKSUM = 24, 90
 # The payload of a replica report: the term, and then one entry for each group.
 _TERM, _RECORD_STATUS = struct.Struct("<q"), struct.Struct("<Iq??")
 _FITNESS, _TROUBLE, _KEEP, _STOPPING = 16, 40, 48, 49
+_TEXT_SEPARATOR = b"\xff"  # UTF-8 never has this byte
 _DISK_CLAIMS, _DISK_CLAIM = 80, struct.Struct("<II?")
 _MOUNT_SOURCES, _MOUNT_SOURCE = 81, struct.Struct("<IBHH")
 _DISKS_FREE, _OLD_GUARD = 56, 57
@@ -198,7 +199,7 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
     ReplicaReport: lambda m: _Fields(Function.CONTINUE, m.ring, _REPLICA_REPORT, payload=_pack_report(m)),
     FitnessReport: lambda m: _Fields(
         Function.CONTINUE, m.fitness.weight, _FITNESS, m.unit, m.fitness.shortfall,
-        _pack_text(m.fitness.reason),
+        _pack_reasons(m.fitness),
     ),
     TroubleReport: lambda m: _Fields(
         Function.CONTINUE, m.has_failed, _TROUBLE, m.unit, m.is_unknown, _pack_text(m.reason)
@@ -277,7 +278,8 @@ def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
     if op.detail == _CHECKSUM:
         return TableChecksum(op.unit, op.number, op.instance)
     if op.detail == _FITNESS:
-        return FitnessReport(op.unit, Fitness(Shortfall(op.instance), op.number, _unpack_text(payload)))
+        reasons = map(_unpack_text, payload.split(_TEXT_SEPARATOR, 2))
+        return FitnessReport(op.unit, Fitness(Shortfall(op.instance), op.number, *reasons))
     if op.detail == _TROUBLE:
         return TroubleReport(op.unit, _unpack_text(payload), bool(op.number), bool(op.instance))
     if op.detail == _FAILURES:
@@ -384,6 +386,12 @@ def _pack_text(text: str, limit: int = TEXT_MAX) -> bytes:
 
 def _unpack_text(payload: bytes) -> str:
     return payload[:TEXT_MAX].decode("utf-8", "replace")
+
+
+def _pack_reasons(fitness: Fitness) -> bytes:
+    """Encode a fitness report's texts. Without role checks, the result is what release 1.6.0 expects."""
+    texts = fitness.reason, fitness.not_leading, fitness.not_ready
+    return _TEXT_SEPARATOR.join(map(_pack_text, texts)).rstrip(_TEXT_SEPARATOR)
 
 
 def _pack_report(report: ReplicaReport) -> bytes:

@@ -445,6 +445,10 @@ class Fitness(NamedTuple):
     weight: int = 0
     """The sum of the weights of the failing checks."""
     reason: str = ""
+    not_leading: str = ""
+    """How the service's `leader_check` fails, or "" if it passes."""
+    not_ready: str = ""
+    """How the service's `takeover_check` fails, or "" if it passes."""
 
     @property
     def rank(self) -> tuple[int, int]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Unit
+from aisexec.services.failover.amf.admin.planned_moves import danger_of_leaving, tie_to_leader
 from aisexec.services.failover.amf.admin.service_maintenance import (
     disturbed_maintenance,
     obstacle_to_maintenance,
@@ -26,6 +27,7 @@ from aisexec.services.failover.amf.table.commands import (
 from aisexec.services.failover.amf.table.fitness import assess, shortfalls
 from aisexec.services.failover.amf.table.preferences import follower_problems
 from aisexec.services.failover.amf.table.records import NOT_FOLLOWING
+from aisexec.services.failover.amf.table.role_checks import doubt_about_move
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import NO_OP, Entity, Operation
@@ -52,6 +54,8 @@ def validate_request(table: Table, command: AdminCommand) -> Verdict:
         return verdict
     if command.operation is Operation.SI_SWAP:
         reason = _danger_of_move(table, command)
+    elif command.operation in (Operation.LOCK, Operation.SHUTDOWN):
+        reason = danger_of_leaving(table, command.target)
     group = service_of(table, command.target) if command.operation is Operation.MAINTENANCE_OFF else None
     if group is not None and (switchover := switchover_by_hand(table, group)):
         reason = f"the {switchover[0]}; {switchover[1].clause}"
@@ -66,6 +70,8 @@ def _danger_of_move(table: Table, command: AdminCommand) -> str:
     _, destination = units_to_swap(table, command)
     if destination is not None and has_trouble(table, target := units[destination], NOT_FOLLOWING):
         return f"on {target.label}, {NOT_FOLLOWING}; {repair_replica(table, target).clause}"
+    if destination is not None and (doubt := doubt_about_move(table, units[destination])):
+        return f"{units[destination].label} cannot take over now ({doubt})"
     return ""
 
 
@@ -112,6 +118,9 @@ def _validate_swap(table: Table, command: AdminCommand) -> Verdict:
     if command.target.entity is not Entity.INSTANCE:
         return Verdict(CsError.INVALID_PARAM, "only services can be moved")
     source, destination = units_to_swap(table, command)
+    group = table.cluster.groups[table.cluster.instances[command.target.number].group]
+    if (source is None or destination != source) and (reason := tie_to_leader(table, group)):
+        return Verdict(CsError.BAD_OPERATION, reason)
     if source is None:
         return Verdict(CsError.BAD_OPERATION, "it is not active on any node")
     if destination is None:

@@ -16,10 +16,11 @@ from aisexec.services.failover.amf.health.targets import reachable, takeover_pro
 from aisexec.services.failover.amf.health.view import View
 from aisexec.services.failover.amf.table.forecast import plan_without
 from aisexec.services.failover.amf.table.records import ACTIVE, Plan
+from aisexec.services.failover.amf.table.role_checks import takeover_doubt, with_needed
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.ledger.charter import Use
 from aisexec_ipc.health import Release
-from aisexec_ipc.layouts.amf import Entity, Row
+from aisexec_ipc.layouts.amf import Entity, HaState, Row
 
 
 class Move(NamedTuple):
@@ -65,13 +66,29 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
             yield row._replace(note=f"nobody: {target.label} is in maintenance")
         elif target.nodeid in view.unadmitted:
             yield row._replace(note=f"nobody: {target.label} has not yet been added")
+        elif doubt := _doubt(table, cluster.groups[source.group], moves):
+            yield row._replace(note=doubt)
         elif release is Release.OPERATOR:
             note = f"nobody until {takeover.ledger.fences.name_of(nodeid)} is confirmed off"
             note += ", because it cannot be fenced" * (by_design is Release.FENCE)
             yield row._replace(note=f"{note}; then {target.label}", presence=release)
         else:
+            needed = with_needed(table, cluster.groups[source.group])
+            elected = {group.number for group in needed if group.leader_check}
+            if elected and any(move.source.group in elected for move in moves):
+                row = row._replace(role=HaState.STANDBY)
             after = round(1000 * seconds[source.group])
             yield row._replace(note=target.label, nodeid=target.nodeid, presence=release, after=after)
+
+
+def _doubt(table: Table, own: Group, moves: list[Move]) -> str:
+    """Return the note for a service that depends on a move to a node whose takeover check fails."""
+    for target in (move.target for move in moves if move.target is not None):
+        group = table.cluster.groups[target.group]
+        if (doubt := takeover_doubt(table, target)) and group in with_needed(table, own):
+            attempt = "" if group.leader_check else "; the cluster would still try"
+            return f"nobody: {target.label} cannot take {group.label} over ({doubt}){attempt}"
+    return ""
 
 
 def _without_target(view: View, own: Group, lost: Set[int], then: Plan) -> str:

@@ -15,6 +15,7 @@ from aisexec.services.failover.amf.admin.why_unfit import why_unfit
 from aisexec.services.failover.amf.names import EntityRef, in_words, units_of
 from aisexec.services.failover.amf.table.fitness import shortfalls
 from aisexec.services.failover.amf.table.records import Phase
+from aisexec.services.failover.amf.table.role_checks import leader_problem, takeover_doubt
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Admin, Entity, HaState, Presence
 
@@ -112,6 +113,8 @@ def _describe_unit(table: Table, unit: Unit, now: int, instance: Instance | None
     obstacles = [*table.obstacles(unit), *(shortfalls(table, unit) if unit.nodeid in table.present else ())]
     if table.is_in_maintenance(unit.nodeid):
         obstacles.append("the node is in maintenance")
+    if unit.nodeid in table.present and (problem := leader_problem(table, unit)):
+        obstacles.append(f"not the leader ({problem})")
     if roles and roles[0].role is not HaState.NONE:
         words = roles[0].role.name.lower()
         text = words if roles[0].done else f"becoming {words}"
@@ -122,8 +125,10 @@ def _describe_unit(table: Table, unit: Unit, now: int, instance: Instance | None
             text = "unknown" if trouble.is_unknown else f"should be {words}"
     else:
         text = "; ".join(obstacles) or "could take over"
-    if not any(one.may_be_active for one in roles) and (note := data_note(table, unit)):
-        text = note if text == "could take over" else f"{text}; {note}"
+    if not any(one.may_be_active for one in roles):
+        doubt = takeover_doubt(table, unit) if unit.nodeid in table.present else ""
+        for note in filter(None, (data_note(table, unit), doubt)):
+            text = note if text == "could take over" else f"{text}; {note}"
     note = current_note(table, unit) if roles else state.note
     if note and (state.presence is Presence.TERMINATION_FAILED or note not in text):
         text += f" ({note})"

@@ -129,6 +129,7 @@ class Observer:
             waits=status.waits,
             old_guards=self._old_guards.nodes_with,
             history=self._history,
+            wall_time=self._context.wall_time / 1e9,
             down_since=status.down_since,
             disagreeing=frozenset(status.disagreeing),
             stuck=stuck_members(status, ledger),

@@ -11,6 +11,7 @@ from aisexec.services.failover.amf.cluster.disks import MOUNT_ONCE
 from aisexec.services.failover.amf.health.nodes import SAME_DEFINITIONS, end_maintenance
 from aisexec.services.failover.amf.health.progress import are_dependencies_coming, with_progress
 from aisexec.services.failover.amf.health.replicas import UNSCORED, repair_replica, switchover_by_hand
+from aisexec.services.failover.amf.health.role_checks import doubted_successor, without_leader, wrong_leader
 from aisexec.services.failover.amf.health.targets import (
     NO_VOTE,
     clear_unit,
@@ -164,15 +165,19 @@ class _Service:
             or self._not_running()
             or self._left_to_owner()
             or self._broken()
+            or wrong_leader(view, self.group, self.active)
             or self._under_old_guard()
             or self._unprotected(spares, problems)
             or self._unfenceable()
+            or doubted_successor(view, self.group, spares)
             or self._impaired()
             or Verdict(Health.HEALTHY)
         )
         if since is None and state in (Health.HEALTHY, Health.DEGRADED):
             since = _seconds(self.assignments[unit.number].since for unit in self.active)
         ready = {number for number, one in self.assignments.items() if one.role is STANDBY and one.done}
+        if self.group.leader_check and self.active:  # a node that does not lead has no assignment
+            ready = set(self.group.units)
         standby = (unit for unit in spares if unit.number in ready and not problems[unit.number])
         places = self._nodes(filter(self._is_reported_running, self.active)), self._nodes(standby)
         counts = self.table.failures
@@ -408,6 +413,8 @@ class _Service:
             return Verdict(
                 Health.FAILED, "It is not running: the cluster is starting.", WAIT, in_transition=True
             )
+        if verdict := without_leader(self.view, group):
+            return verdict
         if missing := table.missing_dependencies(group):
             reason = f"It is not running: it starts after {abbreviate(missing)}."
             is_coming = are_dependencies_coming(table, group)

@@ -10,6 +10,7 @@ from aisexec.services.failover.amf.health.nodes import SAME_DEFINITIONS, clear_n
 from aisexec.services.failover.amf.health.replicas import repair_replica, replica_problem
 from aisexec.services.failover.amf.health.view import View
 from aisexec.services.failover.amf.messages import FIT, Shortfall
+from aisexec.services.failover.amf.table.role_checks import takeover_doubt
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Entity
 from aisexec_ipc.steps import NAMED_MAX, NO_ADVICE, Act, Advice, Condition, Fact, act, aisctl
@@ -74,7 +75,7 @@ def _own_problem(table: Table, unit: Unit) -> str:
     # otherwise it is a past restart loop, which does not prevent a start.
     if trouble and (trouble.has_failed or trouble.is_unknown or unit.replica or unit.is_sa_aware):
         return trouble.reason
-    return "" if unit.replica is None else replica_problem(table, unit)
+    return takeover_doubt(table, unit) or ("" if unit.replica is None else replica_problem(table, unit))
 
 
 def repair_shortfall(shortfall: Shortfall, *names: str) -> Advice:
@@ -124,4 +125,6 @@ def _remedy(view: View, unit: Unit) -> tuple[int, Advice]:
     fitness = table.fitness.get(unit.number, FIT)
     if fitness.reason:
         return 2, repair_shortfall(fitness.shortfall, unit.label)
+    if takeover_doubt(table, unit):
+        return 2, repair_replica(table, unit) or repair_shortfall(Shortfall.CHECK, unit.label)
     return 2, repair_replica(table, unit)

@@ -98,6 +98,8 @@ class View:
     unadmitted: Mapping[int, Advice]
     """The members that the cluster has not yet agreed to add, and which therefore run nothing."""
     history: History
+    wall_time: float
+    """The current Unix time."""
     down_since: Mapping[str, float]
     """The Unix time at which each service that should work has ceased to, by the DN of its instance."""
     disagreeing: frozenset[int]

@@ -12,7 +12,7 @@ from aisexec.services.failover.amf.limits import TEXT_MAX
 from aisexec.services.failover.amf.messages import FIT, Fitness, FitnessReport, Shortfall
 from aisexec.services.failover.amf.runner.node_probes import MissingUnits, Probe
 from aisexec.services.failover.amf.runner.unit_state import Neighbours
-from aisexec.services.failover.amf.table.fitness import is_unreported
+from aisexec.services.failover.amf.table.role_checks import no_result
 
 WEIGHT_MAX: Final = 0xFFFFFFFF
 """The highest sum of weights that a report can carry."""
@@ -50,7 +50,7 @@ class NodeFitness:
         }
         self._probes, self._users = {}, {}
         for number, checks in self._checks.items():
-            for check in checks:
+            for check in (*checks, *cluster.groups[cluster.units[number].group].role_checks):
                 self._users.setdefault(check, []).append(number)
         for check in self._users:
             probe = self._probes[check] = before.get(check) or self._new_probe(check)
@@ -111,7 +111,9 @@ class NodeFitness:
 
     def _report(self, unit: Unit) -> None:
         table, number = self._host.table, unit.number
-        probes = [self._probes[check] for check in self._checks[number]]
+        group = table.cluster.groups[unit.group]
+        # A failover may wait for this report, so the report never waits for the takeover check.
+        probes = [self._probes[check] for check in (*self._checks[number], group.leader_check) if check]
         if number in table.rechecking and number not in self._asked:
             self._asked.add(number)
             for probe in probes:
@@ -119,12 +121,24 @@ class NodeFitness:
         if any(probe.problem is None for probe in probes):
             return
         fitness = self._fitness(unit)
-        as_sent = fitness.reason.encode("utf-8", "backslashreplace")[:TEXT_MAX].decode("utf-8", "ignore")
-        fitness = fitness._replace(reason=as_sent)
-        has_changed = fitness != table.fitness.get(number, FIT) or is_unreported(table, unit)
+        fitness = fitness._replace(
+            reason=_as_sent(fitness.reason),
+            not_leading=_as_sent(self._role_problem(group.leader_check)),
+            not_ready=_as_sent(self._role_problem(group.takeover_check)),
+        )
+        assumed = None if group.node_checks or group.role_checks else FIT
+        has_changed = fitness != table.fitness.get(number, assumed)
         if has_changed or (number in self._asked and all(probe.is_settled for probe in probes)):
             self._asked.discard(number)
             self._reports.send((self, number), FitnessReport(number, fitness), again=True)
+
+    def _role_problem(self, check: NodeCheck | None) -> str:
+        if check is None:
+            return ""
+        probe = self._probes[check]
+        if probe.problem is None:
+            return no_result(check.name)
+        return probe.problem and f"node check {check.name} fails: {probe.last_failure}"
 
     def _fitness(self, unit: Unit) -> Fitness:
         local = self._neighbours.units[unit.number]
@@ -143,6 +157,10 @@ class NodeFitness:
         reasons = (f"node check {one.name} fails: {why}" if one.name else why for one, why in failed)
         weight = min(WEIGHT_MAX, sum(check.weight for check, _ in failed))
         return Fitness(max(_shortfall(check) for check, _ in failed), weight, "; ".join(reasons))
+
+
+def _as_sent(text: str) -> str:
+    return text.encode("utf-8", "backslashreplace")[:TEXT_MAX].decode("utf-8", "ignore")
 
 
 def _shortfall(check: NodeCheck) -> Shortfall:

@@ -31,6 +31,8 @@ class Probe:
         self._is_serving = is_serving
         self.problem: str | None = None if check.argv or check.name else ""
         """The reason why the check counts as failed, "" if it passes, or None before its first verdict."""
+        self.last_failure = ""
+        """The latest failed result. `problem` keeps the first one of a series."""
         self._streak = 0
         """The number of consecutive results that contradict `problem`."""
         self._is_due = False
@@ -96,6 +98,7 @@ class Probe:
 
     def _count(self, problem: str) -> None:
         check, self._is_due = self._check, False
+        self.last_failure = problem or self.last_failure
         # Waiting for `fall` failures in a row protects a running service from a spurious failure. If no
         # service that uses the check runs here, the wait would only let one start on a failing node. In that
         # case, a failed first result or a dead link sets the verdict at once.

@@ -9,6 +9,7 @@ from __future__ import annotations
 from aisexec.config.types.cluster import Unit
 from aisexec.services.failover.amf.table.fitness import Choice, assess
 from aisexec.services.failover.amf.table.records import ACTIVE
+from aisexec.services.failover.amf.table.role_checks import leader_problem
 from aisexec.services.failover.amf.table.state import Table
 
 
@@ -48,7 +49,7 @@ def has_better_node(table: Table, unit: Unit) -> bool:
 
 def _could_take_over(table: Table, unit: Unit) -> bool:
     """Return True if a unit is usable and not exhausted, and the services that it runs `with` can join it."""
-    if any(table.own_obstacles(unit)) or any(table.separations(unit)):
+    if any(table.own_obstacles(unit)) or any(table.separations(unit)) or leader_problem(table, unit):
         return False
     if is_exhausted(table, unit.number) or table.is_in_maintenance(unit.nodeid):
         return False

@@ -16,6 +16,7 @@ from aisexec.config.types.cluster import Group, Redundancy, Unit
 from aisexec.services.failover.amf.messages import FIT, Fitness, FitnessReport, Shortfall
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, HistoryEvent, Plan
+from aisexec.services.failover.amf.table.role_checks import leader_problem
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Entity
 
@@ -50,6 +51,16 @@ def forget_fitness(table: Table) -> None:
     table.rechecking.clear()
 
 
+def by_leader(table: Table, group: Group, choice: Choice) -> Choice:
+    """Narrow the inputs of placement to the nodes on which the group's `leader_check` passes."""
+    if group.leader_check is None:
+        return choice
+    active = {unit for unit, role in table.plan[group.instances[0]].items() if role is ACTIVE}
+    kept = _frozen(table, group, active, active)
+    kept |= {unit for unit in choice.units if not leader_problem(table, table.cluster.units[unit])}
+    return choice._replace(units=[unit for unit in choice.units if unit in kept])
+
+
 def by_fitness(table: Table, group: Group, choice: Choice) -> Choice:
     """Narrow the inputs of placement so that only the fittest units become or stay active."""
     units, before, scores = choice
@@ -73,11 +84,7 @@ def avoided_units(table: Table, group: Group, choice: Choice) -> set[int]:
     units, offered = table.cluster.units, set(choice.units)
     planned = [pair for instance in group.instances for pair in table.plan[instance].items()]
     active, standby = ({unit for unit, has in planned if has is role} & offered for role in (ACTIVE, STANDBY))
-    frozen = {unit for unit in offered if table.is_in_maintenance(units[unit].nodeid)}
-    frozen |= {unit for unit in active if table.is_left_to_owner(units[unit])}
-    if not table.has_previous_release and group.number in with_dependencies(table.cluster, table.maintained):
-        # A move would stop the service in maintenance that needs this one, and then start it.
-        frozen |= active
+    frozen = _frozen(table, group, offered, active)
     promotable = offered if choice.scores is None else offered & choice.scores.keys()
     able = [unit for unit in choice.units if unit in active or unit in promotable - frozen]
     able.sort(key=lambda unit: (unit not in active, unit not in standby))
@@ -97,6 +104,17 @@ def avoided_units(table: Table, group: Group, choice: Choice) -> set[int]:
     if leaving and all(states[unit].is_current for unit in needed):
         return offered - (active - leaving) - {unit for unit in kept if states[unit].is_current}
     return set(able) - active - kept
+
+
+def _frozen(table: Table, group: Group, offered: set[int], active: set[int]) -> set[int]:
+    """Return the offered units whose roles no check may change, because of some maintenance."""
+    units = table.cluster.units
+    frozen = {unit for unit in offered if table.is_in_maintenance(units[unit].nodeid)}
+    frozen |= {unit for unit in active if table.is_left_to_owner(units[unit])}
+    if not table.has_previous_release and group.number in with_dependencies(table.cluster, table.maintained):
+        # A move would stop the service in maintenance that needs this one, and then start it.
+        frozen |= active
+    return frozen
 
 
 def _wanted(group: Group) -> int:

@@ -7,8 +7,10 @@ from copy import copy
 from typing import Final
 
 from aisexec.config.types.cluster import Group
+from aisexec.services.failover.amf.messages import FIT
 from aisexec.services.failover.amf.table.preferences import decide
 from aisexec.services.failover.amf.table.records import NodeState, Plan
+from aisexec.services.failover.amf.table.role_checks import leaders, takeover_doubt
 from aisexec.services.failover.amf.table.scheduler import candidates
 from aisexec.services.failover.amf.table.state import Table
 
@@ -22,11 +24,15 @@ def plan_without(table: Table, groups: list[Group], lost: Set[int]) -> Plan:
     trial.present, trial.plan = table.present.difference(lost), dict(table.plan)
     trial.nodes = {one: node if one in trial.present else NodeState() for one, node in table.nodes.items()}
     trial.replica_reports = {one: has for one, has in table.replica_reports.items() if one in trial.present}
-    trial.retained = None
+    trial.retained, trial.fitness = None, dict(table.fitness)
     for _ in range(ROUNDS_MAX):
         earlier = dict(trial.plan)
         for group in groups:
             units = candidates(trial, group) if trial.present else []
+            if units and leaders(table, group) and not leaders(trial, group):
+                # Assume that the election is won by a node whose takeover check passes.
+                elected = min(units, key=lambda unit: bool(takeover_doubt(table, table.cluster.units[unit])))
+                trial.fitness[elected] = trial.fitness.get(elected, FIT)._replace(not_leading="")
             plan = decide(trial, group, units, {one: trial.plan[one] for one in group.instances}).plan
             trial.plan |= {one: plan.get(one, {}) for one in group.instances}
         if trial.plan == earlier:

@@ -23,9 +23,10 @@ from typing import Final, NamedTuple
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
 from aisexec.services.failover.amf.table.failures import by_failures, is_exhausted
-from aisexec.services.failover.amf.table.fitness import Choice, by_fitness
+from aisexec.services.failover.amf.table.fitness import Choice, by_fitness, by_leader
 from aisexec.services.failover.amf.table.placement import place
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, Failback, Plan
+from aisexec.services.failover.amf.table.role_checks import doubt_about_move, leader_problem
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Admin, Entity
 
@@ -93,7 +94,7 @@ def _family(table: Table, group: Group) -> list[Group]:
 def decide(table: Table, group: Group, units: Sequence[int], before: Plan) -> Decision:
     """Plan a group without changing the table. `units` are its usable units; `before` is its last plan."""
     instances = [table.cluster.instances[number] for number in wanted_instances(table, group)]
-    choice = Choice(units, before, table.scores(group))
+    choice = by_leader(table, group, Choice(units, before, table.scores(group)))
     units, before, scores = by_failures(table, by_fitness(table, group, choice))
     if not has_preferences(table, group):
         return Decision(place(group, instances, units, before, scores))
@@ -157,6 +158,9 @@ def _compare(table: Table, source: int, target: int, merits: dict[int, Merit]) -
 def _is_due(table: Table, group: Group, move: Move) -> bool:
     """Return True if a move may begin now. A move never interrupts a start, a stop or maintenance."""
     if group.number in with_dependencies(table.cluster, table.maintained):
+        return False
+    # A move for a follower that cannot run where it is counts as a failover.
+    if move.reason is not Reason.FOLLOWER and doubt_about_move(table, table.cluster.units[move.target]):
         return False
     has_delay = move.reason is Reason.FAILBACK and group.failback
     if has_delay and table.units[move.target].failback is not Failback.DUE:
@@ -229,7 +233,8 @@ def follower_problems(table: Table, unit: Unit, *, is_retry: bool = False) -> It
 
 def _own_problem(table: Table, unit: Unit, *, counts_failures: bool) -> str:
     has_failed = counts_failures and table.units[unit.number].has_failed
-    return next(table.own_obstacles(unit), "it has failed there before" if has_failed else "")
+    otherwise = "it has failed there before" if has_failed else leader_problem(table, unit)
+    return next(table.own_obstacles(unit), otherwise)
 
 
 # Changes to the table.

@@ -111,7 +111,9 @@ def _copy_states(
         elif before in old.failures:  # the scheduler may run before the unit's node has repeated its count
             new.failures[after] = old.failures[before]
         new.units[after] = state
-        if before in old.fitness:
+        # A result from before a new leader check would count as a claim to be the leader.
+        leader_check = new.cluster.groups[now.group].leader_check
+        if before in old.fitness and leader_check in (None, old.cluster.groups[was.group].leader_check):
             new.fitness[after] = old.fitness[before]
         if before in old.rechecking:
             new.rechecking.add(after)

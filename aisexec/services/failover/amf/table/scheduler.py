@@ -21,6 +21,7 @@ from aisexec.services.failover.amf.table.records import (
     Phase,
     PreviousActive,
 )
+from aisexec.services.failover.amf.table.role_checks import leader_problem
 from aisexec.services.failover.amf.table.state import Table, has_single_active, scopes
 from aisexec_ipc.layouts.amf import Admin, Entity, HaState
 
@@ -176,6 +177,8 @@ def _withdraw(table: Table, instance: int, unit: int, current: Assignment, plann
 def _handover_reason(table: Table, unit: Unit) -> str:
     missing = table.missing_dependencies(table.cluster.groups[unit.group])
     reason = next(table.obstacles(unit), None) or next(shortfalls(table, unit), None)
+    if not reason and leader_problem(table, unit):
+        return "the node is no longer the leader"
     return reason or (f"{missing[0]} does not run" if missing else "")
 
 

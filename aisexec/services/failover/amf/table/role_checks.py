@@ -1,0 +1,58 @@
+"""The results of a service's `leader_check` and `takeover_check`.
+
+They travel in fitness reports, but do not rank a node. A node that does not lead has no fault, and a takeover
+check must have no influence on a failover.
+"""
+
+from __future__ import annotations
+
+from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.failover.amf.table.dependencies import with_dependencies
+from aisexec.services.failover.amf.table.state import Table
+
+
+def leader_problem(table: Table, unit: Unit) -> str:
+    """Return why the service's `leader_check` keeps it off the unit's node, or "" if it does not."""
+    group = table.cluster.groups[unit.group]
+    if group.leader_check is None:
+        return ""
+    if (fitness := table.fitness.get(unit.number)) is not None:
+        return fitness.not_leading
+    # A merge or a daemon restart drops the results for a moment, which must not stop the service.
+    if any(given.may_be_active for given in table.unit_assignments[unit.number].values()):
+        return ""
+    return no_result(group.leader_check.name) if table.all_have_ledger else "checks need a quorum provider"
+
+
+def leaders(table: Table, group: Group) -> list[Unit]:
+    """Return the units of the members on which the service's `leader_check` passes."""
+    units = (table.cluster.units[number] for number in group.units if group.leader_check)
+    return [unit for unit in units if unit.nodeid in table.present and not leader_problem(table, unit)]
+
+
+def takeover_doubt(table: Table, unit: Unit) -> str:
+    """Return why the service's `takeover_check` does not pass on the unit's node, or "" if it does."""
+    check = table.cluster.groups[unit.group].takeover_check
+    if check is None or not table.all_have_ledger:
+        return ""
+    fitness = table.fitness.get(unit.number)
+    return no_result(check.name) if fitness is None else fitness.not_ready
+
+
+def doubt_about_move(table: Table, target: Unit) -> str:
+    """Return the `takeover_doubt` of a unit, or that of a running service that would move with it."""
+    followers = (table.cluster.groups[number] for number in table.ties.followers[target.group])
+    running = (group for group in followers if any(map(table.actives, group.instances)))
+    units = (target, *(table.ties.units.get((group.number, target.nodeid)) for group in running))
+    return next((doubt for unit in units if unit and (doubt := takeover_doubt(table, unit))), "")
+
+
+def with_needed(table: Table, group: Group) -> list[Group]:
+    """Return a group and all that it runs `with` or `after`."""
+    numbers = sorted(with_dependencies(table.cluster, [group.number]))
+    return [table.cluster.groups[number] for number in numbers]
+
+
+def no_result(check: str) -> str:
+    """Return the words for a check that has not finished its first run."""
+    return f"node check {check} has no result yet"

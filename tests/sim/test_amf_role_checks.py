@@ -1,0 +1,266 @@
+"""Services that follow an elected leader, and checks of whether a node can take over."""
+
+import pytest
+
+from aisexec.config.types.quorum import QuorumOptions
+from aisexec.icmap import text
+from aisexec.services.configuration.definitions.document import document_of, unpack_document
+from aisexec.services.failover.amf.health.role_checks import ELECTION_TIME
+from aisexec_ipc.health import Health
+from aisexec_ipc.layouts.amf import HaState, Operation
+from aisexec_tools.sim.cluster.software import Software
+from tests.harness.failover import Failover, described
+from tests.sim.test_alerts import sent
+from tests.sim.test_amf_fitness import software, starts
+from tests.sim.test_amf_promotion import DB
+from tests.sim.test_amf_stale_replicas import Database
+
+pytestmark = pytest.mark.tier("ci")
+
+READY = "node_check ready {\n run = /bin/ready\n every = 500ms\n timeout = 60s\n}\n"
+ELECTED = READY + """
+alert = /bin/page
+node_check leader {
+    run = /bin/leader
+    every = 500ms
+    fall = 2
+}
+service elector {
+    run = /bin/elector
+    copies = all
+}
+service db {
+    address = 192.0.2.11/24
+    with = elector
+    leader_check = leader electorctl switchover
+    takeover_check = ready
+}
+service app {
+    run = /bin/app
+    with = db
+    after = db
+}
+"""
+WEB = READY + "service web {\n run = /bin/web\n takeover_check = ready\n %s\n}\n"
+
+
+def two_servers(conf):
+    return Failover(conf, 2, {"amf.fence": text("/bin/fence")}, quorum=QuorumOptions(two_node=True))
+
+
+def elect(cluster, *leaders):
+    for node in cluster.nodes.values():
+        node.guard.software.failing_checks.add("leader")
+    for name in leaders:
+        software(cluster, name).failing_checks.remove("leader")
+
+
+def led_by_beta(conf=ELECTED, nodes=2):
+    cluster = two_servers(conf) if nodes == 2 else Failover(conf, nodes)
+    elect(cluster, "beta")
+    assert cluster.start().runs("app", "beta")
+    cluster.pass_time(1)
+    return cluster
+
+
+def health(cluster, name="db"):
+    return next(service for service in cluster.health().services if service.name == name)
+
+
+def successors(cluster, node):
+    return {row.label: row.note for row in cluster.what_if(node)}
+
+
+def test_service_follows_the_leader_and_is_healthy():
+    cluster = led_by_beta()
+    assert {service.state for service in cluster.health().services} == {Health.HEALTHY}
+    assert health(cluster).standby == ("alpha",)
+    moves = {row.label: (row.note, row.role) for row in cluster.what_if("beta")}
+    assert moves["db"] == moves["app"] == ("alpha", HaState.STANDBY)
+    assert "db" not in successors(cluster, "alpha")
+    for service in ("db", "app"):
+        assert cluster.order(Operation.SI_SWAP, service).endswith("run: electorctl switchover")
+    elect(cluster)
+    cluster.pass_time(4)
+    elect(cluster, "alpha")
+    assert cluster.runs("app", "alpha", within=1)
+    cluster.pass_time(4)
+    assert starts(cluster, "address") == ["beta", "alpha"]
+    assert {kind for _, kind, _ in sent(cluster)} == {"service_moved"}
+
+
+def test_service_without_a_leader_has_failed():
+    cluster = led_by_beta()
+    elect(cluster)
+    assert cluster.runs("app", within=2)
+    cluster.pass_time(ELECTION_TIME + 4)
+    assert (health(cluster).state, health(cluster).in_transition) == (Health.FAILED, False)
+    assert "no node is the leader (alpha: node check leader fails" in health(cluster).reason
+    assert [kind for _, kind, _ in sent(cluster)] == ["service_failed"] * 2
+
+
+def test_second_leader_moves_nothing():
+    cluster = led_by_beta()
+    elect(cluster, "alpha", "beta")
+    cluster.pass_time(2)
+    assert health(cluster).reason == "Several nodes claim to be the leader: alpha, beta."
+    assert starts(cluster, "address") == ["beta"]
+
+
+@pytest.mark.parametrize("order", ["", "after = elector"])
+@pytest.mark.parametrize("act", ["standby", "shutdown", "power"])
+def test_leaders_node_leaves_before_another_is_elected(act, order):
+    cluster = led_by_beta(ELECTED.replace("with = elector", f"with = elector\n{order}"))
+    if act == "standby":
+        assert cluster.order(Operation.LOCK, "beta") == "OK"
+    elif act == "shutdown":
+        cluster.node("beta").leave()
+    else:
+        cluster.node("beta").power_off()
+    assert cluster.runs("elector", "alpha", within=1)
+    cluster.pass_time(1)
+    assert not cluster.running("db", "address")
+    elect(cluster, "alpha")
+    assert cluster.runs("app", "alpha", within=20 if act == "power" else 1)
+
+
+def test_daemon_restarts_and_a_changed_check_stop_nothing():
+    cluster = led_by_beta(nodes=3)
+    for name in ("alpha", "beta"):
+        cluster.node(name).guard.restart("kill")
+        cluster.pass_time(4)
+    cluster.reload(ELECTED.replace("fall = 2", "fall = 3"))
+    cluster.pass_time(2)
+    assert starts(cluster, "address") == cluster.running("db", "address") == ["beta"]
+
+
+def test_result_from_before_a_reboot_does_not_count():
+    cluster = led_by_beta()
+    cluster.node("beta").power_off()
+    cluster.pass_time(10)
+    elect(cluster)
+    cluster.node("beta").start()
+    assert cluster.runs("elector", "alpha", "beta")
+    cluster.pass_time(2)
+    assert starts(cluster, "address") == ["beta"]
+
+
+def test_failing_takeover_check_refuses_standby_but_not_the_election():
+    cluster = led_by_beta()
+    software(cluster, "alpha").failing_checks.add("ready")
+    cluster.pass_time(4)
+    assert "no failover target (alpha: node check ready fails" in health(cluster).reason
+    assert "service_degraded" in {kind for _, kind, _ in sent(cluster)}
+    assert successors(cluster, "beta")["app"].startswith("nobody: alpha cannot take db over")
+    for entity in ("beta", "elector/beta"):
+        assert "aisctl service stop db" in cluster.order(Operation.LOCK, entity)
+    elect(cluster, "alpha")
+    assert cluster.runs("app", "alpha", within=2)
+    cluster.pass_time(1)
+    assert health(cluster).state is Health.HEALTHY
+    assert cluster.order(Operation.LOCK, "beta") == "OK"
+
+
+def test_one_ready_standby_is_enough_for_an_election():
+    cluster = led_by_beta(nodes=3)
+    software(cluster, "alpha").failing_checks.add("ready")
+    cluster.pass_time(1)
+    assert (health(cluster).state, successors(cluster, "beta")["db"]) == (Health.HEALTHY, "gamma")
+    assert cluster.order(Operation.LOCK, "beta") == "OK"
+
+
+@pytest.mark.parametrize("act", ["power_off", "leave"])
+def test_takeover_check_of_a_replica_blocks_only_planned_moves(act):
+    database = Database("fenced", READY + DB.replace("standby =", "takeover_check = ready\nstandby ="))
+    cluster, first, [other] = database.cluster, database.first, database.others
+    before = starts(cluster, "pgsql")
+    for name in (first, other):
+        software(cluster, name).failing_checks.add("ready")
+    cluster.pass_time(2)
+    assert health(cluster).state is Health.DEGRADED
+    refusals = cluster.order(Operation.SI_SWAP, "db"), cluster.order(Operation.LOCK, first)
+    for words in (health(cluster).reason, successors(cluster, first)["db"], *refusals):
+        assert "node check ready fails" in words
+    assert (database.primaries, starts(cluster, "pgsql")) == ([first], before)
+    getattr(cluster.node(first), act)()
+    assert cluster.wait(lambda: database.primaries == [other], 30)
+
+
+def answer_with(monkeypatch, program):
+    find = Software._find
+    monkeypatch.setattr(
+        Software, "_find", lambda self, run: program if run.argv[0] == "/bin/ready" else find(self, run)
+    )
+
+
+def test_hung_takeover_check_delays_no_start_or_failover(monkeypatch):
+    answer_with(monkeypatch, lambda process: None)
+    cluster = two_servers("node_check disk {\n space = /srv 1G\n}\n" + WEB % "node_checks = disk").start()
+    assert cluster.runs("web", "alpha", within=5)
+    software(cluster, "alpha").failing_checks.add("disk")
+    assert cluster.runs("web", "beta", within=3)
+
+
+def test_status_has_the_latest_output_and_the_advice_permits_standby(monkeypatch):
+    outputs = ["not running"]
+    answer_with(monkeypatch, lambda process: process.exit(1, outputs[-1]))
+    cluster = two_servers(WEB % "").start()
+    assert cluster.runs("web", "alpha")
+    outputs.append("replay is paused " + "é" * 300)
+    cluster.pass_time(1)
+    assert "replay is paused" in health(cluster, "web").reason
+    assert [cluster.order(Operation.LOCK, entity) for entity in ("web", "alpha")] == ["OK", "OK"]
+
+
+def test_failback_waits_for_the_takeover_check():
+    cluster = Failover(WEB % "failback = yes").start()
+    assert cluster.runs("web", "alpha")
+    software(cluster, "alpha").failing_checks.add("ready")
+    for operation in (Operation.LOCK, Operation.UNLOCK):
+        assert cluster.order(operation, "alpha") == "OK"
+        cluster.pass_time(2)
+    assert cluster.running("web") == ["beta"]
+    assert health(cluster, "web").reason.startswith("alpha cannot take over")
+    software(cluster, "alpha").failing_checks.clear()
+    assert cluster.runs("web", "alpha", within=2)
+
+
+@pytest.mark.parametrize("is_absent", [False, True])
+def test_options_are_refused_while_a_node_may_run_the_previous_release(is_absent):
+    cluster = Failover("service web {\n run = /bin/web\n}\n")
+    cluster.node("gamma").is_previous_release = True
+    assert cluster.start().runs("web", "alpha")
+    if is_absent:
+        cluster.node("gamma").power_off()
+        cluster.pass_time(3)
+    with pytest.raises(AssertionError):
+        cluster.reload(WEB % "")
+    assert not cluster.engine().table.cluster.groups[0].role_checks
+    cluster.node("gamma").power_off()
+    cluster.node("gamma").is_previous_release = False
+    cluster.conf("service web {\n run = /bin/web\n}\n")
+    cluster.node("gamma").start()
+    cluster.pass_time(5)
+    cluster.reload(WEB % "")
+    assert cluster.wait(lambda: cluster.engine().table.cluster.groups[0].role_checks, 2)
+
+
+def test_definitions_with_the_options_can_be_sent():
+    cluster, fingerprint, data = document_of(described(ELECTED, 2))
+    assert unpack_document(data, fingerprint)[0] == cluster
+
+
+@pytest.mark.parametrize(
+    ("lines", "error"),
+    [
+        ("leader_check =", "there is no node_check"),
+        ("leader_check = ready", "for another purpose"),
+        ("node_checks = ready", "for another purpose"),
+        ("copies = all", "active on one node"),
+        ("leader_check = ready\nfailback = yes", "both choose"),
+        ("leader_check = ready " + "x" * 201, "longer than 200"),
+    ],
+)
+def test_contradictory_options_are_refused(lines, error):
+    with pytest.raises(AssertionError, match=error):
+        described(WEB % lines, 2)
