@@ -21,7 +21,7 @@ WITH_PACEMAKER = "corosync pacemaker pacemaker-cli-utils pacemaker-resource-agen
 OF_KIND = {
     "corosync": WITH_PACEMAKER,
     "pcs": f"{WITH_PACEMAKER} pcs",
-    "patroni": "postgresql patroni python3-etcd libnghttp2-14",
+    "patroni": "postgresql patroni python3-etcd python3-venv libnghttp2-14 openssh-server logrotate curl",
     "postgresql": "postgresql resource-agents openssh-server python3 logrotate",
     "nginx": "openssh-server nginx curl python3 logrotate",
     "servers": (
@@ -30,6 +30,8 @@ OF_KIND = {
     "fresh": "openssh-server iputils-ping",
 }
 """The packages installed on each kind of machine."""
+
+PATRONI = "patroni[etcd3]==4.1.5"
 
 MIRROR = (
     "corosync corosync-qdevice corosync-qnetd pacemaker pacemaker-cli-utils pcs logrotate liblz4-1 liblzo2-2"
@@ -133,9 +135,20 @@ def installed(release: str, kind: str = "corosync") -> Path:
     get = ["chroot", str(place), "apt-get", "install", "--yes", "--no-install-recommends"]
     _call([*get, *ALWAYS.split(), *OF_KIND[kind].split()], environment)
     _call([*get, "--download-only", *_known(place, MIRROR.split())], environment)
+    if kind == "patroni":
+        _install_patroni(place)
     policy.unlink()
     done.touch()
     return place
+
+
+def _install_patroni(place: Path) -> None:
+    """Install Patroni from PyPI where patroni.md does, so that the page's pip needs no internet access."""
+    certificates = "etc/ssl/certs/ca-certificates.crt"
+    shutil.copy(f"/{certificates}", place / certificates)
+    index = {name: value for name, value in os.environ.items() if name.startswith("PIP_")}
+    script = "python3 -m venv --system-site-packages /opt/patroni; /opt/patroni/bin/pip install $0"
+    _call(["chroot", str(place), "sh", "-ec", script, PATRONI], {**clean_environment(), **index})
 
 
 def _minimal(release: str) -> Path:

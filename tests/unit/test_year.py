@@ -25,17 +25,19 @@ def test_each_command_is_drawn_or_has_a_reason_why_not():
 
 
 @pytest.mark.parametrize("seed", [1, 2])
-def test_a_seed_decides_the_order_and_leaves_no_act_out(seed):
-    year = acts.draw(seed, 30)
-    assert year == acts.draw(seed, 30) != acts.draw(seed + 2, 30)
-    assert set(year) >= set(acts.ACTS)
+@pytest.mark.parametrize("page", acts.ACTS_OF_PAGE)
+def test_a_seed_decides_the_order_and_leaves_no_act_out(page, seed):
+    year = acts.draw(page, seed, 30)
+    assert year == acts.draw(page, seed, 30) != acts.draw(page, seed + 2, 30)
+    assert set(year) >= set(acts.ACTS_OF_PAGE[page])
 
 
 def test_the_manual_states_the_limit_of_each_act():
     page = (ROOT / "docs/internals/contributing.md").read_text()
     rows = re.findall(r"^\| (\d+) s \| (.*) \|$", page, re.M)
     stated = {name: int(limit) for limit, names in rows for name in re.findall(r"`(\w+)`", names)}
-    assert stated == {act.name: act.limit for act in (*acts.ACTS, *acts.FROM_PREVIOUS_RELEASE)}
+    played = (*acts.ACTS, *acts.PATRONI_ACTS, *acts.FROM_PREVIOUS_RELEASE)
+    assert set(stated.items()) == {(act.name, act.limit) for act in played}
 
 
 def test_a_lost_row_is_found():

@@ -6,20 +6,29 @@ import signal
 import tempfile
 from pathlib import Path
 
-from tests.drop_in.deb import package_for
-from tests.drop_in.year.acts import ACTS, draw
+from tests.drop_in.year.acts import ACTS_OF_PAGE, begins_with_previous_release, draw
+from tests.drop_in.year.patroni_recipe import PatroniRecipe
 from tests.drop_in.year.play import play
+from tests.drop_in.year.recipe import AgentRecipe
+from tests.harness.released import PREVIOUS
+
+RECIPES = {recipe.name: recipe for recipe in (AgentRecipe, PatroniRecipe)}
 
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("seed", type=int)
+parser.add_argument("--page", choices=RECIPES, default="postgresql", help="the setup (default: postgresql)")
 parser.add_argument("--acts", type=int, default=30, help="the number of acts (default: 30)")
-parser.add_argument("--only", nargs="+", choices=[act.name for act in ACTS], help="play these acts instead")
+parser.add_argument("--only", nargs="+", default=[], metavar="ACT", help="play these acts instead")
 arguments = parser.parse_args()
+seed, page = arguments.seed, arguments.page
+known = {act.name: act for act in ACTS_OF_PAGE[page]}
+if not known.keys() >= set(arguments.only):
+    parser.error(f"the acts of this page are: {' '.join(known)}")
 
 signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the namespaces are removed
-named = [act for name in arguments.only or () for act in ACTS if act.name == name]
-directory = Path(tempfile.mkdtemp(prefix=f"year-{arguments.seed}-"))
-print(f"seed {arguments.seed}: after a failure, the logs are in {directory}", flush=True)
-play(arguments.seed, named or draw(arguments.seed, arguments.acts), directory, package_for("12"))
+directory = Path(tempfile.mkdtemp(prefix=f"year-{seed}-"))
+print(f"seed {seed}: after a failure, the logs are in {directory}", flush=True)
+recipe = RECIPES[page](directory, PREVIOUS if begins_with_previous_release(page, seed) else "")
+play(seed, [known[name] for name in arguments.only] or draw(page, seed, arguments.acts), directory, recipe)
 shutil.rmtree(directory)
-print(f"seed {arguments.seed}: passed")
+print(f"seed {seed}: passed")

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from random import Random
 from typing import NamedTuple
 
-from tests.drop_in.year import commands, events
+from tests.drop_in.year import commands, database_administration, events
 from tests.drop_in.year.cluster import Cluster
 
 # The longest pause of writes in seconds, without the time of a deliberate stop. The manual has
@@ -78,6 +78,20 @@ ACTS = (
     Act(events.upgrade, NO_PAUSE),
 )  # fmt: skip
 
+LEADER_CHECK = "node check leader"
+
+PATRONI_ACTS = (
+    *(act for act in ACTS if act.play not in (commands.move, commands.change_a_parameter)),
+    Act(database_administration.change_a_setting, PLANNED, LEADER_CHECK),
+    Act(database_administration.make_a_typo, FAILURE, LEADER_CHECK),
+    Act(database_administration.change_a_password, NO_PAUSE),
+    Act(database_administration.reinitialise_the_replica, PLANNED, "node check standby"),
+    Act(database_administration.switch_over, PLANNED, LEADER_CHECK),
+)
+"""Patroni has no agent parameters, and a switchover takes the place of a move."""
+
+ACTS_OF_PAGE = {"postgresql": ACTS, "patroni": PATRONI_ACTS}
+
 FROM_PREVIOUS_RELEASE = (Act(events.upgrade, NO_PAUSE), ACTS[0])
 """The first acts of a year that begins with the previous release."""
 
@@ -98,14 +112,15 @@ CHANGE_NOTHING = (
 )  # fmt: skip
 
 
-def draw(seed: int, count: int) -> list[Act]:
+def draw(page: str, seed: int, count: int) -> list[Act]:
     """Return a year's acts. All acts come once, in random order, before any comes again."""
     random = Random(seed)
-    acts = list(FROM_PREVIOUS_RELEASE if begins_with_previous_release(seed) else ())
+    acts = list(FROM_PREVIOUS_RELEASE if begins_with_previous_release(page, seed) else ())
     while len(acts) < count:
-        acts += random.sample(ACTS, len(ACTS))
+        acts += random.sample(ACTS_OF_PAGE[page], len(ACTS_OF_PAGE[page]))
     return acts[:count]
 
 
-def begins_with_previous_release(seed: int) -> bool:
-    return seed % 2 == 0
+def begins_with_previous_release(page: str, seed: int) -> bool:
+    """The previous Patroni setup has no services to act on, so test_patroni_migration.py upgrades it."""
+    return page == "postgresql" and seed % 2 == 0

@@ -30,9 +30,9 @@ class Pause(NamedTuple):
 class Client:
     """Runs writer.py on a host of its own."""
 
-    def __init__(self, host: Host, address: str, log: Path) -> None:
+    def __init__(self, host: Host, addresses: list[str], log: Path) -> None:
         self._log = log
-        words = [sys.executable, "-I", str(Path(__file__).with_name("writer.py")), address]
+        words = [sys.executable, "-I", str(Path(__file__).with_name("writer.py")), *addresses]
         with log.open("w") as output:
             self._writer = subprocess.Popen(host.enter(words), stdout=output)
 

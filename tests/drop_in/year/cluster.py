@@ -9,7 +9,10 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from tests.drop_in.deb import released_package
+import pytest
+
+from tests.drop_in import debian
+from tests.drop_in.deb import package_for, released_package
 from tests.drop_in.year import checks
 from tests.drop_in.year.client import Client, Pause
 from tests.drop_in.year.recipe import ADDRESS, Recipe, ask
@@ -21,13 +24,16 @@ from tests.harness.wait import wait_until
 CLIENT = 50
 """The number of the client's host."""
 
+EVIDENCE = "aisctl status || :; aisctl service why db || :; aisctl service history || :; ps -ef; ip address"
+
 
 class Cluster:
-    """Two servers with the recipe and a client. `commit` names an earlier release to begin with."""
+    """Two servers with the recipe and a client. They begin with the release of the recipe."""
 
-    def __init__(self, directory: Path, package: Path, commit: str, undo: ExitStack) -> None:
+    def __init__(self, directory: Path, package: Path, recipe: Recipe, undo: ExitStack) -> None:
         self.directory = directory
-        self.servers = servers = Servers(directory, package, undo)
+        self.recipe = recipe
+        self.servers = servers = Servers(directory, package, recipe.name, undo)
         self.typed: list[str] = []
         """The arguments of aisctl in the current act."""
         self.stops: list[Pause] = []
@@ -35,22 +41,18 @@ class Cluster:
         self.backups: list[Path] = []
         self._diary = undo.enter_context((directory / "commands").open("w", buffering=1))
         servers.cut_power(SPARE)
-        recipe = Recipe(directory, commit)
         for name in PAIR:
-            servers.install(name, released_package(commit) if commit else None)
+            servers.install(name, released_package(recipe.commit) if recipe.commit else None)
             recipe.prepare(servers[name])
         pair = {name: servers[name] for name in PAIR}
-        recipe.create_database(*pair.values())
         init_cluster(pair, edit=lambda text: with_fencing(text, outlets.NAME))
         for name in PAIR:
             self.run(name, "systemctl enable --now --no-block corosync")
-        self.client = Client(self.servers.network.add_host(CLIENT), ADDRESS, directory / "rows")
+        self.client = Client(self.servers.network.add_host(CLIENT), [ADDRESS], directory / "rows")
         undo.callback(self.client.close)
-        self._recipe = recipe
 
     def start_database(self) -> None:
-        self.wait(lambda: self.status(PAIR[0]).get("state") == "healthy", "the cluster forms")
-        self.apply(PAIR[0], "amf.conf", self._recipe.amf_conf)
+        self.recipe.start_database(*(self.servers[name] for name in PAIR))
         self.wait_until_healthy()
 
     # Commands.
@@ -188,6 +190,23 @@ class Cluster:
         for name in filter(self._has_address, self.servers.running()):
             return [int(row) for row in (ask(self.servers[name], "select n from numbers") or "").split()]
         return []
+
+
+@contextmanager
+def running_cluster(directory: Path, recipe: Recipe) -> Iterator[Cluster]:
+    """Yield a cluster without a database. After a failure, `directory` has each machine's state and log."""
+    if reason := debian.missing():
+        pytest.skip(reason)
+    with ExitStack() as undo:
+        cluster = Cluster(directory, package_for("12"), recipe, undo)
+        try:
+            cluster.wait(lambda: cluster.status(PAIR[0]).get("state") == "healthy", "the cluster forms")
+            yield cluster
+        except BaseException:
+            for name in cluster.servers.running():
+                script = f"{EVIDENCE}; journalctl --no-pager -o short-precise"
+                (directory / f"{name}.txt").write_text(cluster.servers[name].call(script, TIMEOUT)[1])
+            raise
 
 
 def other(name: str) -> str:

@@ -10,7 +10,7 @@ from random import Random
 
 from tests.drop_in.year.cluster import Cluster, other
 from tests.drop_in.year.events import draw_node, undisturbed
-from tests.drop_in.year.recipe import ADDRESS, Recipe
+from tests.drop_in.year.recipe import ADDRESS
 from tests.drop_in.year.servers import PAIR, SPARE
 
 SECOND_ADDRESS = "    address = 192.0.2.12/24\n"
@@ -18,7 +18,7 @@ BACKUP_FILES = ("corosync-config.tar.gz", "state")
 
 
 def restart(cluster: Cluster, random: Random) -> None:
-    cluster.aisctl(random.choice(PAIR), "service restart db")
+    cluster.aisctl(random.choice(PAIR), f"service restart {cluster.recipe.service}")
 
 
 def move(cluster: Cluster, random: Random) -> None:
@@ -28,7 +28,7 @@ def move(cluster: Cluster, random: Random) -> None:
 
 
 def stop_and_start(cluster: Cluster, random: Random) -> str:
-    what = random.choice(["db", "--all"])
+    what = random.choice([cluster.recipe.service, "--all"])
     with cluster.deliberate_stop():
         cluster.aisctl(random.choice(PAIR), f"service stop {what}")
         cluster.wait_for_state("stopped")
@@ -38,10 +38,10 @@ def stop_and_start(cluster: Cluster, random: Random) -> str:
 
 def keep_off_a_node(cluster: Cluster, random: Random) -> str:
     role, name = draw_node(cluster, random)
-    cluster.aisctl(random.choice(PAIR), f"service stop db/{name}")
+    cluster.aisctl(random.choice(PAIR), f"service stop {cluster.recipe.service}/{name}")
     cluster.wait_until_degraded()
     assert cluster.primary != name
-    cluster.aisctl(random.choice(PAIR), f"service start db/{name}")
+    cluster.aisctl(random.choice(PAIR), f"service start {cluster.recipe.service}/{name}")
     return role
 
 
@@ -55,7 +55,8 @@ def standby(cluster: Cluster, random: Random) -> str:
 
 
 def maintenance(cluster: Cluster, random: Random) -> str:
-    role, name = random.choice([draw_node(cluster, random), ("cluster", ""), ("service", "--service db")])
+    service = f"--service {cluster.recipe.service}"
+    role, name = random.choice([draw_node(cluster, random), ("cluster", ""), ("service", service)])
     with undisturbed(cluster):
         cluster.aisctl(random.choice(PAIR), f"maintenance on {name}")
         cluster.wait_for_write()
@@ -72,7 +73,7 @@ def _toggle(cluster: Cluster, name: str, pattern: str) -> None:
 
 
 def change_a_timeout(cluster: Cluster, random: Random) -> str:
-    key = random.choice([" stop = ", "check_timeout = ", "demote="])
+    key = random.choice(cluster.recipe.timeouts)
     with undisturbed(cluster):
         _toggle(cluster, random.choice(PAIR), key)
     return key.strip(" =")
@@ -133,7 +134,7 @@ def add_and_remove_a_node(cluster: Cluster, random: Random) -> None:
     postmaster = cluster.postmaster(primary)
     servers.switch_on(SPARE)
     servers.install(SPARE)
-    Recipe(cluster.directory).prepare(servers[SPARE])
+    cluster.recipe.prepare(servers[SPARE])
     added = cluster.aisctl(name, f"node add --yes --json {SPARE}={servers[SPARE].host.address} 2>/dev/null")
     text = cluster.installed(name, "corosync.conf")
     text = re.sub(rf"( +)name: {SPARE}\n", rf"\g<0>\1fence: plug={SPARE}\n", text)
@@ -142,11 +143,11 @@ def add_and_remove_a_node(cluster: Cluster, random: Random) -> None:
     for copy in copies:
         cluster.run(name, copy)
     cluster.run(SPARE, start)
+    cluster.run(SPARE, f"systemctl enable --now {cluster.recipe.units}")
     cluster.wait(lambda: SPARE in cluster.replication(), f"{SPARE} becomes a replica")
-    is_known = f"aisctl status | grep -q 'Attributes on {SPARE}:.*STREAMING'"
-    cluster.wait(lambda: servers[SPARE].call(is_known)[0] == 0, f"the primary's agent reports on {SPARE}")
+    cluster.wait(lambda: cluster.recipe.knows_replica(servers[SPARE]), f"{SPARE} is reported as a replica")
     cluster.wait_until_healthy()
-    cluster.run(SPARE, "systemctl disable --now corosync")
+    cluster.run(SPARE, f"systemctl disable --now {cluster.recipe.units}")
     cluster.aisctl(random.choice(PAIR), f"node remove --yes {SPARE}")
     cluster.run(SPARE, "rm -rf /etc/corosync/*.conf /etc/corosync/authkey /var/lib/corosync/* /srv/pg")
     servers.cut_power(SPARE)

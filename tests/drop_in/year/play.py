@@ -4,43 +4,37 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
-from contextlib import ExitStack
 from pathlib import Path
 from random import Random
 
 from tests.drop_in.year import checks
-from tests.drop_in.year.acts import Act, begins_with_previous_release
-from tests.drop_in.year.cluster import Cluster
-from tests.drop_in.year.servers import PAIR, SPARE
-from tests.harness.released import PREVIOUS
+from tests.drop_in.year.acts import Act
+from tests.drop_in.year.cluster import Cluster, running_cluster
+from tests.drop_in.year.recipe import Recipe
+from tests.drop_in.year.servers import PAIR
 
-EVIDENCE = "aisctl status || :; aisctl service why db || :; aisctl service history || :; ps -ef; ip address"
 CRASHES = "Traceback|cannot handle|has failed to carry out"
 
 
-def play(seed: int, acts: Sequence[Act], directory: Path, package: Path) -> None:
+def play(seed: int, acts: Sequence[Act], directory: Path, recipe: Recipe) -> None:
     """Print a line for each act. After a failure, `directory` has each machine's state and log."""
-    with ExitStack() as undo:
-        begun = time.time()
-        cluster = Cluster(directory, package, PREVIOUS if begins_with_previous_release(seed) else "", undo)
-        try:
-            cluster.start_database()
-            print(f"seed {seed}: set up in {time.time() - begun:.0f} s", flush=True)
-            checked = cluster.client.last_write()
-            for number, act in enumerate(acts, 1):
-                head = f"seed {seed} act {number:2} {time.strftime('%T')} {act.name}"
-                try:
-                    checked, result = _play_act(cluster, act, Random(f"{seed} {number}"), checked)
-                except BaseException:
-                    print(f"{head}: FAILED", flush=True)
-                    raise
-                print(f"{head}{result}", flush=True)
-            for name in PAIR:
-                crashes = cluster.servers[name].call(f"journalctl -u corosync | grep -E '{CRASHES}'")[1]
-                assert not crashes, f"{name} has logged:\n{crashes}"
-        except BaseException:
-            _keep_evidence(cluster)
-            raise
+    begun = time.time()
+    with running_cluster(directory, recipe) as cluster:
+        cluster.start_database()
+        print(f"seed {seed}: set up in {time.time() - begun:.0f} s", flush=True)
+        checked = cluster.client.last_write()
+        for number, act in enumerate(acts, 1):
+            head = f"seed {seed} act {number:2} {time.strftime('%T')} {act.name}"
+            try:
+                checked, result = _play_act(cluster, act, Random(f"{seed} {number}"), checked)
+            except BaseException:
+                print(f"{head}: FAILED", flush=True)
+                raise
+            print(f"{head}{result}", flush=True)
+        for name in PAIR:
+            log = "journalctl -u corosync -u aisexec-gateway"
+            crashes = cluster.servers[name].call(f"{log} | grep -E '{CRASHES}'")[1]
+            assert not crashes, f"{name} has logged:\n{crashes}"
 
 
 def _play_act(cluster: Cluster, act: Act, random: Random, since: float) -> tuple[float, str]:
@@ -59,10 +53,3 @@ def _play_act(cluster: Cluster, act: Act, random: Random, since: float) -> tuple
             checks.check_history(pauses, events, act.cause)
     figures = f"pause {longest:.1f} s of {act.limit:g}, took {time.time() - begun:.0f} s"
     return pauses[-1].end, f" ({drawn}): {figures}" if drawn else f": {figures}"
-
-
-def _keep_evidence(cluster: Cluster) -> None:
-    for name in (*PAIR, SPARE):
-        if name in cluster.servers.running():
-            text = cluster.servers[name].call(f"{EVIDENCE}; journalctl --no-pager -o short-precise", 180)[1]
-            (cluster.directory / f"{name}.txt").write_text(text)

@@ -24,18 +24,18 @@ OUTLETS = "/mnt/outlets"
 
 
 class Servers:
-    """Three Debian machines with PostgreSQL and the resource agents."""
+    """Three Debian machines of a kind that tests/drop_in/debian.py lists."""
 
-    def __init__(self, directory: Path, package: Path, undo: ExitStack) -> None:
+    def __init__(self, directory: Path, package: Path, kind: str, undo: ExitStack) -> None:
         self.package = f"/root/{file_name(package)}"
         self.fenced: list[str] = []
         """The machines that the outlets have switched off while they were running."""
         self._power = threading.RLock()
-        self._outlets = outlets.Outlets(directory / "outlets", (*PAIR, SPARE), self._fence)
-        shared = {OUTLETS: self._outlets.directory}
-        site = Site("12", directory, (*PAIR, SPARE), package, "postgresql", shared)
+        self.outlets = outlets.Outlets(directory / "outlets", (*PAIR, SPARE), self._fence)
+        shared = {OUTLETS: self.outlets.directory}
+        site = Site("12", directory, (*PAIR, SPARE), package, kind, shared)
         undo.callback(site.close)
-        undo.enter_context(self._outlets)
+        undo.enter_context(self.outlets)
         self.network = site.network
         self._machines = site.machines
         for machine in self._machines.values():
@@ -75,12 +75,12 @@ class Servers:
             host = self[name].host
             host.ip("-4", "address", "flush", "dev", "eth0")
             host.ip("address", "add", f"{host.address}/24", "dev", "eth0")
-            self._outlets.switch_on(name)
+            self.outlets.switch_on(name)
             self.network.plug_in(self._number(name))
             self[name].boot()
 
     def is_outlet_off(self, name: str) -> bool:
-        return self._outlets.switched_off(name)
+        return self.outlets.switched_off(name)
 
     def _fence(self, name: str) -> None:
         with self._power:

@@ -1,4 +1,4 @@
-"""A program that inserts increasing numbers into the database at the address in its argument.
+"""A program that inserts increasing numbers into the database at one of the addresses in its arguments.
 
 It prints each acknowledged number with the time. It speaks PostgreSQL's protocol itself, because starting
 psql for every row would load the machine more than the cluster does.
@@ -40,9 +40,9 @@ def exchange(connection, kind, body):
             return
 
 
-def main(address):
+def main(addresses):
     numbers = itertools.count(1)
-    while True:
+    for address in itertools.cycle(addresses):
         try:
             with connect(address) as connection:
                 exchange(connection, b"", b"\0\3\0\0user\0shop\0database\0postgres\0\0")
@@ -55,4 +55,4 @@ def main(address):
 
 
 if __name__ == "__main__":
-    main(sys.argv[1])
+    main(sys.argv[1:])
