@@ -163,3 +163,15 @@ def test_go_on_names_the_absent_node_and_not_the_member_with_a_new_disk(
     assert capsys.readouterr().out == f"Durable state resumed without {what}.\n"
     assert f"Resuming durable state without {what} (forced by aisctl state go-on)" in said
     assert states == [True]
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize("keys", ["", "kv.leader_key=leader "], ids=["plain", "leader_key"])
+def test_go_on_warns_of_an_outdated_database_before_it_asks(keys, monkeypatch, capsys):
+    plan = (TWO + NEW_DISK).replace("keys ", f"keys {keys}")
+    simulation, shown = Simulation(parse(plan), trace=False), []
+    monkeypatch.setattr(cmap, "Handle", lambda **options: Keys(simulation.network.nodes[1]))
+    monkeypatch.setattr(output, "confirm", lambda question: shown.append(capsys.readouterr().err))
+    simulation.network.later(17, lambda: aisctl_state.go_on.main([], standalone_mode=False))
+    assert not simulation.run().crash
+    assert ["data_dir" in text for text in shown] == [bool(keys)]

@@ -62,6 +62,8 @@ def go_on() -> None:
         what = state.given_up(keys, nodes)
         if kept is not None:
             output.note(kept.describe())
+        if state.has_leader_key(keys):
+            output.note(state.PATRONI_WARNING)
         output.confirm(f"Data that no member has will be lost permanently. Resume without {what}?")
         if state.kept_state(keys) != kept:
             raise stored.Failure("The members have changed, so nothing was done. Run the command again.")

@@ -37,6 +37,12 @@ OK, FAILED = 0, 1
 
 NOT_WAITING = "Durable state is not waiting for any node."
 
+PATRONI_WARNING = (
+    "Warning: kv.leader_key is set, and Patroni may promote an outdated database. If the old primary"
+    " returns, Patroni rewinds it, which erases its newer rows. First copy PostgreSQL's data directory"
+    " (Patroni's data_dir) from the old primary, and do not start that node's Patroni without that copy."
+)
+
 CONNECT_TIMEOUT = 10.0
 """Seconds to wait for a daemon that is starting."""
 
@@ -113,8 +119,15 @@ def go_on(keys: cmap.Handle) -> int:
     kept, nodes = kept_state(keys), awaited_nodes(keys)
     if nodes and kept is not None:
         print(kept.describe(), file=sys.stderr)
+    if nodes and has_leader_key(keys):
+        print(PATRONI_WARNING, file=sys.stderr)
     print(resume_without(keys, nodes) if nodes else NOT_WAITING)
     return OK
+
+
+def has_leader_key(keys: cmap.Handle) -> bool:
+    """Return True if the store elects a leader, which an outdated store may choose wrongly."""
+    return bool(_text(keys, "kv.leader_key"))
 
 
 def kept_state(keys: cmap.Handle) -> KeptState | None:
