@@ -30,6 +30,8 @@ ENCODED_BYTES_MAX: Final = kv.REQUEST_BYTES_MAX + 32 * kv.ITEMS_MAX
 """No item of a request has more than 32 bytes beside its keys and values."""
 PART: Final = struct.Struct("<i4xi4xi4x")
 """libqb's event header. Its id is 1 if more parts follow."""
+LOCAL_CLIENT: Final = b"\1"
+"""Follows a Grant or Renew whose client runs on the daemon's machine. Older daemons ignore it."""
 
 _ANSWER: Final = struct.Struct("<QQIqQ")
 _ENTRY: Final = struct.Struct("<IIqqqq")
@@ -80,9 +82,11 @@ def pack_request(request: Request) -> bytes:
     return b"".join((layout.pack(tag, len(fields[0]), len(fields[1]), *fields[2:]), fields[0], fields[1]))
 
 
-def pack_call(call: int, request: Request) -> bytes:
+def pack_call(call: int, request: Request, *, is_local: bool = False) -> bytes:
     """Return the IPC message for a request. Raises RefusedError if it is too large."""
     body = pack_request(request)
+    if is_local and type(request) in (kv.Grant, kv.Renew):
+        body += LOCAL_CLIENT
     check_size(request, len(body))
     return CALL.pack(CALL_ID, CALL.size + len(body), call) + body
 

@@ -83,7 +83,7 @@ class Pipeline(ServiceHandle[Answer]):
         """
         has_turn = False
         try:
-            parts = split_call(pack_call(number, request), self._connection.max_msg_size)
+            parts = split_call(pack_call(number, request, is_local=True), self._connection.max_msg_size)
             if len(parts) > 1:
                 if not self._connection.has_small_response_ring:  # release 1.4.0 takes no parts
                     raise kv.RefusedError(Error.TOO_LARGE_FOR_MEMBER)

@@ -13,9 +13,10 @@ class Offline:
     def __init__(self):
         self.budget, self.calls = Budget(), []
         peer = SimpleNamespace(store=self, budget=self.budget, refusal=None, members=lambda *_: [])
+        peer.is_local = True
         self.connection = GrpcConnection(peer)
 
-    def call(self, request, callback):
+    def call(self, request, callback, is_local=False):
         self.calls.append((request, callback))
         return len(self.calls)
 

@@ -5,6 +5,7 @@ import ssl
 import sys
 from contextlib import ExitStack, closing, suppress
 from itertools import islice
+from pathlib import Path
 
 import pytest
 
@@ -66,7 +67,7 @@ class Gateways:
 
 @pytest.fixture
 def cluster(new_cluster, tmp_path):
-    section = f"kv {{\nlisten: https://0.0.0.0:2379\n{TLS_FILES.format(tmp_path)}}}\n"
+    section = f"kv {{\nlisten: https://0.0.0.0:2379\nleader_key: leader\n{TLS_FILES.format(tmp_path)}}}\n"
     return new_cluster("aaa", Settings(extra=section))
 
 
@@ -151,3 +152,25 @@ def test_gateway_refuses_connections_until_its_new_daemon_serves(cluster, gatewa
     assert connect() is None
     cluster.heal()
     assert wait_until(connect, TIMEOUT, log.read_text).request("GET", "/health")[0] == 200
+
+
+@pytest.mark.tier("all")
+@pytest.mark.parametrize(("kind", "is_local"), [(JsonClient, True), (GrpcClient, True), (JsonClient, False)])
+def test_leader_lease_ends_with_the_machine_of_its_client(cluster, gateways, tmp_path, kind, is_local):
+    url = "https://127.0.0.1:2379" if is_local else url_of(cluster[1])
+    with inside(cluster[1 if is_local else 3]):
+        leader = kind(url, tls(tmp_path, tmp_path / "client-app"))
+    key, survivor = {"key": b64(b"leader")}, gateways.connect(JsonClient, 2)
+    with closing(leader):
+        write(leader)
+        lease = leader.call("lease/grant", {"TTL": 600})["ID"]
+        assert "header" in leader.call("kv/put", {**key, "value": b64(b"node1"), "lease": lease})
+        assert leader.call("lease/keepalive", {"ID": lease})["TTL"]
+    cluster[1].kill()
+    cluster.wait_formed([2, 3])
+    write(survivor)
+    assert "kvs" in survivor.call("kv/range", key)
+    cluster[2].run([Path(sys.executable).with_name("aisctl"), "node", "confirm-off", "node1", "--yes"])
+    for _ in range(3):  # the confirmation and the end of the lease are ordered before the last write
+        write(survivor)
+    assert ("kvs" in survivor.call("kv/range", key)) != is_local

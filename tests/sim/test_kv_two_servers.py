@@ -40,8 +40,8 @@ class StoreClient(Client):
         if answer := self._assembler.feed(event):
             self.answers.append(answer)
 
-    def ask(self, request):
-        return self.call(pack_call(1, request)).result
+    def ask(self, request, is_local=True):
+        return self.call(pack_call(1, request, is_local=is_local)).result
 
 
 @pytest.fixture(autouse=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Protocol
 
 from aisexec_ipc import kv
@@ -18,6 +19,8 @@ class Client(Protocol):
 
     needs_leader: bool
     """The client has asked to be told `no leader`, with the header hasleader."""
+    is_local: bool
+    """The client runs on this machine, so it ends when this machine is powered off."""
 
     def send(self, answer: Fields, *, is_last: bool = False) -> None:
         """Queue an answer. The last one also ends the call."""
@@ -60,7 +63,8 @@ class Exchange:
     def on_request(self, request: Any) -> None:
         if self._unanswered >= STREAM_REQUESTS_MAX:
             raise CallError(TOO_MANY_REQUESTS)
-        self._store.call(self._ask(request), lambda answer: self._on_answer(request, answer))
+        on_answer = partial(self._on_answer, request)
+        self._store.call(self._ask(request), on_answer, is_local=self._client.is_local)
         self._unanswered += 1
 
     def on_last_request(self) -> None:

@@ -56,6 +56,7 @@ class GrpcCall:
     def __init__(self, owner: GrpcConnection, stream: int, headers: dict[bytes, bytes]) -> None:
         self._owner, self._budget = owner, owner.peer.budget
         self.stream = stream
+        self.is_local = owner.peer.is_local
         self.needs_leader = headers.get(b"hasleader") == b"true"
         timeout = _TIMEOUT.fullmatch(headers.get(b"grpc-timeout", b""))
         self.deadline = time.monotonic() + int(timeout[1]) * _SECONDS[timeout[2]] if timeout else NEVER

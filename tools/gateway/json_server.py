@@ -68,6 +68,7 @@ class JsonCall:
 
     def __init__(self, peer: Peer, head: Head, method: Method) -> None:
         self._peer, self._head, self._method = peer, head, method
+        self.is_local = peer.is_local
         self.needs_leader = head.headers.get(b"grpc-metadata-hasleader") == b"true"
         self._unsent = Unsent(peer.budget)
         self._has_head = False

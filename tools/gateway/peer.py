@@ -29,6 +29,8 @@ class Peer:
     def __init__(self, sock: Any, settings: Gateway, store: Store, budget: Budget, *, has_tls: bool) -> None:
         self.sock, self.store, self.budget, self.has_tls = sock, store, budget, has_tls
         self._settings = settings
+        self.is_local = False
+        """True if the client has connected from a loopback address."""
         self.refusal: Status | None = None
         """The answer to every call of a client that is not admitted. Its handshake's deadline stays."""
         self._read_deadline = time.monotonic() + HANDSHAKE_TIMEOUT

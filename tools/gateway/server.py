@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 import socket
 import ssl
 import time
@@ -83,6 +84,7 @@ class Server:
             log_rarely("Closing the oldest handshake", f"{HANDSHAKES_MAX} are under way")
             self._unadmitted.pop(next(iter(self._unadmitted))).kill(block=False)
         peer = Peer(sock, self._settings, self._store, self._budget, has_tls=listener.has_tls)
+        peer.is_local = ipaddress.ip_address(address[0]).is_loopback
         self._unadmitted[peer] = gevent.getcurrent()
         try:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

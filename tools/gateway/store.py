@@ -71,13 +71,13 @@ class Store:
         """The messages that wait for room in the ring. The first may be partly sent."""
         self._has_unsent = Event()
 
-    def call(self, request: kv.Request, callback: Callback) -> int:
+    def call(self, request: kv.Request, callback: Callback, *, is_local: bool = False) -> int:
         """Start a call and return its number, without blocking. Raises CallError."""
         if not self._is_connected:
             raise CallError(OF_STORE[Error.NO_QUORUM])
         if len(self._pending) >= kv.CALLS_MAX or self._pending_bytes >= kv.CALL_BYTES_MAX:
             raise CallError(TOO_MANY_REQUESTS)
-        return self._enqueue(request, callback)
+        return self._enqueue(request, callback, is_local=is_local)
 
     def cancel(self, watch: int) -> None:
         """End a watch. Its callback is not called again."""
@@ -87,10 +87,10 @@ class Store:
             return
         self._enqueue(kv.Cancel(watch), _ignore)
 
-    def _enqueue(self, request: kv.Request, callback: Callback) -> int:
+    def _enqueue(self, request: kv.Request, callback: Callback, *, is_local: bool = False) -> int:
         number = self._last_number = self._last_number + 1
         try:
-            message = pack_call(number, request)
+            message = pack_call(number, request, is_local=is_local)
         except kv.RefusedError as refusal:
             raise CallError(OF_STORE[refusal.error]) from None
         if len(message) > MESSAGE_SIZE and not self._takes_parts:

@@ -63,6 +63,8 @@ class Fences:
         self._member_fences = MemberFences(context, self.fencing, update)
         self.store_rank: Callable[[int, str], int] = lambda nodeid, name: 0
         """Returns True if the key-value store has the named node as its leader, which wins a fence race."""
+        self.on_powered_off: Callable[[], None] = lambda: None
+        """Notifies the key-value store that `confirmed_off` has grown."""
         self.durable: DurableState | None = None
         self.is_two_node = self.is_leaving = False
         self.known_off: set[int] = set()
@@ -154,6 +156,7 @@ class Fences:
     def on_confirmed_off(self, nodeid: int) -> None:
         self.confirmed_off.add(nodeid)
         self.known_off.discard(nodeid)
+        self.on_powered_off()
 
     def on_restart_announced(self, nodeid: int) -> None:
         """Postpone fencing by one lease for a member whose daemon is about to restart."""

@@ -36,9 +36,9 @@ NAMES: Final = tuple(sorted({f'"{one.name}"'.encode() for fields in MESSAGES.val
 class Ends:
     """The `Store` and the `Client` of a call. The store never answers."""
 
-    needs_leader = True
+    needs_leader = is_local = True
 
-    def call(self, request: kv.Request, callback: object) -> int:
+    def call(self, request: kv.Request, callback: object, *, is_local: bool = False) -> int:
         # The daemon would close the connection of all clients if it could not decode this.
         assert Reader(pack_request(request)).request() == request
         return 1

@@ -8,6 +8,7 @@ store serves only while durable state may change, and has no rule of its own for
     transactions, bulk_events       the operations on it
     long_requests, validation       joins the parts of a request, and checks it
     replica, lease_timers           applies calls in order
+    lease_origins                   the machine from which each lease was last renewed
     sender, work                    multicasts calls, within a budget
     persistence, records            the journal
     transfer, catch_up              give a new ring one store
@@ -30,6 +31,7 @@ from aisexec.services.data.kv import messages, records
 from aisexec.services.data.kv.calls import Call
 from aisexec.services.data.kv.catch_up import CatchUp, Copy, Expiry, Resumed
 from aisexec.services.data.kv.clients import Clients
+from aisexec.services.data.kv.lease_origins import UNKNOWN
 from aisexec.services.data.kv.long_requests import LongRequests
 from aisexec.services.data.kv.messages import EXPIRE, HAVE, HEAD, REVISION, SERIAL, SERVICE, Function
 from aisexec.services.data.kv.replica import Outcome, Replica
@@ -42,16 +44,18 @@ from aisexec.services.durable.engine import Durable
 from aisexec.services.durable.owner import Loading
 from aisexec.services.durable.view_change import NO_NODES, ViewNumber
 from aisexec.services.ledger.engine import Ledger
-from aisexec.totem.types import Configuration
+from aisexec.services.ledger.fences import Fences
+from aisexec.totem.types import LOG_NOTICE, Configuration
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Error, Header, RefusedError
-from aisexec_ipc.kv_codec import CALL, CALL_ID, CALL_PART, CALL_PART_ID, Reader, check_size
+from aisexec_ipc.kv_codec import CALL, CALL_ID, CALL_PART, CALL_PART_ID, LOCAL_CLIENT, Reader, check_size
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.calls import BadMessageError
 
 _WORK: Final = frozenset({Function.WRITE, Function.READ, Function.RENEW, Function.EXPIRE})
 _WRITING: Final = frozenset({Function.WRITE, Function.EXPIRE})
 _WRITE, _READ, _EXPIRE = Function.WRITE, Function.READ, Function.EXPIRE  # faster than an enum's attributes
+_RENEW = Function.RENEW
 
 
 class Phase(Enum):
@@ -83,8 +87,9 @@ class KeyValueSocket(Service):
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
         if Durable.id not in others:
             return KeyValueSocket(context)
-        service = KeyValue(context, cast("Durable", others[Durable.id]))
-        cast("Ledger", others[Ledger.id]).fences.store_rank = service.fence_rank
+        fences = cast("Ledger", others[Ledger.id]).fences
+        service = KeyValue(context, cast("Durable", others[Durable.id]), fences)
+        fences.store_rank, fences.on_powered_off = service.fence_rank, service.expire_lost_leader
         return service
 
     def requests(self) -> Mapping[int, Request]:
@@ -140,9 +145,10 @@ class KeyValue(KeyValueSocket):
     merges: ClassVar[bool] = False
     counted: ClassVar[str] = "keys"
 
-    def __init__(self, context: Context, durable: Durable) -> None:
+    def __init__(self, context: Context, durable: Durable, fences: Fences) -> None:
         super().__init__(context)
         self._durable = durable
+        self._fences = fences
         self.replica = Replica(context, durable, self._on_lease_due)
         self._phase = Phase.WAITING
         self._ring_seq = 0
@@ -191,6 +197,24 @@ class KeyValue(KeyValueSocket):
             return -1
         entry = self.replica.store.entries.get(key)
         return int(entry is not None and entry.value == name.encode())
+
+    def expire_lost_leader(self) -> None:
+        """End the lease of `kv.leader_key` if the machine that it names, and that renewed it, is powered off.
+
+        Every member that knows this sends EXPIRE. A renewal that is delivered first makes that message void.
+        """
+        if not (self._has_store and self._is_serving) or self._durable.awaits_second_disk:
+            return
+        replica, key = self.replica, self.context.map.text("kv.leader_key")
+        entry = replica.store.entries.get(key.encode())
+        origin = UNKNOWN if entry is None else replica.origins.node_of(entry.lease)
+        if origin == UNKNOWN or origin not in self._fences.confirmed_off:
+            return
+        name = self._fences.name_of(origin)
+        if entry.value == name.encode():
+            self.context.log(LOG_NOTICE, f"Ending the lease of {key}, because {name} is powered off")
+            self._sender.add_expiry(entry.lease, replica.timers.last_renewal(entry.lease))
+            self._sender.send_expiries(replica.store)
 
     def counters(self) -> Mapping[str, int]:
         store = self.replica.store
@@ -251,10 +275,13 @@ class KeyValue(KeyValueSocket):
 
     def _on_message(self, function: Function, sender: int, data: bytes) -> None:
         _, size, ring_seq = HEAD.unpack_from(data)
-        if ring_seq != self._ring_seq or self._phase is Phase.WAITING:
-            return
+        is_void = ring_seq != self._ring_seq or self._phase is Phase.WAITING
         reader = Reader(bytes(data[:size]), HEAD.size)
         try:
+            if function is _RENEW and (is_void or not self._has_store):
+                self._on_skipped_renewal(sender, bytes(data[HEAD.size + SERIAL.size : size]))
+            if is_void:
+                return
             if function in _WORK and self._has_followers and self._is_serving:
                 self._on_followed_work(function, sender, reader, size)
             elif function in _WORK:
@@ -269,6 +296,15 @@ class KeyValue(KeyValueSocket):
                 self._beginnings[sender] = reader.fields(SERIAL)[0], reader.take(kv.MESSAGE_BYTES_MAX)
         except (RefusedError, ValueError, struct.error) as error:
             raise AnomalyError(f"invalid {function.name} of the key-value store: {error}") from None
+
+    def _on_skipped_renewal(self, sender: int, body: bytes) -> None:
+        reader = Reader(body)
+        if isinstance(request := reader.request(), kv.Renew):
+            self.replica.origins.on_skipped(request.lease, self._origin(sender, reader))
+
+    def _origin(self, sender: int, reader: Reader) -> int:
+        """Return the node on whose machine a client runs, or UNKNOWN. `reader` is behind its request."""
+        return sender if reader.rest() == LOCAL_CLIENT and not self.context.previous_release else UNKNOWN
 
     def _on_followed_work(self, function: Function, sender: int, reader: Reader, size: int) -> None:
         """Handle work whose positions follow from the messages, which nodes without the store also get.
@@ -321,10 +357,14 @@ class KeyValue(KeyValueSocket):
             return
         request = reader.request() if call is None else call.request
         if isinstance(request, kv.Renew):
-            self._hold(self.replica.renew(request.lease), call, 0)
+            outcome, size = self.replica.renew(request.lease), 0
         else:
             size = reader.at if call is None else len(call.body)
-            self._hold(self.replica.write(request, has_client=call is not None), call, size)
+            outcome = self.replica.write(request, has_client=call is not None)
+        if type(result := outcome.result) is kv.Lease and result.ttl:
+            # A node never sees itself powered off, so its own calls need no origin.
+            self.replica.origins.on_applied(result.lease, UNKNOWN if call else self._origin(sender, reader))
+        self._hold(outcome, call, size)
 
     def _on_expire(self, lease: int, renewal: int) -> None:
         if self._is_serving and self._catch_up is not None:
@@ -362,6 +402,8 @@ class KeyValue(KeyValueSocket):
             self._served_stamp = self.replica.store.stamp
         self._copy, self._catch_up, self._has_store, self._has_followers = None, None, False, False
         self.replica.timers.stop()
+        if change.joined:
+            self.replica.origins.forget_all()
         self._clients.on_paused()
 
     def on_quorum_changed(self) -> None:
@@ -443,8 +485,10 @@ class KeyValue(KeyValueSocket):
         self._has_store, self._catch_up, is_replaced = True, None, store.stamp != self._served_stamp
         self._clients.on_serving(position, is_replaced=is_replaced)
         if is_replaced:
+            self.replica.origins.forget_all()
             self._clients.catch_up(store, position, self._view.ring_seq)
         self._durable.progress()
+        self.expire_lost_leader()
         self.on_committed()
 
     # ------------------------------------------------------------- the Owner interface
@@ -482,6 +526,7 @@ class KeyValue(KeyValueSocket):
             self._catch_up.keep(Resumed(), self._view)
         elif self._has_store:
             self.replica.timers.restart(self.replica.store.leases)
+            self.expire_lost_leader()
             self._send_calls()
         elif self._phase is Phase.WAITING:
             self._phase, self._sources = Phase.COMPARING, self._durable.view_members

@@ -1,4 +1,4 @@
-"""Counts the time of the leases on this node. A lease ends only by an ordered message, and never early."""
+"""Counts the time of the leases on this node. A lease ends only by an ordered message."""
 
 from __future__ import annotations
 
@@ -42,6 +42,10 @@ class LeaseTimers:
         """Stop counting for a lease that has ended."""
         del self._renewals[lease]
         self._deadlines.cancel(lease)
+
+    def last_renewal(self, lease: int) -> int:
+        """Return the number of a lease's last renewal."""
+        return self._renewals[lease][0]
 
     def is_last_renewal(self, lease: int, number: int) -> bool:
         """Return False if the lease has been renewed or has ended since that renewal."""

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from aisexec.services.base.service import Context
 from aisexec.services.data.kv.bulk_events import within
+from aisexec.services.data.kv.lease_origins import LeaseOrigins
 from aisexec.services.data.kv.lease_timers import LeaseTimers
 from aisexec.services.data.kv.persistence import Persistence
 from aisexec.services.data.kv.store import Lease, Selection, Store
@@ -40,6 +41,7 @@ class Replica:
         self._durable = durable
         self.persistence = Persistence(context, durable)
         self.timers = LeaseTimers(context, on_lease_due)
+        self.origins = LeaseOrigins()
         self.coordinator = 0
         self._past_view: ViewNumber | None = None
 
@@ -119,6 +121,7 @@ class Replica:
                     raise RefusedError(Error.LEASE_NOT_FOUND)
                 store.revoke(lease)
                 self.timers.forget(lease)
+                self.origins.forget(lease)
                 leases.append(lease)
             case kv.Compact(revision):
                 if revision > store.revision:

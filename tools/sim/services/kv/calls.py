@@ -41,6 +41,8 @@ class Call:
     abandoned: float = inf
     """The time at which the client stopped listening."""
     evidence: tuple[Record, ...] = ()
+    is_local: bool = False
+    """True if the client is known to run on the machine of `node`."""
 
     @property
     def ended(self) -> float:
@@ -97,6 +99,9 @@ class Observed:
     """The periods in which each client had unread answers."""
     cut_off: Mapping[str, str] = field(default_factory=dict)
     """The clients that a daemon has disconnected, with the reason. All of them kept reading."""
+    leader_key: bytes = b""
+    power_cuts: Sequence[tuple[float, int]] = ()
+    """The time and the node id of each loss of power, by a fence or otherwise."""
 
     @property
     def served(self) -> list[Call]:

@@ -1,4 +1,8 @@
-"""Checker: a lease lasts for its time after each renewal, ends when nobody renews it, and never returns."""
+"""Checker: a lease lasts for its time after each renewal, ends when nobody renews it, and never returns.
+
+The lease of `kv.leader_key` may also end once the named node has lost power, if a client on that machine was
+the last to grant or renew it.
+"""
 
 from __future__ import annotations
 
@@ -28,6 +32,10 @@ class _Life:
     """When the last grant or renewal ended, whatever its outcome."""
     revoked: float = inf
     """When the first revocation began that was not refused."""
+    renewals: list[Call] = field(default_factory=list)
+    """The grants and renewals that have, or may have, taken effect."""
+    leaders: set[bytes] = field(default_factory=set)
+    """The values that the leader key may have had with this lease."""
     alive: list[Call] = field(default_factory=list)
     gone: list[Call] = field(default_factory=list)
 
@@ -42,7 +50,7 @@ def judge(seen: Observed) -> None:
 
     def may_end(lease: int, by: float) -> bool:
         life = lives[lease]
-        return by >= min(life.revoked, life.renewed + life.ttl / (1 + seen.drift))
+        return by >= min(life.revoked, life.renewed + life.ttl / (1 + seen.drift), _leader_lost(seen, life))
 
     for lease, life in lives.items():
         gone = min(life.gone, key=lambda call: call.ended, default=None)
@@ -60,6 +68,18 @@ def judge(seen: Observed) -> None:
         raise violation(PROPERTY, f"the keys of a lease are deleted early, by revision {mismatch.revision}")
 
 
+def _leader_lost(seen: Observed, life: _Life) -> float:
+    """Return the time of the first power cut that allows the lease to end early, or infinity."""
+    times = (
+        at
+        for at, node in seen.power_cuts
+        if life.leaders & {b"%d" % node, b"node%d" % node}
+        for call in life.renewals
+        if call.is_local and call.node == node and call.began <= at and call.ended >= life.renewed
+    )
+    return min(times, default=inf)
+
+
 def _lives(seen: Observed) -> dict[int, _Life]:
     lives: dict[int, _Life] = defaultdict(_Life)
     for call in seen.calls:
@@ -67,11 +87,15 @@ def _lives(seen: Observed) -> dict[int, _Life]:
         if isinstance(request, kv.Grant | kv.Renew):
             life = lives[result.lease if call.is_done else request.lease]
             life.touched = max(life.touched, call.ended)
+            if call.is_unknown or (call.is_done and result.ttl > 0):
+                life.renewals.append(call)
             if call.is_done and result.ttl > 0:
                 life.ttl, life.renewed = result.ttl, max(life.renewed, call.began)
                 life.granted = min(life.granted, call.ended)
         elif isinstance(request, kv.Revoke) and (call.is_done or call.is_unknown):
             lives[request.lease].revoked = min(lives[request.lease].revoked, call.began)
+        elif isinstance(request, kv.Put) and request.lease and request.key == seen.leader_key:
+            lives[request.lease].leaders.add(request.value)
     for call in seen.served:
         for lease, exists in _findings(call, lives):
             if exists:

@@ -9,10 +9,13 @@ from aisexec.services.data.kv import answers, engine
 from aisexec.services.data.kv.calls import Calls
 from aisexec.services.data.kv.catch_up import CatchUp, Input
 from aisexec.services.data.kv.clients import Clients
+from aisexec.services.data.kv.lease_origins import LeaseOrigins
 from aisexec.services.data.kv.lease_timers import LeaseTimers
 from aisexec.services.data.kv.persistence import Persistence
 from aisexec.services.data.kv.watches import Caller, Watches
 from aisexec.services.durable.view_change import ViewNumber
+from aisexec.services.ledger.fences import Fences
+from aisexec.totem.types import Configuration
 from aisexec_ipc import kv
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
 
@@ -85,6 +88,27 @@ def _renewal_ignored() -> Patches:
             renew(self, lease, ttl)
 
     return [(LeaseTimers, "renew", only_first)]
+
+
+@MUTATIONS.add("kv-remote-as-local", "a gateway's remote client counts as on its machine", "store leases")
+def _remote_as_local() -> Patches:
+    return [(engine.KeyValue, "_origin", lambda self, sender, reader: sender)]
+
+
+@MUTATIONS.add("kv-origin-outdated", "a node that was cut off trusts the last renewal it saw", "store leases")
+def _origin_outdated() -> Patches:
+    return [(LeaseOrigins, "forget_all", lambda self: None)]
+
+
+@MUTATIONS.add("kv-leader-not-off", "a leader that has left the ring counts as powered off", "store leases")
+def _leader_not_off() -> Patches:
+    on_configuration = Fences.on_configuration
+
+    def confirm_lost(self: Fences, change: Configuration) -> None:
+        on_configuration(self, change)
+        self.confirmed_off.update(change.left)
+
+    return [(Fences, "on_configuration", confirm_lost)]
 
 
 @MUTATIONS.add("kv-leases-for-ever", "no lease ever runs out", "store leases")

@@ -29,6 +29,9 @@ class KvProgram(Caller):
         "burst": "NODE PID KEY COUNT: read a key COUNT times in one transaction",
         "watch": "NODE PID: watch all keys from now on",
         "lease": "NODE PID KEY TTL COUNT: write a key with a new lease, and renew that COUNT times",
+        "lead": "NODE PID KEY NAME TTL LEASE: write the value NAME with a new lease that has the id LEASE",
+        "renew": "NODE PID LEASE: renew the lease with this id",
+        "forward": "NODE PID: from now on, act as a gateway for a client on another machine",
     }
     unanswered: ClassVar[frozenset[str]] = frozenset({"call"})
 
@@ -41,6 +44,7 @@ class KvProgram(Caller):
         self._holds: dict[int, tuple[bytes, int]] = {}
         """The key and the number of renewals for each grant of the verb `lease`, by call number."""
         self._has_ended = False
+        self._is_local = True
         self.has_thread = True
 
     def _send(self, request: kv.Request) -> int:
@@ -48,10 +52,10 @@ class KvProgram(Caller):
         number = len(self._requests)
         if not self._has_ended:
             self._under_way.add(number)
-            *parts, last = split_call(pack_call(number, request), MESSAGE_SIZE)
+            *parts, last = split_call(pack_call(number, request, is_local=self._is_local), MESSAGE_SIZE)
             for part in parts:
                 self.want(Pending("part", part, answered=False))
-            self.call("call", last, request, answered=False)
+            self.call("call", last, request, self._is_local, answered=False)
         return number
 
     def on_request_read(self, pending: Pending) -> None:
@@ -82,6 +86,16 @@ class KvProgram(Caller):
 
     def want_lease(self, key: str, ttl: str, count: str) -> None:
         self._holds[self._send(kv.Grant(int(ttl)))] = key.encode(), int(count)
+
+    def want_lead(self, key: str, name: str, ttl: str, lease: str) -> None:
+        self._send(kv.Grant(int(ttl), int(lease)))
+        self._send(kv.Put(key.encode(), name.encode(), int(lease)))
+
+    def want_renew(self, lease: str) -> None:
+        self._send(kv.Renew(int(lease)))
+
+    def want_forward(self) -> None:
+        self._is_local = False
 
     def _renew(self, lease: kv.Lease, count: int) -> None:
         def renew() -> None:

@@ -7,7 +7,7 @@ from math import inf
 from aisexec_ipc.kv import SERVICE_NAME
 from aisexec_tools.sim.checkers.calls import programs
 from aisexec_tools.sim.checkers.standing import TERM_TIME, must_have_durable_state, must_have_taken_over
-from aisexec_tools.sim.cluster.history import History
+from aisexec_tools.sim.cluster.history import History, Notified
 from aisexec_tools.sim.services.kv.calls import Call, Observed, Received
 
 
@@ -26,6 +26,8 @@ def observed(history: History) -> Observed:
             number: Call(node, str(program), number, one.about[0], one.called.at, [], end, (one.called,))
             for number, one in program.calls.items()
         }
+        for number, call in own.items():
+            call.is_local = program.calls[number].about[1]
         for event in program.events:
             if event.event == "behind":
                 behind.setdefault(str(program), []).append((event.at, event.content[0]))
@@ -35,7 +37,12 @@ def observed(history: History) -> Observed:
         if program.ended is not None and program.ended.how not in ("exit", "node"):
             cut_off[str(program)] = program.ended.how
     serves_from = _serves_from(history, calls)
-    return Observed(calls, serves_from, history.pauses, history.drift, behind=behind, cut_off=cut_off)
+    seen = Observed(calls, serves_from, history.pauses, history.drift, behind=behind, cut_off=cut_off)
+    if "kv.leader_key" in history.keys:
+        seen.leader_key = history.keys["kv.leader_key"].text.encode()
+        events = (record for record in history.records if isinstance(record, Notified))
+        seen.power_cuts = [(event.at, event.incarnation[0]) for event in events if event.event == "off"]
+    return seen
 
 
 def _serves_from(history: History, calls: list[Call]) -> float:
