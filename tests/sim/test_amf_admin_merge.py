@@ -52,6 +52,27 @@ def test_commands_from_both_partitions_survive_the_merge():
         assert (locked(table), table.maintenance) == (["db"], {1})
 
 
+@pytest.mark.parametrize(
+    ("earlier", "later", "name"),
+    [
+        (Operation.MAINTENANCE_ON, Operation.MAINTENANCE_OFF, "cluster"),
+        (Operation.LOCK, Operation.UNLOCK, "db"),
+    ],
+)
+def test_command_that_changes_nothing_overrules_an_earlier_one_on_an_absent_node(earlier, later, name):
+    cluster = Failover(DB + WEB, 2, KEYS, quorum=TWO).start()
+    assert cluster.runs("db", "alpha")
+    partition(cluster)
+    assert cluster.order(earlier, name, at="beta") == "OK"
+    cluster.pass_time(1)
+    assert cluster.order(later, name).endswith(("already off", "it is unlocked"))
+    cluster.heal()
+    cluster.settle([1, 2])
+    cluster.pass_time(1)
+    for table in (cluster.engine("alpha").table, cluster.engine("beta").table):
+        assert (locked(table), table.maintenance) == ([], set())
+
+
 def test_command_that_knew_of_another_wins_although_its_clock_is_behind():
     first = pack_admin_state(table_after((Operation.LOCK, "db", 1000)))
     later = table_after((Operation.UNLOCK, "db", 5), content=first)

@@ -10,7 +10,7 @@ from aisexec import icmap
 from aisexec.services.base.service import Client, Context
 from aisexec.services.failover.amf.admin.dlm_fencing import DlmFencing
 from aisexec.services.failover.amf.admin.history import Listing, record_command
-from aisexec.services.failover.amf.admin.operations import Verdict, validate_request
+from aisexec.services.failover.amf.admin.operations import Verdict, confirms_setting, validate_request
 from aisexec.services.failover.amf.admin.pending import NO_QUORUM, PendingCommands
 from aisexec.services.failover.amf.admin.status import status_rows
 from aisexec.services.failover.amf.admin.what_if import what_if
@@ -211,7 +211,10 @@ class Commands:
         if verdict.error == CsError.OK and (danger := self.pending.fencing_risk(command)):
             return Verdict(CsError.BAD_OPERATION, danger)
         if verdict.error == CsError.OK:
-            self.pending.submit(client.id, command)
+            self.pending.submit(client.id, command, verdict)
+        elif self._context.options.addresses.keys() - table.present and confirms_setting(table, command):
+            self.pending.submit(client.id, command, verdict)
+            return Verdict(CsError.OK)
         return verdict
 
     def _fence(self, client: Client, name: str) -> Verdict:

@@ -21,7 +21,9 @@ from aisexec.services.failover.amf.table.commands import (
     MAINTENANCE,
     STATE_CHANGES,
     carry_out,
+    is_setting,
     service_of,
+    stamp,
     units_to_swap,
 )
 from aisexec.services.failover.amf.table.fitness import assess, shortfalls
@@ -183,9 +185,19 @@ def _validate_promotion(table: Table, command: AdminCommand) -> Verdict:
     return Verdict(CsError.BAD_OPERATION, reason) if reason else _OK
 
 
+def confirms_setting(table: Table, command: AdminCommand) -> bool:
+    """Return True if a command changes nothing here, but can overrule what an absent node has stored."""
+    if not (is_setting(command) and table.all_have_ledger) or table.has_previous_release:
+        return False
+    return validate(table, command).error == NO_OP
+
+
 def apply_command(table: Table, command: AdminCommand, time: int) -> bool:
     """Apply a delivered command. Return False if it has become invalid since it was sent."""
-    if validate(table, command).error is not CsError.OK:
+    if confirms_setting(table, command):
+        stamp(table, command, time)
+    elif validate(table, command).error is CsError.OK:
+        carry_out(table, command, time)
+    else:
         return False
-    carry_out(table, command, time)
     return True

@@ -13,7 +13,7 @@ from typing import Final
 
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
-from aisexec.services.failover.amf.admin.operations import validate
+from aisexec.services.failover.amf.admin.operations import Verdict, validate
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.messages import AdminCommand, Send
 from aisexec.services.failover.amf.table.admin_state import ADMIN_STATE_FILE
@@ -43,6 +43,8 @@ class Pending:
     """A command whose client is waiting. Each client has at most one, because its call blocks."""
 
     command: AdminCommand
+    answer: Verdict
+    """OK, or NO_OP for a command that only confirms a setting."""
     deadline: float
     progress: Progress = Progress.SENT
 
@@ -58,10 +60,10 @@ class PendingCommands:
         self._pending: dict[int, Pending] = {}
         self._timer: Alarm | None = None
 
-    def submit(self, client: int, command: AdminCommand) -> None:
+    def submit(self, client: int, command: AdminCommand, answer: Verdict) -> None:
         """Multicast a command, and answer the client later."""
         timeout = TIMEOUT_LEASES * self._ledger.decision.lease
-        self._pending[client] = Pending(command, self._context.now + timeout)
+        self._pending[client] = Pending(command, answer, self._context.now + timeout)
         self._send(command)
         self._poll_later()
 
@@ -101,10 +103,11 @@ class PendingCommands:
 
     def _poll(self) -> None:
         for client, pending in list(self._pending.items()):
-            if pending.progress is Progress.APPLIED and (danger := self.fencing_risk(pending.command)):
+            has_changed = pending.progress is Progress.APPLIED and pending.answer.error is CsError.OK
+            if has_changed and (danger := self.fencing_risk(pending.command)):
                 self._answer(client, CsError.BAD_OPERATION, f"maintenance is on here, but {danger}")
             elif pending.progress is Progress.APPLIED and self._is_safe(pending.command):
-                self._answer(client, CsError.OK)
+                self._answer(client, *pending.answer)
             elif self._context.now >= pending.deadline:
                 self._answer(client, CsError.BAD_OPERATION, _describe_timeout(pending))
             elif pending.progress is Progress.DROPPED and self._ledger.decision.term is not None:

@@ -49,15 +49,28 @@ def units_to_swap(table: Table, command: AdminCommand) -> tuple[int | None, int 
     return active, next(free, None)
 
 
+def is_setting(command: AdminCommand) -> bool:
+    """Return True if a command sets something that is stored, and merged by its stamp."""
+    return command.operation in STATE_CHANGES or command.operation in MAINTENANCE
+
+
+def _target_of(table: Table, command: AdminCommand) -> EntityRef:
+    service = service_of(table, command.target) if command.operation in MAINTENANCE else None
+    return command.target if service is None else EntityRef(Entity.GROUP, service.number)
+
+
+def stamp(table: Table, command: AdminCommand, time: int) -> None:
+    """Make a command's setting win over all earlier commands in a merge."""
+    table.admin_time = max(table.admin_time + 1, time)
+    setting = Setting(command.operation in MAINTENANCE, *_target_of(table, command))
+    table.admin_stamps = table.admin_stamps.join(Stamps(0, {setting: table.admin_time}))
+
+
 def carry_out(table: Table, command: AdminCommand, time: int) -> None:
     """Apply a command that has passed validation against this table."""
-    operation, target, _ = command
-    if operation in MAINTENANCE and (service := service_of(table, target)) is not None:
-        target = EntityRef(Entity.GROUP, service.number)
-    if operation in STATE_CHANGES or operation in MAINTENANCE:
-        table.admin_time = max(table.admin_time + 1, time)
-        changed = Stamps(0, {Setting(operation in MAINTENANCE, *target): table.admin_time})
-        table.admin_stamps = table.admin_stamps.join(changed)
+    operation, target = command.operation, _target_of(table, command)
+    if is_setting(command):
+        stamp(table, command, time)
     if operation in STATE_CHANGES:
         updates.set_admin_state(table, target, STATE_CHANGES[operation][1])
     elif operation is Operation.SI_SWAP:
