@@ -6,7 +6,7 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
 from tests.conftest import variant
-from tests.sim.test_amf_edits import order, restart_daemon, service, started
+from tests.sim.test_amf_edits import FENCE, order, restart_daemon, service, started
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -69,6 +69,22 @@ def test_service_without_a_free_node_names_the_cause_and_starts_after_the_stop(c
     order(cluster, Operation.LOCK, "gamma")
     assert "cannot stop" in str(cluster.why("web"))
     assert cluster.runs("web", "alpha", within=100)
+
+
+def test_service_on_a_stuck_node_that_quorum_needs_names_the_failed_stop():
+    cluster = started(DB + service("ip", "address = 192.0.2.100/24"), FENCE)
+    cluster.node("alpha").guard.inject("wedged", "db", 60)
+    cluster.node("gamma").power_off()
+    cluster.pass_time(8)
+    cluster.partition([1], [2])
+    cluster.pass_time(12)
+    cluster.heal()
+    cluster.pass_time(5)
+    why = str(cluster.why("ip", "beta"))
+    assert "is stopping" not in why
+    assert "On alpha, a failed stop holds all of the node's services" in why
+    assert "Next step" in why
+    assert cluster.wait(lambda: cluster.running("ip", "address"), 100)
 
 
 RESTART_WHILE_STUCK = """

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.health.view import View
+from aisexec.services.failover.amf.table.records import HELD_BY_FAILED_STOP
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import Ledger
 from aisexec_ipc.health import LOCKS_WAIT, Problem
@@ -43,7 +44,8 @@ def stuck_members(status: NodeStatus, ledger: Ledger) -> dict[int, Obstacle]:
     """
     table, fences = status.table, ledger.fences
     found = {nodeid: fences.describe_failed_stop(nodeid) for nodeid in sorted(fences.failed_stops)}
-    troubled = (table.cluster.units[number] for number in sorted(table.troubles))
+    causes = (number for number, trouble in table.troubles.items() if trouble.reason != HELD_BY_FAILED_STOP)
+    troubled = (table.cluster.units[number] for number in sorted(causes))
     for nodeid, unit in {one.nodeid: one for one in troubled if one.nodeid in status.awaited}.items():
         name = fences.name_of(nodeid)
         unreported = Obstacle(f"{name} to stop its services", Advice.of(act(Act.REMOVE_CAUSE, name)))

@@ -10,7 +10,12 @@ from aisexec.config.types.disks import DISK_REMEDY
 from aisexec.services.failover.amf.cluster.disks import MOUNT_ONCE
 from aisexec.services.failover.amf.health.nodes import SAME_DEFINITIONS, end_maintenance
 from aisexec.services.failover.amf.health.progress import are_dependencies_coming, with_progress
-from aisexec.services.failover.amf.health.replicas import UNSCORED, repair_replica, switchover_by_hand
+from aisexec.services.failover.amf.health.replicas import (
+    UNSCORED,
+    has_trouble,
+    repair_replica,
+    switchover_by_hand,
+)
 from aisexec.services.failover.amf.health.role_checks import doubted_successor, without_leader, wrong_leader
 from aisexec.services.failover.amf.health.targets import (
     NO_VOTE,
@@ -26,7 +31,14 @@ from aisexec.services.failover.amf.health.waits import advice_for, is_for_resour
 from aisexec.services.failover.amf.messages import FIT, Shortfall
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.table.failures import is_exhausted
-from aisexec.services.failover.amf.table.records import ACTIVE, ACTIVE_MEMBERS, ONLY_GROUPS, STANDBY, Phase
+from aisexec.services.failover.amf.table.records import (
+    ACTIVE,
+    ACTIVE_MEMBERS,
+    HELD_BY_FAILED_STOP,
+    ONLY_GROUPS,
+    STANDBY,
+    Phase,
+)
 from aisexec.services.failover.amf.table.state import Table, has_single_active
 from aisexec_ipc.health import NAMED_MAX, Health, Release, ServiceHealth, abbreviate
 from aisexec_ipc.layouts.amf import Entity, Presence
@@ -158,6 +170,7 @@ class _Service:
             or self._is_mounted_twice()
             or self._has_copy()
             or self._cannot_stop()
+            or self._on_stuck_node()
             or self._awaits_disk()
             or self._awaits_resource()
             or self._on_lost_node()
@@ -375,6 +388,17 @@ class _Service:
                     f"On {unit.label}, {trouble.reason}. After the stop timeout, a disk's users are killed."
                 )
                 return Verdict(health, reason, step, _seconds([trouble.since]), True)
+        return None
+
+    def _on_stuck_node(self) -> Verdict | None:
+        if any(map(self._is_reported_running, self.active)):
+            return None
+        for unit in self.holders:
+            if unit.nodeid in self.view.stuck and has_trouble(self.table, unit, HELD_BY_FAILED_STOP):
+                what, advice = self.view.stuck[unit.nodeid]
+                reason = f"On {unit.label}, {HELD_BY_FAILED_STOP}. A takeover waits for {what}."
+                since = _seconds([self.table.troubles[unit.number].since])
+                return Verdict(Health.FAILED, reason, NOT_BY_HAND | advice, since)
         return None
 
     def _stopped_on_purpose(self) -> Verdict | None:

@@ -12,6 +12,7 @@ from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.records import (
     ACTIVE,
     ACTIVE_MEMBERS,
+    HELD_BY_FAILED_STOP,
     IS_BUSY,
     NOT_FOLLOWING,
     ONLY_GROUPS,
@@ -38,6 +39,8 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
     if unit.stop_failure and host.table.units[number].presence is not Presence.TERMINATION_FAILED:
         # The stop has failed in another partition, whose table a merge has replaced.
         return TroubleReport(number, unit.stop_failure, has_failed=True)
+    if _is_held_by_failed_stop(unit) and not unit.stop_failure:
+        return TroubleReport(number, HELD_BY_FAILED_STOP, has_failed=True)
     reason = failure_of(unit) or (interruption_of(unit) if _served(unit) else "")
     if unit.is_left_to_owner:  # a recorded fault may be the owner's restart
         reason = PROMOTED_BY_HAND if unit.checks.is_promoted_by_hand else reason
@@ -72,6 +75,8 @@ def failure_of(unit: LocalUnit) -> str:
 
 def interruption_of(unit: LocalUnit) -> str:
     """Describe the first component of an active unit that is not doing its work, or return "" if all are."""
+    if _is_held_by_failed_stop(unit):
+        return HELD_BY_FAILED_STOP
     served = {"", *_served(unit)}
     for component in unit.components:
         if component.instance not in served or not unit.controls(component):
@@ -86,6 +91,11 @@ def interruption_of(unit: LocalUnit) -> str:
     # When the lease expires, the guard stops everything by itself, and reports that only when it has
     # finished. In mode STOP, components that seem to run may therefore be gone already.
     return "the node is stopping its services" if unit.env.host.mode is Mode.STOP else ""
+
+
+def _is_held_by_failed_stop(unit: LocalUnit) -> bool:
+    """Return True if the unit may have stopped long ago. The guard reports only the end of all its stops."""
+    return unit.env.host.guard_stop_failure is not None and bool(unit.running)
 
 
 def _served(unit: LocalUnit) -> list[str]:

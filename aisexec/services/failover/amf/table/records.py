@@ -58,6 +58,9 @@ class PendingStep(NamedTuple):
 IS_BUSY: Final = " is still busy: "
 """Follows a step's name in the reason of a `Trouble` while the step's stop waits for something."""
 
+HELD_BY_FAILED_STOP: Final = "a failed stop holds all of the node's services"
+"""The trouble of a unit that ran when its guard began to stop everything, which it has failed to do."""
+
 NOT_FOLLOWING: Final = "its replica may not follow the primary: the agent's notify action has not finished"
 PROMOTED_BY_HAND: Final = "its replica has been promoted outside cluster control"
 """Two reasons of a `Trouble`, for which commands are refused."""
