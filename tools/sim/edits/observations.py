@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from math import inf
 from typing import Final, NamedTuple
@@ -43,6 +44,17 @@ class Maintenance:
     since: float = inf
     until: float = inf
     ended_at: float = inf
+    unaware: dict[int, float] = field(default_factory=dict)
+    """The nodes that were absent at the end, each with the time when it met a node that knew of the end."""
+
+    def end_for(self, members: Iterable[int]) -> float:
+        """Return the time from which one of these nodes knows that the maintenance has ended."""
+        return min((self.unaware.get(nodeid, self.ended_at) for nodeid in members), default=self.ended_at)
+
+    def on_ring(self, members: Collection[int], at: float) -> None:
+        """Let the members of a ring learn of the end from each other."""
+        for nodeid in self.unaware.keys() & members if self.end_for(members) <= at else ():
+            self.unaware[nodeid] = min(self.unaware[nodeid], at)
 
     @property
     def is_of_service(self) -> bool:

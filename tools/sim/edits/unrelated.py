@@ -50,9 +50,10 @@ def _may_start_services(history: History, sample: Sample) -> bool:
         return False
     for period in (period for period in seen.maintenances if period.asked_at <= sample.at):
         lost = {nodeid for nodeid in absent if period.target in (CLUSTER, f"node{nodeid}")}
-        if sample.at < period.ended_at and (lost or period.target == CLUSTER):
+        ended_at = period.end_for(sample.members)
+        if sample.at < ended_at and (lost or period.target == CLUSTER):
             return False
-        later = (other.members for other in seen.samples if period.ended_at + QUIET < other.at <= sample.at)
+        later = (other.members for other in seen.samples if ended_at + QUIET < other.at <= sample.at)
         if lost and not history.has_fence and lost.difference(*later):
             return False  # the node was lost in its maintenance, or just as that ended
     return True
@@ -63,7 +64,7 @@ def _on_maintained_nodes(history: History, sample: Sample) -> dict[int, set[str]
     seen = history.edits
     found: dict[int, set[str]] = {}
     for period, nodeid in product(seen.maintenances, sample.members):
-        if period.target == f"node{nodeid}" and period.asked_at <= sample.at < period.ended_at:
+        if period.target == f"node{nodeid}" and period.asked_at <= sample.at < period.end_for(sample.members):
             since, names = period.asked_at - QUIET, found.setdefault(nodeid, set())
             own = (held for held in seen.holdings if held.nodeid == nodeid and held.since <= sample.at)
             names.update(held.service for held in own if since < held.until or held.is_stopped_by_hand)
@@ -100,7 +101,8 @@ def _is_spared(history: History, sample: Sample, nodeid: int) -> bool:
 def _may_wait(history: History, sample: Sample, name: str) -> bool:
     seen, at = history.edits, sample.at
     edition = seen.edition_at(at)
-    maintained = {period.target for period in seen.maintenances if period.asked_at <= at < period.ended_at}
+    begun = (period for period in seen.maintenances if period.asked_at <= at)
+    maintained = {period.target for period in begun if at < period.end_for(sample.members)}
     paused = _on_maintained_nodes(history, sample)
     maintained.update(*paused.values())
     failing = [holding for holding in seen.held_at(at) if holding.resource in sample.failing]

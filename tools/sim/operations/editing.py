@@ -127,16 +127,20 @@ class EditedSimulation(OperatedSimulation):
         is_intact = is_intact and len({node.texts[AMF_CONF] for node in nodes}) == 1
         if is_intact:
             self._note_edition(nodes[0])
+            for period in self._seen.maintenances:
+                period.on_ring(members, site.now)
         failing = frozenset(self._kernels[0].failing)
         self._seen.samples.append(Sample(site.now, members if is_intact else (), failing))
         site.later(SAMPLE_INTERVAL, self._sample)
 
     # The verbs.
 
+    def _quorate_node(self) -> ConfiguredNode | None:
+        return next((node for node in self.site.running if node.serving and node.executive.quorate), None)
+
     def _aisctl(self, *words: str, text: str = "") -> bool:
         """Run a command, with `text` as the operator's amf.conf. Return True if it has succeeded."""
-        node = next((node for node in self.site.running if node.serving and node.executive.quorate), None)
-        if node is None:
+        if (node := self._quorate_node()) is None:
             return False
         return not self.terminal.run(node, "aisctl", *words, given={AMF_CONF: text}).status
 
@@ -152,6 +156,7 @@ class EditedSimulation(OperatedSimulation):
     def _maintain(self, target: str, switch: str) -> None:
         site, new = self.site, Maintenance(target, self.site.now)
         words = ("--service", target) if new.is_of_service else () if target == CLUSTER else (target,)
+        node = self._quorate_node()
         is_done = self._aisctl("maintenance", switch, *words, *["--no-wait"] * (switch == "off"))
         if switch == "on":
             new.since = site.now if is_done else inf
@@ -160,7 +165,9 @@ class EditedSimulation(OperatedSimulation):
         is_removed = new.is_of_service and target not in self._seen.edition_at(site.now)
         for period in (period for period in self._seen.maintenances if period.target == target):
             period.until = min(period.until, new.asked_at)
-            period.ended_at = min(period.ended_at, site.now if is_done or is_removed else inf)
+            if period.ended_at == inf and (is_done or is_removed):
+                absent = site.machines.keys() - node.members if node and is_done else ()
+                period.ended_at, period.unaware = site.now, dict.fromkeys(absent, inf)
 
     def _stop_by_hand(self, service: str) -> None:
         periods = (period for period in self._seen.maintenances if period.target in (service, CLUSTER))
