@@ -200,6 +200,29 @@ def test_removed_dependent_stops_before_its_changed_base(is_control):
     assert not cluster.running("app")
 
 
+@pytest.mark.parametrize("successor", ["gamma", "alpha"])
+def test_failover_passes_over_a_standby_in_maintenance(successor):
+    nodes = "nodes = alpha beta" + " gamma" * (successor == "gamma")
+    cluster = started(service("web", nodes, "run = /bin/web"), FENCE)
+    order(cluster, Operation.MAINTENANCE_ON, "beta")
+    cluster.node("alpha").power_off()
+    cluster.pass_time(10)
+    cluster.node("alpha").start()
+    assert cluster.runs("web", successor), cluster.why("web", "beta")
+    assert cluster.order(Operation.MAINTENANCE_OFF, "beta", at=successor) == "OK"
+    assert not cluster.wait(lambda: cluster.running("web") != [successor], 3)
+
+
+def test_maintenance_continues_if_the_only_node_that_knows_of_its_end_is_lost():
+    steps = "0 conf.add db unit1\n0 conf.nodes db 1,2\n8 maintain cluster on\n8.5 cable 1 out\n"
+    steps += "16 maintain cluster off\n16.1 destroy 1\n20 cable 1 in\n"
+    head = NEW_DEPENDENCY.partition("0 conf.")[0].replace("heal 11", "heal 20")
+    result = run(parse(head + steps))
+    assert not result.failed, result.what
+    (period,) = result.history.edits.maintenances
+    assert period.ended_at < 20 < period.end_for([2])
+
+
 NEW_DEPENDENCY = """
 seed 1
 nodes 1 2

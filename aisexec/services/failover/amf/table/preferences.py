@@ -93,6 +93,28 @@ def _family(table: Table, group: Group) -> list[Group]:
 
 def decide(table: Table, group: Group, units: Sequence[int], before: Plan) -> Decision:
     """Plan a group without changing the table. `units` are its usable units; `before` is its last plan."""
+    while True:
+        decision = _decide_among(table, group, units, before)
+        paused = _cannot_take_over(table, decision.plan)
+        if paused.isdisjoint(units):
+            return decision
+        units = [unit for unit in units if unit not in paused]
+
+
+def _cannot_take_over(table: Table, plan: Plan) -> set[int]:
+    """Return the standbys that a plan would activate, although their own node is in maintenance."""
+    if not table.maintenance or 0 in table.maintenance or table.has_previous_release:
+        return set()
+    return {
+        unit
+        for roles in plan.values()
+        for unit, role in roles.items()
+        if role is ACTIVE and table.cluster.units[unit].nodeid in table.maintenance
+        if not any(assignment.may_be_active for assignment in table.unit_assignments[unit].values())
+    }
+
+
+def _decide_among(table: Table, group: Group, units: Sequence[int], before: Plan) -> Decision:
     instances = [table.cluster.instances[number] for number in wanted_instances(table, group)]
     choice = by_leader(table, group, Choice(units, before, table.scores(group)))
     units, before, scores = by_failures(table, by_fitness(table, group, choice))
