@@ -16,7 +16,7 @@ from typing import Final, Protocol
 
 from aisexec.config.types.cluster import DLM_AGENT
 from aisexec.config.types.wrappers import without_wrappers
-from aisexec.host.guard_files import name_of, record_of
+from aisexec.host.guard_files import NoteFile, name_of, record_of
 from aisexec.services.base.guard_requests import GuardRequests
 from aisexec.services.base.programs import (
     RELEASE_WITHOUT_HANDOVER,
@@ -131,7 +131,11 @@ class GuardedPrograms(GuardRequests):
         self.handed_over = ""
         """What the previous executive has left with the guard."""
         self._reset()
-        if not self._readopt():
+        self._note = NoteFile(state_dir)
+        is_readopted = self._readopt()
+        if not is_readopted or self._release != VERSION:  # another release may have ignored the note
+            self._note.remove()
+        if not is_readopted:
             self._start()
 
     def _reset(self) -> None:
@@ -235,6 +239,7 @@ class GuardedPrograms(GuardRequests):
             return
         try:
             self._process.wait(SHUTDOWN_TIMEOUT)
+            self._note.remove()
         except subprocess.TimeoutExpired:
             self._log(LOG_WARNING, f"The guard (process {self._process.pid}) is still stopping services.")
 
@@ -244,6 +249,12 @@ class GuardedPrograms(GuardRequests):
                 watcher.stop()
                 watcher.close()
         self._socket.close()
+
+    def write_note(self, content: bytes) -> None:
+        self._note.write(content)
+
+    def read_note(self) -> bytes:
+        return self._note.read()
 
     # Requests to the guard.
 

@@ -1,8 +1,9 @@
-"""A restarted daemon has forgotten earlier definitions. That must neither end a wait nor begin one."""
+"""A daemon restart must neither end a wait nor begin one. If the note is lost, it must still end none."""
 
 import pytest
 
 from aisexec_ipc.layouts.amf import Operation
+from tests.conftest import variant
 from tests.harness.failover import NAMES, Failover
 from tests.sim.test_amf_disks import confirm_off, power_cycle
 
@@ -19,6 +20,85 @@ def mounted_on(cluster):
     return [name for name in NAMES[:3] if cluster.node(name).guard.kernel.mounts.is_mounted("/srv")]
 
 
+NOTES = {
+    "whole": lambda note: note,
+    "missing": lambda note: b"",
+    "damaged": lambda note: note.replace(b'"01', b'"02'),  # the key of a disk becomes that of an address
+}
+
+
+def restart(cluster, *names, how="upgrade", note="whole"):
+    for guard in (cluster.node(name).guard for name in names):
+        guard.read_note = lambda read=guard.read_note: NOTES[note](read())
+        guard.restart(how)
+
+
+def with_leftover_disk(added):
+    """Maintenance keeps a removed mount on alpha. The service web has had a disk of its own all along."""
+    web = service("web", "gamma beta", "mount = /dev/sdc /web")
+    cluster = Failover(service("a", "alpha", MOUNT) + service("b", "beta") + web, 3).start()
+    assert cluster.runs("web", "gamma")
+    cluster.pass_time(2)
+    assert cluster.order(Operation.LOCK, "web") == "OK"
+    assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
+    conf = service("a", "alpha") + service("b", "beta", added) + web
+    cluster.reload(conf)
+    cluster.pass_time(2)
+    return cluster, conf
+
+
+@pytest.mark.parametrize("how", ["kill", variant("upgrade")])
+def test_unrelated_steps_start_after_all_daemons_have_restarted(how):
+    cluster, conf = with_leftover_disk("")
+    for _ in range(2):
+        restart(cluster, *NAMES[:3], how=how)
+        cluster.pass_time(8)
+    assert cluster.order(Operation.UNLOCK, "web") == "OK"
+    assert cluster.runs("web", "gamma"), cluster.why("web")
+    cluster.reload(conf + service("new", "beta"))
+    assert cluster.runs("new", "beta"), cluster.why("new")
+    assert mounted_on(cluster) == ["alpha"]
+
+
+@pytest.mark.parametrize("note", NOTES)
+def test_moved_disk_waits_after_all_daemons_have_restarted(note):
+    cluster, _ = with_leftover_disk("mount = UUID=1 /srv")
+    for _ in range(2):
+        restart(cluster, *NAMES[:3], how="kill", note=note)
+        assert not cluster.wait(lambda: mounted_on(cluster) != ["alpha"], 10)
+    assert ("to stop /dev/sdb" if note == "whole" else "to stop mount") in str(cluster.why("b"))
+    assert cluster.order(Operation.MAINTENANCE_OFF, "alpha") == "OK"
+    assert cluster.wait(lambda: mounted_on(cluster) == ["beta"], 10)
+
+
+def test_note_has_the_new_resource_of_a_changed_step():
+    cluster = Failover(service("a", "alpha", "mount = /dev/sdc /srv"), 3).start()
+    assert cluster.runs("a", "alpha")
+    cluster.reload(service("a", "alpha", MOUNT))
+    cluster.pass_time(2)
+    assert b"/dev/sdb" in cluster.node("alpha").guard.read_note()
+
+
+def test_node_that_has_missed_the_move_of_a_disk_and_its_return_waits():
+    rest = service("c", "beta")
+    first = service("a", "gamma beta", MOUNT) + service("b", "alpha") + rest
+    cluster = Failover(first, 3).start()
+    assert cluster.runs("a", "gamma")
+    cluster.pass_time(2)
+    cluster.partition([1, 3], [2])
+    cluster.pass_time(15)
+    cluster.reload(service("a", "gamma beta") + service("b", "alpha", "mount = UUID=1 /srv") + rest)
+    assert cluster.wait(lambda: mounted_on(cluster) == ["alpha"], 10), cluster.why("b")
+    cluster.pass_time(1)
+    assert cluster.order(Operation.MAINTENANCE_ON, "b") == "OK"
+    cluster.reload(first)
+    assert cluster.order(Operation.LOCK, "gamma") == "OK"
+    cluster.heal()
+    assert not cluster.wait(lambda: mounted_on(cluster) != ["alpha"], 10)
+    assert cluster.order(Operation.MAINTENANCE_OFF, "b") == "OK"
+    assert cluster.wait(lambda: mounted_on(cluster) == ["beta"], 10)
+
+
 def test_service_moves_while_a_node_in_maintenance_is_absent():
     cluster = Failover(service("db", "alpha beta") + service("web", "gamma beta"), 5).start()
     assert cluster.runs("web", "gamma")
@@ -26,10 +106,10 @@ def test_service_moves_while_a_node_in_maintenance_is_absent():
     cluster.pass_time(2)
     cluster.node("alpha").power_off()
     cluster.pass_time(8)
-    cluster.node("beta").guard.restart("upgrade")
+    restart(cluster, "beta")
     cluster.pass_time(8)
     assert cluster.order(Operation.SI_SWAP, "web", "beta", at="gamma") == "OK"
-    assert cluster.runs("web", "beta")
+    assert cluster.runs("web", "beta"), cluster.why("web", "beta")
 
 
 EDITS = {
@@ -40,7 +120,8 @@ EDITS = {
 
 
 @pytest.mark.parametrize("edit", EDITS)
-def test_disk_of_two_services_is_mounted_once_after_its_holder_restarts(edit):
+@pytest.mark.parametrize("note", ["whole", "missing"])
+def test_disk_of_two_services_is_mounted_once_after_its_holder_restarts(edit, note):
     first, second = service("a", "beta alpha", MOUNT), service("b", "alpha beta gamma", MOUNT)
     cluster = Failover(first, 3).start()
     assert cluster.runs("a", "beta")
@@ -50,7 +131,7 @@ def test_disk_of_two_services_is_mounted_once_after_its_holder_restarts(edit):
     cluster.reload(EDITS[edit] + second)
     cluster.pass_time(2)
     assert mounted_on(cluster) == ["beta"]
-    cluster.node("beta").guard.restart("upgrade")
+    restart(cluster, "beta", note=note)
     assert not cluster.wait(lambda: len(mounted_on(cluster)) > 1, 10)
     assert cluster.order(Operation.MAINTENANCE_OFF, "beta") == "OK"
     assert not cluster.wait(lambda: len(mounted_on(cluster)) > 1, 5)

@@ -211,6 +211,12 @@ class Programs(Protocol):
     def hand_over(self, text: str) -> None:
         """Have the guard keep a text for the next daemon, which finds it in `Machine.handed_over`."""
 
+    def write_note(self, content: bytes) -> None:
+        """Replace the note about the guard's components. From now on it survives a crash of the daemon."""
+
+    def read_note(self) -> bytes:
+        """Return the latest note, or b"". It ends with the guard's work, and with a change of release."""
+
     def guard_release(self) -> str:
         """Return the release of the guard, which can outlive an upgrade, or "" if no guard runs."""
 
@@ -280,6 +286,12 @@ class NoPrograms:
 
     def hand_over(self, text: str) -> None:
         pass
+
+    def write_note(self, content: bytes) -> None:
+        pass
+
+    def read_note(self) -> bytes:
+        return b""
 
     def guard_release(self) -> str:
         return ""

@@ -5,6 +5,7 @@ from collections import namedtuple
 
 import pytest
 
+from aisexec.host import guard_files
 from aisexec.host.guard_files import record_of
 from aisexec.services.base.programs import Clean, Resumed, Started
 from aisexec.version import VERSION
@@ -26,6 +27,7 @@ def leave_busy_guard(directory):
     first.programs.start(1, "web", shell("exec sleep 1000"))
     assert first.next() == Started(1, "")
     first.programs.keep("web", "key")
+    first.programs.write_note(b"web is a program")
     first.programs.leave_running()
     first.programs.hand_over("beta is off")
     first.programs.close()
@@ -38,6 +40,33 @@ def test_guard_that_does_not_know_the_request_is_adopted_without_a_text(tmp_path
     second.programs.close()
     assert isinstance(second.first, Resumed)
     assert (second.programs.handed_over, second.programs.guard_release()) == ("", "1.4.0")
+
+
+@pytest.mark.parametrize("is_same_release", [True, False])
+def test_note_lasts_while_a_guard_of_this_release_is_busy(tmp_path, monkeypatch, is_same_release):
+    monkeypatch.setattr(guard_files, "RUNTIME_DIRECTORY", str(tmp_path))
+    leave_busy_guard(tmp_path)
+    if not is_same_release:
+        monkeypatch.setattr(protocol, "Recall", namedtuple("Unknown", ()))
+    second = Service(tmp_path)
+    note = second.programs.read_note()
+    second.programs.close()
+    assert note == b"web is a program" * is_same_release
+    guard_files.NoteFile(tmp_path).write(b"outdated")
+    third = Service(tmp_path)
+    note = third.programs.read_note()
+    third.programs.close()
+    assert note == b""
+
+
+def test_failed_write_removes_the_outdated_note(tmp_path, monkeypatch):
+    monkeypatch.setattr(guard_files, "RUNTIME_DIRECTORY", str(tmp_path))
+    note = guard_files.NoteFile(tmp_path)
+    note.write(b"first")
+    assert note.read() == b"first"
+    note.path.with_suffix(".new-note").mkdir()
+    note.write(b"second")
+    assert note.read() == b""
 
 
 def test_busy_guard_gives_the_text_out_once(tmp_path):

@@ -203,13 +203,13 @@ class Node:
         aisexec = PreviousExecutive if self.is_previous_release else WatchedExecutive
         kind = CorosyncExecutive if self.is_corosync else aisexec
         files = own_files() if self.uses_own_file else nullcontext()
+        self.guard.on_executive_started()
         with corosync_services() if self.is_corosync else files:
             self.executive = kind(self, self.settings, self.disk.ring_seq, self.options)
         self._token_watch = TokenWatch(self.world, self.incarnation, self.executive.totem.core)
         self.executive.map.track(FORCE_RESUME_KEY, self._on_go_on)
         self.world.sample_disks()
         self._make_process()
-        self.guard.on_executive_started()
         self.process.do(self.runner.start)
         self._start_device()
 

@@ -78,6 +78,7 @@ class SimulatedPrograms(GuardRequests):
         """The stages of a connection: the executive has a guard, reads from it, and knows what it holds."""
         self._has_sent_lease = False
         self._attempt = 0
+        self._note = b""
         self._lost_because = ""
 
     @property
@@ -191,10 +192,18 @@ class SimulatedPrograms(GuardRequests):
         recalled = next(answers, protocol.Recalled("", VERSION, is_busy=False))
         machine.handed_over = recalled.text
         self._is_late = recalled.is_late and recalled.release != RELEASE_WITHOUT_HANDOVER
+        if not recalled.is_busy or recalled.release != VERSION:
+            self._note = b""
         if not recalled.is_busy:
             self._unread, self._is_attached = [], False
             self.driver.handle([Disconnected()])
         self._connect_soon()
+
+    def write_note(self, content: bytes) -> None:
+        self._note = content
+
+    def read_note(self) -> bytes:
+        return self._note
 
     def _connect_soon(self) -> None:
         self._is_connected = self._is_ready = self._has_inherited_lease = False

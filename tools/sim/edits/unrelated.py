@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from itertools import product
 from typing import Final
 
-from aisexec_tools.sim.cluster.history import History, Started, Violation
+from aisexec_tools.sim.cluster.history import History, Violation
 from aisexec_tools.sim.edits.editions import Service, common_nodes
 from aisexec_tools.sim.edits.observations import CLUSTER, Holding, Sample
 from aisexec_tools.sim.edits.resources import kind_of, resource_of
@@ -146,10 +146,4 @@ def _may_be_the_same(history: History, at: float, name: str, step: str, holding:
     own = (held for held in seen.holdings if (held.service, held.resource) == (name, resource_of(step)))
     recent = seen.editions_between(max((held.since for held in own if held.since <= at), default=0.0), at)
     is_new = any(step not in edition.get(name, Service()).steps for edition in recent)
-    if not is_lost:
-        return False
-    # A new daemon knows neither what a lost step was, nor which steps are new.
-    starts = (record for record in history.records if isinstance(record, Started))
-    restarted = {record.incarnation[0] for record in starts if holding.since < record.at <= at}
-    is_similar = kind_of(step) == kind_of(holding.resource) or holding.nodeid in restarted
-    return is_similar and (is_new or restarted >= history.weights.keys())
+    return is_lost and is_new and kind_of(step) == kind_of(holding.resource)

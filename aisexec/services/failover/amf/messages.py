@@ -266,7 +266,7 @@ class LeftoverReport(NamedTuple):
     ring: int
     leftovers: tuple[Leftover, ...]
     new: tuple[int, ...] | None
-    """The checksums of the steps that are still new to their services, or None if the sender cannot tell."""
+    """The checksums of the steps whose wait the sender has not seen end, or None if it cannot tell."""
 
 
 class WaitReason(IntEnum):

@@ -270,7 +270,7 @@ class ExclusiveDisks:
     def _learn_former_hosts(self) -> None:
         """Take the former hosts from the members' reports, because this daemon may have missed the reload."""
         status, outlook = self._status, self._local.neighbours.outlook
-        if outlook.unreported or outlook.leftovers is self._leftovers_seen:
+        if outlook.unreported or not outlook.is_complete or outlook.leftovers is self._leftovers_seen:
             return
         self._leftovers_seen = outlook.leftovers
         kinds = ResourceKind.DISK, ResourceKind.UNKNOWN

@@ -13,8 +13,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import cache
 
-from aisexec.config.types.resources import UNKNOWN_KEY, ResourceKey, ResourceKind, resource_label
+from aisexec.config.types.resources import ResourceKey, ResourceKind
 from aisexec.services.base.timers import Alarm
+from aisexec.services.failover.amf.cluster.resource_note import ResourceNote
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.limits import REMAINS_MAX, TROUBLE_DELAY
@@ -44,7 +45,16 @@ class Remains:
         self._inventory, self._outlook = local.inventory, local.neighbours.outlook
         self._takeover = takeover
         self._load()
-        self._outlook.maybe_new = set(self._groups)
+        self._outlook.new = set(self._groups)
+        self._note = ResourceNote(local)
+        self._old = self._note.old_among(self._groups)
+        """The uses that have had their wait, and have been in all of this node's definitions since.
+
+        None of them can have taken the place of a local leftover, whatever reloads this node has missed.
+        It is None while this daemon has learnt nothing from its predecessor or from the members.
+        """
+        self._old_on: dict[int, set[Use] | None] = {}
+        """The same for each member that has sent a `LeftoverReport` in this ring, and for this amf.conf."""
         self._reported: set[int] = set()
         """The members that have reported in this ring, and for this amf.conf."""
         self._version = 0
@@ -77,9 +87,10 @@ class Remains:
         status, outlook = self._status, self._outlook
         digest, before, of_node = self._digest, self._groups, self._of_node
         self._load()
-        outlook.new = {use for use in self._groups if use in outlook.new or use not in before}
-        outlook.new.update(self._left_by_others(of_node))
-        outlook.maybe_new.intersection_update(self._groups)
+        added = (self._groups.keys() - before.keys()).union(self._left_by_others(of_node))
+        outlook.new = (outlook.new & self._groups.keys()) | added
+        if self._old is not None:
+            self._old = (self._old & self._groups.keys()) - added
         for nodeid, known in status.leftovers.items():
             kept = self._of_node.get(nodeid, {})
             lost = ((use, name) for use, name in of_node.get(nodeid, {}).items() if use not in kept)
@@ -93,7 +104,7 @@ class Remains:
     def _left_by_others(self, before: dict[int, dict[Use, str]]) -> Iterator[Use]:
         """Yield the uses of each disk that another service has lost on some node.
 
-        They count as new, because that node forgets the key of its leftover if its daemon restarts.
+        They count as new, because that node forgets the key of its leftover if a restart loses the note.
         """
         services: dict[ResourceKey, set[str]] = {}
         for nodeid, uses in before.items():
@@ -105,6 +116,7 @@ class Remains:
     def on_new_ring(self) -> None:
         """Await new reports. The known leftovers count until then."""
         self._reported.clear()
+        self._old_on.clear()
         self._status.copies.clear()
         self._status.waits.clear()
         self._version += 1
@@ -112,23 +124,21 @@ class Remains:
     def on_table_adopted(self) -> None:
         """Forget the nodes' leftovers and which steps are old, because this node may have missed reloads."""
         self._status.leftovers.clear()
-        self._outlook.maybe_new = set(self._groups)
+        self._outlook.new = set(self._groups)
         self.trust_running()
-        self._version += 1
 
     def trust_running(self) -> None:
         """Note that the steps that run here as configured have had their wait."""
         running = (record for unit in self._inventory.occupied for record in unit.running.values())
-        self._outlook.maybe_new -= {Use.of(record.component) for record in running if not record.is_leftover}
+        self._outlook.new -= {Use.of(record.component) for record in running if not record.is_leftover}
+        self._version += 1
 
     def on_report(
         self, sender: int, report: ReloadApplied | LeftoverReport | CopyReport | WaitReport
     ) -> None:
         """Record a member's report, unless it was sent for an earlier ring."""
-        status, outlook = self._status, self._outlook
-        if isinstance(report, ReloadApplied):
-            report = LeftoverReport(status.ring_seq, (), None)
-        if report.ring != status.ring_seq:
+        status = self._status
+        if not isinstance(report, ReloadApplied) and report.ring != status.ring_seq:
             return
         if isinstance(report, WaitReport):
             status.waits[sender] = dict(report.waits)
@@ -138,16 +148,21 @@ class Remains:
             status.copies[sender] = report
             return
         self._reported.add(sender)
+        if isinstance(report, ReloadApplied):
+            status.leftovers[sender] = ()
+            return
         status.leftovers[sender] = report.leftovers
-        if report.new is not None:
-            outlook.new.update(filter(None, map(self._by_checksum.get, report.new)))
-            outlook.maybe_new.clear()
+        new = set(filter(None, map(self._by_checksum.get, report.new or ())))
+        self._old_on[sender] = None if report.new is None else self._groups.keys() - new
+        if report.leftovers:
+            self._outlook.new |= new
+            self._old = self._old and self._old - new
 
     # The outlook.
 
     def update(self) -> bool:
         """Bring the outlook up to date. Return True if a wait may have ended."""
-        inputs = self._version, self._suspects, self._is_settled
+        inputs = self._version, self._suspects, self._is_settled, self._local.is_known
         if inputs == self._outlook_inputs:
             return False
         self._outlook_inputs = inputs
@@ -179,12 +194,31 @@ class Remains:
         }
         self._own = LeftoverIndex({status.nodeid: known.get(status.nodeid, ())}, self._groups.keys())
         self._withheld = {}
+        outlook.is_complete = self._is_settled and table.present <= self._old_on.keys()
+        if outlook.is_complete:
+            self._learn_old_uses()
         if self._is_settled and not outlook.unreported:
-            for uses in (outlook.new, outlook.maybe_new):
-                free = [
-                    use for use in uses if not outlook.wait_for(use, self._groups[use], is_exclusive=False)
-                ]
-                uses.difference_update(free)
+            outlook.new = {
+                use for use in outlook.new if outlook.wait_for(use, self._groups[use], is_exclusive=False)
+            }
+        if self._old is not None or (self._groups and not outlook.new):
+            self._old = (self._groups.keys() - outlook.new).union(self._old or ())
+        self._note.update(self._old)
+
+    def _learn_old_uses(self) -> None:
+        """Count a use as old if each node that may have leftovers does.
+
+        For a node that is absent or cannot tell, all members that can tell have to agree.
+        """
+        outlook = self._outlook
+        listed = {nodeid: uses for nodeid, uses in self._old_on.items() if uses is not None}
+        if not (listed and outlook.new):
+            return
+        agreed = set.intersection(*listed.values())
+        nodes = [nodeid for nodeid, known in self._status.leftovers.items() if known] + outlook.unreported
+        old = outlook.new.intersection(*(listed.get(nodeid, agreed) for nodeid in nodes))
+        outlook.new -= {use for use in old if use in agreed or self._groups[use] not in outlook.unchecked}
+        self._old = (self._old or set()) - (outlook.new - old)
 
     # This node's reports.
 
@@ -220,15 +254,16 @@ class Remains:
 
     def _report_leftovers(self) -> None:
         """Report local leftovers. While any node may have some, tell restarted daemons what is new."""
-        status, outlook = self._status, self._outlook
+        status = self._status
         inputs = self._outlook_inputs, self._version, self._inventory.leftovers_version
         if inputs == self._report_inputs:
             return
         self._report_inputs = inputs
         has_any = self._inventory.leftovers or any(status.leftovers.get(nodeid) for nodeid in self._reported)
-        if has_any or (self._suspects and self._groups and not outlook.maybe_new):
-            is_known = not outlook.maybe_new and len(outlook.new) <= REMAINS_MAX
-            new = tuple(sorted(use.checksum for use in outlook.new)) if is_known else None
+        if has_any or (self._suspects and self._groups):
+            uses = self._groups.keys() - (self._old or ())
+            is_known = self._old is not None and len(uses) <= REMAINS_MAX
+            new = tuple(sorted(use.checksum for use in uses)) if is_known else None
             leftovers = tuple(sorted(self._leftovers()))
             self._reports.send(LeftoverReport, LeftoverReport(status.ring_seq, leftovers, new))
 
@@ -236,11 +271,11 @@ class Remains:
         for record in self._inventory.leftovers:
             step, unit = record.component, self._local.neighbours.owners.get(record.unit)
             service = service_of(step.name)
-            if record.is_detached or Use(service, record.key) not in self._groups:
-                label = short_name(step.name) if record.key == UNKNOWN_KEY else resource_label(step)
+            if record.is_detached or record.remembered or Use(service, record.key) not in self._groups:
                 may_be_active = unit is None or not record.policy.is_owned or unit.is_active
                 is_stuck = record.state is State.STUCK
-                yield Leftover(record.key, service, label, record.is_detached and may_be_active, is_stuck)
+                blocks_service = record.is_detached and may_be_active
+                yield Leftover(record.key, service, record.label, blocks_service, is_stuck)
 
     @property
     def owes_reload_applied(self) -> bool:

@@ -14,7 +14,7 @@ from enum import Enum, auto
 from typing import Final, NamedTuple, TypeVar
 
 from aisexec.config.types.cluster import Component, Kind
-from aisexec.config.types.resources import UNKNOWN_KEY, ResourceKey, resource_key
+from aisexec.config.types.resources import UNKNOWN_KEY, ResourceKey, resource_key, resource_label
 from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.names import service_of, short_name
 from aisexec.services.failover.amf.runner.prober import can_be_probed
@@ -114,6 +114,13 @@ POLICIES: Final[Mapping[Origin, Policy]] = {
 }
 
 
+class Resource(NamedTuple):
+    """What is left of a step's definition after a daemon restart."""
+
+    key: ResourceKey
+    label: str
+
+
 @dataclass(slots=True, eq=False)
 class Record:
     """One step on this node. Invariant: a stopped step's `component` is its `configured` one."""
@@ -126,6 +133,13 @@ class Record:
     """The step's definition in the current amf.conf, if that has one."""
     state: State = State.STOPPED
     origin: Origin = Origin.OBSERVED
+    remembered: Resource | None = None
+    """The resource of a step whose definition is lost. `component` then only stands in for that."""
+
+    @property
+    def label(self) -> str:
+        """The resource's name for an operator."""
+        return self.remembered.label if self.remembered else resource_label(self.component)
 
     @property
     def policy(self) -> Policy:
@@ -185,6 +199,8 @@ class Inventory:
         """The detached leftovers, by service."""
         self.unowned: dict[Record, None] = {}
         self.stuck: dict[Record, None] = {}
+        self.remembered: dict[str, Resource] = {}
+        """The resources of the previous daemon's steps, by the names that the guard has for them."""
         self._due: dict[Record, None] = {}
         self._changed: dict[UnitRecords, None] = {}
 
@@ -307,7 +323,7 @@ class Inventory:
     def redefine(self, record: Record, step: Component) -> None:
         """Note that a step goes on running under another definition."""
         self._index(record, is_member=False)
-        record.component, record.key = step, resource_key(step)
+        record.component, record.key, record.remembered = step, resource_key(step), None
         self._index(record, is_member=True)
 
     # What the guard reports.
@@ -315,15 +331,22 @@ class Inventory:
     def inherit(self, record: Record, *, is_known: bool) -> None:
         """Note that the guard holds a step that has to stop. `is_known` says that its definition is right."""
         self.apply(record, Input.GONE)
-        record.key = record.key if is_known else UNKNOWN_KEY
+        if not is_known:
+            self._recall(record)
         self.apply(record, Input.FOUND, Origin.INHERITED)
 
     def add_orphan(self, name: str, unit: UnitRecords | None = None) -> None:
-        """Add a step of which only the name is known, with its unit if amf.conf still has that."""
+        """Add a step whose definition is lost, with its unit if amf.conf still has that."""
         kind = Kind.MOUNT if _MOUNT_NAME.fullmatch(short_name(name)) else Kind.COMMANDS
         record = Record(unit or UnitRecords(is_removed=True), Component(name, kind), UNKNOWN_KEY, None)
+        self._recall(record)
         self.apply(record, Input.FOUND, Origin.ORPHAN)
         self._due[record] = None
+
+    def _recall(self, record: Record) -> None:
+        name = record.component.name
+        record.remembered = self.remembered.get(name) or Resource(UNKNOWN_KEY, short_name(name))
+        record.key = record.remembered.key
 
     def on_guard_stopped(self, unit: UnitRecords) -> None:
         """Mark the steps of a unit that the guard has held as stopped."""
@@ -342,8 +365,8 @@ def _slot(step: Component) -> tuple[str, tuple[str, ...]]:
 
 def _take_definition(record: Record) -> None:
     step = record.configured
-    if step is not None and (step is not record.component or record.key == UNKNOWN_KEY):
-        record.component, record.key = step, resource_key(step)
+    if step is not None and (step is not record.component or record.remembered):
+        record.component, record.key, record.remembered = step, resource_key(step), None
 
 
 def _put(members: dict[_Member, None], member: _Member, *, is_member: bool) -> None:

@@ -82,13 +82,13 @@ class Outlook:
     unchecked: dict[int, int] = field(default_factory=dict)
     """For each group of which a first probe has yet to rule out a copy, a node with such a probe."""
     new: set[Use] = field(default_factory=set)
-    """The uses that a reload has added, until nothing has been left for them to wait for."""
-    maybe_new: set[Use] = field(default_factory=set)
-    """The uses that count as new because this daemon may have missed a reload, until a member knows."""
+    """The uses that a reload has or may have added, until nothing is left for them to wait for."""
+    is_complete: bool = False
+    """True once the members' reports have removed from `new` what they can."""
 
     def is_new(self, use: Use) -> bool:
         """Return True if a step may have moved here from another service."""
-        return use in self.new or use in self.maybe_new
+        return use in self.new
 
     def wait_for(self, use: Use, group: int, *, is_exclusive: bool) -> Wait | None:
         """Return what a step of a group has to wait for on any node."""

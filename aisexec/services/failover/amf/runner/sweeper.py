@@ -8,7 +8,6 @@ from itertools import islice
 from typing import Any, Final
 
 from aisexec.config.types.cluster import Kind
-from aisexec.config.types.resources import UNKNOWN_KEY
 from aisexec.config.types.stop_time import command_timeout
 from aisexec.services.base.programs import Busy, Ran, describe_failure
 from aisexec.services.failover.amf.drivers.environment import Host, Mode
@@ -204,7 +203,9 @@ class Sweeper:
         """
         unit, command = self._unit(record), record.component.instantiate
         return (unit.runs_outdated and not unit.may_be_run_by_hand) or any(
-            other.key in (UNKNOWN_KEY, record.key) or other.component.instantiate == command
+            other.key.may_be(record.key)
+            if other.remembered
+            else other.key == record.key or other.component.instantiate == command
             for other in self._inventory.leftovers
         )
 

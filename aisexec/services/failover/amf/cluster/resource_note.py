@@ -1,0 +1,77 @@
+"""What a daemon leaves with its guard, so that the next daemon can tell what a leftover is."""
+
+from __future__ import annotations
+
+import json
+import zlib
+from collections.abc import Iterable, Set
+
+from aisexec.config.types.cluster import Component
+from aisexec.config.types.resources import resource_key, resource_label, unpack_key
+from aisexec.services.failover.amf.runner.inventory import Resource
+from aisexec.services.failover.amf.runner.leftovers import Use
+from aisexec.services.failover.amf.runner.local_units import LocalUnits
+
+
+class ResourceNote:
+    """Keeps the note current. Without a readable note, no key is known and no step is old.
+
+    Invariant: for each name that the guard may hold, the note has that step's resource or nothing.
+    """
+
+    def __init__(self, local: LocalUnits) -> None:
+        self._local, self._programs = local, local.host.context.machine.programs
+        self._steps: dict[str, tuple[str, str]] = {}
+        """The key, in hexadecimal, and the label of each step."""
+        self._checksums: list[int] | None = None
+        self._old: Set[Use] | None = None
+        self._cluster: object = None
+        self._read()
+        local.neighbours.on_start.append(self._on_start)
+
+    def _read(self) -> None:
+        content = self._programs.read_note()
+        if content[:8] == _crc(content[8:]) and content[8:]:
+            steps, self._checksums = json.loads(content[8:])
+            for name, (key, label) in steps.items():
+                self._steps[name] = key, label
+                self._local.inventory.remembered[name] = Resource(unpack_key(bytes.fromhex(key)), label)
+
+    def old_among(self, uses: Iterable[Use]) -> set[Use] | None:
+        """Return the uses that had had their wait under the previous daemon, or None if that is unknown."""
+        if self._checksums is None:
+            return None
+        checksums = set(self._checksums)
+        return {use for use in uses if use.checksum in checksums}
+
+    def update(self, old: Set[Use] | None) -> None:
+        """Note the uses that have had their wait, and the steps of a new amf.conf."""
+        local = self._local
+        has_new_steps = local.is_known and self._cluster is not local.host.table.cluster
+        if has_new_steps:
+            self._cluster = local.host.table.cluster
+            units = local.neighbours.units.values()
+            configured = (record for unit in units for record in unit.records.configured.values())
+            self._steps = {
+                record.component.name: (record.key.pack().hex(), record.label)
+                for record in (*configured, *local.inventory.leftovers)
+            }
+        if has_new_steps or old != self._old:
+            self._old = None if old is None else frozenset(old)
+            self._checksums = None if old is None else sorted(use.checksum for use in old)
+            self._write()
+
+    def _on_start(self, step: Component) -> None:
+        """Replace the entry of a leftover that had the step's name."""
+        entry = resource_key(step).pack().hex(), resource_label(step)
+        if self._steps.get(step.name) != entry:
+            self._steps[step.name] = entry
+            self._write()
+
+    def _write(self) -> None:
+        content = json.dumps([self._steps, self._checksums]).encode()
+        self._programs.write_note(_crc(content) + content)
+
+
+def _crc(content: bytes) -> bytes:
+    return b"%08x" % zlib.crc32(content)
