@@ -73,10 +73,15 @@ class WebCluster:
         self.cluster.close()
 
     def wait_for(self, good: Callable[[Answer], bool] = lambda answer: True) -> Answer:
-        """Return the next answer from the virtual IP that satisfies `good`."""
+        """Return the next answer from the virtual IP that satisfies `good`.
+
+        Each address is polled separately. The server must also have answered on its node's own address, or
+        a test could stop it before `assert_answered` has a record of it there.
+        """
 
         def wanted(answer: Answer) -> bool:
-            return answer.address == VIRTUAL and good(answer)
+            is_match = answer.address == VIRTUAL and good(answer)
+            return is_match and any(direct.pid == answer.pid for direct in self._direct_answers())
 
         return self._observer.wait_for(wanted, TIMEOUT, lambda: f"a matching answer\n{self.logs()}")
 

@@ -158,7 +158,7 @@ def test_second_check_finds_a_duplicate_on_a_host_that_has_probed(network, guard
         wait_until(lambda: soon(0) > due, TIMEOUT, "the second check is due")
     try:
         assert f"is in use: {link_address(other)} answers for it" in guards[loses].expect(Ended).output
-        assert not has(network.hosts[loses + 1], family)
+        wait_until(lambda: not has(network.hosts[loses + 1], family), TIMEOUT, "the address is withdrawn")
     finally:
         other.ip("address", "delete", address, "dev", "eth0")
 
