@@ -6,6 +6,7 @@ import pytest
 
 from aisexec.services.configuration.distribution.messages import Result
 from aisexec.services.configuration.reload import Reload
+from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import NAMES
@@ -218,3 +219,45 @@ def test_downgrade_after_a_rename_demotes_no_primary():
         record = table.replica_record(table.cluster.groups[0])
         assert ([NAMES[record.primary - 1]], record.current) == (promoted(cluster), {1, 2})
     assert events(cluster, begin) == []
+
+
+def test_leftover_of_another_service_makes_no_replica_stale():
+    cluster, primary, replica = started(text=DB + WEB.replace("run", "copies = all\n run"))
+    order(cluster, Operation.LOCK, "db")
+    order(cluster, Operation.MAINTENANCE_ON, primary)
+    edit(cluster, DB)
+    order(cluster, Operation.MAINTENANCE_OFF, primary)
+    order(cluster, Operation.LOCK, primary)
+    order(cluster, Operation.UNLOCK, "db")
+    assert cluster.wait(lambda: promoted(cluster) == [replica], 10)
+
+
+def test_leftover_primary_counts_when_a_stopped_service_is_given_its_data():
+    cluster, primary, _ = started()
+    edit(cluster, DB + service("other", "pgsql port=2"))
+    order(cluster, Operation.LOCK, "other")
+    order(cluster, Operation.MAINTENANCE_ON, primary)
+    edit(cluster, service("other"))
+    table = cluster.engine().table
+    assert table.replica_record(table.cluster.groups[0]).current == {NAMES.index(primary) + 1}
+
+
+@pytest.mark.parametrize("in_one_edit", [False, True])
+def test_unreplicated_service_with_a_former_name_has_its_own_attributes(in_one_edit):
+    cluster, _, _ = started()
+    keys = [AttributeKey(1, f"{name}.pgsql-data-status", persistent=True) for name in ("db", "pg")]
+    both = PG + service("db", "pgsql port=2").replace(" standby = all\n", "")
+
+    def write_as_db(value):
+        time = cluster.engine().context.wall_time
+        for name in NAMES[:2]:
+            cluster.engine(name).table.attributes.put(keys[0], value, time)
+
+    write_as_db("old")
+    for text in [both] if in_one_edit else [PG, both]:
+        edit(cluster, text)
+    assert promoted(cluster)
+    assert list(map(cluster.engine().table.attributes.value, keys)) == [None, "old"]
+    write_as_db("new")
+    edit(cluster, both + WEB)
+    assert list(map(cluster.engine().table.attributes.value, keys)) == ["new", "old"]

@@ -39,7 +39,8 @@ def status(cluster):
     return cluster.health().services[0]
 
 
-def test_replica_that_cannot_reach_the_new_primary_is_no_target(actions):
+@pytest.mark.parametrize("stages", [["overdue"], ["overdue", "timed out"]])
+def test_replica_that_cannot_reach_the_new_primary_is_no_target(actions, stages):
     cluster, old, new = pair(DB.replace("standby", "timeouts = notify=15s\nstandby"))
 
     def notify(process):
@@ -49,13 +50,13 @@ def test_replica_that_cannot_reach_the_new_primary_is_no_target(actions):
 
     actions[old, "notify"] = notify
     assert cluster.order(Operation.SI_SWAP, "db", new) == "OK"
-    for _ in ("overdue", "timed out"):
+    for _ in stages:
         cluster.pass_time(FOLLOW_TIME + 2)
         assert status(cluster).state is Health.DEGRADED
         assert "notify action has not finished" in status(cluster).reason
         assert f"aisctl service restart db/{old}" in cluster.order(Operation.SI_SWAP, "db", old)
     assert cluster.order(Operation.RESTART, f"db/{old}") == "OK"
-    cluster.pass_time(3)
+    cluster.pass_time(6)
     assert status(cluster).state is Health.HEALTHY
     assert cluster.order(Operation.SI_SWAP, "db", old) == "OK"
 

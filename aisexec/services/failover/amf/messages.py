@@ -261,7 +261,7 @@ class Leftover(NamedTuple):
 
 
 class LeftoverReport(NamedTuple):
-    """The sender's leftovers that another step might have to wait for. It does not change the table."""
+    """The sender's leftovers that another step might have to wait for. The table does not keep them."""
 
     ring: int
     leftovers: tuple[Leftover, ...]

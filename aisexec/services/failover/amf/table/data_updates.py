@@ -7,11 +7,12 @@ file. No table and no disk therefore has half of a rename.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from aisexec.config.types.cluster import Kind
-from aisexec.services.failover.amf.messages import RestoreAttribute
+from aisexec.config.types.cluster import Group, Kind
+from aisexec.config.types.resources import resource_key
+from aisexec.services.failover.amf.messages import Leftover, RestoreAttribute
 from aisexec.services.failover.amf.names import resource_name
 from aisexec.services.failover.amf.table.attributes import Attribute, AttributeKey
 from aisexec.services.failover.amf.table.data_sets import (
@@ -42,25 +43,41 @@ def has_all_records(table: Table) -> bool:
     return table.replica_reports.keys() == table.present and len(terms) == 1 and all(terms)
 
 
-def on_report(table: Table, time: int) -> None:
+def on_report(table: Table, sender: int, leftovers: Sequence[Leftover], time: int) -> None:
     """Update the records after a member has reported on its records or its leftovers."""
     if table.all_have_ledger and not table.has_previous_release:
-        _note_leftover_primaries(table)
+        _note_leftover_primaries(table, sender, leftovers)
         _retire_unmaintained_records(table, time)
         if has_all_records(table):
             assign_records(table, time)
 
 
-def _note_leftover_primaries(table: Table) -> None:
+def _note_leftover_primaries(table: Table, sender: int, leftovers: Sequence[Leftover]) -> None:
     """Drop the replicas that a primary may leave behind while it runs under a definition that is gone."""
     groups, matches = table.cluster.groups, table.record_matches()
     served = {match.name for number, match in matches.items() if table.has_primary(groups[number])}
-    for name in stored_data_sets(table.attributes).keys() - served if table.leftovers else ():
+    users = {match.name: groups[number] for number, match in matches.items()}
+    stored = stored_data_sets(table.attributes) if table.leftovers else {}
+    for name in stored.keys() - served:
         record = read_record(table.attributes, record_key(name), frozenset())
+        group, reported = users.get(name), leftovers if sender == record.primary else ()
+        if group and group.label == stored[name].service and not _may_be_promoted(table, group, reported):
+            continue
         following = {record.primary} if table.is_in_maintenance(record.primary) else table.present
         if record.primary in table.leftovers & table.present and not record.current <= following:
             text = record._replace(current=record.current & following).text
             table.attributes.put(record_key(name), text, record.version + 1)
+
+
+def _may_be_promoted(table: Table, group: Group, leftovers: Sequence[Leftover]) -> bool:
+    """Return True if the table shows that a group's data may have a primary, or a leftover could be one."""
+    instance, replica = group.instances[0], table.cluster.units[group.units[0]].replica
+    assert replica is not None
+    return (
+        instance in table.orphans
+        or any(given.may_be_active for given in table.assignments[instance].values())
+        or any(leftover.key.may_be(resource_key(replica)) for leftover in leftovers)
+    )
 
 
 def _retire_unmaintained_records(table: Table, time: int) -> None:
@@ -80,6 +97,7 @@ def assign_records(table: Table, time: int) -> None:
     services = {match.wanted.service: match.wanted for match in matches.values()}
     resources = {data.resource for data in services.values()}
     doubted = {name for match in matches.values() for name in match.candidates}
+    configured = _configured_resources(table)
     described, renamed = {}, {}
     for name, old in stored.items():
         # Another agent under the same name may work on the same data.
@@ -98,7 +116,7 @@ def assign_records(table: Table, time: int) -> None:
             former = renamed[data.resource] = old.resource
         identities = [key for key in (old.identity, *old.former_identities) if key not in ("", data.identity)]
         described[name] = data._replace(
-            former_resource="" if former in resources else former,
+            former_resource="" if former in configured else former,
             former_identities=tuple(identities[:FORMER_IDENTITIES_MAX]),
             nodes=old.nodes | data.nodes,
             upgraded=old.upgraded | table.present,
@@ -115,7 +133,7 @@ def _rename_attributes(table: Table, renamed: Mapping[str, str], stored: Mapping
     """Give each new resource name in `renamed` the attributes of the old one. Names may be exchanged."""
     owned = list(_agent_attributes(table, stored)) if renamed else []
     successors = {old: new for new, old in renamed.items()}
-    in_use = {match.wanted.resource for match in table.record_matches().values()}
+    in_use = _configured_resources(table)
     for owner, key, (_, time) in owned:
         if owner in renamed or (owner in successors and owner in in_use):
             table.attributes.put(key, None, time)
@@ -143,12 +161,17 @@ def _renamed(key: AttributeKey, old: str, new: str) -> AttributeKey:
     return key._replace(name=key.name.replace(old, new))
 
 
+def _configured_resources(table: Table) -> set[str]:
+    """Return the resource names of all agents in amf.conf, with or without replicas."""
+    steps = (step for unit in table.cluster.units for step in unit.components)
+    return {resource_name(step.name) for step in steps if step.kind is Kind.AGENT}
+
+
 def _agent_attributes(
     table: Table, stored: Mapping[str, DataSet]
 ) -> Iterator[tuple[str, AttributeKey, Attribute]]:
     """Yield each persistent attribute that has a resource's name in its own, after the longest such name."""
-    steps = (step for unit in table.cluster.units for step in unit.components)
-    names = {resource_name(step.name) for step in steps if step.kind is Kind.AGENT}
+    names = _configured_resources(table)
     names.update(name for data in stored.values() for name in (data.resource, data.former_resource) if name)
     choices = "|".join(map(re.escape, sorted(names, reverse=True)))
     pattern = re.compile(f"(?<![A-Za-z0-9])(?:{choices})(?![A-Za-z0-9])")

@@ -93,7 +93,8 @@ def on_message(table: Table, ring: Ring, sender: int, message: AmfMessage, time:
             else:
                 updates.put_attribute(table, key, message.value, time, if_newer=False)
     if isinstance(message, RecordInput):
-        data_updates.on_report(table, time)
+        leftovers = message.leftovers if isinstance(message, LeftoverReport) else ()
+        data_updates.on_report(table, sender, leftovers, time)
 
 
 def _on_ring_message(table: Table, ring: Ring, sender: int, message: _RingMessage, time: int) -> None:
