@@ -34,3 +34,10 @@ def test_service_moves_only_to_a_fitter_node(failure, after):
     assert failure in single(read(files)[1], ())
     effect = perform(Setting(files), Scenario((failure,))).effect("db")
     assert (effect.after, effect.dead, effect.downtime > 0) == ((after,), False, after != 1)
+
+
+def test_service_that_follows_a_leader_is_left_out():
+    follower = "service vip {\n address = 192.0.2.8/24\n leader_check = gateway\n}\n"
+    files = cluster("alpha beta gamma", AMF.replace("node_checks", "takeover_check") + follower)
+    assert [group.label for group in read(files)[1].left_out] == ["vip"]
+    assert perform(Setting(files), Scenario((Failure("node", (1,)),))).effect("db").after == (2,)

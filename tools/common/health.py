@@ -13,7 +13,6 @@ from aisexec_ipc.health import Problem as Problem
 from aisexec_ipc.health import Release as Release
 from aisexec_ipc.health import ServiceHealth as ServiceHealth
 from aisexec_ipc.health import abbreviate as abbreviate
-from aisexec_ipc.layouts.amf import HaState
 from libais import amf_admin
 from libais.errors import AccessError, CsException, InvalidParamError, LibraryError, TryAgainError
 
@@ -67,4 +66,4 @@ def takeover_delay(row: amf_admin.Row) -> str:
         return ""
     seconds = f"{row.after / 1000:.1f} s"
     fencing = " + fencing" if row.presence == Release.FENCE else ""
-    return seconds + fencing + (" + election" if row.role == HaState.STANDBY else "")
+    return seconds + fencing + (" + election" if row.role == amf_admin.HaState.STANDBY else "")

@@ -30,6 +30,8 @@ STOP_CONTAINER: Final = ("/bin/container", "stop")
 """The commands of a workload that outlives its process. Only its stop command or a power loss ends it."""
 
 CHECK_PREFIX: Final = "node_check="
+FAILING_CHECK: Final = "always failing"
+"""The name of a node check that fails from the start. No amf.conf can have this name."""
 STRAY_PREFIX: Final = "copies="
 
 JUST_IN_TIME: Final = 0.001
@@ -58,7 +60,7 @@ class Software:
         self._node, self.kernel, self._records = node, kernel, records
         kernel.find_program, records.on_ended = self._find, self._on_ended
         self.agents = SimulatedAgents(kernel, records.record, self._launch)
-        self.failing_checks: set[str] = set()
+        self.failing_checks = {FAILING_CHECK}
         """The names of the node checks whose commands fail."""
         self.fence_metadata: dict[str, tuple[int, str]] = {}
         """The exit status and output of the action `metadata`, by fence agent."""

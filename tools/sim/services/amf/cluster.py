@@ -27,7 +27,7 @@ from aisexec.config.types.cluster import (
 from aisexec.config.types.disks import FILESYSTEM_AGENT
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.config.types.wrappers import KILL_UNIT
-from aisexec_tools.sim.cluster.software import RUN_CONTAINER, SA_AWARE_COMMAND, STOP_CONTAINER
+from aisexec_tools.sim.cluster.software import FAILING_CHECK, RUN_CONTAINER, SA_AWARE_COMMAND, STOP_CONTAINER
 from aisexec_tools.sim.services.amf.placed_editions import (
     FOLLOWER,
     HOSTS,
@@ -82,6 +82,9 @@ EXTRAS = {
 CHECKED = "checked"
 """The edition in which the extra service has NODE_CHECK."""
 
+LED = "led"
+"""The edition in which NODE_CHECK is the extra service's leader check, and its takeover check fails."""
+
 NODE_CHECK = NodeCheck("gateway", ("/bin/ping",), period=0.3, fall=2, rise=2)
 VIRTUAL_IP = "192.0.2.1/24"
 
@@ -103,7 +106,7 @@ SYSTEMD_UNIT = Component(
     cleanup=(*KILL_UNIT, WITH_UNIT),
 )
 
-EDITIONS = (*EXTRAS, PLACED, HOSTS, CHECKED, ALERTING, *FAILURE_OPTIONS, *STEP_EDITIONS, WITH_UNIT)
+EDITIONS = (*EXTRAS, PLACED, HOSTS, CHECKED, ALERTING, *FAILURE_OPTIONS, *STEP_EDITIONS, WITH_UNIT, LED)
 
 AGENT = "/usr/lib/ocf/resource.d/sim/replica"
 REPLICA = Component(
@@ -203,9 +206,12 @@ def edited(options: ExecutiveOptions, nodes: Sequence[int], edition: str) -> Exe
         cluster = replace(cluster, groups=tuple(groups))
     elif edition == WITH_UNIT:
         cluster = with_service(cluster, WITH_UNIT, cluster.nodes, (SYSTEMD_UNIT,))
-    elif edition == CHECKED:
+    elif edition in (CHECKED, LED):
         cluster = replace(edited(options, nodes, "added").amf, digest=cluster.digest)
         last = replace(cluster.groups[-1], node_checks=(NODE_CHECK,))
+        if edition == LED:
+            failing = NodeCheck(FAILING_CHECK, ("/bin/false",))
+            last = replace(last, node_checks=(), leader_check=NODE_CHECK, takeover_check=failing)
         cluster = replace(cluster, groups=(*cluster.groups[:-1], last))
     elif (more := EXTRAS[edition]) is not None:
         cluster = with_service(cluster, more[0], cluster.nodes, (more[1],))

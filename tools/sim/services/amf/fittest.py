@@ -1,11 +1,15 @@
-"""Checks that no service is left on a node whose link or node check has failed while a fit node is idle."""
+"""Checks that no service is left on a node whose link or node check has failed while a fit node is idle.
+
+A service with a leader check must run on a leader and nowhere else, although its takeover check fails.
+"""
 
 from __future__ import annotations
 
 from aisexec_tools.sim.checkers.calls import snapshots_of
 from aisexec_tools.sim.checkers.standing import must_have_taken_over
 from aisexec_tools.sim.cluster.history import History, Notified, Violation
-from aisexec_tools.sim.services.amf.cluster import USED, USER
+from aisexec_tools.sim.services.amf.cluster import EDITED, EDITIONS, LED, USED, USER
+from aisexec_tools.sim.services.amf.snapshot import AmfSnapshot
 
 PROPERTY = "failover fitness"
 
@@ -43,3 +47,16 @@ def check(history: History) -> None:
         if fit and is_free:
             text = f"{service!r} runs on the unfit node {nodeid} at the end, although node {min(fit)} is fit"
             raise Violation(PROPERTY, text, (running[service, nodeid],))
+    if tables and all(_is_free_to_follow(table) for table in tables):
+        service, members = EDITED[0], {nodeid for table in tables for nodeid in table.present}
+        leaders = {nodeid for nodeid in members if (service, nodeid) not in unfit}
+        hosts = {nodeid for nodeid in members if (service, nodeid) in running}
+        if hosts - leaders or (leaders and not hosts):
+            text = f"{service!r} runs on {sorted(hosts)} at the end, but the leaders are {sorted(leaders)}"
+            raise Violation(PROPERTY, text, tuple(running[service, nodeid] for nodeid in sorted(hosts)))
+
+
+def _is_free_to_follow(table: AmfSnapshot) -> bool:
+    """Return True if a node has the edition LED, and only the checks decide where its extra service runs."""
+    may_act = table.follows_fitness and table.may_assign and not (table.is_gathering or table.settings)
+    return may_act and table.digest == 1 + EDITIONS.index(LED) and not table.failed[EDITED[0]]

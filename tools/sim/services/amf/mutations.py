@@ -40,7 +40,7 @@ from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.runner.unit_steps import UnitSteps
-from aisexec.services.failover.amf.table import fitness, preferences, reload, scheduler
+from aisexec.services.failover.amf.table import fitness, preferences, reload, role_checks, scheduler
 from aisexec.services.failover.amf.table.replica_record import ReplicaRecord
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.fencing.fence_topology import Topology
@@ -240,6 +240,16 @@ def _amf_after_ignored() -> Patches:
 @mutation("amf-fitness-ignored", "a service stays on a node that has lost its link", "failover fitness")
 def _amf_fitness_ignored() -> Patches:
     return [(fitness, "avoided_units", lambda table, group, choice: set())]
+
+
+@mutation("amf-leader-ignored", "a service stays on a node that no longer leads", "failover fitness")
+def _amf_leader_ignored() -> Patches:
+    return [(fitness, "leader_problem", lambda table, unit: "")]
+
+
+@mutation("amf-takeover-check-bars", "a failing takeover check keeps a service down", "failover fitness")
+def _amf_takeover_check_bars() -> Patches:
+    return [(fitness, "leader_problem", role_checks.takeover_doubt)]
 
 
 @mutation("amf-actions-at-once", "an agent's action does not wait for the previous one", "agent actions")

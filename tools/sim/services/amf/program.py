@@ -290,7 +290,8 @@ class AmfProgram(Caller):
         if service == USED:
             self._programs.kernel.set_carrier(VIRTUAL_IP, is_up=is_fit)
         elif service == EDITED[0]:
-            self._programs.software.failing_checks = set() if is_fit else {NODE_CHECK.name}
+            failing = self._programs.software.failing_checks
+            (failing.discard if is_fit else failing.add)(NODE_CHECK.name)
         else:
             return
         self._programs.components.record("fit" if is_fit else "unfit", service)

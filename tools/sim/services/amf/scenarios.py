@@ -17,6 +17,7 @@ from aisexec_tools.sim.services.amf.cluster import (
     EXTRAS,
     FAILURE_OPTIONS,
     FILES,
+    LED,
     MEMBERS,
     ON_ONE,
     SA_AWARE,
@@ -159,11 +160,11 @@ def _changes_steps(scenario: _Scenario) -> None:
 def _makes_nodes_unfit(scenario: _Scenario) -> None:
     """Pull links or fail node checks on some or all nodes, at nearly the same time, and repair some."""
     draw, nodes, service = scenario.draw, scenario.nodes, USED
-    if not any(step.verb == "edit" for step in scenario.steps) and draw.random() < 0.5:
-        service = EDITED[0]
+    if not any(step.verb == "edit" for step in scenario.steps) and (chance := draw.random()) < 0.5:
+        service, edition = EDITED[0], LED if chance < 0.25 else CHECKED
         for node in nodes:
-            scenario.cluster_step(0.0, "edit", node, CHECKED)
-        scenario.edit_config(scenario.moment(0.05, 0.15), CHECKED, nodes)
+            scenario.cluster_step(0.0, "edit", node, edition)
+        scenario.edit_config(scenario.moment(0.05, 0.15), edition, nodes)
     at = scenario.moment(0.3, 0.8)
     for node in draw.sample(nodes, draw.randint(1, len(nodes))):
         began = min(at + draw.uniform(0.0, 0.5), scenario.times.end)
