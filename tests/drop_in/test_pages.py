@@ -322,7 +322,7 @@ def test_cluster_setup_with_pcs(release: str, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("release", ["12", "13"])
 def test_patroni(release: str, tmp_path: Path) -> None:
-    """This tests the package and the units. tests/drop_in/test_patroni.py has the failures."""
+    """This tests the package and the units. test_patroni_*.py have the failures and the adoption."""
     if reason := debian.missing():
         pytest.skip(reason)
     both, members = "alpha beta", "patronictl -c /etc/patroni/config.yml list"
@@ -330,32 +330,26 @@ def test_patroni(release: str, tmp_path: Path) -> None:
     try:
         page = Page("patroni", site)
         Page("installation", site).type_at_once("apt-get install ./aisexec", both, keys=YES)
-        page.type("systemctl disable --now postgresql", both)
+        on(site, both, page.block("apt-get install"))
+        if release == "12":
+            on(site, both, page.block("python3 -m venv"))
         init_cluster(site.machines, Page("two-servers", site).command("aisctl init --name"))
         Page("two-servers", site).type_at_once("systemctl enable --now corosync", both)
         Page("quorum", site).type("corosync-quorumtool", both, see="Nodes:            2")
         page.add_to_copy(page.block("kv {"), "alpha")
-        page.type_with("aisctl config apply", "alpha", {"apply": "apply --yes corosync.conf"})
+        on(site, "alpha", "aisctl config apply --yes /root/corosync.conf")
         for name, machine in site.machines.items():
             config = page.block("scope:").replace("alpha", name)
             config = config.replace("192.0.2.1:", f"{machine.host.address}:")
-            programs = machine.run("echo /usr/lib/postgresql/*/bin").strip()
-            config = config.replace("/usr/lib/postgresql/15/bin", programs)
+            config = config.replace("VERSION", machine.run("ls /usr/lib/postgresql").strip())
             machine.path("/etc/patroni/config.yml").write_text(config)
             machine.run("chown postgres /etc/patroni/config.yml; chmod 600 /etc/patroni/config.yml")
 
         page.type_at_once("systemctl enable --now corosync aisexec-gateway", both)
-        on(site, both, "install -d -o postgres /srv/pg; mkdir /etc/systemd/system/patroni.service.d")
-        page.write("[Unit]", "/etc/systemd/system/patroni.service.d/order.conf", both)
-        page.type("systemctl enable --now patroni", "alpha")
-        page.type(members, "alpha", see="Leader")
-        page.type("systemctl enable --now patroni", "beta")
+        page.write("node_check leader", "/root/amf.conf", "alpha")
+        page.type_with("aisctl config apply amf.conf", "alpha", {"apply": "apply --yes"})
         page.type(members, "beta", see="Sync Standby")
-
-        # There is no fence device, so beta takes over only because alpha hands over.
-        on(site, "alpha", "systemctl stop corosync aisexec-gateway patroni")
-        on(site, "beta", f"until {members} | grep -q 'beta .* Leader'; do sleep 1; done")
-        page.end()
+        page.type("aisctl status", "beta", see=": healthy")
     finally:
         site.close()
 
