@@ -123,6 +123,10 @@ class Servers:
         self.gateways[nodeid] = machine.daemon(gateway_command(), "gateway")
         # A process id from before the boot may be in use again, which keeps PostgreSQL from starting.
         machine.path("srv/pg/data/postmaster.pid").unlink(missing_ok=True)
+        self.start_patroni(nodeid)
+
+    def start_patroni(self, nodeid):
+        machine = self.cluster[nodeid].machine
         patroni = as_user("postgres", PATRONI, CONFIG)
         self.patronis[nodeid] = machine.daemon(patroni, "patroni", {"HOME": "/srv/pg"})
 

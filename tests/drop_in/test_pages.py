@@ -330,7 +330,7 @@ def test_patroni(release: str, tmp_path: Path) -> None:
     try:
         page = Page("patroni", site)
         Page("installation", site).type_at_once("apt-get install ./aisexec", both, keys=YES)
-        on(site, both, page.block("apt-get install"))
+        on(site, both, page.block("apt-get install") + page.block("systemctl disable"))
         if release == "12":
             on(site, both, page.block("python3 -m venv"))
         init_cluster(site.machines, Page("two-servers", site).command("aisctl init --name"))

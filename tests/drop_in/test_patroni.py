@@ -1,19 +1,21 @@
-"""Patroni in synchronous mode on two servers with a fence, as docs/operating/patroni.md sets it up.
+"""Patroni in synchronous mode on two servers with a fence, where the cluster is only its store.
 
 AISEXEC_PATRONI names another Patroni than Debian's. With -rP, each test prints its downtime.
 """
 
 from __future__ import annotations
 
+import signal
 import sys
 import time
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 
 from tests.conftest import need
 from tests.drop_in.database import PROGRAMS
-from tests.drop_in.patroni import PATRONI, page_timeouts, servers
+from tests.drop_in.patroni import PATRONI, as_user, page_timeouts, servers
 
 pytestmark = [
     pytest.mark.skipif(not (PROGRAMS / "postgres").exists(), reason="needs the package postgresql"),
@@ -131,3 +133,18 @@ def test_replica_is_promoted_when_the_primary_shuts_down(pair, primary):
         node.stop()
         node.machine.cut_power()
     assert not pair.outlets.switched_off(node.name)
+
+
+def test_check_knows_whether_a_killed_patroni_keeps_replication_synchronous(pair, primary):
+    """Debian 12's Patroni does not, although its key still names a synchronous standby."""
+    machine = pair.cluster[primary].machine
+    version = tuple(map(int, machine.run([PATRONI, "--version"]).split()[-1].split(".")))
+    machine.end(pair.patronis[primary], signal.SIGKILL)
+    pair.start_patroni(primary)
+    time.sleep(4 * page_timeouts()["loop_wait"])
+    assert pair.wait_synchronous() == primary
+    check = str(Path(sys.executable).with_name("aisexec-pgcheck")), "standby", "/srv/pg/data"
+    _, verdict = pair.cluster[3 - primary].machine.call(as_user("postgres", *check))
+    state = pair.client.ask(primary, "select sync_state from pg_stat_replication", 20.0)
+    expected = ("sync", "") if version >= (3, 1, 2) else ("async", "the standby is not synchronous")
+    assert (state, verdict.strip()) == expected

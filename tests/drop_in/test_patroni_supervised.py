@@ -214,12 +214,13 @@ def test_pause_is_no_hang_and_stopped_databases_send_an_alert(cluster):
 
 def test_admin_sees_a_standby_that_does_not_replay(cluster):
     primary, replica = cluster.primary, cluster.replica
-    with undisturbed(cluster), outage(cluster, "paused replay", 3):
-        ask(cluster.servers[replica], "select pg_wal_replay_pause()")
-        wait_for_text(cluster, primary, "aisctl status", "WAL replay is paused")
+    startup = ask(cluster.servers[replica], "select pid from pg_stat_activity where backend_type = 'startup'")
+    with undisturbed(cluster), outage(cluster, "stalled replay", 3):
+        cluster.run(replica, f"kill -STOP {startup}")  # Patroni would undo pg_wal_replay_pause().
+        wait_for_text(cluster, primary, "aisctl status", "makes no progress")
         wait_for_alert(cluster, "service_degraded")
-        assert "WAL replay is paused" in cluster.servers[primary].call(f"aisctl node standby {primary}")[1]
-        ask(cluster.servers[replica], "select pg_wal_replay_resume()")
+        assert "makes no progress" in cluster.servers[primary].call(f"aisctl node standby {primary}")[1]
+        cluster.run(replica, f"kill -CONT {startup}")
 
 
 def test_admin_restarts_only_patroni(cluster):

@@ -26,7 +26,7 @@ class PatroniRecipe(Recipe):
     """The current password of PostgreSQL's users."""
 
     def prepare(self, machine: DebianMachine) -> None:
-        machine.run(self.block("apt-get install"), TIMEOUT)
+        machine.run(self.block("apt-get install") + self.block("install -d"), TIMEOUT)
         self.install_newer_patroni(machine)
         self.write_config(machine)
 
