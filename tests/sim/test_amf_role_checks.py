@@ -99,6 +99,17 @@ def test_service_without_a_leader_has_failed():
     assert [kind for _, kind, _ in sent(cluster)] == ["service_failed"] * 2
 
 
+def test_status_names_the_maintenance_that_keeps_a_service_from_its_leader():
+    cluster = led_by_beta()
+    assert cluster.order(Operation.MAINTENANCE_ON, "app") == "OK"
+    elect(cluster, "alpha")
+    cluster.pass_time(2)
+    assert (health(cluster).state, health(cluster).in_transition) == (Health.FAILED, False)
+    assert "aisctl maintenance off --service app" in health(cluster).next_step
+    assert cluster.order(Operation.MAINTENANCE_OFF, "app") == "OK"
+    assert cluster.runs("app", "alpha")
+
+
 def test_second_leader_moves_nothing():
     cluster = led_by_beta()
     elect(cluster, "alpha", "beta")
@@ -210,6 +221,20 @@ def test_status_has_the_latest_output_and_the_advice_permits_standby(monkeypatch
     cluster.pass_time(1)
     assert "replay is paused" in health(cluster, "web").reason
     assert [cluster.order(Operation.LOCK, entity) for entity in ("web", "alpha")] == ["OK", "OK"]
+
+
+def test_takeover_verdict_during_a_shared_fault_moves_nothing():
+    gateway = "node_check gateway {\n ping = 192.0.2.254\n every = 1s\n fall = 4\n}\n"
+    cluster = two_servers(gateway + WEB % "node_checks = gateway").start()
+    assert cluster.runs("web", "alpha")
+    software(cluster, "alpha").failing_checks.add("gateway")
+    cluster.pass_time(2.5)
+    software(cluster, "beta").failing_checks.add("gateway")
+    assert cluster.wait(lambda: cluster.engine().table.rechecking, 3)
+    software(cluster, "beta").failing_checks.add("ready")
+    cluster.pass_time(5)
+    assert starts(cluster) == ["alpha"]
+    assert "node check ready fails" in successors(cluster, "alpha")["web"]
 
 
 def test_failback_waits_for_the_takeover_check():

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.failover.amf.health.targets import remedy
+from aisexec.services.failover.amf.health.targets import end_service_maintenance, remedy
 from aisexec.services.failover.amf.health.view import Verdict, View
 from aisexec.services.failover.amf.table.role_checks import (
     leader_problem,
@@ -56,6 +56,10 @@ def wrong_leader(view: View, group: Group, active: Sequence[Unit]) -> Verdict | 
     for unit in active:
         if problem := leader_problem(view.table, unit):
             reason = f"It still runs on {unit.label}, which is not the leader ({problem})."
+            for other in (view.table.cluster.groups[number] for number in sorted(view.table.maintained)):
+                if group in with_needed(view.table, other):
+                    reason += f" The maintenance of {other.label} keeps it there."
+                    return Verdict(Health.FAILED, reason, end_service_maintenance(other))
             return Verdict(Health.FAILED, reason, look("service", "why", group.label), in_transition=True)
     if len(elected := leaders(view.table, group)) > 1:
         reason = f"Several nodes claim to be the leader: {abbreviate([unit.label for unit in elected])}."

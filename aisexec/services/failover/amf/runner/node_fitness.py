@@ -127,8 +127,11 @@ class NodeFitness:
             not_ready=_as_sent(self._role_problem(group.takeover_check)),
         )
         assumed = None if group.node_checks or group.role_checks else FIT
-        has_changed = fitness != table.fitness.get(number, assumed)
-        if has_changed or (number in self._asked and all(probe.is_settled for probe in probes)):
+        known = table.fitness.get(number, assumed)
+        if known is not None and number in self._asked:
+            # Any report counts as the result of the repeated checks, so a takeover verdict waits for them.
+            known = known._replace(not_ready=fitness.not_ready)
+        if fitness != known or (number in self._asked and all(probe.is_settled for probe in probes)):
             self._asked.discard(number)
             self._reports.send((self, number), FitnessReport(number, fitness), again=True)
 
