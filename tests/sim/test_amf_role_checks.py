@@ -172,6 +172,17 @@ def test_failing_takeover_check_refuses_standby_but_not_the_election():
     assert cluster.order(Operation.LOCK, "beta") == "OK"
 
 
+def test_history_has_the_start_and_the_end_of_a_failing_takeover_check():
+    cluster = led_by_beta()
+    software(cluster, "alpha").failing_checks.add("ready")
+    cluster.pass_time(3)
+    software(cluster, "alpha").failing_checks.remove("ready")
+    cluster.pass_time(3)
+    start, end = (line for line in cluster.log(2) if "db on alpha: node check ready" in line)
+    assert "fails" in start
+    assert "passes again" in end
+
+
 def test_one_ready_standby_is_enough_for_an_election():
     cluster = led_by_beta(nodes=3)
     software(cluster, "alpha").failing_checks.add("ready")

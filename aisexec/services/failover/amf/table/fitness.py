@@ -16,7 +16,7 @@ from aisexec.config.types.cluster import Group, Redundancy, Unit
 from aisexec.services.failover.amf.messages import FIT, Fitness, FitnessReport, Shortfall
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, HistoryEvent, Plan
-from aisexec.services.failover.amf.table.role_checks import leader_problem
+from aisexec.services.failover.amf.table.role_checks import leader_problem, takeover_change
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Entity
 
@@ -41,6 +41,8 @@ def apply_fitness(table: Table, report: FitnessReport, sender: int, time: int) -
         others = (table.cluster.units[one] for one in table.cluster.groups[unit.group].units)
         table.rechecking.update(one.number for one in others if one is not unit)
         text = fitness.reason or "the node is fit again"
+        table.record(HistoryEvent(time, Entity.UNIT, unit.number, unit.number, text))
+    if text := takeover_change(table.cluster.groups[unit.group], before.not_ready, fitness.not_ready):
         table.record(HistoryEvent(time, Entity.UNIT, unit.number, unit.number, text))
     table.mark_group(unit.group)
 

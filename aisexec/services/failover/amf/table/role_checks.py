@@ -39,6 +39,16 @@ def takeover_doubt(table: Table, unit: Unit) -> str:
     return no_result(check.name) if fitness is None else fitness.not_ready
 
 
+def takeover_change(group: Group, before: str, now: str) -> str:
+    """Return the history's entry if the service's `takeover_check` has begun or ceased to fail, or ""."""
+    if (check := group.takeover_check) is None:
+        return ""
+    has_failed, fails = (doubt not in ("", no_result(check.name)) for doubt in (before, now))
+    if fails and not has_failed:
+        return now
+    return f"node check {check.name} passes again" if has_failed and not now else ""
+
+
 def doubt_about_move(table: Table, target: Unit) -> str:
     """Return the `takeover_doubt` of a unit, or that of a running service that would move with it."""
     followers = (table.cluster.groups[number] for number in table.ties.followers[target.group])
