@@ -145,6 +145,25 @@ def test_daemon_restarts_and_a_changed_check_stop_nothing():
     assert starts(cluster, "address") == cluster.running("db", "address") == ["beta"]
 
 
+def test_restart_of_both_daemons_stops_nothing():
+    cluster = led_by_beta()
+    for node in cluster.nodes.values():
+        node.guard.restart("kill")
+    cluster.pass_time(8)
+    assert starts(cluster, "address") == cluster.running("db", "address") == ["beta"]
+
+
+def test_daemon_restart_during_the_stop_starts_nothing_on_the_former_leader():
+    cluster = led_by_beta(ELECTED.replace("fall = 2", "fall = 6"))
+    before, plan = starts(cluster), dict(cluster.engine().table.plan)
+    elect(cluster)
+    assert cluster.wait(lambda: cluster.engine().table.plan != plan, 5)
+    assert cluster.running("db", "address") == ["beta"]
+    cluster.node("beta").guard.restart("kill")
+    cluster.pass_time(8)
+    assert (starts(cluster), cluster.running("db", "address")) == (before, [])
+
+
 def test_result_from_before_a_reboot_does_not_count():
     cluster = led_by_beta()
     cluster.node("beta").power_off()

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
+from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec.services.failover.amf.table.state import Table
 
 
@@ -18,8 +19,10 @@ def leader_problem(table: Table, unit: Unit) -> str:
         return ""
     if (fitness := table.fitness.get(unit.number)) is not None:
         return fitness.not_leading
-    # A merge or a daemon restart drops the results for a moment, which must not stop the service.
-    if any(given.may_be_active for given in table.unit_assignments[unit.number].values()):
+    # A merge or a daemon restart drops the results for a moment, which must neither stop the service nor
+    # cancel its stop.
+    is_planned = table.plan[group.instances[0]].get(unit.number) is ACTIVE
+    if is_planned and any(given.may_be_active for given in table.unit_assignments[unit.number].values()):
         return ""
     return no_result(group.leader_check.name) if table.all_have_ledger else "checks need a quorum provider"
 
