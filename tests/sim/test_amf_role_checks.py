@@ -164,6 +164,14 @@ def test_daemon_restart_during_the_stop_starts_nothing_on_the_former_leader():
     assert (starts(cluster), cluster.running("db", "address")) == (before, [])
 
 
+@pytest.mark.parametrize("line", ["with = elector", "with = db"])
+def test_failed_node_check_takes_no_needed_service_from_the_leader(line):
+    files = "node_check disk {\n space = /srv 1G\n}\nservice files {\n run = /bin/files\n}\n"
+    cluster = led_by_beta(files + ELECTED.replace(line, f"{line} files\n node_checks = disk"))
+    software(cluster, "beta").failing_checks.add("disk")
+    assert not cluster.wait(lambda: cluster.running("app") != ["beta"], 4)
+
+
 def test_result_from_before_a_reboot_does_not_count():
     cluster = led_by_beta()
     cluster.node("beta").power_off()

@@ -177,7 +177,11 @@ def shortfalls(table: Table, unit: Unit) -> Iterator[str]:
 
 
 def _followers(table: Table, unit: Unit) -> Iterator[Group]:
-    """Yield the followers of the unit's group (see `Ties.followers`) that are neither disabled nor locked."""
-    for group in (table.cluster.groups[number] for number in table.ties.followers[unit.group]):
+    """Yield the followers of the unit's group (see `Ties.followers`) that are neither disabled nor locked.
+
+    A follower that is tied to an elected leader is left out, because it could not move to a fitter node.
+    """
+    movable = (number for number in table.ties.followers[unit.group] if number not in table.ties.elected)
+    for group in (table.cluster.groups[number] for number in movable):
         if group.enabled and any((Entity.INSTANCE, one) not in table.admin for one in group.instances):
             yield group

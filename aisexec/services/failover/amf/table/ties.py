@@ -29,6 +29,8 @@ class Ties(NamedTuple):
     """The units by group number and node id."""
     needed: frozenset[int]
     """The groups that another group runs `after`."""
+    elected: frozenset[int]
+    """The groups whose node a `leader_check` chooses: their own, or that of a group that they run `with`."""
 
 
 def index_ties(cluster: Cluster) -> Ties:
@@ -57,6 +59,7 @@ def index_ties(cluster: Cluster) -> Ties:
         near = {group.number, *partners, *followers[group.number]}
         found = partners.union(*(leaders[one] for one in near)) - {group.number}
         affected[group.number] = sorted(found)
+    checked = {group.number for group in groups if group.leader_check}
     return Ties(
         {group.number: place for place, group in enumerate(ordered)},
         _frozen(followers),
@@ -65,6 +68,7 @@ def index_ties(cluster: Cluster) -> Ties:
         _frozen(affected),
         {(unit.group, unit.nodeid): unit for unit in cluster.units},
         frozenset(number for group in groups for number in group.needs),
+        frozenset(number for number in leaders if number in checked or leaders[number] & checked),
     )
 
 
