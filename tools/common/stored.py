@@ -68,6 +68,11 @@ HEADS: Final = {CHECKPOINT: "section", QUEUE: "priority", STORE: "key"}
 SHOWN_BYTES: Final = 60
 FILE_MODE: Final = 0o600
 
+OUTDATED_LEADER: Final = (
+    "Warning: kv.leader_key names the leader from the time of the backup, so Patroni may promote an outdated"
+    ' database. Before you start a node, follow "Patroni after a restore" in backup.md of the manual.'
+)
+
 
 class Failure(Exception):
     """A subcommand has failed. The message says what happened and what to do."""
@@ -406,8 +411,9 @@ def _advanced(head: bytes) -> bytes:
 
 
 def restore_summary(found: list[Item]) -> str:
-    """Return the line that confirms a restore."""
-    return f"{summary(found)}. Restore the same backup on all nodes, then start them."
+    """Return the text that confirms a restore."""
+    line = f"{summary(found)}. Restore the same backup on all nodes, then start them."
+    return f"{line}\n{OUTDATED_LEADER}" if load().values.one("kv").value("leader_key") else line
 
 
 def _replicated_services() -> list[str]:

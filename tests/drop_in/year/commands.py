@@ -12,6 +12,7 @@ from tests.drop_in.year.cluster import Cluster, other
 from tests.drop_in.year.events import draw_node, undisturbed
 from tests.drop_in.year.recipe import ADDRESS
 from tests.drop_in.year.servers import PAIR, SPARE
+from tests.harness.pages import ROOT, blocks
 
 SECOND_ADDRESS = "    address = 192.0.2.12/24\n"
 BACKUP_FILES = ("corosync-config.tar.gz", "state")
@@ -189,10 +190,24 @@ def restore(cluster: Cluster, random: Random) -> str:
                 shutil.copy(backup / file, cluster.servers[name].path("/root"))
             cluster.run(name, "tar -xzf /root/corosync-config.tar.gz -C /")
             cluster.run(name, "cd /var/lib/corosync; [ ! -e journal ] || mv journal journal.$(date +%s)")
-            cluster.aisctl(name, "state restore --yes state")
-    for name in random.sample(PAIR, 2):
-        cluster.run(name, "systemctl start corosync")
+            advice = cluster.aisctl(name, "state restore --yes state")
+    if "Patroni after a restore" in advice:
+        _start_patroni_after_restore(cluster, other(first))
+    else:
+        for name in random.sample(PAIR, 2):
+            cluster.run(name, "systemctl start corosync")
     return f"{backup.name}, {role} stops first"
+
+
+def _start_patroni_after_restore(cluster: Cluster, last_primary: str) -> None:
+    page = blocks([ROOT / "docs/operating/backup.md"])
+    (delete_keys,) = (block.text for block in page if "aisctl kv del" in block.text)
+    for name in PAIR:
+        cluster.run(name, "systemctl stop patroni aisexec-gateway; systemctl start corosync")
+    cluster.run(last_primary, delete_keys)
+    cluster.run(last_primary, "systemctl start aisexec-gateway")
+    cluster.wait_for_write()
+    cluster.run(other(last_primary), "systemctl start aisexec-gateway")
 
 
 def use_the_store(cluster: Cluster, random: Random) -> None:

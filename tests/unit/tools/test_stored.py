@@ -164,3 +164,13 @@ def test_restore_takes_no_word_about_replicas_from_the_backup(tmp_path, monkeypa
     own = Attributes({record: Attribute("[1, [1], [1], false]", 9), status: Attribute("DISCONNECT", 9)})
     assert restored("old", "standby = all", pack_persistent(own)) == own
     assert has_record or restored("without replicas", "") == saved
+
+
+@pytest.mark.parametrize("section", ["", "kv {\n leader_key: leader\n}\n"], ids=["plain", "leader_key"])
+def test_restore_warns_that_the_leader_key_is_outdated(tmp_path, monkeypatch, capsys, section):
+    (tmp_path / "corosync.conf").write_text(f"totem {{\n version: 2\n}}\n{section}")
+    monkeypatch.setenv("COROSYNC_MAIN_CONFIG_FILE", str(tmp_path / "corosync.conf"))
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(stored, "state_directory", lambda: str(tmp_path))
+    assert state.main(["restore", backup_with_a_store(tmp_path / "backup")]) == 0
+    assert ("Patroni after a restore" in capsys.readouterr().out) == bool(section)
