@@ -28,6 +28,8 @@ class Act(NamedTuple):
     """A pattern for the history's entry that explains a long pause."""
     commands: tuple[str, ...] = ()
     """The commands of aisctl that it always runs."""
+    is_left_to_patroni: bool = False
+    """Patroni restarts PostgreSQL in place and no service changes, so `cause` must be in Patroni's log."""
 
     @property
     def name(self) -> str:
@@ -78,15 +80,18 @@ ACTS = (
     Act(events.upgrade, NO_PAUSE),
 )  # fmt: skip
 
-LEADER_CHECK = "node check leader"
+NEW_LEADER = r"^active \(was .*leader"
+SHUTDOWN = "received (fast|immediate) shutdown request"
+FOR_THE_AGENT = (commands.move, commands.change_a_parameter, events.crash_and_clear)
 
 PATRONI_ACTS = (
-    *(act for act in ACTS if act.play not in (commands.move, commands.change_a_parameter)),
-    Act(database_administration.change_a_setting, PLANNED, LEADER_CHECK),
-    Act(database_administration.make_a_typo, FAILURE, LEADER_CHECK),
+    *(act for act in ACTS if act.play not in FOR_THE_AGENT),
+    Act(events.crash_and_clear, FAILURE, "Postgresql is not running", is_left_to_patroni=True),
+    Act(database_administration.change_a_setting, PLANNED, SHUTDOWN, is_left_to_patroni=True),
+    Act(database_administration.make_a_typo, FAILURE, NEW_LEADER),
     Act(database_administration.change_a_password, NO_PAUSE),
-    Act(database_administration.reinitialise_the_replica, PLANNED, "node check standby"),
-    Act(database_administration.switch_over, PLANNED, LEADER_CHECK),
+    Act(database_administration.reinitialise_the_replica, PLANNED, SHUTDOWN, is_left_to_patroni=True),
+    Act(database_administration.switch_over, PLANNED, NEW_LEADER),
 )
 """Patroni has no agent parameters, and a switchover takes the place of a move."""
 

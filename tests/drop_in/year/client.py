@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from collections.abc import Sequence
 from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
@@ -30,7 +31,7 @@ class Pause(NamedTuple):
 class Client:
     """Runs writer.py on a host of its own."""
 
-    def __init__(self, host: Host, addresses: list[str], log: Path) -> None:
+    def __init__(self, host: Host, addresses: Sequence[str], log: Path) -> None:
         self._log = log
         words = [sys.executable, "-I", str(Path(__file__).with_name("writer.py")), *addresses]
         with log.open("w") as output:

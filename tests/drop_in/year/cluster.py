@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
@@ -30,10 +30,11 @@ EVIDENCE = "aisctl status || :; aisctl service why db || :; aisctl service histo
 class Cluster:
     """Two servers with the recipe and a client. They begin with the release of the recipe."""
 
-    def __init__(self, directory: Path, package: Path, recipe: Recipe, undo: ExitStack) -> None:
+    def __init__(self, directory: Path, recipe: Recipe, addresses: Sequence[str], undo: ExitStack) -> None:
+        """The client writes to the first of `addresses` that accepts its rows."""
         self.directory = directory
         self.recipe = recipe
-        self.servers = servers = Servers(directory, package, recipe.name, undo)
+        self.servers = servers = Servers(directory, package_for("12"), recipe.name, undo)
         self.typed: list[str] = []
         """The arguments of aisctl in the current act."""
         self.stops: list[Pause] = []
@@ -48,7 +49,7 @@ class Cluster:
         init_cluster(pair, edit=lambda text: with_fencing(text, outlets.NAME))
         for name in PAIR:
             self.run(name, "systemctl enable --now --no-block corosync")
-        self.client = Client(self.servers.network.add_host(CLIENT), [ADDRESS], directory / "rows")
+        self.client = Client(self.servers.network.add_host(CLIENT), addresses, directory / "rows")
         undo.callback(self.client.close)
 
     def start_database(self) -> None:
@@ -91,6 +92,12 @@ class Cluster:
 
     def history(self, name: str) -> list[dict[str, Any]]:
         return json.loads(self.servers[name].run("aisctl service history --json", TIMEOUT))["events"]
+
+    def log(self, unit: str) -> list[dict[str, Any]]:
+        """Return the latest lines of a unit's log on both nodes, in the form of the history."""
+        command = f"journalctl -u {unit} -n 2000 -o json --output-fields=MESSAGE"
+        lines = (json.loads(line) for name in PAIR for line in self.servers[name].run(command).splitlines())
+        return [{"time": int(line["__REALTIME_TIMESTAMP"]) / 1e6, "text": line["MESSAGE"]} for line in lines]
 
     def look_at(self, name: str) -> checks.Seen:
         machine = self.servers[name]
@@ -193,12 +200,14 @@ class Cluster:
 
 
 @contextmanager
-def running_cluster(directory: Path, recipe: Recipe) -> Iterator[Cluster]:
+def running_cluster(
+    directory: Path, recipe: Recipe, addresses: Sequence[str] = (ADDRESS,)
+) -> Iterator[Cluster]:
     """Yield a cluster without a database. After a failure, `directory` has each machine's state and log."""
     if reason := debian.missing():
         pytest.skip(reason)
     with ExitStack() as undo:
-        cluster = Cluster(directory, package_for("12"), recipe, undo)
+        cluster = Cluster(directory, recipe, addresses, undo)
         try:
             cluster.wait(lambda: cluster.status(PAIR[0]).get("state") == "healthy", "the cluster forms")
             yield cluster

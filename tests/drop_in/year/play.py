@@ -48,8 +48,7 @@ def _play_act(cluster: Cluster, act: Act, random: Random, since: float) -> tuple
     pauses = cluster.client.pauses(since)
     longest = checks.check_pauses(pauses, cluster.stops, act.limit)
     if any(one.seconds > checks.EXPLAINED_FROM for one in pauses):
-        for name in PAIR:
-            events = [one for one in cluster.history(name) if one["time"] >= begun]
-            checks.check_history(pauses, events, act.cause)
+        for history in [cluster.log("patroni")] if act.is_left_to_patroni else map(cluster.history, PAIR):
+            checks.check_history(pauses, [event for event in history if event["time"] >= begun], act.cause)
     figures = f"pause {longest:.1f} s of {act.limit:g}, took {time.time() - begun:.0f} s"
     return pauses[-1].end, f" ({drawn}): {figures}" if drawn else f": {figures}"
