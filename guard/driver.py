@@ -7,13 +7,33 @@ import os
 import signal
 import socket
 from collections import deque
+from collections.abc import Callable
 from contextlib import suppress
+from itertools import groupby
 from pathlib import Path
 from typing import Final
 
 from aisexec_guard._linux import memfd_create
-from aisexec_guard.core.effects import Effect, Reexecute, Save, Send, Spawn
-from aisexec_guard.core.events import Connected, Event, Paused, ReexecuteFailed, Shutdown, Tick
+from aisexec_guard.core.effects import (
+    AssignAddress,
+    Effect,
+    ProbeAddress,
+    Reexecute,
+    Save,
+    Send,
+    Spawn,
+    WithdrawAddress,
+)
+from aisexec_guard.core.events import (
+    AddressProbed,
+    AddressSeen,
+    Connected,
+    Event,
+    Paused,
+    ReexecuteFailed,
+    Shutdown,
+    Tick,
+)
 from aisexec_guard.core.guard import Guard
 from aisexec_guard.core.record import Json, member
 from aisexec_guard.core.upgrade import CHECK_ARGUMENT
@@ -33,6 +53,11 @@ RESUME_ARGUMENT: Final = "--resume"
 POLL_INTERVAL: Final = 1.0
 """Seconds between checks whether another guard is waiting to take over."""
 SIGNALS: Final = (signal.SIGCHLD, signal.SIGTERM)
+BATCHED_EFFECTS: Final = (ProbeAddress, AssignAddress, WithdrawAddress)
+"""Consecutive effects of one of these types are carried out in one call, and share its netlink dumps."""
+BATCHED_EVENTS: Final = (AddressProbed, AddressSeen)
+"""Consecutive events of one of these types share one write of the record."""
+BATCHED_EVENTS_MAX: Final = 128
 
 
 class Driver:
@@ -45,7 +70,7 @@ class Driver:
         self._events: deque[Event] = deque()
         self._executives = Executives(loop, record.path, self._events.append)
         self._kernel = Kernel(loop, self._events.append, record, cgroup, self._spared)
-        self._handlers = {
+        self._handlers: dict[type, Callable[..., object]] = {
             **self._kernel.handlers,
             Send: lambda effect: self._executives.send(effect.report),
             Save: lambda effect: self._save(),
@@ -130,16 +155,29 @@ class Driver:
             event = self._events.popleft()
             if isinstance(event, Connected):
                 self._executives.on_connected()
-            self._carry_out(self._guard.handle(event, now()))
+            self._carry_out(self._handle(event))
             if isinstance(event, Lease):
                 self._on_lease()
 
+    def _handle(self, event: Event) -> list[Effect]:
+        """Give the core an event and the rest of its batch, and return their effects."""
+        effects = self._guard.handle(event, now())
+        for _ in range(BATCHED_EVENTS_MAX - 1 if isinstance(event, BATCHED_EVENTS) else 0):
+            if not self._events or type(self._events[0]) is not type(event):
+                break
+            effects += self._guard.handle(self._events.popleft(), now())
+        # The first Save already writes the state after the last event.
+        for position in [at for at, effect in enumerate(effects) if isinstance(effect, Save)][:0:-1]:
+            del effects[position]
+        return effects
+
     def _carry_out(self, effects: list[Effect]) -> None:
-        for effect in effects:
-            try:
-                self._handlers[type(effect)](effect)
-            except (OSError, ValueError) as error:  # the other resources must still be released
-                self._log(f"The guard has failed to carry out {type(effect).__name__}: {error}")
+        for kind, alike in groupby(effects, type):
+            for batch in [list(alike)] if kind in BATCHED_EFFECTS else [[effect] for effect in alike]:
+                try:
+                    self._handlers[kind](*batch)
+                except (OSError, ValueError) as error:  # the other resources must still be released
+                    self._log(f"The guard has failed to carry out {kind.__name__}: {error}")
 
     def _on_lease(self) -> None:
         if not self._is_saved:

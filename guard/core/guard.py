@@ -60,6 +60,7 @@ from aisexec_guard.core.stops import DEFAULT_TIMEOUT, Stops
 from aisexec_guard.core.units import Unit
 from aisexec_guard.protocol import (
     REQUESTS,
+    AddAddress,
     Alive,
     AllowPause,
     Clean,
@@ -67,14 +68,17 @@ from aisexec_guard.protocol import (
     HandOver,
     Heard,
     Held,
+    Keep,
     Lease,
     NameUnits,
     Recall,
     Recalled,
+    RemoveAddress,
     Request,
     Run,
     Stop,
     StopFailed,
+    StopPlan,
     Upgrade,
     Watch,
     WatchLink,
@@ -83,6 +87,8 @@ from aisexec_guard.protocol import (
 
 REQUESTS_AT_ONCE: Final = 8
 """The most requests that one event executes. A fork takes milliseconds, and a renewal must not wait."""
+QUICK_REQUESTS_AT_ONCE: Final = 256
+"""The same limit if the requests of virtual IPs are counted too. Those need no fork."""
 ALIVE_INTERVAL: Final = 2.0
 """Seconds between the signs of life that the guard sends while it stops everything."""
 
@@ -302,9 +308,11 @@ class Guard:
             context.send(Alive())
         if context.now >= self._stops.retry_at and self._has_executive and not self._is_exiting:
             self._stops.retry()
-        for _ in range(REQUESTS_AT_ONCE):
-            if not requests.queue or self.mode is Mode.FROZEN:
+        slow = 0
+        for _ in range(QUICK_REQUESTS_AT_ONCE):
+            if not requests.queue or self.mode is Mode.FROZEN or slow == REQUESTS_AT_ONCE:
                 break
+            slow += not isinstance(requests.queue[0], AddAddress | RemoveAddress | Keep | StopPlan)
             if context.now >= context.lease and needs_lease(requests.queue[0]):
                 self._freeze_or_expire()
             else:

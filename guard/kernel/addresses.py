@@ -16,7 +16,7 @@ import math
 import socket
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -42,8 +42,37 @@ PROBE_ADVICE: Final = "if the network itself answers for the address, write addr
 
 ALREADY_REMOVED: Final = (errno.EADDRNOTAVAIL, errno.ENODEV, errno.ESRCH)
 
-ReplyCallback = Callable[[str], object]
-"""A completion callback. It receives an error text, or "" on success."""
+
+class NetworkState:
+    """The kernel's devices and addresses, read once for many virtual IPs. A first use can raise OSError."""
+
+    def __init__(self, netlink: Netlink) -> None:
+        self._netlink = netlink
+
+    def read(self) -> NetworkState:
+        """Read everything now, so that no later use fails. Raises OSError."""
+        _ = self.links, self.by_address
+        return self
+
+    @cached_property
+    def links(self) -> list[Link]:
+        return self._netlink.links()
+
+    @cached_property
+    def _assigned(self) -> list[Assigned]:
+        return self._netlink.assigned()
+
+    @cached_property
+    def by_address(self) -> dict[bytes, list[Assigned]]:
+        found: dict[bytes, list[Assigned]] = {}
+        for assigned in self._assigned:
+            found.setdefault(assigned.address, []).append(assigned)
+        return found
+
+    @cached_property
+    def subnets(self) -> list[Assigned]:
+        """The node's own addresses, which show the subnets of its devices."""
+        return list(filter(_shows_subnet, self._assigned))
 
 
 class VirtualIp:
@@ -97,8 +126,8 @@ class Probe(NamedTuple):
 
     held: VirtualIp
     device: Device
-    done: ReplyCallback
-    """Called with "" if no other host claims the address, and otherwise with an error text."""
+    is_first: bool
+    """True if the core awaits the result, and False for the second check of a held address."""
 
 
 class Addresses:
@@ -113,61 +142,74 @@ class Addresses:
         self._lease = 0.0
         self._probes: dict[str, Probe] = {}
 
-    def probe(self, effect: ProbeAddress) -> None:
-        """Check that neither this node nor, with `probes`, another host has an address."""
-        self._cancel_probe(effect.address)
-        try:
+    def probe(self, *effects: ProbeAddress) -> None:
+        """Check that neither this node nor, with `probes`, another host has these addresses."""
+        state, probes = NetworkState(self._netlink), []
+        for resource, text, configured, asks_neighbours in effects:
+            self._cancel_probe(text)
+            try:
+                held = VirtualIp(text, configured, probes=asks_neighbours, resource=resource)
+                device = describe(self._first_link(held, state), held.family)
+            except (OSError, ValueError) as error:
+                self._emit(AddressProbed(resource, 0, _error_text(text, error)))
+                continue
+            if held.probes and device.link_address:  # only Ethernet can be probed
+                probes.append(Probe(held, device, is_first=True))
+            else:
+                self._emit(AddressProbed(resource, device.number))
+        self._start_probes(probes)
+
+    def assign(self, *effects: AssignAddress) -> None:
+        """Add and announce addresses."""
+        state = NetworkState(self._netlink)
+        for effect in effects:
             held = VirtualIp(effect.address, effect.device, probes=effect.probes, resource=effect.resource)
-            seen = describe(self._first_link(held), held.family)
-        except (OSError, ValueError) as error:
-            self._emit(AddressProbed(effect.resource, 0, _error_text(effect.address, error)))
-            return
-        if held.probes and seen.link_address:  # only Ethernet can be probed
-            self._start_probe(Probe(held, seen, partial(self._on_probed, held)))
-        else:
-            self._on_probed(held, "")
+            self._held[held.text] = held
+            try:
+                held.link = next((link for link in state.links if link.number == effect.interface), None)
+                self._follow(held, state)
+            except OSError as error:
+                held.error = _error_text(held.text, error)
+            self._emit(AddressSeen(held.resource, 0 if held.link is None else held.link.number, held.error))
 
-    def _on_probed(self, held: VirtualIp, problem: str) -> None:
-        try:  # the device may have changed during the probe
-            self._emit(AddressProbed(held.resource, 0 if problem else self._first_link(held).number, problem))
-        except (OSError, ValueError) as error:
-            self._emit(AddressProbed(held.resource, 0, _error_text(held.text, error)))
+    def withdraw(self, *effects: WithdrawAddress) -> None:
+        """Remove addresses, and then report what the kernel still lists."""
+        removed = []
+        for resource, text, recorded in effects:
+            self._cancel_probe(text)
+            held = self._held.pop(text, None)
+            interface = recorded if held is None or held.link is None else held.link.number
+            try:
+                if held is not None:
+                    self._take_off(held)
+                removed.append((resource, held or VirtualIp(text, "", probes=False), interface))
+            except OSError as error:
+                self._emit(AddressSeen(resource, interface, _error_text(text, error)))
+            except ValueError:  # the record is damaged, and no such address can exist
+                self._emit(AddressSeen(resource, 0))
+        before, after, cleared = NetworkState(self._netlink), NetworkState(self._netlink), []
+        for resource, left, interface in removed:
+            with self._reporting_errors(resource, left, interface):
+                self._remove_leftovers(left, interface, before)
+                cleared.append((resource, left, interface))
+        for resource, left, interface in cleared:
+            with self._reporting_errors(resource, left, interface):
+                remaining = self._leftovers(left, interface, after)
+                self._emit(AddressSeen(resource, remaining[0].device if remaining else 0))
 
-    def assign(self, effect: AssignAddress) -> None:
-        held = VirtualIp(effect.address, effect.device, probes=effect.probes, resource=effect.resource)
-        self._held[held.text] = held
+    @contextmanager
+    def _reporting_errors(self, resource: int, left: VirtualIp, interface: int) -> Iterator[None]:
         try:
-            links, present = self._netlink.links(), self._netlink.assigned()
-            held.link = next((one for one in links if one.number == effect.interface), None)
-            self._follow(held, links, present)
+            yield
         except OSError as error:
-            held.error = _error_text(held.text, error)
-        self._emit(AddressSeen(held.resource, 0 if held.link is None else held.link.number, held.error))
-
-    def withdraw(self, effect: WithdrawAddress) -> None:
-        self._cancel_probe(effect.address)
-        held = self._held.pop(effect.address, None)
-        interface = effect.interface if held is None or held.link is None else held.link.number
-        try:
-            if held is not None:
-                self._take_off(held)
-            if interface:
-                left = held or VirtualIp(effect.address, "", probes=False)
-                self._remove_leftovers(left, interface)
-                interface = next((one.device for one in self._leftovers(left, interface)), 0)
-        except OSError as error:
-            self._emit(AddressSeen(effect.resource, interface, _error_text(effect.address, error)))
-        except ValueError:  # the record is damaged, and no such address can exist
-            self._emit(AddressSeen(effect.resource, 0))
-        else:
-            self._emit(AddressSeen(effect.resource, interface))
+            self._emit(AddressSeen(resource, interface, _error_text(left.text, error)))
 
     def renew(self, until: float) -> None:
         """Fit the kernel lifetime of every address to a lease that lasts until `until`."""
         self._lease = until
         if any(map(self._is_due, self._held.values())):
             with suppress(OSError):  # the next renewal tries again
-                self.reconcile(self._netlink.links(), self._netlink.assigned())
+                self.reconcile(NetworkState(self._netlink).read())
 
     def _is_due(self, held: VirtualIp) -> bool:
         """Return True if an address's lifetime does not fit the lease. No lifetime covers an unlimited lease.
@@ -187,34 +229,34 @@ class Addresses:
         """True if this node holds a virtual IP."""
         return bool(self._held)
 
-    def reconcile(self, links: Sequence[Link], present: Sequence[Assigned]) -> None:
+    def reconcile(self, state: NetworkState) -> None:
         """Bring the addresses, their routes and their announcements into line with the kernel's state."""
         if now() >= self._lease:  # another node may have the addresses by now
             return
         for held in self._held.values():
             before = held.link
-            self._follow(held, links, present)
+            self._follow(held, state)
             if held.link is not None and (before is None or before.number != held.link.number):
                 self._emit(AddressSeen(held.resource, held.link.number, has_moved=True))
 
-    def _follow(self, held: VirtualIp, links: Sequence[Link], present: Sequence[Assigned]) -> None:
+    def _follow(self, held: VirtualIp, state: NetworkState) -> None:
         held.error = ""
         # An address stays on its device if the node's own address in that subnet goes away.
-        link = self._find_link(held.text, held.configured, links, present)
+        link = self._find_link(held.text, held.configured, state)
         if link is None and not held.configured:
-            link = _current_link(held, links)
+            link = _current_link(held, state.links)
         try:
             if link is None:
                 self._take_off(held)
             else:
-                self._put_on(held, link, present)
+                self._put_on(held, link, state)
         except OSError as error:
             held.error = _error_text(held.text, error)
             held.silence()
 
-    def problem(self, text: str, device: str, links: Sequence[Link], present: Sequence[Assigned]) -> str:
+    def problem(self, text: str, device: str, state: NetworkState) -> str:
         """Return why an address, or a device if there is no address, cannot carry traffic, or ""."""
-        link = self._find_link(text, device, links, present)
+        link = self._find_link(text, device, state)
         if link is None and device:
             return f"there is no network device {device}"
         if link is None:
@@ -223,32 +265,29 @@ class Addresses:
 
     # Choosing the device.
 
-    def _find_link(
-        self, text: str, device: str, links: Sequence[Link], present: Sequence[Assigned]
-    ) -> Link | None:
+    def _find_link(self, text: str, device: str, state: NetworkState) -> Link | None:
         """Return the device with this name or, if the name is empty, the one in the address's subnet."""
         if device:
-            return next((one for one in links if device in one.names), None)
+            return next((link for link in state.links if device in link.names), None)
         # A virtual IP that names its device tells where its subnet is.
-        subnets = [*present]
+        subnets = [*state.subnets]
         for other in self._held.values():
             if other.configured and other.link is not None:
                 subnets.append(other.on(other.link)._replace(prefix=other.prefix))
-        link = _current_link(self._held[text], links) if text in self._held else None
+        link = _current_link(self._held[text], state.links) if text in self._held else None
         if link is not None and self._held[text].is_link_local:
             return link  # every device has this subnet, but each leads to other hosts
         if link is not None and not link.problem and _is_in_subnet(text, link, subnets):
             return link  # a second device in the subnet is no reason to move
         index = subnet_device(text, subnets)
-        return next((one for one in links if one.number == index), None)
+        return next((link for link in state.links if link.number == index), None)
 
-    def _first_link(self, held: VirtualIp) -> Link:
+    def _first_link(self, held: VirtualIp, state: NetworkState) -> Link:
         """Return the device for an address that this node does not hold yet. Raises ValueError or OSError."""
-        present = self._netlink.assigned()
-        link = self._find_link(held.text, held.configured, self._netlink.links(), present)
-        for each in present:
+        link = self._find_link(held.text, held.configured, state)
+        for each in state.by_address.get(held.address, ()):
             is_elsewhere = held.is_link_local and link is not None and each.device != link.number
-            if each.address == held.address and not is_elsewhere:
+            if not is_elsewhere:
                 name = socket.if_indextoname(each.device)
                 raise ValueError(f"this node already has it on {name}, outside cluster control; remove it")
         if link is not None:
@@ -260,7 +299,7 @@ class Addresses:
 
     # Changing the kernel's state.
 
-    def _put_on(self, held: VirtualIp, link: Link, present: Sequence[Assigned]) -> None:
+    def _put_on(self, held: VirtualIp, link: Link, state: NetworkState) -> None:
         """Add and announce whatever an address lacks on a device. Raises OSError.
 
         Adding an address causes an event, so it is only done if the address is missing or due for renewal.
@@ -268,7 +307,7 @@ class Addresses:
         if held.link is not None and held.link.number != link.number:
             self._take_off(held)
         held.link = link
-        is_missing = not any(each.address == held.address and each.device == link.number for each in present)
+        is_missing = not any(each.device == link.number for each in state.by_address.get(held.address, ()))
         if is_missing or link.problem:
             self._cancel_probe(held.text)
             held.silence()
@@ -280,7 +319,7 @@ class Addresses:
             held.until = until
         if link.problem:
             return
-        if held.has_subnet and not _is_in_subnet(held.text, link, present):
+        if held.has_subnet and not _is_in_subnet(held.text, link, state.subnets):
             self._netlink.add_route(held.route(link), max(1, math.ceil(held.until - now())))
         elif held.has_subnet:
             self._netlink.remove_route(held.route(link))
@@ -309,28 +348,31 @@ class Addresses:
     def _release_route(self, held: VirtualIp, link: Link) -> None:
         """Remove the route of an address, unless another one shares it, as in IPv6."""
         route = held.route(link)
-        is_shared = any(one.link and one.route(one.link) == route for one in self._held.values())
+        others = () if route.source else self._held.values()
+        is_shared = any(other.link and other.route(other.link) == route for other in others)
         if held.has_subnet and not is_shared:
             with suppress(OSError):  # it expires, and must not make a stop fail
                 self._netlink.remove_route(route)
 
-    def _leftovers(self, left: VirtualIp, interface: int) -> list[Assigned]:
+    def _leftovers(self, left: VirtualIp, interface: int, state: NetworkState) -> list[Assigned]:
         """Return what a guard has added. The node's own DHCP or SLAAC address can have the same bytes."""
+        if not interface or left.address not in state.by_address:
+            return []
         in_use = [held.on(held.link) for held in self._held.values() if held.link is not None]
         prefixes = {8 * len(left.address)}
         if interface == UNKNOWN_DEVICE:  # release 1.4.0 added an address with the prefix of its subnet
             prefixes.add(left.prefix)
         return [
             each
-            for each in self._netlink.assigned()
-            if each.address == left.address and each.prefix in prefixes and not each.permanent
+            for each in state.by_address[left.address]
+            if each.prefix in prefixes and not each.permanent
             and interface in (UNKNOWN_DEVICE, each.device) and each not in in_use
         ]  # fmt: skip
 
-    def _remove_leftovers(self, left: VirtualIp, interface: int) -> None:
+    def _remove_leftovers(self, left: VirtualIp, interface: int, state: NetworkState) -> None:
         """Remove an address that a killed guard has left behind."""
-        for each in self._leftovers(left, interface):
-            for link in (one for one in self._netlink.links() if one.number == each.device):
+        for each in self._leftovers(left, interface, state):
+            for link in (link for link in state.links if link.number == each.device):
                 with _keeping_secondaries(each, link):
                     self._withdraw(each)
                 self._release_route(left, link)
@@ -353,34 +395,46 @@ class Addresses:
 
     # Probing.
 
-    def _start_probe(self, probe: Probe) -> None:
-        try:
-            self._neighbours.listen(probe.device, probe.held.address, partial(self._on_claim, probe))
-        except OSError as error:
-            _fail_probe(probe, error)
-            return
-        self._probes[probe.held.text] = probe
-        self._send_probe(probe, PROBES)
+    def _start_probes(self, probes: Sequence[Probe]) -> None:
+        for probe in probes:
+            try:
+                self._neighbours.listen(probe.device, probe.held.address, partial(self._on_claim, probe))
+                self._probes[probe.held.text] = probe
+            except OSError as error:
+                self._fail_probe(probe, _error_text(probe.held.text, error))
+        self._send_probes(probes, PROBES)
 
     def _recheck(self, held: VirtualIp, device: Device) -> None:
         """Probe again to verify that no other host has the address."""
         if held.announced is device and held.text not in self._probes:
-            self._start_probe(Probe(held, device, lambda why: None))
+            self._start_probes([Probe(held, device, is_first=False)])
 
-    def _send_probe(self, probe: Probe, times: int) -> None:
-        if self._probes.get(probe.held.text) is not probe:
+    def _send_probes(self, probes: Sequence[Probe], times: int) -> None:
+        probes = [probe for probe in probes if self._probes.get(probe.held.text) is probe]
+        if times == 0 or not probes:
+            self._report_free(probes)
             return
-        if times == 0:
+        for probe in probes:
+            try:
+                self._neighbours.probe(probe.device, probe.held.address)
+            except OSError as error:
+                self._finish(probe)
+                self._fail_probe(probe, _error_text(probe.held.text, error))
+        self._loop.call_later(PROBE_INTERVAL, partial(self._send_probes, probes, times - 1))
+
+    def _report_free(self, probes: Sequence[Probe]) -> None:
+        state = NetworkState(self._netlink)  # a device may have changed during the probes
+        for probe in probes:
             self._finish(probe)
-            probe.done("")
-            return
-        try:
-            self._neighbours.probe(probe.device, probe.held.address)
-        except OSError as error:
-            self._finish(probe)
-            _fail_probe(probe, error)
-            return
-        self._loop.call_later(PROBE_INTERVAL, partial(self._send_probe, probe, times - 1))
+            try:
+                if probe.is_first:
+                    self._emit(AddressProbed(probe.held.resource, self._first_link(probe.held, state).number))
+            except (OSError, ValueError) as error:
+                self._fail_probe(probe, _error_text(probe.held.text, error))
+
+    def _fail_probe(self, probe: Probe, problem: str) -> None:
+        if probe.is_first:
+            self._emit(AddressProbed(probe.held.resource, 0, problem))
 
     def _on_claim(self, probe: Probe, owner: bytes, is_probe: bool) -> None:
         text, device = probe.held.text, probe.device
@@ -396,7 +450,7 @@ class Addresses:
         if is_held:
             self._resolve_conflict(probe, owner, why)
         else:
-            probe.done(why if is_probe else f"{why}; {PROBE_ADVICE}")
+            self._fail_probe(probe, why if is_probe else f"{why}; {PROBE_ADVICE}")
 
     def _is_own(self, link_address: bytes) -> bool:
         with suppress(OSError):
@@ -468,7 +522,7 @@ def subnet_device(text: str, present: Iterable[Assigned]) -> int | None:
         each
         for each in present
         if each.family == family
-        and (each.permanent or each.prefix < 8 * len(address))  # skip virtual IPs that the guard added
+        and _shows_subnet(each)
         and _same_network(each.address, address, min(each.prefix, prefix))
     )
     best = max(same_subnet, key=lambda each: each.prefix, default=None)
@@ -480,8 +534,9 @@ def _same_network(one: bytes, other: bytes, prefix: int) -> bool:
     return int.from_bytes(one, "big") >> shift == int.from_bytes(other, "big") >> shift
 
 
-def _fail_probe(probe: Probe, error: OSError) -> None:
-    probe.done(_error_text(probe.held.text, error))
+def _shows_subnet(assigned: Assigned) -> bool:
+    """Return False for a virtual IP that a guard has added."""
+    return assigned.permanent or assigned.prefix < 8 * len(assigned.address)
 
 
 def _error_text(text: str, error: OSError | ValueError) -> str:

@@ -6,9 +6,9 @@ import errno
 from collections.abc import Callable
 from contextlib import suppress
 
-from aisexec_guard.kernel.addresses import Addresses
+from aisexec_guard.kernel.addresses import Addresses, NetworkState
 from aisexec_guard.kernel.loop import Loop
-from aisexec_guard.kernel.netlink import Assigned, Link, Netlink, open_events
+from aisexec_guard.kernel.netlink import Netlink, open_events
 from aisexec_guard.protocol import Report, Unwatch, Watched, WatchLink
 
 EVENTS_AT_ONCE_MAX = 256
@@ -33,7 +33,7 @@ class Links:
     def add(self, request: WatchLink, *, is_repeated: bool = False) -> None:
         self._watched[request.number] = request, None if is_repeated else ""
         with suppress(OSError):  # the next event tries again
-            self._report(request.number, self._netlink.links(), self._netlink.assigned())
+            self._report(request.number, NetworkState(self._netlink))
 
     def remove(self, request: Unwatch) -> None:
         self._watched.pop(request.number, None)
@@ -47,14 +47,14 @@ class Links:
                     break
         if self._watched or self._addresses.has_any:
             with suppress(OSError):
-                links, assigned = self._netlink.links(), self._netlink.assigned()
-                self._addresses.reconcile(links, assigned)
+                state = NetworkState(self._netlink).read()
+                self._addresses.reconcile(state)
                 for number in self._watched:
-                    self._report(number, links, assigned)
+                    self._report(number, state)
 
-    def _report(self, number: int, links: list[Link], assigned: list[Assigned]) -> None:
+    def _report(self, number: int, state: NetworkState) -> None:
         request, before = self._watched[number]
-        problem = self._addresses.problem(request.address, request.device, links, assigned)
+        problem = self._addresses.problem(request.address, request.device, state)
         if problem != before:
             self._watched[number] = request, problem
             self._send(Watched(number, problem))

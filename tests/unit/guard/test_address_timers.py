@@ -140,3 +140,19 @@ def test_lifetime_outlasts_each_lease_by_less_than_two_seconds(host):
         host.lifetimes[assigned] = 0
         host.clock.sleep(0.7)
         host.addresses.renew(host.now + 3.2)
+
+
+def test_number_of_dumps_does_not_grow_with_a_batch(host, monkeypatch):
+    dumps = []
+    monkeypatch.setattr(host, "assigned", lambda: dumps.append(host.now) or list(host.lifetimes))
+    batch = {number: f"192.0.2.{number}/32" for number in range(1, 81)}
+    host.addresses.probe(*(ProbeAddress(*address, "eth0", probes=True) for address in batch.items()))
+    host.clock.sleep(1)
+    host.addresses.assign(*(AssignAddress(*address, "eth0", True, INDEX) for address in batch.items()))
+    assert host.announcements == [1] * 80
+    host.addresses.withdraw(*(WithdrawAddress(*address, INDEX) for address in batch.items()))
+    assert host.events == [
+        *((0.12, AddressProbed(number, INDEX)) for number in batch),
+        *((1, AddressSeen(number, interface)) for interface in (INDEX, 0) for number in batch),
+    ]
+    assert len(dumps) == 5
