@@ -13,6 +13,7 @@ from aisexec_tools.bench.wire import Mode, Senders
 STOCK, OURS, BEFORE = "corosync", "aisexec", "before"
 """Names of the daemons under test. BEFORE is the aisexec of another checkout."""
 ETCD, REDIS, NATS = "etcd", "redis", "nats"
+KEEPALIVED = "keepalived"
 FLOOR = "floor"
 """The name of the loop in tests.bench.floor."""
 SEALED = {BEFORE: "before-secauth", OURS: "aisexec-secauth"}
@@ -36,6 +37,8 @@ IDLE_INTERVAL = 0.02
 LINK_SIZE = 8000
 LINK_BITS = 100_000_000
 """Bits per second of the rate-limited link, per node and direction."""
+MOVES = {1: "move 1 virtual IP", 80: "move 80 virtual IPs"}
+"""The names of the runs in tests.bench.virtual_ips, by the number of addresses."""
 HALF = 0.5
 """The share of corosync's throughput that the `half load` runs offer to both daemons."""
 CHECK_LOADS = ("m", "l")
@@ -61,6 +64,7 @@ class Part(StrEnum):
     LATENCY = "latency"
     FAILOVER = "failover"
     MEMORY = "memory"
+    ADDRESSES = "addresses"
     SECAUTH = "secauth"
     CURVE = "curve"
     LINK = "link"

@@ -15,10 +15,11 @@ from aisexec_tools.bench.figures import Spread
 from tests.bench import others
 from tests.bench.charts import picture
 from tests.bench.counts import GROUPS
-from tests.bench.plan import BEFORE, ETCD, FLOOR, NODES, OURS, STOCK, Effort, Part, points
+from tests.bench.plan import BEFORE, ETCD, FLOOR, KEEPALIVED, NODES, OURS, STOCK, Effort, Part, points
 from tests.bench.rounds import Measured
 from tests.bench.rows import (
     Row,
+    address_rows,
     check_rows,
     durable_rows,
     floor_rows,
@@ -85,6 +86,8 @@ def _details(measured: Measured, machine: Mapping[str, object]) -> list[str]:
         lines += ["", *_shares(measured), ""]
     if sealed := list(sealed_rows(measured)):
         lines += ["## With and without encryption", "", *table("secauth: off", "secauth: on", sealed), ""]
+    if found := list(address_rows(measured)):
+        lines += ["## Virtual IPs compared with keepalived", "", *table(KEEPALIVED, OURS, found), ""]
     if found := list(durable_rows(measured)):
         lines += ["## Durable writes compared with etcd", "", *table(ETCD, OURS, found), ""]
     if found := list(_others(measured)):

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from aisexec_tools.bench.figures import BenchError, Spread
 from aisexec_tools.bench.wire import Mode
-from tests.bench import floor, systems, workloads
+from tests.bench import floor, systems, virtual_ips, workloads
 from tests.bench.counts import Figures
 from tests.bench.plan import (
     BEFORE,
@@ -21,8 +21,10 @@ from tests.bench.plan import (
     FLOOR,
     HALF,
     IDLE,
+    KEEPALIVED,
     LOST_PERCENT,
     MEMORY,
+    MOVES,
     NODES,
     PYTHON_PARTS,
     SEALED,
@@ -104,6 +106,7 @@ class Bench:
             for kind in self._effort.kinds:
                 self._with_ring(self._three_nodes, {*THREE_NODES}, kind)
             self._floors()
+            self._virtual_ips()
             for kind in self._effort.kinds:
                 self._with_ring(self._idle, {Part.IDLE}, kind, token=DEFAULT_TOKEN)
             for kind in self._effort.kinds:
@@ -205,6 +208,22 @@ class Bench:
                 self._note(FLOOR, NODES, point.part, point.name, point.size, figures)
             except BenchError as error:
                 self._problem(f"{FLOOR}, {point.name}: {error}")
+
+    def _virtual_ips(self) -> None:
+        effort = self._effort
+        kinds = effort.versions if effort.alone else (KEEPALIVED, *effort.versions)
+        for count, name in MOVES.items():
+            for kind in kinds if effort.selects(Part.ADDRESSES, name) else ():
+                if not virtual_ips.is_installed(kind):
+                    progress(f"{kind} is left out: install {kind}")
+                    continue
+                checkout = effort.beside if kind == BEFORE else None
+                try:
+                    with tempfile.TemporaryDirectory(prefix="aisexec-bench-") as directory:
+                        figures = virtual_ips.measure(kind, count, Path(directory), checkout)
+                    self._note(kind, 2, Part.ADDRESSES, name, 0, figures)
+                except AssertionError as error:
+                    self._problem(f"{kind}, {name}: {error}")
 
     def _idle(self, ring: Ring) -> None:
         self._keep(ring, Part.IDLE, IDLE, 0, {"percent": ring.idle(IDLE_SECONDS)})

@@ -20,11 +20,13 @@ from tests.bench.plan import (
     FLOOR,
     IDLE,
     IDLE_GOAL,
+    KEEPALIVED,
     LINK_BITS,
     LINK_GOAL,
     LOST_PERCENT,
     MEMORY,
     MEMORY_GOAL,
+    MOVES,
     NODES,
     OTHERS,
     OURS,
@@ -93,6 +95,25 @@ class Row(NamedTuple):
         if self.goal is None or self.ratio is None:
             return ""
         return "yes" if self.goal.reached(self.ratio) else "no"
+
+
+def address_rows(measured: Measured) -> Iterator[Row]:
+    """Yield the rows that compare virtual IPs with keepalived's."""
+
+    def spreads(run: str, figure: str) -> list[Spread | None]:
+        return [measured.spread(kind, 2, Part.ADDRESSES, run, figure) for kind in (KEEPALIVED, OURS, BEFORE)]
+
+    single, many = MOVES.values()
+    for name, unit, (base, ours, before) in (
+        *((run, "s", spreads(run, "seconds")) for run in (single, many)),
+        ("delete the first of their lines", "addresses removed", spreads(many, "removed")),
+    ):
+        if base and ours:
+            yield Row(name, unit, base, ours, Goal(1.0, at_least=False), before)
+    (base, ours, _), (_, alone, _) = spreads(many, "seconds"), spreads(single, "seconds")
+    if base and ours and alone:
+        name = f"{many}, as a ratio of aisexec's time for 1"
+        yield Row(name, "s", base, ours, Goal(2.0, at_least=False), fixed_ratio=ratio(ours, alone))
 
 
 def knet_rows(measured: Measured) -> Iterator[Row]:

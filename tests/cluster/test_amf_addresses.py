@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from tests.bench import virtual_ips
+from tests.bench.plan import OURS
 from tests.cluster.test_amf_fitness import Pair, pair
+from tests.conftest import need
 
 __all__ = ["pair"]
 
@@ -38,3 +41,8 @@ def test_unprobed_and_link_local_addresses_start_and_move(pair: Pair) -> None:
     pair.wait_for_address(2)
     pair.wait(lambda: has_gateway(2) == [True, True])
     assert has_gateway(1) == [False, False]
+
+
+def test_many_addresses_move_and_deleting_the_first_leaves_the_others(tmp_path):
+    need("aa")
+    assert virtual_ips.measure(OURS, 80, tmp_path)["removed"] == 1
