@@ -10,7 +10,7 @@ if its key agrees. No name, value or order in the tables below may therefore cha
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from enum import Enum
 from typing import Any, Final, NamedTuple
 
@@ -173,11 +173,21 @@ def as_json(value: Any) -> Any:
 
 def hash_of(value: model.Cluster | model.Component) -> bytes:
     """Return the 64-bit hash of the canonical text."""
+    return _hash_text(as_text(value))
+
+
+def _hash_text(text: str) -> bytes:
     from hashlib import blake2b  # imported late, because most nodes have no amf.conf
 
-    return blake2b(as_text(value).encode(), digest_size=8).digest()
+    return blake2b(text.encode(), digest_size=8).digest()
 
 
 def key_of(component: model.Component) -> str:
     """Return a hash of a component's setup. A restarted daemon uses it to detect changed settings."""
     return hash_of(component.setup).hex()
+
+
+def key_under_name(component: model.Component) -> Callable[[str], str]:
+    """Return a function that quickly computes `key_of` for the component under any other name."""
+    before, _, after = as_text(component.setup).partition(repr(component.name))
+    return lambda name: _hash_text(f"{before}{name!r}{after}").hex()

@@ -7,12 +7,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import replace
+from itertools import count, groupby
 from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import DEFAULT_TIMES, Cluster, Component, Group, Kind
 
 LONE_NAMES: Final = frozenset(("safComp=program", "safComp=unit"))
 """The names of a service's only program. It gets another name when the service gets a second program."""
+
+ADDRESS_NAME: Final = "safComp=address"
+"""The name of a service's first address. The others have a number after it."""
 
 Steps = Sequence[Component]
 """The components of a unit, in start order."""
@@ -30,6 +34,7 @@ class StepChanges(NamedTuple):
 def step_changes(old: Steps, new: Steps, reloadable: Mapping[str, Set[str]]) -> StepChanges:
     """Keep the steps above the first one that is new, has changed, or has lost a step above it.
 
+    Consecutive addresses do not count as being above each other.
     `reloadable` has the variables that each agent can reload, by step name.
     """
     kept = _unaffected(old, new, reloadable)
@@ -52,12 +57,21 @@ def _unaffected(old: Steps, new: Steps, reloadable: Mapping[str, Set[str]]) -> l
     # the position of an unchanged address does not count.
     addresses = {name for name in same if before[name].kind is Kind.ADDRESS}
     in_turn = (name for name in before if name not in addresses)
-    kept = []
+    kept: list[Component] = []
     for one in new:
         if one.name not in addresses and not (one.name in same and one.name == next(in_turn, None)):
-            break
+            beside = consecutive_addresses(new[len(kept) :], one)
+            return kept + [step for step in beside if step.name in addresses]
         kept.append(one)
     return kept
+
+
+def consecutive_addresses(steps: Steps, member: Component) -> list[Component]:
+    """Return an address with those directly above and below it, or [] for another kind of step."""
+    if member.kind is not Kind.ADDRESS:
+        return []
+    groups = (list(alike) for _, alike in groupby(steps, lambda step: step.kind))
+    return next((alike for alike in groups if any(step.name == member.name for step in alike)), [])
 
 
 def _can_become(old: Component, new: Component, reloadable: Set[str]) -> bool:
@@ -87,7 +101,11 @@ def restarts_for_node_names(old: Cluster, was: Group, new: Cluster) -> bool:
 
 
 def with_running_names(new: Steps, running: Steps) -> tuple[Component, ...]:
-    """Return the new steps, in which a program keeps its name if it only gains or loses other programs."""
+    """Return the new steps under the names by which the guard knows them.
+
+    An address keeps its name wherever its line moves, and a program if it only gains or loses other programs.
+    """
+    new = _with_address_names(new, running)
     old_names, new_names = ({_short(one) for one in steps} for steps in (running, new))
     steps = list(new)
     for old in (one for one in running if _short(one) not in new_names):
@@ -97,6 +115,23 @@ def with_running_names(new: Steps, running: Steps) -> tuple[Component, ...]:
                 steps[place] = renamed
                 break
     return tuple(steps)
+
+
+def _with_address_names(new: Steps, running: Steps) -> list[Component]:
+    """Match the addresses by value. Another step gets an unused name if an address keeps its own."""
+    before = {(step.address, step.instance): step for step in running if step.kind is Kind.ADDRESS}
+    matches = [before.get((step.address, step.instance)) for step in new]
+    taken = {_short(old) for old in matches if old is not None}
+    used = {_short(step) for step in (*new, *running)}
+    numbered = (f"{ADDRESS_NAME}-{number}" for number in count(2))
+    unused = (name for name in numbered if name not in used)
+    steps = []
+    for step, old in zip(new, matches, strict=True):
+        name = step.name if old is None else old.name
+        if old is None and _short(step) in taken:
+            name = next(unused) + name.removeprefix(_short(step))
+        steps.append(step if name == step.name else replace(step, name=name))
+    return steps
 
 
 def _short(component: Component) -> str:

@@ -161,7 +161,13 @@ def _step_effect(old: Steps, new: Steps, agents: Agents) -> Effect:
             steps["reloads" if changed_variables(before[one.name], one) else "keeps"].append(shown)
         else:
             steps["restarts" if one.name in before else "starts"].append(shown)
-    reason = "; ".join(f"{verb} {', '.join(map(_label, some))}" for verb, some in steps.items() if some)
+    # The name of an address says nothing if the lines have been renumbered.
+    is_renumbered = any(step.address and step != same for step, same in zip(new, matched, strict=True))
+    labels = {
+        verb: [step.address if is_renumbered and step.address else _label(step) for step in some]
+        for verb, some in steps.items()
+    }
+    reason = "; ".join(f"{verb} {', '.join(some)}" for verb, some in labels.items() if some)
     return Action.RESTART if stopped else Action.RELOAD if steps["reloads"] else Action.UPDATE, reason
 
 

@@ -49,6 +49,9 @@ ATTRIBUTES_MAX: Final = 10_000
 AGENT_ACTIONS_MAX: Final = 256
 """The maximum number of queued actions for one OCF resource. Further notify actions are skipped."""
 
+ADDRESSES_AT_ONCE_MAX: Final = 128
+"""The most virtual IPs that a unit adds or removes together. The answers to their probes fit a socket."""
+
 STEPS_AT_ONCE_MAX: Final = 100
 """The maximum number of steps that a unit takes in a row before it yields to the event loop."""
 

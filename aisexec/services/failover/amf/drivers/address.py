@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from aisexec.config.types.cluster import Component
+from aisexec.services.base.programs import Ended
 from aisexec.services.failover.amf.drivers.dispatcher import Steps
 from aisexec.services.failover.amf.drivers.process import ProcessDriver
 
@@ -10,17 +13,33 @@ from aisexec.services.failover.amf.drivers.process import ProcessDriver
 class AddressDriver(ProcessDriver):
     """Adds and removes a unit's virtual IP addresses, through the guard process."""
 
-    def _launch(self, component: Component) -> Steps:
-        number = self._env.waiter.expect()
-        self._env.host.programs.add_address(
-            number, component.name, component.address, component.device, probes=component.probes
-        )
-        return (yield from self._await_start(component, number))
+    def start_batch(self, batch: Sequence[Component]) -> Steps:
+        """Add all addresses at once, and then await their first checks in turn.
 
-    def stop(self, component: Component) -> Steps:
-        self._unwatch(component)
-        number = self._env.waiter.expect()
-        self._env.host.programs.remove_address(number, component.name, component.address)
-        problem = (yield).problem
-        self._env.host.dispatcher.cancel(number)
-        return problem
+        No further check is awaited after a failure, because each could take its whole start timeout.
+        """
+        env = self._env
+        for number, step in zip(env.waiter.expect_all(len(batch)), batch, strict=True):
+            env.exit_requests[step.name] = number
+            env.host.programs.add_address(number, step.name, step.address, step.device, probes=step.probes)
+        results = (yield).results
+        problems = {}
+        for step, result in zip(batch, results, strict=True):
+            # An address can be lost again while the others are still being probed.
+            problem = result.output if isinstance(result, Ended) else result.problem
+            if problem or step.check is None:
+                problems[step.name] = problem
+        for step in batch:
+            if step.name not in problems and not any(problems.values()):
+                problems[step.name] = yield from self._await_first_check(step)
+        return problems
+
+    def stop_batch(self, batch: Sequence[Component]) -> Steps:
+        env = self._env
+        for number, step in zip(env.waiter.expect_all(len(batch)), batch, strict=True):
+            self._unwatch(step)
+            env.host.programs.remove_address(number, step.name, step.address)
+        results = (yield).results
+        for result in results:
+            env.host.dispatcher.cancel(result.number)
+        return {step.name: result.problem for step, result in zip(batch, results, strict=True)}

@@ -107,7 +107,7 @@ class CsiAssignments:
 
         If `follows_table` is False, all assignments are unwanted.
         """
-        wanted = dict(self._wanted(running)) if follows_table else {}
+        wanted = dict(self._wanted(running)) if follows_table and self._roles else {}
         for csi, role in reversed(self._roles.values()):
             target = wanted.get(_key(csi), (csi, NONE))[1]
             quiesces_first = role is ACTIVE or (role is STANDBY and self._uses_readiness(csi.component))

@@ -32,6 +32,14 @@ class NoAnswer(NamedTuple):
     """An event: a component has failed or unregistered, so it will never respond to its callback."""
 
 
+class Gathered(NamedTuple):
+    """An event: each request of `Waiter.expect_all` has a result."""
+
+    number: int
+    results: list[Any]
+    """The latest event of each request, in the order of the requests."""
+
+
 class Dispatcher:
     """Numbers this node's requests and passes each result to the handler registered for its number."""
 
@@ -99,9 +107,21 @@ class Waiter:
         """The number of the awaited request, or 0 while the coroutine is idle or running."""
         self.asked = ""
         """The name of the component whose callback answer is awaited. Empty for other requests."""
+        self._batch: dict[int, Any] = {}
+        """The requests of the latest `expect_all`, each with its latest event or None."""
 
     def __call__(self, event: Any) -> None:
+        if self.awaited in self._batch and event.number in self._batch:
+            self._batch[event.number] = event
+            if None in self._batch.values():
+                return
+            event = Gathered(self.awaited, list(self._batch.values()))
         self._on_event(event)
+
+    def expect_all(self, count: int) -> list[int]:
+        """Register several requests and return their numbers. `Gathered` will resume the coroutine."""
+        self._batch = {self.expect(): None for _ in range(count)}
+        return list(self._batch)
 
     def expect(self, answer_from: str = "") -> int:
         """Register a new request and return its number. The request's result will resume the coroutine."""

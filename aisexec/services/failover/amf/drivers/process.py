@@ -6,6 +6,7 @@ failure, or an empty string on success.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from aisexec.config.types.cluster import Check, Component, Kind, Times
@@ -48,6 +49,16 @@ class ProcessDriver:
     def stop_timeout(self, component: Component) -> float:
         """Return the seconds that a clean stop of the component may take."""
         return self.effective(component).times.terminate
+
+    def start_batch(self, batch: Sequence[Component]) -> Steps:
+        """Start components together. Return the result of each start that was completed, by name."""
+        (component,) = batch  # only virtual IPs form larger batches
+        return {component.name: (yield from self.start(component))}
+
+    def stop_batch(self, batch: Sequence[Component]) -> Steps:
+        """Stop components together. Return the result of each stop, by name."""
+        (component,) = batch
+        return {component.name: (yield from self.stop(component))}
 
     def start(self, component: Component) -> Steps:
         """Start a component, and wait until it has registered and passed its check, where those apply."""
@@ -165,8 +176,6 @@ class ProcessDriver:
         """
         if not (problem := (yield).problem):
             self._env.exit_requests[component.name] = number
-        if component.kind is Kind.ADDRESS:  # the guard adds it under fixed timeouts
-            return problem
         return self._env.explain_timeout(problem, "the start", component.times.instantiate, "start")
 
     def _await_registration(self, component: Component) -> Steps:

@@ -133,7 +133,7 @@ class ActionRecorder:
         if component.check is not None and component.kind is not Kind.AGENT:
             check = unit.drivers[component.kind].check_command(component, component.check)
         name = action_name(component, command, check)
-        is_starting = unit.starting is not None and unit.starting.name == component.name
+        is_starting = unit.is_starting(component)
         action = _Action(unit, component, name, self._context.now, self._context.wall_time)
         if component.name not in unit.running and name != STOP:
             action.name = PROBE

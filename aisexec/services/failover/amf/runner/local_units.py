@@ -42,6 +42,7 @@ from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours
 from aisexec.services.failover.amf.runner.unit_steps import PROMOTED_SUFFIX
 from aisexec.services.failover.amf.table.renaming import (
+    held_addresses,
     match_units,
     under_held_names,
     with_names,
@@ -154,20 +155,22 @@ class LocalUnits:
         """Give a runner its unit's new configuration. `names` are the component names that the guard knows.
 
         A component's name includes the name of its node. When the node is renamed, the components keep the
-        names in `names`, so that they need no restart. A program in `running` also keeps its name.
+        names in `names`, so that they need no restart. So do the programs and addresses in `running`.
         """
         local = with_names(unit, names)
         local = replace(local, components=with_running_names(local.components, running))
         runner.reconfigure(local)
         for configured, one in zip(unit.components, local.components, strict=True):
-            self.components[configured.name] = self.components[one.name] = Located(local, one)
+            self.components[configured.name] = Located(local, one)
+        # The name that an address keeps can be that of another one in amf.conf.
+        self.components.update((step.name, Located(local, step)) for step in local.components)
 
     # Queries.
 
     def _find(self, name: str) -> tuple[LocalUnit, Component] | None:
         """Return a component of this node with its unit, even if a reload has removed either."""
         located = self.components.get(name)
-        if located is not None and located.unit.number in self.runners:
+        if located is not None and located.unit.number in self.runners and located.component.name == name:
             return self.runners[located.unit.number].unit, located.component
         units = self.neighbours.owners.values() if "safComp=" in name else ()
         return next(((unit, one) for unit in units for one in unit.components if one.name == name), None)
@@ -354,10 +357,15 @@ class LocalUnits:
         self.host.has_guard_report = True
         names = {without_node(one.component): one.component for one in held}
         unknown = [one for one in held if one.component not in self.components]
+        of_service: dict[str, list[Held]] = {}
+        for step in held:
+            of_service.setdefault(service_of(step.component), []).append(step)
         for runner in self.runners.values():
             config = runner.unit.config
             known = [names[key] for one in config.components if (key := without_node(one.name)) in names]
             renamed = under_held_names(config, unknown)
+            for first in config.components[:1]:
+                renamed += held_addresses(config, of_service.get(service_of(first.name), ()))
             if renamed or with_names(config, known) is not config:
                 self._configure(runner, config, known, renamed)
                 runner.unit.components = runner.unit.config.components

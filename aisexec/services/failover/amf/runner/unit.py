@@ -17,7 +17,7 @@ from aisexec.services.failover.amf.drivers.dispatcher import NoAnswer, Steps, Wa
 from aisexec.services.failover.amf.drivers.environment import Host, Mode, UnitEnvironment
 from aisexec.services.failover.amf.limits import STEPS_AT_ONCE_MAX
 from aisexec.services.failover.amf.messages import UnitFailed, UnitReport, Wait, WaitReason
-from aisexec.services.failover.amf.runner import waits
+from aisexec.services.failover.amf.runner import batches, waits
 from aisexec.services.failover.amf.runner.inventory import Input
 from aisexec.services.failover.amf.runner.recovery import Escalation
 from aisexec.services.failover.amf.runner.unit_changes import UnitChanges
@@ -169,7 +169,8 @@ class UnitRunner:
         unit, steps = self.unit, self._steps
         for component in reversed(unit.components):
             if component.name in unit.running and unit.controls(component) and not unit.should_run(component):
-                return steps.demotion_before(component) or steps.stop(component)
+                batch = batches.to_stop(unit, component, lambda step: not unit.should_run(step))
+                return steps.demotion_before(component) or steps.stop(*batch)
             if component.name == unit.agent.promoted and not unit.is_assigned_active:
                 return steps.demote(component)
         return unit.csis.next_withdrawal(unit.running, follows_table=follows_table)
@@ -259,9 +260,14 @@ class UnitRunner:
         # components are re-adopted.
         unit.is_available = True
         lacks_earlier = False  # amf.conf has got a step above the running ones
+        lacks_any = follows_address = False
         for component in unit.components:
+            is_address = component.kind is Kind.ADDRESS
+            if not (is_address and follows_address):  # consecutive addresses do not depend on each other
+                lacks_earlier = lacks_any
+            follows_address = is_address
             if component.name not in held:
-                lacks_earlier |= unit.config.in_order and not component.instance
+                lacks_any |= unit.config.in_order and not component.instance
                 continue
             _, key, number = held[component.name]
             keys = key_of(component), hash_of(component).hex()  # the second is that of release 1.3.4

@@ -8,7 +8,7 @@ from enum import Enum, auto
 from typing import Final
 
 from aisexec.config.types.cluster import Component, Group, Kind, Recovery, Unit
-from aisexec.config.types.step_changes import StepChanges, step_changes
+from aisexec.config.types.step_changes import StepChanges, consecutive_addresses, step_changes
 from aisexec.config.types.stop_time import command_timeout
 from aisexec.services.base.programs import StopPlan
 from aisexec.services.base.timers import Alarm
@@ -115,8 +115,8 @@ class LocalUnit:
         self.env.stop_plans.clear()
         self.agent.promoted = ""
         self.activity = Activity.IDLE
-        self.subject: Component | None = None
-        """The component that is being started or stopped, or None while the unit is IDLE."""
+        self.batch: dict[str, Component] = {}
+        """The components that are being started or stopped, by name. It is empty while the unit is IDLE."""
         self.stop_failure = ""
         """Why the stop of `subject` has failed, while it is being retried."""
         self.stop_obstacle = ""
@@ -152,11 +152,11 @@ class LocalUnit:
         self.is_available = False
         """True if units that depend on this one may run. It stays True while a single component restarts."""
 
-    def enter(self, activity: Activity, component: Component | None = None) -> None:
-        """Begin starting or stopping a component, or return to IDLE."""
-        assert Activity.IDLE in (self.activity, activity), "a unit handles one component at a time"
-        assert (component is None) == (activity is Activity.IDLE)
-        self.activity, self.subject = activity, component
+    def enter(self, activity: Activity, *batch: Component) -> None:
+        """Begin starting or stopping a batch of components, or return to IDLE."""
+        assert Activity.IDLE in (self.activity, activity), "a unit handles one batch at a time"
+        assert (not batch) == (activity is Activity.IDLE)
+        self.activity, self.batch = activity, {step.name: step for step in batch}
 
     def note(self, component: Component, event: Input) -> None:
         """Tell the inventory what has happened to a component. An external one can vanish at any time."""
@@ -354,14 +354,22 @@ class LocalUnit:
     # What runs.
 
     @property
+    def subject(self) -> Component | None:
+        """The first component of `batch`, which stands for all of them in reports."""
+        return next(iter(self.batch.values()), None)
+
+    @property
     def starting(self) -> Component | None:
-        """The component that is being started, if any."""
+        """The first component that is being started, if any."""
         return self.subject if self.activity is Activity.STARTING else None
 
     def is_stopping(self, component: Component) -> bool:
         """Return True if this component is being stopped."""
-        subject = self.subject if self.activity is Activity.STOPPING else None
-        return subject is not None and subject.name == component.name
+        return self.activity is Activity.STOPPING and component.name in self.batch
+
+    def is_starting(self, component: Component) -> bool:
+        """Return True if this component is being started."""
+        return self.activity is Activity.STARTING and component.name in self.batch
 
     def controls(self, component: Component) -> bool:
         """Return True if AMF starts and stops the component, directly or through a proxy."""
@@ -498,7 +506,8 @@ class LocalUnit:
                 return True
             if component in self.pending_changes({}).stopped or self.agent.prepares_in_vain:
                 return False
-        earlier = self.components[: self.components.index(component)] if self.config.in_order else ()
+        first = (consecutive_addresses(self.components, component) or [component])[0]
+        earlier = self.components[: self.components.index(first)] if self.config.in_order else ()
         return self.should_run(component) and not any(one.name in self.env.faults for one in earlier)
 
     @property

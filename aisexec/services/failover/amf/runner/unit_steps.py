@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from aisexec.config.types.canonical import key_of
 from aisexec.config.types.cluster import Component, Kind, Recovery
+from aisexec.config.types.step_changes import consecutive_addresses
 from aisexec.services.failover.amf.drivers.dispatcher import Steps
 from aisexec.services.failover.amf.drivers.environment import Fault, Mode
 from aisexec.services.failover.amf.limits import STOP_RETRY_INTERVAL
 from aisexec.services.failover.amf.names import short_name
-from aisexec.services.failover.amf.runner import waits
+from aisexec.services.failover.amf.runner import batches, waits
 from aisexec.services.failover.amf.runner.inventory import Input, Origin, State
 from aisexec.services.failover.amf.runner.recovery import RESTARTS, RETRY_DELAY_MIN
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
@@ -90,7 +91,7 @@ class UnitSteps:
                 unit.neighbours.inventory.apply(record, Input.CHECK)
 
     def start(self, component: Component) -> Steps:
-        """Make one attempt to start a component, and fail the unit if the last allowed attempt fails.
+        """Make one attempt to start a component and its batch. Fail the unit after the last allowed attempt.
 
         The coroutine must not yield between the decision to start and adding the component to `running`.
         Otherwise the unit could be reported as stopped in between. A start delay is therefore a separate
@@ -103,48 +104,66 @@ class UnitSteps:
         if problem := self._env.host.unfencing_problem:
             yield from self._fail(f"the node is not unfenced: {problem}")
             return
-        failures = unit.failed_starts.pop(name, 0) + 1
-        unit.enter(Activity.STARTING, component)
+        batch = batches.to_start(unit, component)
+        attempts = {step.name: unit.failed_starts.pop(step.name, 0) + 1 for step in batch}
+        unit.enter(Activity.STARTING, *batch)
         self._reporter.start_slow_step_timer()
         unit.takes_over_stray = unit.records.configured[name].state is State.STUCK
-        unit.note(component, Input.START)
-        unit.hold(component)
+        for step in batch:
+            unit.note(step, Input.START)
+            unit.hold(step)
         unit.plan_stops()
         for notify in unit.neighbours.on_start:
-            notify(component)
+            for step in batch:
+                notify(step)
         driver = unit.drivers[component.kind]
         is_cancelled = False
         try:
             if unit.takes_over_stray:
                 self._env.host.programs.keep(name, "")
                 yield from driver.take_over(component)
-            problem = yield from driver.start(component)
+            problems = yield from driver.start_batch(batch)
         except StartCancelled:
             is_cancelled = True
         finally:
             unit.takes_over_stray = False
-            unit.note(component, Input.START_ENDED)
+            for step in batch:
+                unit.note(step, Input.START_ENDED)
             unit.enter(Activity.IDLE)
         if is_cancelled:
             if component.kind is Kind.AGENT:  # it may be wanted again at once, but has only been prepared
                 yield from self.stop(component)
             return
-        if not problem:
-            unit.escalation.started_at[name] = self._now
-            self.keep_across_restart(component)
-            unit.checks.start(component)
-            return
-        yield from self.stop(component)
+        unfinished = []
+        for step in batch:
+            if problems.get(step.name) == "":
+                unit.escalation.started_at[step.name] = self._now
+                self.keep_across_restart(step)
+                unit.checks.start(step)
+            else:
+                unfinished.append(step)
+        if unfinished:
+            yield from self.stop(*unfinished)
+            yield from self._retry_or_fail(unfinished, problems, attempts)
+
+    def _retry_or_fail(
+        self, stopped: Sequence[Component], problems: Mapping[str, str], attempts: Mapping[str, int]
+    ) -> Steps:
+        """Handle a failed start. Each step has its own attempts, but the unit counts one failure."""
+        unit = self._unit
         unit.start_delay = unit.escalation.next_start_delay(self._now)
-        if not unit.should_run(component):
+        first = next(step for step in stopped if step.name in problems)
+        if not unit.should_run(first):
             return
-        self._count_failure(component)
-        if failures >= component.attempts + component.late_attempts:
-            yield from self._fail(f"{short_name(name)} failed to start: {problem}")
-            return
-        unit.failed_starts[name] = failures
-        if failures >= component.attempts:
-            unit.start_delay = max(unit.start_delay, component.pause)
+        self._count_failure(first)
+        failures = {step.name: attempts[step.name] - (step.name not in problems) for step in stopped}
+        for step in (step for step in stopped if step.name in problems):
+            if failures[step.name] >= step.attempts + step.late_attempts:
+                yield from self._fail(f"{short_name(step.name)} failed to start: {problems[step.name]}")
+                return
+            if failures[step.name] >= step.attempts:
+                unit.start_delay = max(unit.start_delay, step.pause)
+        unit.failed_starts |= failures
 
     def _back_off(self, component: Component) -> Steps:
         """Wait for the start delay.
@@ -319,40 +338,56 @@ class UnitSteps:
         yield from self._stop_in_reverse(components)
 
     def stop_from(self, first: Component) -> Steps:
-        """Stop the component `first`. If the unit is `in_order`, also stop all components after it."""
+        """Stop the component `first`. If the unit is `in_order`, also stop the steps that depend on it."""
         if first.kind is Kind.MOUNT:
             yield from self._await_dependents()
         components = self._unit.components
-        rest = components[components.index(first) :]
+        last = (consecutive_addresses(components, first) or [first])[-1]
+        rest = first, *components[components.index(last) + 1 :]
         yield from self._stop_in_reverse(rest if self._unit.config.in_order else (first,))
 
-    def stop(self, component: Component) -> Steps:
-        """Stop a component, retrying indefinitely: no other unit may take over until it has stopped."""
+    def stop(self, component: Component, *others: Component) -> Steps:
+        """Stop a batch, retrying indefinitely: no other unit may take over until it has stopped."""
         unit, env = self._unit, self._env
         if env.host.mode is Mode.STOP and not env.fault_of(component):
             yield from self._stop_proxied_by(component)
-        unit.enter(Activity.STOPPING, component)
-        unit.note(component, Input.STOP)
+        unit.enter(Activity.STOPPING, component, *others)
         self._reporter.start_slow_step_timer()
-        env.host.programs.keep(component.name, "")
-        driver = unit.drivers[component.kind]
-        stop = driver.stop_outdated if component.name in unit.outdated else driver.stop
+        for step in unit.batch.values():
+            unit.note(step, Input.STOP)
+            env.host.programs.keep(step.name, "")
         is_registered = component.name in env.host.registry.registered
         if is_registered and component.kind is not Kind.EXTERNAL and not env.fault_of(component):
             yield from env.call_back(component, AmfNotice.TERMINATE, component.times.end)
-        while problem := (yield from stop(component)):
-            if not unit.stop_failure:
-                unit.stop_failure = f"{short_name(component.name)} cannot be stopped: {problem}"
-                self._reporter.send_presence(Presence.TERMINATION_FAILED, unit.stop_failure)
-            unit.note(component, Input.STOP_FAILED)
+        yield from self._try_to_stop()
+        while unit.batch:
             yield from env.waiter.sleep(STOP_RETRY_INTERVAL)
+            yield from self._try_to_stop()
         unit.stop_failure = ""
-        unit.note(component, Input.GONE)
-        unit.csis.forget(component.name)
         unit.enter(Activity.IDLE)
-        unit.checks.stop(component)
-        env.faults.pop(component.name, None)
-        env.stop_plans.pop(component.name, None)
+
+    def _try_to_stop(self) -> Steps:
+        """Make one attempt to stop the unit's batch, and leave in it only what has failed to stop."""
+        unit, env = self._unit, self._env
+        batch = list(unit.batch.values())
+        driver = unit.drivers[batch[0].kind]
+        if batch[0].name in unit.outdated:
+            problems = {batch[0].name: (yield from driver.stop_outdated(batch[0]))}
+        else:
+            problems = yield from driver.stop_batch(batch)
+        for step in batch:
+            if problem := problems[step.name]:
+                if not unit.stop_failure:
+                    unit.stop_failure = f"{short_name(step.name)} cannot be stopped: {problem}"
+                    self._reporter.send_presence(Presence.TERMINATION_FAILED, unit.stop_failure)
+                unit.note(step, Input.STOP_FAILED)
+                continue
+            unit.note(step, Input.GONE)
+            unit.csis.forget(step.name)
+            unit.checks.stop(step)
+            env.faults.pop(step.name, None)
+            env.stop_plans.pop(step.name, None)
+            del unit.batch[step.name]
 
     def _await_dependents(self) -> Steps:
         self.withdraw()
@@ -362,7 +397,7 @@ class UnitSteps:
         self._unit.set_wait(None)
 
     def _stop_in_reverse(self, components: Sequence[Component]) -> Steps:
-        unit = self._unit
+        unit, names = self._unit, {step.name for step in components}
         for component in reversed(components):
             if component.name in unit.running and unit.controls(component):
                 self._postpone_in_maintenance()
@@ -370,7 +405,7 @@ class UnitSteps:
                     yield from demotion
                     self._postpone_in_maintenance()
                 if component.name in unit.running:
-                    yield from self.stop(component)
+                    yield from self.stop(*batches.to_stop(unit, component, lambda step: step.name in names))
 
     def _postpone_in_maintenance(self) -> None:
         if self._unit.is_in_maintenance and self._unit.mode is Mode.HOLD:

@@ -11,8 +11,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Final
 
-from aisexec.config.types.canonical import key_of
-from aisexec.config.types.cluster import Component, Unit
+from aisexec.config.types.canonical import key_of, key_under_name
+from aisexec.config.types.cluster import Component, Kind, Unit
 from aisexec.services.base.programs import Held
 
 _NODE_PART: Final = re.compile(r",safSu=.*(?=,safSg=)")
@@ -69,11 +69,29 @@ def with_component_names(unit: Unit, earlier: Iterable[Component]) -> Unit:
 
 
 def under_held_names(unit: Unit, held: Iterable[Held]) -> list[Component]:
-    """Return the components of a unit that the guard holds under other names, with those names."""
+    """Return the programs of a unit that the guard holds under other names, with those names."""
     return [
         renamed
         for name, key, _ in held
         for one in unit.components
-        if without_node(name).partition(",")[2] == without_node(one.name).partition(",")[2]
+        if one.kind is not Kind.ADDRESS
+        and without_node(name).partition(",")[2] == without_node(one.name).partition(",")[2]
         and key_of(renamed := replace(one, name=name)) == key
     ]
+
+
+def held_addresses(unit: Unit, held: Iterable[Held]) -> list[Component]:
+    """Return the addresses of a unit that the guard holds under other names, with those names.
+
+    `held` are the steps of the unit's service. The guard reports only a hash, which includes the name.
+    """
+    keys = {name: key for name, key, _ in held}
+    found = []
+    for step in (step for step in unit.components if step.kind is Kind.ADDRESS) if keys else ():
+        key_under = key_under_name(step)
+        name = next((name for name in (step.name, *keys) if key_under(name) == keys.get(name)), None)
+        if name is not None:
+            del keys[name]
+            if name != step.name:
+                found.append(replace(step, name=name))
+    return found
