@@ -23,7 +23,7 @@ TTL = page_timeouts()["ttl"]
 DETECTION = 12
 """The seconds within which the page's check notices a hang."""
 PLANNED_OUTAGE_MAX = 10
-"""This is twice the usual bound, for a busy machine, and far below the wait for the leader key to expire."""
+"""This leaves room for a busy machine, and is far below the wait for the leader key to expire."""
 
 ADDITIONS = """
 service app {
