@@ -14,6 +14,9 @@ SECTION_DEPTH_MAX = 16
 KEY_PATH_MAX = 254
 """Maximum length of `section.subsection.key`, which is corosync's limit for a cmap key name."""
 
+SERVICES_TESTED = 1000
+"""The number of services with which failover is tested. More cause a warning."""
+
 SYNTAX_ERRORS_MAX = 100
 """Maximum errors reported per file, so that a wrong file, such as an executable, gives a bounded report."""
 

@@ -126,6 +126,11 @@ CONFIGURATION: Final = (
 )
 
 FAILOVER: Final = (
+    Limit(
+        "Services in `amf.conf`, as tested with one step each on three nodes",
+        count(config.SERVICES_TESTED),
+        "`aisctl config check` warns. A reload or a failover may delay the token.",
+    ),
     Limit("Size of a command with its environment", size(guard.LINE_MAX), "The command is not started."),
     Limit(
         "Lines of a program's output that go to the system log",
@@ -171,7 +176,7 @@ FAILOVER: Final = (
     Limit(
         "Size of the file that saves administrative state, such as which services an operator has stopped",
         size(admin_state.ADMIN_STATE_BYTES_MAX),
-        "The node does not restore that state when it starts.",
+        "The node logs a warning, and does not restore that state when it starts.",
     ),
     Limit(
         "[History](../operating/health.md#the-history)",

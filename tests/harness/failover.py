@@ -32,7 +32,7 @@ def described(text, count, without=""):
     listed = [Node(n, f"192.0.2.{n}", name) for n, name in enumerate(NAMES[:count], start=1)]
     listed = [node for node in listed if node.name != without]
     cluster = build_cluster(parse(text.encode(), "amf.conf", problems), listed, problems)
-    accepted = "unfenced_takeover = yes:", " both mount "
+    accepted = "unfenced_takeover = yes:", " both mount ", " are tested"
     assert all(any(text in str(found) for text in accepted) for found in problems.found), problems.found
     return cluster
 

@@ -19,6 +19,8 @@ COMMAND_TIMEOUT = 60.0
 FENCE_TIMEOUT = 600.0
 """Default for --timeout of `fence`, which may have to try several slow devices."""
 
+POLLED_ROWS_PER_SECOND = 10_000
+"""A long status is polled less often, because listing it delays the work that the command waits for."""
 POLL_INTERVAL = 0.1
 """Seconds between checks whether an administrative command has completed."""
 
@@ -80,10 +82,10 @@ IN_TRANSITION = (Presence.INSTANTIATING, Presence.TERMINATING, Presence.RESTARTI
 
 def wait_for(amf: Handle, is_reached: Callable[[Sequence[Row]], bool], until: float) -> bool:
     """Poll the status until it satisfies `is_reached`. Return False at the monotonic time `until`."""
-    while not is_reached(amf.entities()):
+    while not is_reached(rows := amf.entities()):
         if time.monotonic() >= until:
             return False
-        time.sleep(POLL_INTERVAL)
+        time.sleep(max(POLL_INTERVAL, len(rows) / POLLED_ROWS_PER_SECOND))
     return True
 
 

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from aisexec.config.amf.grammar import Block
 from aisexec.config.files import advice_for, read_file
+from aisexec.config.limits import SERVICES_TESTED
 from aisexec.config.machine import Machine
 from aisexec.config.model import Node, Quorum
 from aisexec.config.problems import Problems, Where
@@ -103,6 +104,9 @@ def build_cluster(
         problems.warning(root.where, "alerts are sent only if the file defines a service", "add one")
     cluster = NOTHING if problems.errors else builder.cluster(**rest)
     _warn_of_disk_conflicts(root, cluster, problems)
+    if len(cluster.groups) > SERVICES_TESTED:
+        what = f"this file defines {len(cluster.groups)} services, but only {SERVICES_TESTED} are tested"
+        problems.warning(root.where, what, "test a reload and a failover, or split the cluster")
     return cluster
 
 

@@ -269,7 +269,7 @@ class Amf(Service):
         del self._clients[client.id]
         self._requests.on_disconnected(client)
         self._attributes.on_disconnected(client)
-        self.commands.pending.on_disconnected(client.id)
+        self.commands.on_disconnected(client.id)
 
     def start(self) -> None:
         self._supervisor.on_start()
@@ -298,7 +298,7 @@ class Amf(Service):
             self._takeover.stop_times.read()
             self._takeover.disks.mount_units.read()
         self._self_fencing.after_guard_event(event)
-        self._supervisor.after_guard_event()
+        self._supervisor.after_guard_event(event)
 
     @property
     def is_settling(self) -> bool:
@@ -377,7 +377,7 @@ class Amf(Service):
                 raise AnomalyError(f"{type(message).__name__} names an entity that does not exist") from None
             had_backlog = bool(table.dirty_groups)
             # The scheduler runs only on delivery, so that it changes the table identically on all nodes.
-            schedule(table)
+            scheduled = schedule(table)
             may_schedule = table.may_assign and table.phase is Phase.WORKING
             if had_backlog and table.dirty_groups and may_schedule and is_coordinator:
                 self._send(Continue())
@@ -389,7 +389,7 @@ class Amf(Service):
             self._tracking.notify_changes()
         self._maintenance.persist_if_changed()
         self._failback.update()
-        self._outages.update(message, time, changed)
+        self._outages.update(message, time, changed, scheduled)
         self._notifications.flush(table, time, publish=is_coordinator)
         self.on_units_changed(changed)
 

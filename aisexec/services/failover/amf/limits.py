@@ -10,6 +10,9 @@ GROUPS_PER_MESSAGE: Final = 8
 HEALTH_UNITS_MAX: Final = 128
 """The maximum number of units that one HEALTH request evaluates, so that the token is not delayed."""
 
+LISTINGS_MAX: Final = 8
+"""The most listings that are kept for clients between two pages. Others are computed again for each page."""
+
 TROUBLE_DELAY: Final = 0.5
 """Seconds for which a unit's trouble must last before it is reported. Most recoveries are quicker."""
 

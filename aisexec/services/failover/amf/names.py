@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from enum import Enum
 from typing import NamedTuple
 
@@ -59,17 +60,27 @@ def find_entity(cluster: Cluster, name: str) -> EntityRef | None:
     Nodes and instances take precedence over groups and units with the same short name. A unit can also be
     named as GROUP/UNIT, for example `web/alpha`.
     """
-    everything = list(_all(cluster))
-    for full, _, named in everything:
-        if name == full:
-            return named
-    for entity in (Entity.NODE, Entity.INSTANCE, Entity.GROUP, Entity.UNIT):
-        found = [named for _, short, named in everything if short == name and named.entity is entity]
-        if found:
-            return found[0] if len(found) == 1 else None
-    group, _, unit = name.partition("/")
-    units = [one for one in cluster.units if (cluster.groups[one.group].label, one.label) == (group, unit)]
-    return EntityRef(Entity.UNIT, units[0].number) if len(units) == 1 else None
+    return entities_by_name(cluster).get(name)
+
+
+def entities_by_name(cluster: Cluster) -> dict[str, EntityRef | None]:
+    """Return the result of `find_entity` for every known name."""
+    everything = _all(cluster)
+    found = _unless_ambiguous(
+        (f"{cluster.groups[unit.group].label}/{unit.label}", EntityRef(Entity.UNIT, unit.number))
+        for unit in cluster.units
+    )
+    for entity in (Entity.UNIT, Entity.GROUP, Entity.INSTANCE, Entity.NODE):
+        found |= _unless_ambiguous((short, named) for _, short, named in everything if named.entity is entity)
+    found.update((full, named) for full, _, named in reversed(everything))
+    return found
+
+
+def _unless_ambiguous(pairs: Iterable[tuple[str, EntityRef]]) -> dict[str, EntityRef | None]:
+    found: dict[str, EntityRef | None] = {}
+    for name, named in pairs:
+        found[name] = None if name in found else named
+    return found
 
 
 def _all(cluster: Cluster) -> list[tuple[str, str, EntityRef]]:

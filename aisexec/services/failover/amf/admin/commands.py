@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 from aisexec import icmap
@@ -20,7 +20,7 @@ from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.observer import Observer
 from aisexec.services.failover.amf.health.service import see_why, service_health
 from aisexec.services.failover.amf.health.waits import waits_of
-from aisexec.services.failover.amf.limits import HEALTH_UNITS_MAX
+from aisexec.services.failover.amf.limits import HEALTH_UNITS_MAX, LISTINGS_MAX
 from aisexec.services.failover.amf.messages import AdminCommand, Send
 from aisexec.services.failover.amf.names import EntityRef, decode_name, find_entity
 from aisexec.services.fencing.fence_topology import REQUEST_KEY, RequestState
@@ -33,10 +33,12 @@ from aisexec_ipc.history import pack_events
 from aisexec_ipc.layouts.amf import (
     AMF_ENTITY_REQUEST,
     AMF_LIST_REQUEST,
+    AMF_LIST_RESPONSE,
     AMF_WHAT_IF_REQUEST,
     AmfRequest,
     Entity,
     Operation,
+    Row,
     pack_document,
     pack_rows,
     pack_text,
@@ -70,6 +72,13 @@ class Commands:
         self._takeover = takeover
         self._ledger = takeover.ledger
         self.pending = PendingCommands(context, status, send, takeover.ledger)
+        self._listings: dict[int, tuple[object, list[Row]]] = {}
+        """For each client that has read a part of a listing, its expected next request and all rows."""
+
+    def on_disconnected(self, client: int) -> None:
+        """Forget a client's command and listing."""
+        self.pending.on_disconnected(client)
+        self._listings.pop(client, None)
 
     def handlers(self) -> Mapping[AmfRequest, Callable[[Client, bytes], None]]:
         """Return the handlers by request id."""
@@ -88,8 +97,22 @@ class Commands:
         table, components = self._status.table, bool(decode_name(request.entity))
         absent = table.nodes.keys() - set(self._context.members)
         lost_since = {nodeid: round(1e9 * (self._health.lost_since(nodeid) or 0)) for nodeid in absent}
-        rows = list(status_rows(table, components=components, lost_since=lost_since))
-        self._context.respond(client.id, pack_rows(AmfRequest.LIST, CsError.OK, rows, request.skip))
+        rows = status_rows(table, components=components, lost_since=lost_since)
+        self._send_page(client, AmfRequest.LIST, components, request.skip, rows)
+
+    def _send_page(
+        self, client: Client, request: AmfRequest, argument: object, skip: int, current: Iterable[Row]
+    ) -> None:
+        """Answer with a page of a listing. Only the first reads `current`, so that the pages fit together."""
+        expected, rows = self._listings.pop(client.id, (None, []))
+        if expected != (request, argument, skip):
+            rows = list(current)
+        page = pack_rows(request, CsError.OK, rows, skip)
+        if left := AMF_LIST_RESPONSE.unpack(page).left:
+            self._listings[client.id] = (request, argument, len(rows) - left), rows
+            if len(self._listings) > LISTINGS_MAX:
+                del self._listings[next(iter(self._listings))]
+        self._context.respond(client.id, page)
 
     def _health_page(self, client: Client, message: bytes) -> None:
         cluster, skip = self._status.table.cluster, AMF_LIST_REQUEST.unpack(message).skip
@@ -159,8 +182,8 @@ class Commands:
         packed = payload(message, AMF_WHAT_IF_REQUEST.size, 4 * request.nodes)
         nodes = struct.unpack(f"<{request.nodes}I", packed)
         self._takeover.count_workload()
-        rows = list(what_if(self._status.table, frozenset(nodes), self._health, self._takeover))
-        self._context.respond(client.id, pack_rows(AmfRequest.WHAT_IF, CsError.OK, rows, request.skip))
+        rows = what_if(self._status.table, frozenset(nodes), self._health, self._takeover)
+        self._send_page(client, AmfRequest.WHAT_IF, nodes, request.skip, rows)
 
     def _admin(self, client: Client, message: bytes) -> None:
         request = AMF_ENTITY_REQUEST.unpack(message)

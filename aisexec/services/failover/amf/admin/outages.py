@@ -35,7 +35,9 @@ class Outages:
         names = {one.name for one in status.table.cluster.instances}
         status.down_since = {name: time for name, time in status.down_since.items() if name in names}
 
-    def update(self, message: AmfMessage, time: int, changed_units: Iterable[int]) -> None:
+    def update(
+        self, message: AmfMessage, time: int, changed_units: Iterable[int], scheduled_groups: Iterable[int]
+    ) -> None:
         """Start timing each instance that has lost its active unit, and stop once it is active again."""
         table = self._status.table
         begin = self._context.now if self.lost_at is None else self.lost_at
@@ -44,21 +46,24 @@ class Outages:
             changed_units = range(len(table.units))
         elif isinstance(message, UnitReport):
             changed_units = (*changed_units, message.unit)
-        self._update_down_since(changed_units, round(time / 1e9 - (self._context.now - begin), 3))
-        for instance in table.handovers:
-            if table.plan[instance]:
-                self._since.setdefault(instance, begin)
-        for instance in [one for one in self._since if one not in table.handovers or not table.plan[one]]:
-            since = self._since.pop(instance)
-            if instance not in table.handovers:
-                self.last = self._context.now - since
-                self.longest = max(self.longest, self.last)
+        groups = {table.cluster.units[unit].group for unit in changed_units if unit < len(table.units)}
+        self._update_down_since(groups, round(time / 1e9 - (self._context.now - begin), 3))
+        for group in groups.union(scheduled_groups):
+            for instance in table.cluster.groups[group].instances:
+                self._time_handover(instance, begin)
 
-    def _update_down_since(self, units: Iterable[int], time: float) -> None:
+    def _time_handover(self, instance: int, begin: float) -> None:
+        table = self._status.table
+        if instance in table.handovers and table.plan[instance]:
+            self._since.setdefault(instance, begin)
+        elif (since := self._since.pop(instance, None)) is not None and instance not in table.handovers:
+            self.last = self._context.now - since
+            self.longest = max(self.longest, self.last)
+
+    def _update_down_since(self, groups: Iterable[int], time: float) -> None:
         """Keep the beginning of each outage until the service works again, over all attempts."""
         table, down_since = self._status.table, self._status.down_since
-        known = (table.cluster.units[unit] for unit in units if unit < len(table.units))
-        for number in {one for unit in known for one in table.cluster.groups[unit.group].instances}:
+        for number in (number for group in groups for number in table.cluster.groups[group].instances):
             instance = table.cluster.instances[number]
             works = any(_works(table, unit) for unit in table.actives(number))
             if works or is_stopped_on_purpose(table, instance):

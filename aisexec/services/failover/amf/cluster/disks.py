@@ -23,6 +23,7 @@ from aisexec.services.failover.amf.cluster.mount_units import MountUnits
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.messages import DiskClaim, DiskClaims, DisksFree, MountSources, Send
 from aisexec.services.failover.amf.runner import leftovers
+from aisexec.services.failover.amf.runner.inventory import UnitRecords
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.ledger.charter import Use
@@ -43,6 +44,19 @@ class DiskWait(NamedTuple):
     service: str
     reason: str
     advice: Advice
+
+
+class _Suspicions(NamedTuple):
+    """The result of a pass over all disks. It stays valid while `inputs` stay equal."""
+
+    inputs: object
+    groups: list[tuple[int, Group]]
+    nodes: frozenset[int]
+    unproven: dict[UnitRecords, list[Disk]]
+    """The disks of each local unit that an absent node may have."""
+
+
+_NO_SUSPICIONS: Final = _Suspicions(None, [], frozenset(), {})
 
 
 class ExclusiveDisks:
@@ -89,6 +103,8 @@ class ExclusiveDisks:
         self.shared = SharedDisks(self._local.host, self._status, self._disks)
         self._waiting: dict[int, tuple[Component, DiskWait]] = {}
         """The latest answer of `wait_for` to each local unit that has to wait."""
+        self._wait_inputs: object = None
+        self._known = _NO_SUSPICIONS
 
     # Questions.
 
@@ -174,9 +190,29 @@ class ExclusiveDisks:
 
     def suspected(self) -> Iterator[tuple[int, Group]]:
         """Yield each suspect with each group that has to wait for it."""
-        for number in sorted(self._of_group) if self._has_unproven_host else ():
-            group = self._status.table.cluster.groups[number]
-            yield from ((nodeid, group) for nodeid in self.suspects(group))
+        return iter(self._suspicions().groups)
+
+    @property
+    def suspected_nodes(self) -> Set[int]:
+        """The nodes for which some group has to wait."""
+        return self._suspicions().nodes
+
+    def _suspicions(self) -> _Suspicions:
+        """Spare each input a pass over all disks. The decision to mount never uses this cache."""
+        hosts = {nodeid for nodeid in self._absent if not self._has_let_go(nodeid)}
+        if not hosts:
+            return _NO_SUSPICIONS
+        copies = set(self._former_hosts), set(self._new), set(self._free)
+        inputs = hosts, copies, self._ledger.facts.ring.members, self.mount_units.sources
+        if inputs != self._known.inputs:
+            groups = (self._status.table.cluster.groups[number] for number in sorted(self._of_group))
+            pairs = [(nodeid, group) for group in groups for nodeid in self.suspects(group)]
+            unproven: dict[UnitRecords, list[Disk]] = {}
+            for disk in filter(self._unproven, self._disks):
+                for unit in self._local_units(disk):
+                    unproven.setdefault(unit.records, []).append(disk)
+            self._known = _Suspicions(inputs, pairs, frozenset(nodeid for nodeid, _ in pairs), unproven)
+        return self._known
 
     @property
     def _absent(self) -> Set[int]:
@@ -221,6 +257,16 @@ class ExclusiveDisks:
             self._file.store(DiskRecord(self._configured, new, former_hosts, self.mount_units.sources))
         if self.shared.users and status.synchronised and status.participates and self._local.is_known:
             self.shared.report(list(self._claims()))
+        return self._take_changed_waits()
+
+    def _take_changed_waits(self) -> list[int]:
+        before, self._wait_inputs = self._wait_inputs, None
+        if self._waiting and not (self.shared.users or self.mount_units.own):
+            # Without claims and mount units, a unit can wait only for an absent node.
+            advice = [self._ledger.explain.way_out(nodeid) for nodeid in sorted(self._absent)]
+            self._wait_inputs = self._suspicions().inputs, advice
+            if self._wait_inputs == before:
+                return []
         due = [unit for unit, (step, wait) in self._waiting.items() if self._find_wait(unit, step) != wait]
         for number in due:
             del self._waiting[number]
@@ -254,7 +300,9 @@ class ExclusiveDisks:
         if not self._former_hosts:
             self._new.clear()
         if self._is_in_term and not is_void and self._has_unproven_host and self._is_holding_proof:
-            self._set_free(disk for disk in self._disks if self._unproven(disk) and self._holds(disk))
+            unproven = self._suspicions().unproven
+            units = unproven.keys() & self._local.inventory.occupied.keys()
+            self._set_free(disk for unit in units for disk in unproven[unit] if self._holds(disk))
         if self._is_in_term and status.synchronised and status.participates:
             self._announce()
 

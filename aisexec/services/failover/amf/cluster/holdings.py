@@ -7,10 +7,12 @@ outdated.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from operator import is_
 
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.messages import Keep
+from aisexec.services.failover.amf.runner.inventory import UnitRecords
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.table.state import is_adoptable
 
@@ -28,6 +30,9 @@ class Holdings:
         Invariant: no other partition can have taken these instances over, because none has seen this node
         give them up, and this node's lease has not expired since they were assigned.
         """
+        self._report_inputs: tuple[object, ...] = ()
+        self._uncovered: set[UnitRecords] = set()
+        """The local units that would need a new report if they became active, given `_report_inputs`."""
 
     def record(self) -> None:
         """Remember the instances that are assigned active to this node and that this partition may run.
@@ -58,19 +63,27 @@ class Holdings:
         to stop.
         """
         status, table = self._status, self._status.table
+        sent, occupied = self._reports.sent(self), self._local.inventory.occupied.keys()
+        inputs = table, table.retained, sent, self._assigned  # each is replaced when it changes
+        is_unchanged = bool(self._report_inputs) and all(map(is_, inputs, self._report_inputs))
+        if is_unchanged and (is_void or not list(self._active(occupied & self._uncovered))):
+            return
+        retained = table.retained or frozenset()
+        covered = retained.union(sent.instances if isinstance(sent, Keep) else ())
+        units = self._local.neighbours.units.values()
+        self._uncovered = {unit.records for unit in units if not covered.issuperset(unit.group.instances)}
         assigned = (one.number for one in table.cluster.instances if one.name in self._assigned)
-        active = () if is_void else self._active()
-        missing = {*assigned, *active} - (table.retained or set())
-        sent = self._reports.sent(self)
-        if missing.difference(sent.instances if isinstance(sent, Keep) else ()):
-            self._reports.send(self, Keep(status.ring_seq, tuple(sorted(missing))))
+        held = {*assigned, *(() if is_void else self._active(unit.records for unit in units))}
+        self._report_inputs = inputs if held <= covered else ()
+        if not held <= covered:
+            self._reports.send(self, Keep(status.ring_seq, tuple(sorted(held - retained))))
 
-    def _active(self) -> Iterator[int]:
-        """Yield the instances that are active here under the guard's lease.
+    def _active(self, units: Iterable[UnitRecords]) -> Iterator[int]:
+        """Yield the instances that are active in these units under the guard's lease.
 
         That includes instances that the guard has kept running while this node's daemon restarted.
         """
-        for unit in self._local.neighbours.units.values():
+        for unit in map(self._local.neighbours.owners.__getitem__, units):
             claim = unit.claim if unit.running and is_adoptable(unit.group) else None
             if claim is not None and not (claim.standby or unit.lacks_proof or unit.takes_over_stray):
                 yield unit.group.instances[0]

@@ -16,6 +16,7 @@ from aisexec.services.failover.amf.table.admin_state import (
     has_news,
     maintenance_by_file,
     pack_admin_state,
+    size_limit,
 )
 from aisexec.services.failover.amf.table.events import lease_confirmation
 from aisexec.totem.types import LOG_WARNING
@@ -78,6 +79,9 @@ class Maintenance:
         if problem := machine.store(ADMIN_STATE_FILE, content):
             text = f"Cannot write {ADMIN_STATE_FILE}: {problem}; locks and maintenance are not saved here"
             self._context.log(LOG_WARNING, text)
+        if len(content) > (limit := size_limit(self._status.table)):
+            text = f"{ADMIN_STATE_FILE} exceeds {limit} bytes, so a restart of all nodes would lose the locks"
+            self._context.log(LOG_WARNING, f"{text} and maintenance; remove stopped services from amf.conf")
         self.read()
 
     def persist_if_changed(self) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from aisexec.services.base.lease import RENEWAL
-from aisexec.services.base.programs import Clean, Resumed
+from aisexec.services.base.programs import Clean, GuardLost, ProgramEvent, Resumed, StopFailed
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.config_mismatch import ConfigMismatch
 from aisexec.services.failover.amf.cluster.handover import Handover
@@ -63,7 +63,7 @@ class Supervisor:
         self._handshake = handshake
         self._on_change = on_change
         self._are_all_units_due = False
-        self._due_for_disks: list[int] = []
+        self._due_units: list[int] = []
         self.holdings = Holdings(status, local)
         self._handover = Handover(status, local, self.recheck)
         self.maintenance = Maintenance(context, status, reports)
@@ -119,7 +119,7 @@ class Supervisor:
         is_barred = self._unfencing.is_pending or self.maintenance.is_stored_as_on
         host.is_supervising = host.mode is Mode.HOLD and not is_barred
         host.stored_maintenance = self.maintenance.stored_groups
-        self._due_for_disks += self._update_disks()
+        self._due_units += self._update_disks()
         return (host.mode, host.is_supervising, host.keeps_removed) != before
 
     @property
@@ -158,7 +158,7 @@ class Supervisor:
         has_new_mode = self.update_mode()
         # Update the lease again, because `update_mode` may have ended re-adoption.
         self.service_lease.update()
-        local, units, self._due_for_disks = self._local, [*units, *self._due_for_disks], []
+        local, units, self._due_units = self._local, [*units, *self._due_units], []
         local.note_assignments(local.runners if self._are_all_units_due or has_new_mode else units)
         self._start_and_confirm_lease()
         if self.remains.update():
@@ -416,10 +416,15 @@ class Supervisor:
             self._local.sweeper.search()
         self._on_guard_ready()
 
-    def after_guard_event(self) -> None:
+    def after_guard_event(self, event: ProgramEvent) -> None:
         """Continue stopping the local units, if they have to stop."""
-        if self._local.host.mode is Mode.STOP or self._must_report_idle:
+        if self._local.host.mode is not Mode.STOP and not self._must_report_idle:
+            return
+        if isinstance(event, Clean | GuardLost | Resumed | StopFailed):
             self.recheck()
+        else:  # the event's own unit has seen it, and can affect only the units that wait
+            waiting = (unit for unit in self._local.neighbours.waits if not unit.records.is_removed)
+            self._due_units += sorted(unit.config.number for unit in waiting)
 
     def _on_guard_ready(self) -> None:
         # GUARD_READY sets the lifecycle to RUNNING even if the daemon has already been asked to stop. In that

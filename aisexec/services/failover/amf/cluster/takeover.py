@@ -78,7 +78,7 @@ class Takeover:
             self._read_own_stop_times()
         hosts = frozenset(table.nodes.keys() | self.lost | table.leftovers)
         # Outside a term no proof counts, and the next term must not fence a node for which it has one.
-        suspected = self.disks.suspected() if self.ledger.decision.term else ()
+        suspected = self.disks.suspected_nodes if self.ledger.decision.term else ()
         services = facts.Services(
             {node.nodeid: node.name for node in table.cluster.nodes},
             hosts,
@@ -89,7 +89,7 @@ class Takeover:
             self.wants_unleased,
             may_run_unleased,
             self.has_failed_stop,
-            frozenset(nodeid for nodeid, _ in suspected),
+            frozenset(suspected),
             frozenset(nodeid for nodeid in table.unleased if not table.is_in_maintenance(nodeid)),
             bool(table.cluster.units) and self._status.participates,
         )

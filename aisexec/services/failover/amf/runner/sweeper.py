@@ -54,8 +54,10 @@ class Sweeper:
 
     def groups(self) -> tuple[tuple[int, ...], tuple[int, ...]]:
         """Return the groups of which a first probe has yet to rule out a copy, and those with a copy."""
-        records = self._inventory.unowned
-        if not records or len(records) == self._inventory.count(Origin.STRAY, *State):
+        records, count = self._inventory.unowned, self._inventory.count
+        if not records:
+            return (), ()
+        if len(records) == count(Origin.STRAY, *State) + count(Origin.OBSERVED, State.UNCHECKED):
             return (), ()
         unchecked = {self._unit(record).config.group for record in records if record.origin is Origin.FOREIGN}
         found = {self._unit(record).config.group for record in records if self._needs_operator(record)}

@@ -520,9 +520,8 @@ class LocalUnit:
     @property
     def dependents(self) -> list[LocalUnit]:
         """The local units that run `after` this one."""
-        if self.records.is_removed or self.config.group not in self.env.host.table.ties.needed:
-            return []
-        return [other for other in self.neighbours.units.values() if self.config.group in other.group.needs]
+        groups = self.env.host.table.ties.dependents.get(self.config.group)
+        return self.units_of(groups) if groups else []
 
     def units_of(self, groups: Iterable[int]) -> list[LocalUnit]:
         """Return the local units of some groups. A removed unit has none, as its numbers are outdated."""

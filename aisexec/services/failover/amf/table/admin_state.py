@@ -12,7 +12,7 @@ import json
 from collections.abc import Mapping, Set
 from typing import Any, Final, NamedTuple
 
-from aisexec.services.failover.amf.names import EntityRef, find_entity, names_of_entities
+from aisexec.services.failover.amf.names import EntityRef, entities_by_name, names_of_entities
 from aisexec.services.failover.amf.table import updates
 from aisexec.services.failover.amf.table.stamps import Setting, Stamps
 from aisexec.services.failover.amf.table.state import Table
@@ -20,8 +20,11 @@ from aisexec_ipc.layouts.amf import Admin, Entity
 
 ADMIN_STATE_FILE: Final = "amf_orders"
 
-ADMIN_STATE_BYTES_MAX: Final = 64 * 1024
-"""The size limit of the file, which is enough for several hundred locked entities."""
+ADMIN_STATE_BYTES_MAX: Final = 960 * 1024
+"""The size limit of the file, which has to fit into one message. A locked entity takes 50 to 150 bytes."""
+
+PREVIOUS_BYTES_MAX: Final = 64 * 1024
+"""Release 1.6.0 ignores a larger file. Beside it, all members have to, or their tables would differ."""
 
 TIME_MAX: Final = 2**63 - 2**32
 """The highest timestamp that is accepted in a file.
@@ -77,7 +80,12 @@ def pack_admin_state(table: Table, stored: bytes = b"") -> bytes:
         for one, time in sorted(state.stamps.recent.items())
     ]
     content = json.dumps({**saved, "stamps": {"floor": state.stamps.floor, "recent": recent}}).encode()
-    return content if len(content) <= ADMIN_STATE_BYTES_MAX else json.dumps(saved).encode()
+    return content if len(content) <= size_limit(table) else json.dumps(saved).encode()
+
+
+def size_limit(table: Table) -> int:
+    """Return the size of the largest state file that the members restore."""
+    return PREVIOUS_BYTES_MAX if table.has_previous_release else ADMIN_STATE_BYTES_MAX
 
 
 def has_news(table: Table, content: bytes) -> bool:
@@ -90,7 +98,7 @@ def restore_admin_state(table: Table, content: bytes) -> bool:
 
     Entities that no longer exist are skipped.
     """
-    merged = _merge(table, content)
+    merged = _merge(table, content) if len(content) <= size_limit(table) else None
     if merged is None:
         return False
     table.admin_time, table.admin_stamps, table.admin = merged.time, merged.stamps, merged.admin
@@ -147,12 +155,12 @@ def _read(table: Table, content: bytes) -> _State:
 
 
 def _parse(table: Table, saved: Any) -> _State:
-    entities = {name: one for one, name in names_of_entities(table.cluster).items()}
+    entities = entities_by_name(table.cluster)
 
     def find(name: object) -> EntityRef | None:
         if not isinstance(name, str):
             raise TypeError(name)
-        return entities.get(name) or find_entity(table.cluster, name)
+        return entities.get(name)
 
     time = _time(saved["time"], TIME_MAX)
     states = [(find(name), Admin[state]) for name, state in saved["states"]]

@@ -48,8 +48,10 @@ def stays_active(group: Group, plan: Plan, assignments: Assignments) -> bool:
     )
 
 
-def waits_for_dependents(cluster: Cluster, group: Group, plan: Plan, assignments: Assignments) -> bool:
+def waits_for_dependents(
+    group: Group, dependents: Iterable[Group], plan: Plan, assignments: Assignments
+) -> bool:
     """Return True if the group is due to stop but must wait for a group that runs `after` it."""
-    instances = (one for other in cluster.groups if group.number in other.needs for one in other.instances)
+    instances = (one for other in dependents for one in other.instances)
     in_use = any(has.may_be_active for one in instances for has in assignments[one].values())
     return in_use and not stays_active(group, plan, assignments)

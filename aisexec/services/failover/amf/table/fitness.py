@@ -81,7 +81,7 @@ def by_fitness(table: Table, group: Group, choice: Choice) -> Choice:
 
 def avoided_units(table: Table, group: Group, choice: Choice) -> set[int]:
     """Return the units in `choice.units` that should not be active, because others are fitter."""
-    if not table.fitness and not any(one.node_checks for one in table.cluster.groups):
+    if not table.fitness and not table.ties.has_node_checks:
         return set()
     units, offered = table.cluster.units, set(choice.units)
     planned = [pair for instance in group.instances for pair in table.plan[instance].items()]

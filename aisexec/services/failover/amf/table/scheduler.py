@@ -6,8 +6,11 @@ Each confirmation marks the group again, which triggers the next round.
 
 from __future__ import annotations
 
+from itertools import islice
+
 from aisexec.config.types.cluster import Group, Redundancy, Unit
 from aisexec.services.failover.amf.limits import GROUPS_PER_MESSAGE
+from aisexec.services.failover.amf.names import EntityRef, units_of
 from aisexec.services.failover.amf.table.assignments import issue
 from aisexec.services.failover.amf.table.dependencies import waits_for_dependents
 from aisexec.services.failover.amf.table.fitness import shortfalls
@@ -26,14 +29,16 @@ from aisexec.services.failover.amf.table.state import Table, has_single_active, 
 from aisexec_ipc.layouts.amf import Admin, Entity, HaState
 
 
-def schedule(table: Table) -> None:
-    """Schedule up to GROUPS_PER_MESSAGE changed groups. The engine calls this after every message."""
-    if table.may_assign and table.phase is Phase.WORKING:
-        for group in list(table.dirty_groups)[:GROUPS_PER_MESSAGE]:
-            del table.dirty_groups[group]
-            _schedule_group(table, table.cluster.groups[group])
-    if table.admin:
+def schedule(table: Table) -> list[int]:
+    """Schedule and return up to GROUPS_PER_MESSAGE changed groups. This runs after every message."""
+    may_schedule = table.may_assign and table.phase is Phase.WORKING
+    groups = list(islice(table.dirty_groups, GROUPS_PER_MESSAGE)) if may_schedule else []
+    for group in groups:
+        del table.dirty_groups[group]
+        _schedule_group(table, table.cluster.groups[group])
+    if Admin.SHUTTING_DOWN in table.admin.values():
         _complete_shutdowns(table)
+    return groups
 
 
 def _schedule_group(table: Table, group: Group) -> None:
@@ -109,7 +114,8 @@ def _issue_next(table: Table, group: Group, instance: int) -> None:
     """Issue the next assignments in an instance's plan, except those that must wait for another unit."""
     plan = {} if table.missing_dependencies(group) else table.plan[instance]
     current = table.assignments[instance]
-    has_to_wait = waits_for_dependents(table.cluster, group, table.plan, table.assignments)
+    dependents = (table.cluster.groups[number] for number in table.ties.dependents.get(group.number, ()))
+    has_to_wait = waits_for_dependents(group, dependents, table.plan, table.assignments)
     for unit, one in list(current.items()):
         stays = _is_in_maintenance(table, unit) or (has_to_wait and one.role is ACTIVE)
         if table.hosts(table.cluster.units[unit]) <= table.present and not stays:
@@ -185,11 +191,12 @@ def _handover_reason(table: Table, unit: Unit) -> str:
 def _complete_shutdowns(table: Table) -> None:
     """Change entities from SHUTTING_DOWN to LOCKED once they have only standby assignments left."""
     for key in [key for key, state in table.admin.items() if state is Admin.SHUTTING_DOWN]:
+        target = EntityRef(*key)
         if all(
             one.role is STANDBY
-            for unit in table.cluster.units
-            for instance, one in table.unit_assignments[unit.number].items()
-            if key in (*scopes(unit), (Entity.INSTANCE, instance))
+            for unit in reversed(units_of(table.cluster, target))  # the last units usually stop last
+            for instance, one in table.unit_assignments[unit].items()
+            if target.entity is not Entity.INSTANCE or instance == target.number
         ):
             table.admin[key] = Admin.LOCKED
             table.mark_all_units()

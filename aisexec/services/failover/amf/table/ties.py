@@ -31,6 +31,11 @@ class Ties(NamedTuple):
     """The groups that another group runs `after`."""
     elected: frozenset[int]
     """The groups whose node a `leader_check` chooses: their own, or that of a group that they run `with`."""
+    dependents: Mapping[int, tuple[int, ...]]
+    """For each of those groups, the groups that run directly `after` it, in ascending order."""
+    replicas: tuple[Unit, ...]
+    """The units that have a replica."""
+    has_node_checks: bool
 
 
 def index_ties(cluster: Cluster) -> Ties:
@@ -54,7 +59,10 @@ def index_ties(cluster: Cluster) -> Ties:
         for other in group.avoided:
             yielding[other].append(group.number)
     affected = {}
+    dependents: dict[int, list[int]] = {}
     for group in groups:
+        for other in set(group.needs):
+            dependents.setdefault(other, []).append(group.number)
         partners = {*group.avoided, *yielding[group.number]}
         near = {group.number, *partners, *followers[group.number]}
         found = partners.union(*(leaders[one] for one in near)) - {group.number}
@@ -67,8 +75,11 @@ def index_ties(cluster: Cluster) -> Ties:
         _frozen(yielding),
         _frozen(affected),
         {(unit.group, unit.nodeid): unit for unit in cluster.units},
-        frozenset(number for group in groups for number in group.needs),
+        frozenset(dependents),
         frozenset(number for number in leaders if number in checked or leaders[number] & checked),
+        _frozen(dependents),
+        tuple(unit for unit in cluster.units if unit.replica is not None),
+        any(group.node_checks for group in groups),
     )
 
 

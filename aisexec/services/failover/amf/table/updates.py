@@ -307,8 +307,8 @@ def put_attribute(table: Table, key: AttributeKey, value: str | None, time: int,
     """Set or delete a node attribute. If it may be a promotion score, reschedule the node's replicas."""
     may_be_score = not key.persistent or (table.all_have_ledger and key.name.startswith(SCORE_PREFIX))
     if table.attributes.put(key, value, time, if_newer=if_newer) and may_be_score:
-        for unit in table.cluster.units:
-            if unit.nodeid == key.nodeid and unit.replica is not None:
+        for unit in table.ties.replicas:
+            if unit.nodeid == key.nodeid:
                 table.mark_group(unit.group)
 
 
