@@ -71,6 +71,7 @@ class Part(StrEnum):
     DURABLE = "durable"
     STORE = "store"
     OTHERS = "others"
+    SERVICES = "services"
     PAUSE = "pause"
 
 
@@ -192,7 +193,12 @@ class Effort:
 
 
 QUICK = Effort(
-    seconds=0.8, warmup=0.2, rounds=1, curve=(2, 4), curve_rounds=1, parts=frozenset(Part) - {Part.CHECK}
+    seconds=0.8,
+    warmup=0.2,
+    rounds=1,
+    curve=(2, 4),
+    curve_rounds=1,
+    parts=frozenset(Part) - {Part.CHECK, Part.SERVICES},
 )
 """A two-minute smoke test. Its figures are too noisy to use."""
 

@@ -12,7 +12,7 @@ from dataclasses import asdict
 from pathlib import Path
 
 from aisexec_tools.bench.figures import Spread
-from tests.bench import others
+from tests.bench import others, services
 from tests.bench.charts import picture
 from tests.bench.counts import GROUPS
 from tests.bench.plan import BEFORE, ETCD, FLOOR, KEEPALIVED, NODES, OURS, STOCK, Effort, Part, points
@@ -26,6 +26,7 @@ from tests.bench.rows import (
     knet_rows,
     rows,
     sealed_rows,
+    service_rows,
     summary_rows,
 )
 
@@ -90,6 +91,9 @@ def _details(measured: Measured, machine: Mapping[str, object]) -> list[str]:
         lines += ["## Virtual IPs compared with keepalived", "", *table(KEEPALIVED, OURS, found), ""]
     if found := list(durable_rows(measured)):
         lines += ["## Durable writes compared with etcd", "", *table(ETCD, OURS, found), ""]
+    if found := list(service_rows(measured)):
+        few, many = (f"{count} services" for count in services.COUNTS)
+        lines += ["## AMF's CPU time in the simulator", "", *table(few, many, found), ""]
     if found := list(_others(measured)):
         lines += ["## Queues and locks compared with other systems", "", *found, ""]
     if found := list(_all_counts(measured)):

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from aisexec_tools.bench.figures import BenchError, Spread
 from aisexec_tools.bench.wire import Mode
-from tests.bench import floor, systems, virtual_ips, workloads
+from tests.bench import floor, services, systems, virtual_ips, workloads
 from tests.bench.counts import Figures
 from tests.bench.plan import (
     BEFORE,
@@ -26,6 +26,7 @@ from tests.bench.plan import (
     MEMORY,
     MOVES,
     NODES,
+    OURS,
     PYTHON_PARTS,
     SEALED,
     STOCK,
@@ -107,6 +108,7 @@ class Bench:
                 self._with_ring(self._three_nodes, {*THREE_NODES}, kind)
             self._floors()
             self._virtual_ips()
+            self._services()
             for kind in self._effort.kinds:
                 self._with_ring(self._idle, {Part.IDLE}, kind, token=DEFAULT_TOKEN)
             for kind in self._effort.kinds:
@@ -195,6 +197,11 @@ class Bench:
                         self._note(kind, NODES, part, workload.name, 0, figures)
             except (AssertionError, BenchError) as error:
                 self._problem(f"{kind}, {part}: {error}")
+
+    def _services(self) -> None:
+        for kind in services.KINDS:
+            for count in services.COUNTS if self._effort.selects(Part.SERVICES, kind) else ():
+                self._note(OURS, NODES, Part.SERVICES, f"{count} {kind}", 0, services.measure(kind, count))
 
     def _floors(self) -> None:
         for point in STREAMS:

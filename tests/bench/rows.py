@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from aisexec_tools.bench.figures import Spread, ratio
 from aisexec_tools.bench.wire import Mode
+from tests.bench import services
 from tests.bench.plan import (
     BEFORE,
     BUSY_PROGRAMS,
@@ -127,6 +128,16 @@ def knet_rows(measured: Measured) -> Iterator[Row]:
         for figure, (where, place) in places.items():
             name, goal = point.name + place, knet_goal(point, where)
             yield from _row(measured, Part.KNET, point.name, figure, name, UNITS.get(figure, "us"), goal)
+
+
+def service_rows(measured: Measured) -> Iterator[Row]:
+    """Yield the rows that compare many services with few."""
+    for kind in services.KINDS:
+        for step in services.STEPS:
+            runs = (f"{count} {kind}" for count in services.COUNTS)
+            few, many = (measured.spread(OURS, NODES, Part.SERVICES, run, step) for run in runs)
+            if few is not None and many is not None:
+                yield Row(f"{kind}, {step}", "s", few, many, services.GOAL)
 
 
 def rows(measured: Measured) -> Iterator[Row]:

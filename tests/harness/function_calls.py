@@ -20,3 +20,27 @@ def function_calls(*packages):
         yield counted
     finally:
         sys.setprofile(before)
+
+
+@contextmanager
+def executed_lines(*packages):
+    """Like `function_calls`, but also count each line, which shows a loop that calls nothing."""
+    counted = Counter()
+
+    def on_call(frame, *_):
+        if not (module := frame.f_globals.get("__name__", "")).startswith(packages):
+            return None
+        name = f"{module}.{frame.f_code.co_qualname}"
+
+        def count(*_):
+            counted[name] += 1
+            return count
+
+        return count
+
+    before = sys.gettrace()
+    sys.settrace(on_call)
+    try:
+        yield counted
+    finally:
+        sys.settrace(before)

@@ -115,13 +115,14 @@ def find_host(rows: Sequence[Row], name: str) -> Row:
     return found
 
 
-def active_nodes(rows: Sequence[Row], service: str) -> list[str]:
-    """Return the nodes that have confirmed that they run the service with this distinguished name."""
+def active_nodes(rows: Sequence[Row], services: Sequence[Row]) -> dict[str, list[str]]:
+    """Return the nodes that have confirmed that they run each service, by the service's label."""
     labels = {row.nodeid: row.label for row in rows if row.entity is Entity.NODE}
-    own = (row for row in rows if row.entity is Entity.ASSIGNMENT and row.name == service)
-    return [
-        labels.get(row.nodeid, str(row.nodeid)) for row in own if row.role == HaState.ACTIVE and row.confirmed
-    ]
+    nodes: dict[str, list[str]] = {}
+    for row in rows:
+        if row.entity is Entity.ASSIGNMENT and row.role == HaState.ACTIVE and row.confirmed:
+            nodes.setdefault(row.name, []).append(labels.get(row.nodeid, str(row.nodeid)))
+    return {service.label: nodes.get(service.name, []) for service in services}
 
 
 def is_settled(rows: Sequence[Row]) -> bool:
@@ -181,7 +182,7 @@ class Request:
         """
 
         def is_over(rows: Sequence[Row]) -> bool:
-            down = {one.label for one in services if not active_nodes(rows, one.name)}
+            down = {label for label, nodes in active_nodes(rows, services).items() if not nodes}
             return not down or (is_settled(rows) and not self._is_in_transition(down))
 
         if self.waits and not wait_for(self._amf, is_over, self._until):

@@ -84,7 +84,7 @@ def standby(node: str, no_wait: bool, timeout: float) -> int:
         if left := _assignments(rows, host):
             text = f"{host.label} is on standby, but {left[0].label} has not left it."
             raise CommandError(f"{text}\n{amf.why(left[0].name)}", details={"changed": request.changed})
-        nodes = {one.label: active_nodes(rows, one.name) for one in moving}
+        nodes = active_nodes(rows, moving)
         for label in (label for label, where in nodes.items() if not where):
             output.warn(f"{label} is not running any more; see `aisctl service why {label}`")
         moved = [f"{label} runs on {', '.join(where)}." for label, where in nodes.items() if where]

@@ -156,7 +156,7 @@ def _finish_running(amf: Handle, request: Request, services: Sequence[Row]) -> i
         return request.finish("Nothing had to be done.")
     request.wait_until_active(services)
     rows = amf.entities()
-    nodes = {one.label: active_nodes(rows, one.name) for one in services}
+    nodes = active_nodes(rows, services)
     for one in services:
         if not nodes[one.label]:
             raise CommandError(f"{one.label} is not running.\n{amf.why(one.name)}", details={"active": nodes})

@@ -29,10 +29,10 @@ class Daemon:
 def test_a_promotion_is_waited_for_only_if_it_is_coming(in_transition, active):
     daemon = Daemon(in_transition)
     Request(daemon, "db", no_wait=False, timeout=60).wait_until_active([DB])
-    assert active_nodes(daemon.entities(), DB.name) == active
+    assert active_nodes(daemon.entities(), [DB]) == {DB.label: active}
 
 
 def test_the_caller_explains_a_promotion_that_does_not_come_in_time():
     daemon = Daemon(in_transition=True)
     Request(daemon, "db", no_wait=False, timeout=0).wait_until_active([DB])
-    assert active_nodes(daemon.entities(), DB.name) == []
+    assert active_nodes(daemon.entities(), [DB]) == {DB.label: []}

@@ -118,6 +118,7 @@ def no_others() -> Iterator[None]:
     """Skip the comparisons with other systems, which would start real clusters."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(systems, "missing", lambda kind: "a real cluster")
+        patch.setattr("tests.bench.services.KINDS", {})
         yield
 
 

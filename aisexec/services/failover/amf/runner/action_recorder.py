@@ -43,6 +43,7 @@ from aisexec.services.failover.amf.runner.action_results import (
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.history.engine import History
 from aisexec.services.history.entries import RUN, Entry, Running
+from aisexec.services.history.limits import RUNNING_ACTIONS_MAX
 from aisexec.totem.types import LOG_WARNING
 from aisexec_ipc.history import EventKind
 
@@ -83,6 +84,8 @@ class ActionRecorder:
         self._find = find
         self._actions: dict[int, _Action] = {}
         """The requests that the guard is executing, by number."""
+        self._of_component: dict[str, dict[int, _Action]] = {}
+        """The same requests by component name, without empty entries."""
         self._first_checks: dict[str, _Action] = {}
         """The first checks that have not passed yet, by component name."""
         self._abnormal: dict[tuple[str, str], str] = {}
@@ -149,19 +152,27 @@ class ActionRecorder:
             return
         action = _Action(*found, name, self._context.now, self._context.wall_time)
         if name == STOP:  # the guard ends the component's unfinished requests without a reply
-            self._interrupt(lambda one: one.component.name == component)
+            self._interrupt(component)
             action.is_routine = component in self._stopped
         self._begin(number, action)
 
     def _begin(self, number: int, action: _Action) -> None:
-        self._actions[number] = action
+        self._take(number)
+        self._actions[number] = self._of_component.setdefault(action.component.name, {})[number] = action
         if action.name != SETUP:
             self._stopped.discard(action.component.name)
         if action.name == STOP:
             self._abnormal.pop((action.component.name, CHECK), None)
-            self._interrupt(lambda one: one is self._first_checks.get(action.component.name))
+            self._interrupt(action.component.name, only_first_check=True)
         if self._timer is None and _holds_up(action):
             self._timer = self._context.call_later(SLOW_ACTION_TIME, self._on_timer)
+
+    def _take(self, number: int) -> _Action | None:
+        if (action := self._actions.pop(number, None)) is not None:
+            del self._of_component[action.component.name][number]
+            if not self._of_component[action.component.name]:
+                del self._of_component[action.component.name]
+        return action
 
     # Results.
 
@@ -172,7 +183,7 @@ class ActionRecorder:
                 self._on_exit(unit, event)
         if not isinstance(event, Ran | Started | Stopped | Addressed | Mounted):
             return
-        if (action := self._actions.pop(event.number, None)) is None:
+        if (action := self._take(event.number)) is None:
             return
         if isinstance(event, Ran):
             self._on_ran(action, event)
@@ -180,7 +191,7 @@ class ActionRecorder:
             outcome = "failed" if event.problem else "succeeded"
             self._history.add(self._entry(action, outcome, event.problem, has_failed=bool(event.problem)))
         if self._is_slow(action):
-            self._publish()
+            self._publish_soon()
 
     def _on_ran(self, action: _Action, result: Ran) -> None:
         unit = action.unit
@@ -232,7 +243,8 @@ class ActionRecorder:
 
     def on_guard_stopped_all(self, units: Iterable[LocalUnit]) -> None:
         """Record that the guard has stopped everything by itself, which ends all requests."""
-        self._interrupt(lambda action: True)
+        for name in [*self._of_component, *self._first_checks]:
+            self._interrupt(name)
         self._stopped.clear()
         self._abnormal.clear()
         if any(unit.has_controlled_running for unit in units):
@@ -240,19 +252,23 @@ class ActionRecorder:
             context = self._context
             self._history.add(Entry(context.wall_time, EventKind.NODE, text, nodeid=context.nodeid))
 
-    def _interrupt(self, is_over: Callable[[_Action], bool]) -> None:
-        """Record the end of the actions that will have no result."""
-        ended = [one for one in self._unfinished() if is_over(one)]
-        if not ended:
-            return
-        self._actions = {number: one for number, one in self._actions.items() if not is_over(one)}
-        self._first_checks = {name: one for name, one in self._first_checks.items() if not is_over(one)}
+    def _interrupt(self, component: str, *, only_first_check: bool = False) -> None:
+        """End the unfinished actions of a component, whose results will not arrive or no longer matter."""
+        first_check, ended = self._first_checks.pop(component, None), list[_Action]()
+        for number, action in list(self._of_component.get(component, {}).items()):
+            if action is first_check or not only_first_check:
+                self._take(number)
+                if action.name != FIRST_CHECK:
+                    ended.append(action)
+        if first_check is not None:
+            ended.append(first_check)
         for action in ended:
             if action.last_result is not None:
                 self._record_result(action, action.last_result, has_failed=True)
             elif action.name not in (CHECK, PROBE, SETUP) or self._is_slow(action):
                 self._history.add(self._entry(action, "was interrupted", "", has_failed=False))
-        self._publish()
+        if ended:
+            self._publish_soon()
 
     def _record_result(self, action: _Action, result: Ran, has_failed: bool) -> None:
         is_agent = action.component.kind is Kind.AGENT and action.name != "prepare"
@@ -301,6 +317,13 @@ class ActionRecorder:
         self._publish()
         young = any(not self._is_slow(one) for one in self._shown())
         self._timer = self._context.call_later(SLOW_ACTION_TIME, self._on_timer) if young else None
+
+    def _publish_soon(self) -> None:
+        """Publish at once, unless there are so many actions that their results have to share one pass."""
+        if len(self._actions) + len(self._first_checks) <= RUNNING_ACTIONS_MAX:
+            self._publish()
+        elif self._timer is None:
+            self._timer = self._context.call_later(SLOW_ACTION_TIME, self._on_timer)
 
     def _publish(self) -> None:
         self._history.set_running(

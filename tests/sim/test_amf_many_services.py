@@ -1,0 +1,106 @@
+"""Tests that AMF's work grows linearly with the number of services, and that their state fits its limits."""
+
+import pytest
+
+from aisexec.config.amf.grammar import parse
+from aisexec.config.amf.load import build_cluster
+from aisexec.config.limits import SERVICES_TESTED
+from aisexec.config.model import Node
+from aisexec.config.problems import Problems
+from aisexec.services.failover.amf.table.admin_state import (
+    PREVIOUS_BYTES_MAX,
+    pack_admin_state,
+    restore_admin_state,
+)
+from aisexec.services.failover.amf.table.stamps import Stamps
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts import amf
+from aisexec_ipc.layouts.amf import Admin, AmfRequest, Entity, Operation
+from aisexec_ipc.layouts.sa import pack_name
+from tests.harness.failover import described
+from tests.harness.function_calls import executed_lines
+from tests.harness.many_services import AGENT, DEPENDENT, DISK, PROGRAM, UNIT, ManyServices, services
+from tests.harness.simulated import Client
+
+
+def work(count):
+    cluster = ManyServices(count, (PROGRAM, DEPENDENT, AGENT, UNIT, DISK))
+    with executed_lines("aisexec.services.failover.amf") as counted:
+        cluster.start_all()
+        cluster.add_service()
+        cluster.lose_alpha()
+        cluster.put_beta_on_standby()
+    return counted
+
+
+@pytest.mark.tier("ci")
+def test_no_function_does_quadratic_work():
+    """Four times as many services cause 16 times the work in a function that scans them on each input."""
+    few, many = work(5), work(20)
+    assert many.total() > few.total() > 0
+    assert {name: (few[name], lines) for name, lines in many.items() if lines > 7 * few[name] + 600} == {}
+
+
+def test_pages_of_a_listing_show_one_moment(monkeypatch):
+    cluster = ManyServices(3)
+    cluster.start_all()
+    before = list(cluster.rows())
+    client = cluster.admit(cluster.node("alpha"), 4001, amf.SERVICE_NAME, Client)
+    layout = amf.AMF_LIST_REQUEST
+
+    def page(skip):
+        request = amf.AmfListRequest(AmfRequest.LIST, layout.size, skip=skip, entity=pack_name(b""))
+        return list(amf.unpack_rows(client.call(layout.pack(request))))
+
+    with monkeypatch.context() as patch:
+        patch.setattr(amf, "LISTED_BYTES", 1)
+        (first,) = page(0)
+    assert cluster.order(Operation.LOCK, "s0") == "OK"
+    cluster.wait_active([1, 1])
+    assert [first, *page(1)] == before
+    assert page(0) == list(cluster.rows()) != before
+
+
+def lock_each(table):
+    table.admin_time += 1
+    table.admin |= {(Entity.INSTANCE, number): Admin.LOCKED for number in range(len(table.assignments))}
+    table.admin |= {(Entity.UNIT, number): Admin.LOCKED for number in range(len(table.units))}
+    table.admin_stamps = Stamps(table.admin_time)
+
+
+@pytest.mark.tier("ci")
+def test_a_lock_on_every_service_and_unit_is_restored_unless_a_member_would_ignore_it():
+    cluster = described(services(SERVICES_TESTED), 3)
+    locked, restored, mixed = Table(cluster), Table(cluster), Table(cluster, has_previous_release=True)
+    lock_each(locked)
+    content = pack_admin_state(locked)
+    assert len(content) > PREVIOUS_BYTES_MAX
+    assert restore_admin_state(restored, content)
+    assert restored.admin == locked.admin
+    assert not restore_admin_state(mixed, content)
+
+
+@pytest.mark.tier("all")
+@pytest.mark.timeout(600)
+def test_stopped_services_stay_stopped_after_a_restart_of_all_nodes():
+    cluster = ManyServices(SERVICES_TESTED)
+    cluster.start_all()
+    for name in ("alpha", "beta", "gamma"):  # 4,000 commands would take too long
+        lock_each(cluster.engine(name).table)
+    assert cluster.order(Operation.LOCK, "cluster") == "OK"
+    cluster.wait_active([])
+    before = dict(cluster.engine().table.admin)
+    for node in cluster.nodes.values():
+        node.power_off()
+    cluster.start()
+    cluster.wait_active([])
+    assert cluster.engine().table.admin == before
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize("excess", [0, 1])
+def test_more_services_than_tested_cause_a_warning(excess):
+    problems = Problems()
+    root = parse(services(SERVICES_TESTED + excess).encode(), "amf.conf", problems)
+    assert build_cluster(root, [Node(1, "192.0.2.1", "alpha")], problems).groups
+    assert ["only 1000 are tested" in str(found) for found in problems.found] == [True] * excess
