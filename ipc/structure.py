@@ -51,13 +51,11 @@ else:
         def _fill(cls, values, named):
             fields, defaults = cls._fields, cls._field_defaults
             given = dict(zip(fields, values, strict=False))
-            wrong = [name for name in named if name not in fields or name in given]
-            missing = [name for name in fields if name not in given | named | defaults]
-            if len(values) > len(fields) or wrong or missing:
+            whole = defaults | given | named
+            if len(values) > len(fields) or whole.keys() != set(fields) or given.keys() & named:
                 found = f"{len(values)} values and {list(named)}"
                 raise TypeError(f"{cls.__name__} takes {', '.join(fields)}; {found} are given")
-            whole = defaults | given | named
-            return tuple.__new__(cls, [whole[name] for name in fields])
+            return tuple.__new__(cls, map(whole.__getitem__, fields))
 
         def _replace(self, **changed):
             return type(self)(**dict(zip(self._fields, self, strict=True)) | changed)
