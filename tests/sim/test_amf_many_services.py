@@ -34,11 +34,21 @@ def work(count):
 
 
 @pytest.mark.tier("ci")
+@pytest.mark.timeout(400)
 def test_no_function_does_quadratic_work():
     """Four times as many services cause 16 times the work in a function that scans them on each input."""
     few, many = work(5), work(20)
     assert many.total() > few.total() > 0
     assert {name: (few[name], lines) for name, lines in many.items() if lines > 7 * few[name] + 600} == {}
+
+
+def test_takeover_time_runs_from_the_loss_of_the_node():
+    cluster = ManyServices(10)
+    cluster.start_all()
+    began = cluster.now
+    cluster.lose_alpha()
+    counters = cluster.engine("beta").counters()
+    assert 100 < counters["takeover_ms_last"] <= counters["takeover_ms_max"] < 1000 * (cluster.now - began)
 
 
 def test_pages_of_a_listing_show_one_moment(monkeypatch):
