@@ -48,7 +48,8 @@ def test_takeover_time_runs_from_the_loss_of_the_node():
     began = cluster.now
     cluster.lose_alpha()
     counters = cluster.engine("beta").counters()
-    assert 100 < counters["takeover_ms_last"] <= counters["takeover_ms_max"] < 1000 * (cluster.now - began)
+    for name in ("takeover_ms_last", "takeover_ms_max"):  # the loss dates from the last token
+        assert counters[name] / 1000 == pytest.approx(cluster.now - began, abs=0.5)
 
 
 def test_pages_of_a_listing_show_one_moment(monkeypatch):

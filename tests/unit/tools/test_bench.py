@@ -110,7 +110,7 @@ class TestWire:
         assert f"BENCH_SIZE_MAX {wire.SIZE_MAX}u" in (SOURCES / "wire.h").read_text()
 
 
-NO_RUNS = (*plan.PYTHON_PARTS, Part.FAILOVER, Part.IDLE, Part.MEMORY)
+NO_RUNS = (*plan.PYTHON_PARTS, Part.FAILOVER, Part.IDLE, Part.MEMORY, Part.SERVICES)
 
 
 @pytest.fixture(autouse=True, scope="module")
