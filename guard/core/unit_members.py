@@ -26,6 +26,7 @@ SHOW: Final = (
 )
 ROOT_SLICE: Final = "-.slice"
 """`SHOW` is followed by the unit's name and by this one."""
+SHOW_START_TIMEOUT: Final = ("systemctl", "show", "--property=TimeoutStartUSec", "--value")
 _SHOW_TRIGGERED: Final = ("systemctl", "show", "--property=Triggers", "--")
 """This is no part of `SHOW`, because with Accept=yes the list can exceed the limit of a command's output."""
 _SHOW_INSTANCES: Final = (

@@ -55,6 +55,12 @@ AGENT_ACTIONS_MAX: Final = 256
 ADDRESSES_AT_ONCE_MAX: Final = 128
 """The most virtual IPs that a unit adds or removes together. The answers to their probes fit a socket."""
 
+SLOTS_MAX: Final = 64
+"""The most starts and monitors that a node runs at once. Further ones wait for a slot."""
+
+SLOT_TIME: Final = 1.0
+"""Seconds after which a start or monitor frees its slot, so that hung ones starve nothing."""
+
 STEPS_AT_ONCE_MAX: Final = 100
 """The maximum number of steps that a unit takes in a row before it yields to the event loop."""
 

@@ -13,6 +13,7 @@ from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.drivers.agent_notifier import AgentNotifier
 from aisexec.services.failover.amf.drivers.dispatcher import Dispatcher, Steps, Waiter
 from aisexec.services.failover.amf.drivers.registry import Registry
+from aisexec.services.failover.amf.drivers.slots import Slots
 from aisexec.services.failover.amf.reports import Reports
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import AmfNotice
@@ -43,6 +44,7 @@ class Host:
     registry: Registry
     reports: Reports
     notifier: AgentNotifier
+    slots: Slots
     is_detached: bool = False
     """True in the copy that removed units keep. Their numbers are outdated, so they send no reports."""
     restarts: int = 0

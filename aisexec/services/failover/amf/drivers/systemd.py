@@ -10,6 +10,7 @@ from aisexec.config.types.cluster import DEFAULT_TIMES, Component
 from aisexec.services.base.programs import Command, Ran
 from aisexec.services.failover.amf.drivers.dispatcher import Steps
 from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
+from aisexec_guard.core.unit_members import SHOW_START_TIMEOUT
 
 UNIT_NOT_RUNNING: Final = (3, 4)
 """The exit statuses of `systemctl is-active` for a systemd unit that is inactive or does not exist."""
@@ -20,8 +21,6 @@ SHOW_LOAD_STATE: Final = ("systemctl", "show", "--property=LoadState", "--value"
 
 MISSING_STATES: Final = {"not-found": "is not installed", "masked": "is masked"}
 """The values of LoadState in which a systemd unit cannot be started, with their descriptions."""
-
-SHOW_START_TIMEOUT: Final = ("systemctl", "show", "--property=TimeoutStartUSec", "--value")
 
 SHOW_TIMEOUT: Final = 5.0
 """Seconds for which a start waits to learn the systemd unit's timeout."""

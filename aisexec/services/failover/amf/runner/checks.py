@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Container, Iterable, Mapping
+from functools import partial
 from typing import Any
 
 from aisexec.config.types.cluster import Component, Kind
@@ -67,6 +68,11 @@ class Checks:
         self._postponed.pop(name, None)
         self._pending = {number: other for number, other in self._pending.items() if other.name != name}
 
+    def cancel_queued(self, component: Component) -> None:
+        """Cancel a component's check if it is waiting for a slot."""
+        if self._env.host.slots.is_queued(component.name):
+            self.pause(component)
+
     def schedule(self, component: Component) -> None:
         """Run a component's next check after one interval."""
         check = self._drivers[component.kind].effective(component).check
@@ -109,6 +115,7 @@ class Checks:
     def on_event(self, event: Any, running: Container[str]) -> Fault | None:
         """Start a check that is due, or evaluate a finished one. Return the fault that it found, if any."""
         component, host = self._pending.pop(event.number), self._env.host
+        host.slots.release(component.name)
         driver = self._drivers[component.kind]
         check = driver.effective(component).check
         if component.name not in running or check is None:
@@ -123,6 +130,9 @@ class Checks:
                 self._pending[host.dispatcher.call_later(self._env.waiter, ROLE_CHECK_INTERVAL)] = component
                 return None
         if isinstance(event, TimerFired):
+            if not host.slots.take(component.name, partial(self._env.waiter, event)):
+                self._pending[event.number] = component
+                return None
             number = host.dispatcher.register(self._env.waiter)
             self._pending[number] = component
             host.programs.run(number, component.name, driver.check_command(component, check), check.duration)

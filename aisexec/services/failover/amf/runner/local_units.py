@@ -16,6 +16,7 @@ from aisexec.services.failover.amf.drivers.environment import Host, Mode
 from aisexec.services.failover.amf.drivers.mount import frees_busy_mounts
 from aisexec.services.failover.amf.drivers.registry import Registry
 from aisexec.services.failover.amf.drivers.serial_actions import SerialActions
+from aisexec.services.failover.amf.drivers.slots import Slots
 from aisexec.services.failover.amf.limits import FOLLOW_TIME
 from aisexec.services.failover.amf.messages import (
     AgentNotified,
@@ -82,7 +83,8 @@ class LocalUnits:
         self._recorder = ActionRecorder(context, history, self._find)
         self._actions = SerialActions(self._recorder, dispatcher.dispatch)
         notifier = AgentNotifier(dispatcher, reports, table)
-        self.host = Host(context, table, self._actions, dispatcher, Registry(context), reports, notifier)
+        registry, slots = Registry(context), Slots(context, self._on_progress)
+        self.host = Host(context, table, self._actions, dispatcher, registry, reports, notifier, slots)
         self._prober = Prober(self.host, self.report_troubles)
         self.inventory = Inventory(context)
         self.neighbours = Neighbours(self.inventory)

@@ -149,10 +149,19 @@ class Sweeper:
         if not self._host.has_guard_report:
             return
         if self._urgent:
-            self._probe(list(self._take(self._urgent)))
+            self._probe(list(filter(self._take_slot, self._take(self._urgent))))
         while (self._due_units or self._due_agents) and self._open_probes < PROBES_AT_ONCE_MAX:
             units = list(islice(self._take(self._due_units), UNITS_PER_QUERY))
             self._probe(units or list(islice(self._take(self._due_agents), 1)))
+
+    def _take_slot(self, record: Record) -> bool:
+        """Return True if an urgent probe may run now. Only an agent's probe has a process of its own."""
+        is_agent = record.component.kind is Kind.AGENT
+        return not is_agent or self._host.slots.take(record, partial(self._on_slot_free, record))
+
+    def _on_slot_free(self, record: Record) -> None:
+        self._enqueue(record)
+        self.sweep()
 
     def _take(self, due: dict[Record, None]) -> Iterator[Record]:
         """Visit the records of a queue, and yield those that need a probe."""
@@ -231,6 +240,7 @@ class Sweeper:
             handler(finding)
 
     def _on_finding(self, record: Record, finding: Finding) -> None:
+        self._host.slots.release(record)
         # Without an answer from systemd, a failover and the node's first report go ahead.
         is_urgent = record.state is State.UNCHECKED and record.origin is not Origin.FOREIGN
         if finding is Finding.STOPPED or (finding is Finding.UNANSWERED and is_urgent):

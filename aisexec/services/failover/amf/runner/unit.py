@@ -120,6 +120,8 @@ class UnitRunner:
             self._steps_without_waiting += 1
             with suppress(StopPostponed):
                 yield from self._next_step() or self._steps.idle()
+            if self._probed_for is None:
+                self._env.host.slots.release(self)
             if self._steps_without_waiting > STEPS_AT_ONCE_MAX:
                 yield from self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)
 
@@ -181,6 +183,9 @@ class UnitRunner:
         wait = waits.may_start(unit, component)
         if wait is None or wait == waits.for_copy(unit, component):
             if probed_for is not component:
+                needs_slot = component.kind is not Kind.ADDRESS  # adding an address takes no process
+                if needs_slot and not self._env.host.slots.take(self, self.reconcile):
+                    return _await_slot()
                 self._steps.look_for_copies(component)
                 wait = waits.may_start(unit, component)
             self._probed_for = component if wait else None
@@ -384,6 +389,10 @@ class UnitRunner:
             self.unit.escalation = Escalation(self.unit.group)
         self.unit.csis.renumber()
         self.unit.plan_stops()
+
+
+def _await_slot() -> Steps:
+    yield
 
 
 def _await_delivery() -> Steps:

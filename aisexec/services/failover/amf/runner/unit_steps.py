@@ -355,6 +355,7 @@ class UnitSteps:
         self._reporter.start_slow_step_timer()
         for step in unit.batch.values():
             unit.note(step, Input.STOP)
+            unit.checks.cancel_queued(step)
             env.host.programs.keep(step.name, "")
         is_registered = component.name in env.host.registry.registered
         if is_registered and component.kind is not Kind.EXTERNAL and not env.fault_of(component):
