@@ -17,6 +17,7 @@ from aisexec_guard._linux import memfd_create
 from aisexec_guard.core.effects import (
     AssignAddress,
     Effect,
+    LookAtCgroup,
     ProbeAddress,
     Reexecute,
     Save,
@@ -34,7 +35,7 @@ from aisexec_guard.core.events import (
     Shutdown,
     Tick,
 )
-from aisexec_guard.core.guard import Guard
+from aisexec_guard.core.guard import BEFORE_SAVE, Guard
 from aisexec_guard.core.record import Json, member
 from aisexec_guard.core.upgrade import CHECK_ARGUMENT
 from aisexec_guard.kernel import cgroups
@@ -73,12 +74,14 @@ class Driver:
         self._handlers: dict[type, Callable[..., object]] = {
             **self._kernel.handlers,
             Send: lambda effect: self._executives.send(effect.report),
-            Save: lambda effect: self._save(),
+            Save: self._note_change,
             Spawn: self._spawn,
             Reexecute: self._reexecute,
         }
         self._resumed_at = loop.resumed_at
         self._is_saved = True
+        self._has_changes = False
+        """True if a Save is outstanding. It writes all resources, so consecutive events share one."""
         self._priority_from = 0
         """The executive whose priority the guard has taken."""
         loop.catch_signals(SIGNALS, self._on_signals)
@@ -158,6 +161,11 @@ class Driver:
             self._carry_out(self._handle(event))
             if isinstance(event, Lease):
                 self._on_lease()
+        if self._has_changes:
+            self._save()
+
+    def _note_change(self, effect: Save) -> None:
+        self._has_changes = True
 
     def _handle(self, event: Event) -> list[Effect]:
         """Give the core an event and the rest of its batch, and return their effects."""
@@ -173,6 +181,8 @@ class Driver:
 
     def _carry_out(self, effects: list[Effect]) -> None:
         for kind, alike in groupby(effects, type):
+            if self._has_changes and kind not in (Save, LookAtCgroup, *BEFORE_SAVE):
+                self._save()
             for batch in [list(alike)] if kind in BATCHED_EFFECTS else [[effect] for effect in alike]:
                 try:
                     self._handlers[kind](*batch)
@@ -193,7 +203,7 @@ class Driver:
         return {os.getpid(), os.getppid(), self._executives.pid}
 
     def _save(self) -> None:
-        was_saved, self._is_saved = self._is_saved, False
+        was_saved, self._is_saved, self._has_changes = self._is_saved, False, False
         try:
             self._record.save({"groups": self._cgroup, **self._guard.record()})
         except OSError as error:

@@ -92,7 +92,7 @@ QUICK_REQUESTS_AT_ONCE: Final = 256
 ALIVE_INTERVAL: Final = 2.0
 """Seconds between the signs of life that the guard sends while it stops everything."""
 
-_BEFORE_SAVE: Final = (Kill, KillCgroup, WithdrawAddress, Freeze, Observe)
+BEFORE_SAVE: Final = (Kill, KillCgroup, WithdrawAddress, Freeze, Observe)
 """The effects that do not wait for the record. Every other one does, so that nothing starts unrecorded."""
 _REQUESTS: Final = frozenset(REQUESTS)
 _WATCHES: Final = {kind.__name__: kind for kind in (Watch, WatchUnit, WatchLink)}
@@ -249,7 +249,7 @@ class Guard:
         if context.is_dirty:
             context.is_dirty = False
             first = (
-                at for at, one in enumerate(effects) if not isinstance(one, (*_BEFORE_SAVE, AdoptLeftovers))
+                at for at, one in enumerate(effects) if not isinstance(one, (*BEFORE_SAVE, AdoptLeftovers))
             )
             effects.insert(next(first, len(effects)), Save())
         return effects

@@ -157,6 +157,8 @@ class Context:
         self.resources: dict[int, Resource] = {}
         self.components: dict[str, list[Resource]] = {}
         """The resources of each component that has any, oldest first."""
+        self.changed: set[str] = set()
+        """The components that have had an event or a stop request since the stops last advanced."""
         self.ended: dict[str, Ended] = {}
         """Unexpected exits, to be reported again in case the executive died before acting on them."""
         self.named_units: dict[str, int] = {}
@@ -189,6 +191,7 @@ class Context:
             kind = type(resource).__name__
             self.log(f"{resource.component}: the guard's {resource.state} {kind} cannot handle {event!r}")
             return
+        self.changed.add(resource.component)
         handler(resource, self, event)
         if resource.state is ABSENT:
             del self.resources[resource.id]

@@ -119,6 +119,7 @@ class Stops:
     def _begin(self, component: str) -> _Stop:
         stop = self._stops.setdefault(component, _Stop())
         stop.begun.clear()
+        self._context.changed.add(component)
         for resource in self.resources(component):
             resource.problem = ""
             if isinstance(resource, Processes):
@@ -142,10 +143,14 @@ class Stops:
         """Release each resource whose turn has come. Return the components whose stop has ended."""
         finished: list[str] = []
         before = None
+        changed, self._context.changed = self._context.changed, set()
         while self._stops and before != (progress := (self._releases, self._context.failures)):
             before = progress
-            self._find_turns()
-            for component, stop in list(self._stops.items()):
+            # Only an ordered stop depends on other components.
+            due = {name: stop for name, stop in self._stops.items() if stop.is_ordered or name in changed}
+            if any(stop.is_ordered for stop in due.values()):
+                self._find_turns()
+            for component, stop in due.items():
                 if self._advance(component, stop):
                     del self._stops[component]
                     finished.append(component)

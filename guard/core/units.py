@@ -30,7 +30,14 @@ from aisexec_guard.core.resource import (
     Upgraded,
     ignore,
 )
-from aisexec_guard.core.unit_members import SHOW, Member, Query, find_members
+from aisexec_guard.core.unit_members import (
+    SHOW,
+    Member,
+    Query,
+    find_members,
+    has_other_members,
+    parse_properties,
+)
 from aisexec_guard.core.unit_names import full_name
 from aisexec_guard.protocol import KILL_UNIT, Run
 
@@ -104,13 +111,16 @@ class Unit(Resource):
         self._show(context, STUCK_TIMEOUT)
 
     def _show(self, context: Context, timeout: float) -> None:
-        """Begin a lookup. It spares what another service names, and what another step still runs."""
+        """Begin a lookup."""
+        self.outputs, self.spared, self.query_timeout, self.is_stopping = [], [], timeout, False
+        self._ask(context)
+
+    def _find_spared(self, context: Context) -> None:
+        """Spare what another service names, and what another step still runs. This visits all units."""
         service = context.named_units.get(full_name(self.name))
         held = (unit for unit in context.resources.values() if isinstance(unit, Unit) and unit.state is HELD)
         self.spared = [name for name, other in context.named_units.items() if other != service]
         self.spared += [full_name(unit.name) for unit in held]
-        self.outputs, self.query_timeout, self.is_stopping = [], timeout, False
-        self._ask(context)
 
     def _ask(self, context: Context) -> list[Member] | None:
         found = find_members(self.name, self.spared, self.outputs)
@@ -121,6 +131,9 @@ class Unit(Resource):
 
     def _learn(self, context: Context, event: Finished) -> list[Member] | None:
         """Continue a lookup. Return the members, [] after a failure, or None while it lasts."""
+        shown = [] if self.outputs else parse_properties(event.output)
+        if shown and has_other_members(self.name, shown[0]):
+            self._find_spared(context)
         self.outputs.append(event.output)
         members = [] if event.status else self._ask(context)
         if members is not None:

@@ -7,7 +7,9 @@ from __future__ import annotations
 
 import socket
 import struct
+from collections import OrderedDict
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -18,6 +20,8 @@ if TYPE_CHECKING:
 
 BUS: Final = "org.freedesktop.DBus"
 BUS_PATH: Final = "/org/freedesktop/DBus"
+OPEN_CALLS_MAX: Final = 64
+"""The most calls that await their reply. By default, dbus-daemon refuses those beyond 128."""
 READ_MAX: Final = 64 * 1024
 """The most bytes read from the socket in one call."""
 SEND_BUFFER_MAX: Final = 4 * 1024 * 1024
@@ -43,6 +47,20 @@ class Signal(NamedTuple):
     path: str
     member: str
     body: tuple[Any, ...]
+
+
+@dataclass(slots=True, eq=False)
+class Call:
+    """A method call whose arguments are strings."""
+
+    target: tuple[str, str, str]
+    """The bus name, the object path and the interface."""
+    member: str
+    body: tuple[str, ...]
+    done: Callable[[Reply], object]
+    is_urgent: bool = False
+    """True if the call overtakes the queued calls that are not urgent."""
+    on_sent: Callable[[], object] | None = None
 
 
 @cache
@@ -77,6 +95,9 @@ class Bus:
         self._login = jeepney.auth.Authenticator()
         self._parser = jeepney.Parser()
         self._replies: dict[int, Callable[[Reply], object]] = {}
+        self._urgent: OrderedDict[Call, None] = OrderedDict()
+        self._ordinary: OrderedDict[Call, None] = OrderedDict()
+        """The calls that have not been sent. Each job and each watch has only a few."""
         self._serial = 0
         self._send_buffer = bytearray()
         self._blocked = False
@@ -98,24 +119,35 @@ class Bus:
             self._socket.close()
             self._lost(why)
 
-    def call(
-        self,
-        target: tuple[str, str, str],
-        member: str,
-        signature: str,
-        body: tuple[Any, ...],
-        done: Callable[[Reply], object],
-    ) -> None:
-        """Call a method asynchronously. `target` is the bus name, the object path and the interface."""
-        name, path, interface = target
-        address = self._jeepney.DBusAddress(path, name, interface)
-        message = self._jeepney.new_method_call(address, member, signature or None, body)
-        self._serial += 1
-        self._replies[self._serial] = done
-        self._send(message.serialise(self._serial))
+    def call(self, call: Call) -> None:
+        """Send a call as soon as fewer than OPEN_CALLS_MAX are open."""
+        (self._urgent if call.is_urgent else self._ordinary)[call] = None
+        self._send_queued()
+
+    def cancel(self, call: Call) -> bool:
+        """Drop a call and return True, unless it has been sent."""
+        queue = self._urgent if call.is_urgent else self._ordinary
+        is_queued = call in queue
+        queue.pop(call, None)
+        return is_queued
 
     def call_bus(self, member: str, done: Callable[[Reply], object], *body: str) -> None:
-        self.call((BUS, BUS_PATH, BUS), member, "s" * len(body), body, done)
+        """Call the bus itself. It answers even while systemd is busy, so the call is never queued."""
+        self._send_call(Call((BUS, BUS_PATH, BUS), member, body, done))
+
+    def _send_queued(self) -> None:
+        while len(self._replies) < OPEN_CALLS_MAX and (queue := self._urgent or self._ordinary):
+            self._send_call(queue.popitem(last=False)[0])
+
+    def _send_call(self, call: Call) -> None:
+        name, path, interface = call.target
+        address = self._jeepney.DBusAddress(path, name, interface)
+        message = self._jeepney.new_method_call(address, call.member, "s" * len(call.body) or None, call.body)
+        self._serial += 1
+        self._send(message.serialise(self._serial))
+        self._replies[self._serial] = call.done
+        if call.on_sent is not None:
+            call.on_sent()
 
     def _send(self, data: bytes) -> None:
         self._send_buffer += data
@@ -183,3 +215,4 @@ class Bus:
             done = self._replies.pop(header[fields.reply_serial], None)
             if done is not None:
                 done(Reply(message.body, header.get(fields.error_name, "")))
+                self._send_queued()

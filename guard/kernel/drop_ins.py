@@ -59,6 +59,9 @@ class DropIns:
         """The unit of each component that has a drop-in."""
         self._is_stale = False
         """True if files have changed since the last reload began."""
+        self._unread: dict[str, None] = {}
+        """The components whose drop-in has changed since the last reload began."""
+        self._being_read: dict[str, None] = {}
         self._reloading: Timer | None = None
         self._reloads = 0
         self._has_failed = False
@@ -68,10 +71,15 @@ class DropIns:
         """True until systemd has read the present files. `on_reloaded` is called after each reload."""
         return self._reloading is not None
 
+    def is_pending_for(self, component: str) -> bool:
+        """Return True until systemd has read a component's change. Later ones of others do not delay it."""
+        return self.is_pending and (component in self._unread or component in self._being_read)
+
     def set(self, component: str, unit: str) -> None:
         """Give a component's unit its drop-in, or remove the drop-in if `unit` is empty."""
         if not self._daemon or self._units.get(component, "") == unit:
             return
+        self._unread[component] = None
         if (before := self._units.pop(component, None)) is not None:
             self._delete(self._path(before))
         if unit:
@@ -85,6 +93,7 @@ class DropIns:
 
     def resume(self, snapshot: dict[str, Any]) -> None:
         self._units, self._is_stale = snapshot["units"], snapshot["is_stale"]
+        self._unread = dict.fromkeys(self._units if self._is_stale else ())
         self._reload_soon()
 
     def reset(self) -> None:
@@ -126,6 +135,7 @@ class DropIns:
 
     def _reload(self) -> None:
         self._is_stale, self._reloads = False, self._reloads + 1
+        self._being_read, self._unread = self._unread, {}
         number = -self._reloads  # the core's resources have positive numbers
         self._reloading = self._loop.call_later(
             RELOAD_TIMEOUT, partial(self._on_event, Exited(number, 1, "it timed out"))
@@ -139,11 +149,12 @@ class DropIns:
         self._reloading, self._reloads = None, self._reloads + 1
         if event.status:
             self._report(f"systemctl daemon-reload failed: {event.output}")
+            self._unread = {}  # no command waits for a second failure
         else:
             self._has_failed = False
+        self._being_read = {}
         self._reload_soon()
-        if not self.is_pending or event.status:
-            self._on_reloaded()
+        self._on_reloaded()
 
     def _report(self, problem: str) -> None:
         if not self._has_failed:

@@ -24,7 +24,7 @@ from aisexec_guard.kernel.processes import (
 from aisexec_guard.kernel.record_file import RecordFile
 from aisexec_guard.kernel.secrets import secrets_in
 from aisexec_guard.kernel.trees import Tree
-from aisexec_guard.protocol import Notice
+from aisexec_guard.protocol import OUTPUT_MAX, Notice
 
 Emit = Callable[[Event], object]
 
@@ -125,12 +125,13 @@ class Jobs:
         """The cgroups of an earlier guard, by the resource that has adopted them."""
         self._next_kill: Timer | None = None
 
-    def spawn(self, effect: Spawn, emit: Emit | None = None) -> None:
+    def spawn(self, effect: Spawn, emit: Emit | None = None, output_max: int = OUTPUT_MAX) -> None:
         """Start a program. Its events go to `emit`, if that is given, and otherwise to the core."""
         emit = emit or self._emit
         cgroup = self._cgroup and f"{self._cgroup}/{self._prefix}.{effect.resource}"
         try:
             output, writer = Output.open(self._loop, effect.log, secrets_in(effect.env))
+            output.limit = output_max
             try:
                 shim, errors, statuses = start_child(
                     effect, cgroup, writer, self._shim, self._record.shim_lock

@@ -9,7 +9,8 @@ from typing import Any
 from aisexec_guard.core import effects
 from aisexec_guard.core.events import MountsSeen, Observed
 from aisexec_guard.core.processes import KILLED
-from aisexec_guard.core.unit_names import parse_command, unit_stopped_by
+from aisexec_guard.core.unit_members import SHOW, SHOW_START_TIMEOUT
+from aisexec_guard.core.unit_names import full_name, parse_command, unit_stopped_by
 from aisexec_guard.kernel.addresses import Addresses
 from aisexec_guard.kernel.drop_ins import DropIns
 from aisexec_guard.kernel.jobs import Emit, Job, Jobs, end_at_once
@@ -20,6 +21,7 @@ from aisexec_guard.kernel.record_file import RecordFile
 from aisexec_guard.kernel.systemd import Systemd
 from aisexec_guard.kernel.unit_jobs import UnitJobs
 from aisexec_guard.kernel.unit_processes import UnitProcesses
+from aisexec_guard.kernel.unit_queries import UnitQueries
 from aisexec_guard.kernel.unit_watches import UnitWatches
 from aisexec_guard.kernel.watches import Watches
 from aisexec_guard.protocol import Notice, Report, Unwatch, Watch, WatchLink
@@ -38,6 +40,7 @@ class Kernel:
         self._mounts = mounts = Mounts(loop, emit, jobs.children)
         addresses, systemd = Addresses(loop, emit), Systemd(loop)
         self._unit_jobs = UnitJobs(systemd, emit, jobs.spawn)
+        self._unit_queries = [UnitQueries(loop, jobs, emit, prefix) for prefix in (SHOW, SHOW_START_TIMEOUT)]
         self._unit_watches = UnitWatches(systemd, self._report)
         unit_processes = UnitProcesses(lambda text: self._report(Notice(text)))
         self._links = Links(loop, addresses, self._report)
@@ -75,12 +78,14 @@ class Kernel:
     def _spawn(self, effect: effects.Spawn) -> None:
         is_job = tuple(effect.argv[:2]) in (("systemctl", "start"), ("systemctl", "stop"))
         changes_unit = is_job or unit_stopped_by(effect.argv)
-        if changes_unit and self.drop_ins.is_pending:
+        if changes_unit and self.drop_ins.is_pending_for(effect.component):
             self._waiting[effect.resource] = effect
-        else:
+        elif not any(queries.begin(effect) for queries in self._unit_queries):
             self._start(effect)
 
     def _start(self, effect: effects.Spawn) -> None:
+        if tuple(effect.argv[:2]) == ("systemctl", "stop"):
+            self._unit_jobs.drop_queued_starts({*map(full_name, effect.argv[2:])})
         command = None if effect.identity.user else parse_command(effect.argv)
         if command is None or not self._unit_jobs.begin(effect, command):
             self.jobs.spawn(effect)
@@ -88,7 +93,7 @@ class Kernel:
     def _on_reloaded(self) -> None:
         waiting, self._waiting = self._waiting, {}
         for effect in waiting.values():
-            self._start(effect)
+            self._spawn(effect)
 
     def _signal(self, action: Callable[[Job], None], effect: Any) -> None:
         if (job := self.jobs.by_resource.get(effect.resource)) is not None:
@@ -100,6 +105,8 @@ class Kernel:
         if self._waiting.pop(effect.resource, None) is not None:
             end_at_once(self._emit, effect.resource, KILLED, "")
         self._unit_jobs.cancel(effect.resource)
+        for queries in self._unit_queries:
+            queries.cancel(effect.resource)
         self.jobs.kill(effect.resource)
 
     def _look_at_mounts(self, effect: effects.LookAtMounts) -> None:

@@ -18,7 +18,7 @@ THROTTLE_DELAY: Final = 0.01
 
 
 class Output:
-    """Reads a program's output pipe until EOF, and keeps the last OUTPUT_MAX bytes without the secrets."""
+    """Reads a program's output pipe until EOF, and keeps the last `limit` bytes without the secrets."""
 
     def __init__(self, loop: Loop, fd: int, log: str = "", secrets: Iterable[str] = ()) -> None:
         """Read from `fd`, unless that is -1. The lines also go to the system log if `log` is a tag."""
@@ -27,6 +27,7 @@ class Output:
         self._log = SystemLog(log) if log and fd >= 0 else None
         self._filter = SecretFilter(self._settings[1])
         self.fd = fd
+        self.limit = OUTPUT_MAX
         self._tail = b""
         self._truncated = False
         if fd >= 0:
@@ -61,8 +62,8 @@ class Output:
         """Read pending output and return the kept text, without a truncated first line."""
         self._read()
         tail = self._tail + self._filter.rest()
-        if self._truncated or len(tail) > OUTPUT_MAX:
-            tail = tail[-OUTPUT_MAX:]
+        if self._truncated or len(tail) > self.limit:
+            tail = tail[-self.limit :]
             tail = tail.partition(b"\n")[2] or tail
         return tail.decode("utf-8", "replace").rstrip()
 
@@ -86,8 +87,8 @@ class Output:
             self.close()
             return
         shown = self._filter.feed(data)
-        self._truncated = self._truncated or len(self._tail) + len(shown) > OUTPUT_MAX
-        self._tail = (self._tail + shown)[-OUTPUT_MAX:]
+        self._truncated = self._truncated or len(self._tail) + len(shown) > self.limit
+        self._tail = (self._tail + shown)[-self.limit :]
         if self._log is not None:
             self._log.write(shown)
         self._loop.forget(self.fd)

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final, Protocol
 
-from aisexec_guard.kernel.bus import Bus, Reply, Signal
+from aisexec_guard.kernel.bus import Bus, Call, Reply, Signal
 from aisexec_guard.kernel.loop import Loop, Timer
 
 NAME: Final = "org.freedesktop.systemd1"
@@ -26,7 +26,9 @@ RULES: Final = (
     f"type='signal',sender='{NAME}',interface='{PROPERTIES}',member='PropertiesChanged',arg0='{UNIT}',"
     f"path_namespace='{PATH}/unit'",
 )
-"""The D-Bus match rules for the signals that the guard needs."""
+"""The D-Bus match rules for the signals that the guard needs. The bus limits rules, so none names a unit."""
+
+URGENT_CALLS: Final = ("Subscribe", "StopUnit")
 
 RESPONSE_TIMEOUT: Final = 5.0
 """Seconds that systemd or the bus may be absent or silent before the connection counts as lost."""
@@ -131,9 +133,19 @@ class Systemd:
 
     # Requests to systemd.
 
-    def call(self, member: str, done: Callable[[Reply], object], *body: str) -> None:
+    def call(
+        self,
+        member: str,
+        done: Callable[[Reply], object],
+        *body: str,
+        on_sent: Callable[[], object] | None = None,
+    ) -> Call:
         """Call a method of systemd's Manager interface."""
-        self._call((NAME, PATH, MANAGER), member, done, *body)
+        return self._call(Call((NAME, PATH, MANAGER), member, body, done, member in URGENT_CALLS, on_sent))
+
+    def cancel(self, call: Call | None) -> bool:
+        """Drop a call and return True, if it is still queued."""
+        return call is not None and self._bus is not None and self._bus.cancel(call)
 
     def get(self, path: str, interface: str, member: str, done: Callable[[Any], object]) -> None:
         """Read a property and pass its value to `done`, or None on an error."""
@@ -145,13 +157,12 @@ class Systemd:
                     value = reply.body[0][1]
             done(value)
 
-        self._call((NAME, path, PROPERTIES), "Get", got, interface, member)
+        self._call(Call((NAME, path, PROPERTIES), "Get", (interface, member), got))
 
-    def _call(
-        self, target: tuple[str, str, str], member: str, done: Callable[[Reply], object], *body: str
-    ) -> None:
+    def _call(self, call: Call) -> Call:
         if self._bus is not None:
-            self._bus.call(target, member, "s" * len(body), body, done)
+            self._bus.call(call)
+        return call
 
     def get_result(self, unit: str, path: str, done: Callable[[str], object]) -> None:
         """Pass a service's Result property, which says why it stopped, to `done`. Other units give ""."""

@@ -6,15 +6,16 @@ all, the guard runs systemctl.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 
 from aisexec_guard.core.effects import Spawn
 from aisexec_guard.core.events import Emptied, Event, Executed, Exited
 from aisexec_guard.core.processes import KILLED
 from aisexec_guard.core.unit_names import UnitCommand
-from aisexec_guard.kernel.bus import Reply, Signal
+from aisexec_guard.kernel.bus import Call, Reply, Signal
 from aisexec_guard.kernel.systemd import PATH, UNIT, Systemd
 from aisexec_guard.kernel.unit_watches import ACTIVE_STATES
 from aisexec_guard.protocol import TEXT_MAX
@@ -37,6 +38,10 @@ class UnitJob:
     command: UnitCommand
     path: str = ""
     """The job's D-Bus object path, once systemd has accepted it."""
+    call: Call | None = None
+    """The call with which the job was last submitted."""
+    is_executed: bool = False
+    """True once a call has left the queue. The command's timeout begins then."""
     is_cancelled: bool = False
 
     @property
@@ -54,7 +59,8 @@ class UnitJobs:
         self._systemd = systemd
         self._emit = emit
         self._spawn = spawn
-        self._jobs: dict[UnitJob, None] = {}
+        self._jobs: dict[int, UnitJob] = {}
+        """The jobs by resource."""
         self._removed: dict[str, str] = {}
         """Job results by path, for JobRemoved signals that may have overtaken the reply with that path."""
         systemd.listeners.append(self)
@@ -63,30 +69,42 @@ class UnitJobs:
         """Start a command over D-Bus, or return False if that is impossible."""
         self._systemd.ensure_connected()
         if self._systemd.is_available:
-            self._emit(Executed(effect.resource))
-            self._jobs[job := UnitJob(effect, command)] = None
+            self._jobs[effect.resource] = job = UnitJob(effect, command)
             self._submit(job)
         return self._systemd.is_available
 
-    def cancel(self, resource: int) -> None:
-        """End a command. A start ends only with systemd's answer, because it could still take effect."""
-        for job in [job for job in self._jobs if job.effect.resource == resource]:
-            job.is_cancelled = True
-            if not (job.is_new and job.command.verb == "start"):
+    def drop_queued_starts(self, units: Container[str]) -> None:
+        """End the starts that a stop of these units would overtake, and that would then undo it."""
+        for job in [job for job in self._jobs.values() if job.command.unit in units]:
+            if job.command.verb == "start" and self._systemd.cancel(job.call):
                 self._complete(job, KILLED)
 
+    def cancel(self, resource: int) -> None:
+        """End a command. A start that was sent ends only with systemd's answer, as it could take effect."""
+        if (job := self._jobs.get(resource)) is not None:
+            job.is_cancelled = True
+            if self._systemd.cancel(job.call) or not (job.is_new and job.command.verb == "start"):
+                self._complete(job, KILLED)
+
+    def _report_executed(self, job: UnitJob) -> None:
+        if not job.is_executed:
+            job.is_executed = True
+            self._emit(Executed(job.effect.resource))
+
     def _complete(self, job: UnitJob, status: int, text: str = "") -> None:
-        if job in self._jobs:
-            del self._jobs[job]
+        if self._jobs.pop(job.effect.resource, None) is not None:
+            self._systemd.cancel(job.call)
+            self._report_executed(job)
             self._emit(Exited(job.effect.resource, status, text[:TEXT_MAX]))
             self._emit(Emptied(job.effect.resource))
 
     def _submit(self, job: UnitJob) -> None:
-        verb, unit = job.command
+        (verb, unit), call, on_sent = job.command, self._systemd.call, partial(self._report_executed, job)
+        self._systemd.cancel(job.call)
         if verb == "is-active":
-            self._systemd.call("LoadUnit", lambda reply: self._loaded(job, reply), unit)
+            job.call = call("LoadUnit", partial(self._loaded, job), unit, on_sent=on_sent)
         else:
-            self._systemd.call(CALLS[verb], lambda reply: self._accepted(job, reply), unit, "replace")
+            job.call = call(CALLS[verb], partial(self._accepted, job), unit, "replace", on_sent=on_sent)
 
     def _loaded(self, job: UnitJob, reply: Reply) -> None:
         def got(state: Any) -> None:
@@ -103,7 +121,7 @@ class UnitJobs:
                 self._complete(job, KILLED)
             elif (result := self._removed.pop(job.path, None)) is not None:
                 self._finished(job, result)
-        if not any(job.is_new for job in self._jobs):
+        if not any(job.is_new for job in self._jobs.values()):
             self._removed.clear()
 
     def _has_failed(self, job: UnitJob, reply: Reply) -> bool:
@@ -129,28 +147,30 @@ class UnitJobs:
     # The systemd.Listener interface.
 
     def on_systemd_available(self) -> None:
-        for job in list(self._jobs):
+        for job in list(self._jobs.values()):
             job.path = ""
             if job.is_cancelled:
                 self._complete(job, KILLED)
-            else:
+            elif job.effect.resource in self._jobs:
                 self._submit(job)
+                if job.command.verb == "stop":
+                    self.drop_queued_starts({job.command.unit})
 
     def on_systemd_lost(self, why: str) -> None:
         self._removed.clear()
-        for job in list(self._jobs):
+        for job in list(self._jobs.values()):
             if job.is_cancelled:
                 self._complete(job, KILLED)
             else:
-                del self._jobs[job]
+                del self._jobs[job.effect.resource]
                 self._spawn(job.effect)
 
     def on_systemd_signal(self, signal: Signal) -> None:
         if signal.member != "JobRemoved":
             return
         _, path, _, result = signal.body
-        job = next((job for job in self._jobs if job.path == path), None)
+        job = next((job for job in self._jobs.values() if job.path == path), None)
         if job is not None:
             self._finished(job, result)
-        elif any(job.is_new for job in self._jobs):
+        elif any(job.is_new for job in self._jobs.values()):
             self._removed[path] = result

@@ -26,6 +26,7 @@ CONFIGURATION = """\
 <busconfig>
   <type>session</type>
   <listen>unix:path={path}</listen>
+  <limit name="max_replies_per_connection">128</limit> <!-- as on the system bus -->
   <policy context="default">
     <allow send_destination="*" eavesdrop="true"/>
     <allow eavesdrop="true"/>

@@ -52,6 +52,17 @@ def test_drop_in_is_loaded_before_the_start_and_unloaded_before_the_stop(units):
     assert not list(units.directory.iterdir())
 
 
+def test_later_changes_do_not_delay_a_unit_whose_drop_in_has_been_read(units):
+    units.drop_ins.set("db", "db.service")
+    units.loop.run_once()
+    units.drop_ins.set("web", "web.service")
+    assert units.drop_ins.is_pending_for("db")
+    effect, emit = units.reloads.pop()
+    emit(Exited(effect.resource, 0))
+    assert not units.drop_ins.is_pending_for("db")
+    assert units.drop_ins.is_pending_for("web")
+
+
 def test_new_guard_leaves_only_the_storage_order(units):
     units.drop_ins.set("disk", mount_unit("/srv/my-db"))
     assert [*units.files()] == ["srv-my\\x2ddb.mount"]

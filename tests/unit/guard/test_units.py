@@ -4,13 +4,15 @@ import os
 import shutil
 import signal
 import uuid
+from contextlib import contextmanager
 
 import pytest
 
-from aisexec_guard.protocol import Ended, Ran, Run, Stop, Stopped, Unwatch, Watched, WatchUnit
+from aisexec_guard.kernel.bus import OPEN_CALLS_MAX
+from aisexec_guard.protocol import Clean, Ended, Lease, Ran, Run, Stop, Stopped, Unwatch, Watched, WatchUnit
 from tests.harness.systemd_bus import Bus, Systemd, Unit
 from tests.harness.wait import wait_until
-from tests.unit.guard.client import GuardClient
+from tests.unit.guard.client import GuardClient, soon
 
 WEB = "web.service"
 SYSTEMCTL = """\
@@ -168,6 +170,56 @@ def test_stop_waits_until_systemd_has_answered_a_cancelled_start(guard, systemd,
         bus.process.send_signal(signal.SIGCONT)
     assert guard.expect(Stopped).problem == ""
     assert ("StartUnit", WEB, "replace") in systemd.calls
+
+
+MANY = [f"many{number}.service" for number in range(160)]
+
+
+@contextmanager
+def backlog(guard, systemd, bus, verb):
+    """Request a job for each of MANY, and run the body while the bus answers none of them."""
+    systemd.units |= {name: Unit(name) for name in MANY}
+    watch(guard, "other.service")
+    guard.expect(Ended)
+    systemd.calls.clear()
+    bus.process.send_signal(signal.SIGSTOP)
+    try:
+        for name in MANY:
+            guard.request(Run, name, ["systemctl", verb, name], {}, [], 30.0)
+        flush(guard)
+        yield
+    finally:
+        bus.process.send_signal(signal.SIGCONT)
+
+
+def flush(guard):
+    """Wait until the guard has executed the earlier requests."""
+    assert guard.call(Run, "other", ["true"], {}, [], 30.0, False, False, answer=Ran).status == 0
+
+
+@pytest.mark.parametrize("verb", ["start", "stop"])
+def test_more_jobs_than_the_bus_allows_all_succeed(guard, systemd, bus, called, verb):
+    with backlog(guard, systemd, bus, verb):
+        assert not systemd.calls
+    assert {guard.expect(Ran)[1:] for _ in MANY} == {(0, False, "")}
+    assert not called.read_text()
+
+
+def test_stop_overtakes_queued_starts_and_cancels_that_of_its_unit(guard, systemd, bus):
+    with backlog(guard, systemd, bus, "start"):
+        guard.request(Run, MANY[-1], ["systemctl", "stop", MANY[-1]], {}, [], 30.0)
+        assert guard.expect(Ran).status == -signal.SIGKILL
+    assert {guard.expect(Ran).status for _ in MANY} == {0}
+    assert systemd.calls[OPEN_CALLS_MAX] == ("StopUnit", MANY[-1], "replace")
+    assert ("StartUnit", MANY[-1], "replace") not in systemd.calls
+
+
+def test_expired_lease_cancels_queued_starts(guard, systemd, bus):
+    with backlog(guard, systemd, bus, "start"):
+        guard.send(Lease(soon(-1)))
+        flush(guard)
+    guard.expect(Clean)
+    assert len(systemd.calls) == OPEN_CALLS_MAX
 
 
 @pytest.mark.tier("ci")
