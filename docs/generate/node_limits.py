@@ -25,7 +25,7 @@ from aisexec.services.ledger import changes
 from aisexec.totem import limits as totem
 from aisexec.turn import slow_readers
 from aisexec_guard import protocol as guard
-from aisexec_guard.kernel import system_log, watches
+from aisexec_guard.kernel import bus, system_log, watches
 from aisexec_ipc import limits as ipc
 from aisexec_ipc.layouts import cmap, sa, votequorum
 from aisexec_tools.aisctl import report
@@ -157,6 +157,16 @@ FAILOVER: Final = (
         "Actions of one OCF resource that are waiting to run",
         count(amf.AGENT_ACTIONS_MAX),
         "Further `notify` actions are skipped.",
+    ),
+    Limit(
+        "Starts and health checks that run at a time on one node",
+        f"{count(amf.SLOTS_MAX)}; each counts for at most {amf.SLOT_TIME:g} s",
+        "Further ones wait, and their timeouts begin when they run. Stops do not wait.",
+    ),
+    Limit(
+        "Unanswered D-Bus calls to systemd",
+        count(bus.OPEN_CALLS_MAX),
+        "Further calls wait, and stops go first.",
     ),
     Limit(
         "Probes for copies of services that run at a time on one node",

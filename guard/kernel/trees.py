@@ -5,7 +5,7 @@ from __future__ import annotations
 import signal
 from collections.abc import Callable, Container
 from contextlib import AbstractContextManager
-from typing import Final
+from typing import ClassVar, Final
 
 from aisexec_guard.kernel import cgroups
 from aisexec_guard.kernel.handles import ProcessHandle
@@ -14,10 +14,14 @@ from aisexec_guard.kernel.processes import KILL_INTERVAL, descendants, describe,
 
 REPEAT_INTERVAL: Final = 5 * KILL_INTERVAL
 """Seconds between searches for processes that were being forked while the others got a signal."""
+SEARCHES_PER_SECOND_MAX: Final = 500
+"""Bounds the searches after SIGTERM of all trees. A real-time guard would starve the exiting processes."""
 
 
 class Tree:
     """Carries out Terminate, Kill, Freeze and Thaw. Each holds for later processes too, until `close`."""
+
+    _terminating: ClassVar[set[Tree]] = set()
 
     def __init__(self, loop: Loop, root: int, cgroup: str = "") -> None:
         self._loop = loop
@@ -53,7 +57,8 @@ class Tree:
                     self._signalled.add(one.pid)
                     one.send_signal(signal.SIGTERM)
                     one.send_signal(signal.SIGCONT)
-        self._repeat(REPEAT_INTERVAL, self._terminate)
+        self._repeat(max(REPEAT_INTERVAL, len(self._terminating) / SEARCHES_PER_SECOND_MAX), self._terminate)
+        self._terminating.add(self)
 
     def _below_signalled(self, found: list[ProcessHandle]) -> set[int]:
         below: set[int] = set()
@@ -97,6 +102,7 @@ class Tree:
         self._timer = self._loop.call_later(seconds, action)
 
     def _cancel(self) -> None:
+        self._terminating.discard(self)
         if self._timer is not None:
             self._timer.cancel()
 

@@ -18,8 +18,8 @@ from aisexec_guard.kernel.jobs import Emit, Jobs, end_at_once
 from aisexec_guard.kernel.loop import Loop, Timer
 from aisexec_guard.protocol import OUTPUT_MAX
 
-BATCH_MAX: Final = 128
-"""The most commands that one process answers."""
+BATCH_MAX: Final = 32
+"""The most commands that one process answers. systemd needs milliseconds for each, and all wait."""
 BATCH_OUTPUT_MAX: Final = BATCH_MAX * OUTPUT_MAX
 BATCH_WAIT: Final = 0.5
 """The most seconds for which a batch waits for the previous one, which may hang."""

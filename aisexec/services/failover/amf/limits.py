@@ -55,8 +55,11 @@ AGENT_ACTIONS_MAX: Final = 256
 ADDRESSES_AT_ONCE_MAX: Final = 128
 """The most virtual IPs that a unit adds or removes together. The answers to their probes fit a socket."""
 
-SLOTS_MAX: Final = 64
-"""The most starts and monitors that a node runs at once. Further ones wait for a slot."""
+SLOTS_MAX: Final = 16
+"""The most starts and monitors that a node runs at once. Further ones wait for a slot.
+
+Even an overloaded node begins this many in each SLOT_TIME, so a small machine must be able to keep up.
+"""
 
 SLOT_TIME: Final = 1.0
 """Seconds after which a start or monitor frees its slot, so that hung ones starve nothing."""
