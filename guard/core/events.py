@@ -56,6 +56,12 @@ class ReexecuteFailed(NamedTuple):
 # Events for one resource. They are dropped if it has been released meanwhile.
 
 
+class Queued(NamedTuple):
+    """A command still waits for its turn, and systemd has just answered an earlier one."""
+
+    resource: int
+
+
 class Executed(NamedTuple):
     """The program of Spawn has been executed, unless there is a problem."""
 
@@ -154,5 +160,5 @@ class MountReleased(NamedTuple):
 Event = (
     Request | Tick | Paused | Connected | Disconnected | Shutdown | Observed | MountsChanged | ReexecuteFailed
     | Executed | Exited | Emptied | ProcessesSeen | CgroupSeen | AddressProbed | AddressSeen | AddressConflict
-    | MountResolved | MountsSeen | MountReleased
+    | MountResolved | MountsSeen | MountReleased | Queued
 )  # fmt: skip

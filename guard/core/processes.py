@@ -18,7 +18,7 @@ from aisexec_guard.core.effects import (
     Terminate,
     Thaw,
 )
-from aisexec_guard.core.events import Emptied, Executed, Exited, ProcessesSeen
+from aisexec_guard.core.events import Emptied, Executed, Exited, ProcessesSeen, Queued
 from aisexec_guard.core.resource import (
     ABSENT,
     ACQUIRING,
@@ -113,6 +113,13 @@ class Processes(Resource):
         delay = RELOAD_TIMEOUT if self.program == "systemctl" else 0.0
         context.set_deadline(self, context.now + self.timeout + delay)
 
+    def _on_queued(self, context: Context, event: Queued) -> None:
+        """Do not count the time in a queue that moves."""
+        if self.state is ACQUIRING:
+            context.set_deadline(self, context.now + self.timeout + RELOAD_TIMEOUT)
+            if (owner := context.resources.get(self.owner)) is not None:
+                owner.on_command_queued(context)
+
     def _on_executed(self, context: Context, event: Executed) -> None:
         self.is_executed, self.exec_problem = True, event.problem[:TEXT_MAX]
         if self.state in (ACQUIRING, FROZEN):
@@ -205,7 +212,9 @@ class Processes(Resource):
         if context.now >= self.killed_at + STUCK_TIMEOUT:
             self.fail(context, f"processes are stuck in the kernel after SIGKILL: {event.names}")
 
-    _ALWAYS: ClassVar[Row] = {Executed: _on_executed, Exited: _on_exited, Emptied: _on_emptied}
+    _ALWAYS: ClassVar[Row] = {
+        Queued: _on_queued, Executed: _on_executed, Exited: _on_exited, Emptied: _on_emptied,
+    }  # fmt: skip
     _ALIVE: ClassVar[Row] = {**_ALWAYS, Timeout: _on_timeout, ProcessesSeen: _on_seen_at_timeout}
     # SIGTERM comes with SIGCONT, so processes that must not act are killed instead.
     TABLE: ClassVar[Table] = {

@@ -133,6 +133,9 @@ class Resource:
         """True if the guard's own system calls end the resource when the lease expires."""
         return False
 
+    def on_command_queued(self, context: Context) -> None:
+        """Learn that a command of this resource is waiting behind those of others."""
+
     def fail(self, context: Context, problem: str) -> None:
         """Report that the release has failed."""
         assert problem

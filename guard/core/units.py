@@ -41,6 +41,7 @@ from aisexec_guard.core.unit_members import (
 from aisexec_guard.core.unit_names import full_name
 from aisexec_guard.protocol import KILL_UNIT, Run
 
+NO_ANSWER: Final = "systemd does not answer"
 KILL_INTERVAL: Final = 0.1
 """Seconds between two kills of the cgroup."""
 RETRY_DELAY: Final = 1.0
@@ -79,6 +80,8 @@ class Unit(Resource):
     """True if `command` is a stop, and False if it is a query."""
     is_inactive: bool = False
     """True if systemd has shown all members inactive during this release, so only processes are left."""
+    is_urgent: bool = False
+    """True if the guard stops everything, so that other nodes rely on its kills."""
     ask_at: float = 0.0
     give_up_at: float = inf
     reason: str = ""
@@ -182,11 +185,18 @@ class Unit(Resource):
         return self.has_processes or self.is_overdue or self.is_inactive
 
     def _release(self, context: Context, event: Release) -> None:
+        self.is_urgent = event.is_urgent or (self.is_urgent and self.state is RELEASING)
         if self.state is not RELEASING:
             self.state, self.command, self.ask_at, self.is_inactive = RELEASING, 0, context.now, False
             self.give_up_at = context.now + max(event.timeout, STUCK_TIMEOUT if self.has_processes else 0.0)
-            self.reason = "systemd does not answer"
+            self.reason = NO_ANSWER
         self._continue(context)
+
+    def on_command_queued(self, context: Context) -> None:
+        """Wait for the release's first answer, unless that would postpone the kill of an overdue unit."""
+        may_wait = self._is_killed or not self.was_populated
+        if self.state is RELEASING and self.reason == NO_ANSWER and may_wait:
+            self.give_up_at = max(self.give_up_at, context.now + STUCK_TIMEOUT)
 
     def _continue(self, context: Context, event: Timeout | None = None) -> None:
         is_starting = is_changing(context, self.component)  # systemd may not know of that start yet
@@ -200,7 +210,9 @@ class Unit(Resource):
             self.look_at_processes(context)
         elif self.state is RELEASING and not self.command and context.now >= self.ask_at and not is_starting:
             self._show(context, self.give_up_at - context.now)
-        context.set_deadline(self, context.now + KILL_INTERVAL)
+        # In a planned stop of hundreds of units, frequent kills would take the CPU from systemd.
+        delay = min(RETRY_DELAY, self.give_up_at - context.now) if self.command and not self.is_urgent else 0
+        context.set_deadline(self, context.now + max(delay, KILL_INTERVAL))
 
     def _on_finished_while_releasing(self, context: Context, event: Finished) -> None:
         if event.command != self.command:

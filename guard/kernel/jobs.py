@@ -123,6 +123,8 @@ class Jobs:
         """The jobs whose shim was killed. Their processes are now among the guard's other children."""
         self._leftovers: dict[int, list[str]] = {}
         """The cgroups of an earlier guard, by the resource that has adopted them."""
+        self._unforked: dict[int, Spawn] = {}
+        self._next_fork: Timer | None = None
         self._next_kill: Timer | None = None
 
     def spawn(self, effect: Spawn, emit: Emit | None = None, output_max: int = OUTPUT_MAX) -> None:
@@ -142,6 +144,16 @@ class Jobs:
             end_at_once(emit, effect.resource, NOT_EXECUTED, str(error.strerror))
             return
         self._add(Job(self._loop, emit, effect.resource, shim, cgroup, output)).listen(errors, statuses)
+
+    def spawn_soon(self, effect: Spawn) -> None:
+        """Start a program in a turn of the loop of its own. A renewal must not wait for hundreds of forks."""
+        self._unforked[effect.resource] = effect
+        self._next_fork = self._next_fork or self._loop.call_later(0.0, self._fork_next)
+
+    def _fork_next(self) -> None:
+        self._next_fork = self._loop.call_later(0.0, self._fork_next) if len(self._unforked) > 1 else None
+        if self._unforked:
+            self.spawn(self._unforked.pop(next(iter(self._unforked))))
 
     def _add(self, job: Job) -> Job:
         self.by_resource[job.resource] = self.children[job.root] = job
@@ -202,6 +214,8 @@ class Jobs:
     def kill(self, resource: int) -> None:
         if resource in self.by_resource:
             self.by_resource[resource].kill()
+        elif self._unforked.pop(resource, None) is not None:
+            end_at_once(self._emit, resource, KILLED, "")
         elif (directories := self._leftovers.get(resource)) is not None:
             if self._next_kill is not None:
                 self._next_kill.cancel()

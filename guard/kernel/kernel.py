@@ -39,7 +39,7 @@ class Kernel:
         )
         self._mounts = mounts = Mounts(loop, emit, jobs.children)
         addresses, systemd = Addresses(loop, emit), Systemd(loop)
-        self._unit_jobs = UnitJobs(systemd, emit, jobs.spawn)
+        self._unit_jobs = UnitJobs(systemd, emit, jobs.spawn_soon)
         self._unit_queries = [UnitQueries(loop, jobs, emit, prefix) for prefix in (SHOW, SHOW_START_TIMEOUT)]
         self._unit_watches = UnitWatches(systemd, self._report)
         unit_processes = UnitProcesses(lambda text: self._report(Notice(text)))
@@ -81,14 +81,14 @@ class Kernel:
         if changes_unit and self.drop_ins.is_pending_for(effect.component):
             self._waiting[effect.resource] = effect
         elif not any(queries.begin(effect) for queries in self._unit_queries):
-            self._start(effect)
+            self._start(effect, self.jobs.spawn_soon if changes_unit else self.jobs.spawn)
 
-    def _start(self, effect: effects.Spawn) -> None:
+    def _start(self, effect: effects.Spawn, spawn: Callable[[effects.Spawn], object]) -> None:
         if tuple(effect.argv[:2]) == ("systemctl", "stop"):
             self._unit_jobs.drop_queued_starts({*map(full_name, effect.argv[2:])})
         command = None if effect.identity.user else parse_command(effect.argv)
         if command is None or not self._unit_jobs.begin(effect, command):
-            self.jobs.spawn(effect)
+            spawn(effect)
 
     def _on_reloaded(self) -> None:
         waiting, self._waiting = self._waiting, {}

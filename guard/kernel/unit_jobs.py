@@ -12,10 +12,11 @@ from functools import partial
 from typing import Any, Final
 
 from aisexec_guard.core.effects import Spawn
-from aisexec_guard.core.events import Emptied, Event, Executed, Exited
+from aisexec_guard.core.events import Emptied, Event, Executed, Exited, Queued
 from aisexec_guard.core.processes import KILLED
 from aisexec_guard.core.unit_names import UnitCommand
 from aisexec_guard.kernel.bus import Call, Reply, Signal
+from aisexec_guard.kernel.loop import now
 from aisexec_guard.kernel.systemd import PATH, UNIT, Systemd
 from aisexec_guard.kernel.unit_watches import ACTIVE_STATES
 from aisexec_guard.protocol import TEXT_MAX
@@ -24,6 +25,9 @@ CALLS: Final = {"start": "StartUnit", "stop": "StopUnit"}
 DONE: Final = ("done", "skipped")
 UNREACHABLE_ERRORS: Final = ("NoReply", "ServiceUnknown", "NameHasNoOwner", "Disconnected", "ChildExited")
 """Suffixes of the D-Bus error names that mean that systemd is unreachable, not that the unit failed."""
+
+QUEUED_INTERVAL: Final = 1.0
+"""The least seconds between two Queued events for a job."""
 
 FAILED: Final = 1
 NOT_RUNNING: Final = 3
@@ -63,6 +67,7 @@ class UnitJobs:
         """The jobs by resource."""
         self._removed: dict[str, str] = {}
         """Job results by path, for JobRemoved signals that may have overtaken the reply with that path."""
+        self._report_queue_at = 0.0
         systemd.listeners.append(self)
 
     def begin(self, effect: Spawn, command: UnitCommand) -> bool:
@@ -91,6 +96,13 @@ class UnitJobs:
             job.is_executed = True
             self._emit(Executed(job.effect.resource))
 
+    def _report_queue(self) -> None:
+        if now() >= self._report_queue_at:
+            self._report_queue_at = now() + QUEUED_INTERVAL
+            for resource, job in self._jobs.items():
+                if not job.is_executed:
+                    self._emit(Queued(resource))
+
     def _complete(self, job: UnitJob, status: int, text: str = "") -> None:
         if self._jobs.pop(job.effect.resource, None) is not None:
             self._systemd.cancel(job.call)
@@ -111,10 +123,12 @@ class UnitJobs:
             if state is not None:  # otherwise systemd is away, and is asked again when it returns
                 self._complete(job, 0 if state in ACTIVE_STATES else NOT_RUNNING, str(state))
 
+        self._report_queue()
         if not self._has_failed(job, reply):
             self._systemd.get(reply.body[0], UNIT, "ActiveState", got)
 
     def _accepted(self, job: UnitJob, reply: Reply) -> None:
+        self._report_queue()
         if not self._has_failed(job, reply):
             job.path = reply.body[0]
             if job.is_cancelled:

@@ -11,17 +11,17 @@ from itertools import count, islice
 from typing import Final
 
 from aisexec_guard.core.effects import AS_GUARD, Spawn
-from aisexec_guard.core.events import Emptied, Event, Executed, Exited
+from aisexec_guard.core.events import Emptied, Event, Executed, Exited, Queued
 from aisexec_guard.core.processes import KILLED
 from aisexec_guard.core.unit_names import full_name
 from aisexec_guard.kernel.jobs import Emit, Jobs, end_at_once
 from aisexec_guard.kernel.loop import Loop, Timer
 from aisexec_guard.protocol import OUTPUT_MAX
 
-BATCH_MAX: Final = 32
+BATCH_MAX: Final = 16
 """The most commands that one process answers. systemd needs milliseconds for each, and all wait."""
 BATCH_OUTPUT_MAX: Final = BATCH_MAX * OUTPUT_MAX
-BATCH_WAIT: Final = 0.5
+BATCH_WAIT: Final = 5.0
 """The most seconds for which a batch waits for the previous one, which may hang."""
 
 _PLAIN_NAME: Final = re.compile(r"[A-Za-z0-9:_.@\\-]+")
@@ -44,6 +44,8 @@ class UnitQueries:
         self._waiting: dict[int, Spawn] = {}
         self._batches: dict[int, dict[int, Spawn]] = {}
         """The unanswered commands of each running batch, by resource."""
+        self._latest = 0
+        """The process for which the next batch waits. More clients would only slow systemd down."""
         self._timer: Timer | None = None
 
     def begin(self, effect: Spawn) -> bool:
@@ -83,11 +85,13 @@ class UnitQueries:
             return
         self._start_after(BATCH_WAIT)
         if len(batch) == 1:
-            self._jobs.spawn(batch.popitem()[1], self._on_single_event)
+            self._latest, single = batch.popitem()
+            self._jobs.spawn(single, self._on_single_event)
             return
         for resource in batch:
             self._emit(Executed(resource))
-        self._batches[number := next(_NUMBERS)] = batch
+        self._latest = number = next(_NUMBERS)
+        self._batches[number] = batch
         units = list({unit: None for effect in batch.values() for unit in self._units(effect)})
         command = Spawn(number, "", (*self._prefix, *units), {})
         self._jobs.spawn(command, partial(self._on_batch_event, units), BATCH_OUTPUT_MAX)
@@ -95,18 +99,25 @@ class UnitQueries:
     def _on_single_event(self, event: Event) -> None:
         self._emit(event)
         if isinstance(event, Exited):
+            self._on_exit(event)
+
+    def _on_exit(self, event: Exited) -> None:
+        if not event.status:
+            for resource in self._waiting:
+                self._emit(Queued(resource))
+        if event.resource == self._latest:
             self._start_after(0.0)
 
     def _on_batch_event(self, units: list[str], event: Event) -> None:
         if not isinstance(event, Exited):
             return
-        self._start_after(0.0)
+        self._on_exit(event)
         blocks = event.output.split("\n\n")
         may_be_truncated = len(event.output) > BATCH_OUTPUT_MAX // 2
         shown = dict(zip(units, blocks, strict=False))
         for effect in self._batches.pop(event.resource).values():
             if event.status or len(blocks) != len(units) or may_be_truncated:
-                self._jobs.spawn(effect)  # one bad unit must not fail the others
+                self._jobs.spawn_soon(effect)  # one bad unit must not fail the others
             else:
                 self._end(effect.resource, 0, "\n\n".join(shown[unit] for unit in self._units(effect)))
 

@@ -5,8 +5,10 @@ from unittest.mock import Mock
 import pytest
 
 from aisexec_guard.core.effects import Spawn
-from aisexec_guard.core.events import Exited
+from aisexec_guard.core.events import Exited, Queued
 from aisexec_guard.core.processes import KILLED
+from aisexec_guard.core.resource import HELD, RELEASING, STUCK, Context, Release
+from aisexec_guard.core.units import Unit
 from aisexec_guard.kernel.loop import Loop
 from aisexec_guard.kernel.unit_queries import UnitQueries
 
@@ -36,6 +38,7 @@ def test_each_command_gets_its_own_units_and_a_later_one_gets_no_old_output():
     assert batch.ask(3, "a")
     assert not batch.ask(4, "a*")
     assert batch.exit(0, "A\n\nroot\n\nB") == [Exited(1, 0, "A\n\nroot"), Exited(2, 0, "B\n\nroot")]
+    assert Queued(3) in batch.events
     batch.loop.run_once()
     assert batch.jobs.spawn.call_args.args[0].resource == 3
 
@@ -44,7 +47,7 @@ def test_each_command_gets_its_own_units_and_a_later_one_gets_no_old_output():
 def test_commands_of_a_failed_batch_run_separately(status, output):
     batch = Batch()
     assert not batch.exit(status, output)
-    assert [call.args[0].resource for call in batch.jobs.spawn.call_args_list[1:]] == [1, 2]
+    assert [call.args[0].resource for call in batch.jobs.spawn_soon.call_args_list] == [1, 2]
 
 
 def test_batch_is_killed_with_its_last_command():
@@ -54,3 +57,19 @@ def test_batch_is_killed_with_its_last_command():
     batch.queries.cancel(2)
     batch.jobs.kill.assert_called_once_with(batch.command.resource)
     assert batch.exit(KILLED, "") == [Exited(1, KILLED), Exited(2, KILLED)]
+
+
+def test_stop_does_not_fail_while_its_lookup_is_in_a_queue_that_moves():
+    context = Context()
+    unit = context.add(Unit(component="web", name="web", state=HELD))
+    context.deliver(unit, Release(10.0))
+    lookup = context.resources[unit.command]
+    for second in range(0, 60, 5):
+        context.now = second
+        context.run_timers()
+        assert unit.state is RELEASING
+        assert second < lookup.deadline <= second + 15
+        context.deliver(lookup, Queued(lookup.id))
+    context.now += 10
+    context.run_timers()
+    assert unit.state is STUCK
