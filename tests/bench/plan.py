@@ -14,6 +14,7 @@ STOCK, OURS, BEFORE = "corosync", "aisexec", "before"
 """Names of the daemons under test. BEFORE is the aisexec of another checkout."""
 ETCD, REDIS, NATS = "etcd", "redis", "nats"
 KEEPALIVED = "keepalived"
+PACEMAKER = "pacemaker"
 FLOOR = "floor"
 """The name of the loop in tests.bench.floor."""
 SEALED = {BEFORE: "before-secauth", OURS: "aisexec-secauth"}
@@ -63,6 +64,7 @@ class Part(StrEnum):
     LOSSY = "lossy"
     LATENCY = "latency"
     FAILOVER = "failover"
+    UNITS = "units"
     MEMORY = "memory"
     ADDRESSES = "addresses"
     SECAUTH = "secauth"
@@ -198,7 +200,7 @@ QUICK = Effort(
     rounds=1,
     curve=(2, 4),
     curve_rounds=1,
-    parts=frozenset(Part) - {Part.CHECK, Part.SERVICES},
+    parts=frozenset(Part) - {Part.CHECK, Part.SERVICES, Part.UNITS},
 )
 """A two-minute smoke test. Its figures are too noisy to use."""
 

@@ -15,7 +15,19 @@ from aisexec_tools.bench.figures import Spread
 from tests.bench import others, services
 from tests.bench.charts import picture
 from tests.bench.counts import GROUPS
-from tests.bench.plan import BEFORE, ETCD, FLOOR, KEEPALIVED, NODES, OURS, STOCK, Effort, Part, points
+from tests.bench.plan import (
+    BEFORE,
+    ETCD,
+    FLOOR,
+    KEEPALIVED,
+    NODES,
+    OURS,
+    PACEMAKER,
+    STOCK,
+    Effort,
+    Part,
+    points,
+)
 from tests.bench.rounds import Measured
 from tests.bench.rows import (
     Row,
@@ -28,6 +40,7 @@ from tests.bench.rows import (
     sealed_rows,
     service_rows,
     summary_rows,
+    unit_rows,
 )
 
 COUNTS = {
@@ -72,6 +85,8 @@ def markdown(measured: Measured, machine: Mapping[str, object], *, brief: bool =
         lines += [*table("peer", OURS, found), ""]
     if found := list(floor_rows(measured)):
         lines += ["## CPG compared with the floor", "", *table(FLOOR, OURS, found), ""]
+    if found := list(unit_rows(measured)):
+        lines += ["## Many units compared with Pacemaker", "", *table(PACEMAKER, OURS, found), ""]
     if not (brief and summary):
         lines += _details(measured, machine)
     lines += ["## Problems", "", *(f"* {problem}" for problem in measured.problems or ["none"])]
@@ -262,6 +277,7 @@ def write(directory: Path, measured: Measured, effort: Effort, described: Mappin
         "table": [stored(STOCK, OURS, row) for row in rows(measured)],
         "secauth": [stored("off", "on", row) for row in sealed_rows(measured)],
         "durable": [stored(ETCD, OURS, row) for row in durable_rows(measured)],
+        "units": [stored(PACEMAKER, OURS, row) for row in unit_rows(measured)],
         "problems": measured.problems,
         "records": [asdict(record) for record in measured.records],
     }

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from aisexec_tools.bench.figures import BenchError, Spread
 from aisexec_tools.bench.wire import Mode
-from tests.bench import floor, services, systems, virtual_ips, workloads
+from tests.bench import floor, services, systems, units, virtual_ips, workloads
 from tests.bench.counts import Figures
 from tests.bench.plan import (
     BEFORE,
@@ -27,6 +27,7 @@ from tests.bench.plan import (
     MOVES,
     NODES,
     OURS,
+    PACEMAKER,
     PYTHON_PARTS,
     SEALED,
     STOCK,
@@ -127,6 +128,8 @@ class Bench:
             for nodes in self._effort.curve if number <= self._effort.curve_rounds else ():
                 for kind in self._effort.kinds:
                     self._with_ring(partial(self._points, part=Part.CURVE), {Part.CURVE}, kind, nodes)
+        if self._effort.selects(Part.UNITS, units.NAME):
+            self._units()
         if not self.measured.records and not self.measured.problems:
             self._problem("no run is selected; docs/internals/benchmark.md has their names")
         return self.measured
@@ -231,6 +234,17 @@ class Bench:
                     self._note(kind, 2, Part.ADDRESSES, name, 0, figures)
                 except AssertionError as error:
                     self._problem(f"{kind}, {name}: {error}")
+
+    def _units(self) -> None:
+        """Measure only once, because Pacemaker needs minutes."""
+        if reason := systems.missing(PACEMAKER):
+            progress(f"{units.NAME} is left out: {reason}")
+            return
+        for kind in (kind for kind in units.CLUSTERS if kind != PACEMAKER or not self._effort.alone):
+            try:
+                self._note(kind, units.NODES, Part.UNITS, units.NAME, 0, units.measure(kind))
+            except AssertionError as error:
+                self._problem(f"{kind}, {units.NAME}: {error}")
 
     def _idle(self, ring: Ring) -> None:
         self._keep(ring, Part.IDLE, IDLE, 0, {"percent": ring.idle(IDLE_SECONDS)})

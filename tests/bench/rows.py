@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from aisexec_tools.bench.figures import Spread, ratio
 from aisexec_tools.bench.wire import Mode
-from tests.bench import services
+from tests.bench import services, units
 from tests.bench.plan import (
     BEFORE,
     BUSY_PROGRAMS,
@@ -31,6 +31,7 @@ from tests.bench.plan import (
     NODES,
     OTHERS,
     OURS,
+    PACEMAKER,
     SEALED,
     SEALED_GOAL,
     SEALED_LATENCY_GOAL,
@@ -241,6 +242,15 @@ def floor_rows(measured: Measured) -> Iterator[Row]:
             base, ours = measured.spread(FLOOR, *run), measured.spread(OURS, *run)
             if base is not None and ours is not None:
                 yield Row(name, unit, base, ours)
+
+
+def unit_rows(measured: Measured) -> Iterator[Row]:
+    """Yield the rows that compare a standby with Pacemaker's."""
+    for figure, unit, goal in (("seconds", "s", units.GOAL), ("clean", "clean stops", Goal(1.0))):
+        run = units.NODES, Part.UNITS, units.NAME, figure
+        base, ours = measured.spread(PACEMAKER, *run), measured.spread(OURS, *run)
+        if base is not None and ours is not None:
+            yield Row(units.NAME, unit, base, ours, goal)
 
 
 def summary_rows(measured: Measured) -> Iterator[tuple[Target, Row]]:

@@ -20,8 +20,9 @@ from typing import NamedTuple
 
 from aisexec_tools.bench.figures import BenchError
 from aisexec_tools.lab import Host, Network, command
-from tests.bench.plan import BEFORE, ETCD, FLOOR, NATS, NODES, OURS, REDIS
+from tests.bench.plan import BEFORE, ETCD, FLOOR, NATS, NODES, OURS, PACEMAKER, REDIS
 from tests.bench.ring import CLIENT_NICE, SUBNET
+from tests.drop_in import debian
 from tests.harness.cluster import Cluster, prefix
 from tests.harness.config_file import Settings
 from tests.harness.forking import AISCTL
@@ -114,6 +115,8 @@ def missing(kind: str) -> str:
     """Return what must be installed to measure a system, or "" if nothing is missing."""
     if kind in (OURS, BEFORE):
         return ""
+    if kind == PACEMAKER:
+        return debian.missing()
     if kind == FLOOR:
         return "" if Path("/usr/include/intel-ipsec-mb.h").exists() else "libipsec-mb-dev"
     if PEERS[kind].path() is None:
