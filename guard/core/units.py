@@ -211,7 +211,8 @@ class Unit(Resource):
         elif self.state is RELEASING and not self.command and context.now >= self.ask_at and not is_starting:
             self._show(context, self.give_up_at - context.now)
         # In a planned stop of hundreds of units, frequent kills would take the CPU from systemd.
-        delay = min(RETRY_DELAY, self.give_up_at - context.now) if self.command and not self.is_urgent else 0
+        left = inf if self.state is STUCK else self.give_up_at - context.now
+        delay = min(RETRY_DELAY, left) if self.command and not self.is_urgent else 0.0
         context.set_deadline(self, context.now + max(delay, KILL_INTERVAL))
 
     def _on_finished_while_releasing(self, context: Context, event: Finished) -> None:
