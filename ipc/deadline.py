@@ -28,6 +28,9 @@ CLEAN_UP_TIME: Final = 1.0
 class Expired(BaseException):
     """Interrupts a call.  Only the owner of `deadline` catches it, and raises an ordinary error instead."""
 
+    is_read = False
+    """The interrupted call sets this if it changes nothing."""
+
     def __init__(self, deadline: Deadline) -> None:
         super().__init__("the call has timed out")
         self.deadline = deadline

@@ -8,6 +8,7 @@
 A program started from amf.conf finds its component name in the environment.  Without a name, for example
 during development, the program runs standalone: it is active at once and gets no other role.  The program is
 active on at most one node at a time.  It must have stopped working when the loop asks for the next role.
+A program with several assignments uses `Component.serve`, which runs each role in a thread.
 Errors are raised as exceptions from `libais.errors`, one class per SaAisErrorT.
 """
 
@@ -15,9 +16,9 @@ from __future__ import annotations
 
 import contextlib
 import os
-import queue
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from types import MappingProxyType, TracebackType
 from typing import NamedTuple, Self
@@ -70,6 +71,11 @@ class Order(NamedTuple):
     former: str = ""
     rank: int = 0
 
+    @property
+    def gives_role(self) -> bool:
+        """True if the program is to be active or a standby."""
+        return self.state in (HaState.ACTIVE, HaState.STANDBY)
+
 
 class Role:
     """An assignment of this program, active or standby.  It is valid until `changed` is set."""
@@ -86,11 +92,17 @@ class Role:
         """The standby rank.  Rank 1 takes over first."""
         self.changed = threading.Event()
         """Set when the role is revoked.  The program must then stop its work and continue the loop."""
+        self._thread: threading.Thread | None = None
 
     @property
     def active(self) -> bool:
         """True if the program is active, and False if it is a standby."""
         return self.state is HaState.ACTIVE
+
+    def _stop(self) -> None:
+        self.changed.set()
+        if self._thread is not None and self._thread.is_alive():
+            self._thread.join()
 
     def __repr__(self) -> str:
         state = "changed" if self.changed.is_set() else self.state.name.lower()
@@ -159,6 +171,13 @@ class Handle(ServiceHandle[Order]):
         self._request(what, AMF_ERROR_REQUEST.pack(request))
 
 
+def _confirm(handle: Handle, order: Order) -> None:
+    with contextlib.suppress(InvalidParamError):  # the request has already timed out
+        handle.respond(order)
+        if order.state is HaState.QUIESCING:
+            handle.respond(order, AmfRequest.QUIESCING_COMPLETE)
+
+
 class Component:
     """Registers this program as a component of amf.conf.  Use it as a context manager.
 
@@ -184,11 +203,15 @@ class Component:
         self.name = name if name is not None else os.environ.get(NAME_VARIABLE, "")
         """The component's name, or "" if the program runs standalone."""
         self._is_well = is_well
-        self._orders: queue.SimpleQueue[Order | CsException] = queue.SimpleQueue()
-        self._role: Role | None = None
+        self._orders: deque[Order | BaseException] = deque()
+        """What the program has yet to carry out.  An order stays here until its role is in `_roles`."""
+        self._roles: dict[str, Role] = {}
+        """The roles on which the program may be working, by instance."""
+        self._has_threads = False
+        """True if `serve` runs the roles, so that none of them blocks the next order."""
         self._terminate_request: Order | None = None
         """The terminate request, which `close` answers after the program has cleaned up."""
-        self._lock = threading.Lock()
+        self._changing = threading.Condition()
         self._handle: Handle | None = None
         if self.name:
             self._handle = Handle(
@@ -206,6 +229,9 @@ class Component:
     def roles(self) -> Iterator[Role]:
         """Iterate over the roles assigned to this program.  The iteration stops when the program must exit.
 
+        An assignment is confirmed when the loop takes it.  So a loop that is busy with an active role does
+        not confirm a second one, and AMF treats that as a failure: use `serve` for several.  A standby role
+        ends with any new order.
         Raises LibraryError if the daemon has exited.  Another node may then have taken over the work.
         """
         if self._handle is None:
@@ -213,25 +239,66 @@ class Component:
             return
         while True:
             self._handle._check_owner("roles")
-            order = self._orders.get()
-            if isinstance(order, CsException):
+            with self._changing:
+                self._changing.wait_for(lambda: self._orders)
+                order = self._orders[0]
+                revoked = [role for role in self._roles.values() if self._revokes(order, role)]
+            for old in revoked:
+                old._stop()
+            role = self._take(revoked)
+            if isinstance(order, BaseException):
                 raise order
             if order.kind is AmfNotice.TERMINATE:
                 self._terminate_request = order
                 return
-            role = self._take(order)
-            with contextlib.suppress(InvalidParamError):  # the request has already timed out
-                self._handle.respond(order)
-                if order.state is HaState.QUIESCING:
-                    self._handle.respond(order, AmfRequest.QUIESCING_COMPLETE)
+            _confirm(self._handle, order)
             if role is not None:
                 yield role
 
-    def _take(self, order: Order) -> Role | None:
-        role = Role(order) if order.state in (HaState.ACTIVE, HaState.STANDBY) else None
-        with self._lock:
-            self._role = role
-            if role is not None and not self._orders.empty():
+    def serve(self, work: Callable[[Role], object]) -> None:
+        """Call `work(role)` in a new thread for each role, and return when the program must exit.
+
+        `work` must return when `role.changed` is set.  Only then can another program become active for that
+        instance.  If `work` raises an exception, all roles end, and this call raises it.
+        Raises the errors of `roles`.
+        """
+
+        def run(role: Role) -> None:
+            try:
+                work(role)
+            except BaseException as error:
+                self._enqueue(error)
+
+        if self._handle is None:
+            work(next(self.roles()))
+            return
+        self._has_threads = True
+        try:
+            for role in self.roles():
+                role._thread = threading.Thread(target=run, args=(role,), name=role.instance, daemon=True)
+                role._thread.start()
+        finally:
+            for role in self._roles.values():
+                role.changed.set()
+            for role in self._roles.values():
+                role._stop()
+
+    def _revokes(self, order: Order | BaseException, role: Role) -> bool:
+        if isinstance(order, BaseException) or order.kind is AmfNotice.TERMINATE:
+            return True
+        # A loop that waits as the standby of one instance must be able to take over another.
+        return order.instance == role.instance or not (role.active or self._has_threads)
+
+    def _take(self, revoked: list[Role]) -> Role | None:
+        """Replace the roles that the first order has revoked by the role that it gives, if any."""
+        with self._changing:
+            order = self._orders.popleft()
+            for old in revoked:
+                del self._roles[old.instance]
+            if isinstance(order, BaseException) or not order.gives_role:
+                return None
+            self._roles[order.instance] = role = Role(order)
+            if any(self._revokes(later, role) for later in self._orders):
                 role.changed.set()
         return role
 
@@ -246,6 +313,8 @@ class Component:
                 if order.kind is AmfNotice.HEALTHCHECK:
                     if self._is_well():
                         handle.respond(order)
+                elif self._is_carried_out(order):
+                    _confirm(handle, order)  # the loop may be busy with another instance
                 else:
                     self._enqueue(order)
         except CsException as error:
@@ -253,11 +322,20 @@ class Component:
         else:
             self._enqueue(BadHandleError("the component was closed"))
 
-    def _enqueue(self, order: Order | CsException) -> None:
-        with self._lock:
-            self._orders.put(order)
-            if self._role is not None:
-                self._role.changed.set()
+    def _is_carried_out(self, order: Order) -> bool:
+        """Return True if the order withdraws an instance for which the program has no role."""
+        if order.gives_role or order.kind is AmfNotice.TERMINATE:
+            return False
+        with self._changing:
+            return not self._orders and order.instance not in self._roles
+
+    def _enqueue(self, order: Order | BaseException) -> None:
+        with self._changing:
+            self._orders.append(order)
+            for role in self._roles.values():
+                if self._revokes(order, role):
+                    role.changed.set()
+            self._changing.notify()
 
     def close(self) -> None:
         """Disconnect from the daemon.  A second call has no effect.

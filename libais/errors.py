@@ -10,7 +10,7 @@ from aisexec_ipc.errors import CsError, SaAisError, from_errno, strerror
 
 __all__ = ["CsError", "CsException", "SaAisError", "error_class", "from_os_error", "strerror"]
 
-FORKED = "it was opened by the parent process: connect again after fork"
+FORKED = "it belongs to the parent process: get a new one after fork"
 """The advice for an object that a forked child has inherited."""
 
 
@@ -103,7 +103,7 @@ class BusyError(CsException):
 
 class AccessError(CsException):
     code = CsError.ACCESS
-    advice = "run as root, or allow the user or group in the uidgid section of corosync.conf"
+    advice = "run as root, or give the user the permission in section rights of corosync.conf"
 
 
 class NotExistError(CsException):

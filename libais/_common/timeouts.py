@@ -60,22 +60,30 @@ def node_state(waiter: Waiter | None = None) -> NodeState:
     return NodeState.QUORATE if GETQUORATE_RESPONSE.unpack(answer).quorate else NodeState.NO_QUORUM
 
 
-def timeout_error(what: str) -> CsException:
+def timeout_error(what: str, is_read: bool = False) -> CsException:
     """Return the error for a call that a deadline has interrupted."""
-    state = node_state()
+    state, doubt = node_state(), "" if is_read else f"; {OUTCOME_UNKNOWN}"
     if state is NodeState.NO_QUORUM:
-        return NoQuorumError(what, advice=f"{NoQuorumError.advice}; {OUTCOME_UNKNOWN}")
+        return NoQuorumError(what, advice=f"{NoQuorumError.advice}{doubt}")
     if state is NodeState.NOT_RUNNING:
         return LibraryError(what, advice="the daemon is not running")
     if state is NodeState.UNKNOWN:
-        return TimedOutError(what, advice=f"the daemon does not answer; {OUTCOME_UNKNOWN}")
-    return TimedOutError(what, advice=f"`aisctl status` shows what the cluster waits for; {OUTCOME_UNKNOWN}")
+        return TimedOutError(what, advice=f"the daemon does not answer{doubt}")
+    return TimedOutError(what, advice=f"`aisctl status` shows what the cluster waits for{doubt}")
 
 
 def check_seconds(seconds: float | None) -> None:
     """Raise ValueError unless `seconds` is a valid timeout."""
-    if seconds is not None and not seconds >= 0:
-        raise ValueError(f"the timeout is {seconds}; it must be None, or 0 or more seconds")
+    try:
+        if seconds is not None and not seconds >= 0:
+            raise ValueError(f"the timeout is {seconds}; it must be None, or 0 or more seconds")
+    except TypeError:
+        raise not_seconds("timeout", seconds) from None
+
+
+def not_seconds(name: str, value: object) -> TypeError:
+    """Return the error for a duration that is not a number, such as a timedelta."""
+    return TypeError(f"the {name} must be a number of seconds, not {type(value).__name__}")
 
 
 def end_of(seconds: float | None) -> float:
@@ -100,7 +108,7 @@ def timeout(seconds: float | None) -> Iterator[None]:
         if expired.deadline is not limit:
             raise
         with using_directory(expired.directory):
-            raise with_builtin(timeout_error(f"timed out after {seconds:g} s")) from None
+            raise with_builtin(timeout_error(f"timed out after {seconds:g} s", expired.is_read)) from None
 
 
 class Countdown:

@@ -16,6 +16,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import os
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Unpack
 
@@ -81,6 +82,7 @@ def aconnect(
 
 def _in_loop(loop: asyncio.AbstractEventLoop, on_lost: Callable[[Loss], object]) -> Callable[[Loss], None]:
     tasks: set[asyncio.Task[Any]] = set()  # the loop refers to tasks only weakly
+    pid = os.getpid()
 
     def run(loss: Loss) -> None:
         if isinstance(result := on_lost(loss), Coroutine):
@@ -88,9 +90,10 @@ def _in_loop(loop: asyncio.AbstractEventLoop, on_lost: Callable[[Loss], object])
             task.add_done_callback(tasks.discard)
 
     def report(loss: Loss) -> None:
-        with contextlib.suppress(RuntimeError):  # the loop is closed
-            loop.call_soon_threadsafe(run, loss)
-            return
+        if os.getpid() == pid:  # the loop does not run in a forked child
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(run, loss)
+                return
         log.warning("%s", loss)
 
     return report
@@ -101,6 +104,8 @@ class Connection(Closing):
 
     In `lock`, `leader` and `get`, which wait for other programs, a timeout of None waits indefinitely.  In
     all other calls, it selects the connection's timeout.
+
+    In a forked child, it connects again.  Inherited locks, jobs, leases and watches stay the parent's.
     """
 
     def __init__(self, session: Session) -> None:
@@ -141,6 +146,7 @@ class Connection(Closing):
         """Acquire a lock, which a `with` block releases.
 
         Raises TimeoutError, NoQuorumError, and `libais.lck.DeadlockError` if the holder waits for the caller.
+        Raises ConnectionError if the daemon is not running when the timeout ends.
         """
         return self._lock(name, timeout, shared, self._owner())
 
@@ -168,7 +174,8 @@ class Connection(Closing):
 
     def who_leads(self, name: str, timeout: float | None = None) -> Leader | None:
         """Return the leader for `name` as this node knows it, or None."""
-        return self._session.locks.call(f"leader {name!r}", lambda handle: handle.who_leads(name), timeout)
+        what = f"leader {name!r}"
+        return self._session.locks.call(what, lambda handle: handle.who_leads(name), timeout, is_read=True)
 
     def queue(self, name: str, *, timeout: float | None = None, **options: Unpack[QueueOptions]) -> Queue:
         """Declare a work queue, as a sender or as one of its workers.
@@ -193,11 +200,11 @@ class Connection(Closing):
 
     def members(self, timeout: float | None = None) -> tuple[clm.Node, ...]:
         """Return the nodes that are in the cluster with this one."""
-        return self._members.call("members", clm.Handle.members, timeout)
+        return self._members.call("members", clm.Handle.members, timeout, is_read=True)
 
     def has_quorum(self, timeout: float | None = None) -> bool:
         """Return whether this node has quorum."""
-        return self._session.quorum.call("quorum", quorum.Handle.getquorate, timeout)
+        return self._session.quorum.call("quorum", quorum.Handle.getquorate, timeout, is_read=True)
 
 
 class AsyncConnection(Closing):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Awaitable, Callable, Generator
 from types import TracebackType
 from typing import Any, Generic, TypeVar
@@ -12,13 +13,18 @@ from libais.connection.session import H, Link, R
 
 
 class Named(Closing, Generic[H, R]):
-    """A queue, channel, group or mapping.  Each has a handle of its own, so it blocks no other."""
+    """A queue, channel, group or mapping.  Each has a handle of its own, so it blocks no other.
+
+    If the program drops one without closing it, opening the next one closes it.  Only a group stays joined.
+    """
 
     def __init__(self, kind: str, name: str, link: Link[H, R], timeout: float | None) -> None:
         self.name = name
         self._what = f"{kind} {name!r}"
         self._link = link
+        link.user = weakref.ref(self)
         try:
+            link.session.close_unused()
             link.call(f"opening {self._what}", lambda _: None, timeout)
         except BaseException:
             link.close()

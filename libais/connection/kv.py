@@ -39,7 +39,8 @@ REPEATABLE: Final = (TryAgainError, TimedOutError, LibraryError)
 
 
 def _reopen(link: Link[H, R], request: Request, end: float) -> R:
-    return link.call(describe(request), lambda opened: opened, max(0.0, end - time.monotonic()))
+    left = max(0.0, end - time.monotonic())
+    return link.call(describe(request), lambda opened: opened, left, is_read=True)
 
 
 def _refuse_watch(request: Request) -> None:
@@ -57,8 +58,14 @@ class KeyValue(Operations):
     def __init__(self, session: Session) -> None:
         self._session = session
         self._link: Link[Pipeline, Calls] = Link(session, CompactPipeline, Calls)
-        self._background = Background(session)
+        self._newest_background = Background(session)
         self._ttls = TtlCheck(session)
+
+    @property
+    def _background(self) -> Background:
+        if self._newest_background.is_inherited:
+            self._newest_background = Background(self._session)
+        return self._newest_background
 
     def _timeout(self, timeout: float | None) -> float | None:
         return self._session.timeout if timeout is None else timeout
@@ -107,13 +114,14 @@ class KeyValue(Operations):
         sent = time.monotonic()
         granted = self.call(kv.Grant(seconds), timeout).result
         assert isinstance(granted, kv.Lease)
-        lease = Lease(self, self._background, granted, sent)
+        background = self._background
+        lease = Lease(self, background, granted, sent)
         if time.monotonic() - sent > granted.ttl / RENEWALS_PER_TTL:
             # The call has waited for the cluster, and that time must not count against the lease.
-            lease = Lease(self, self._background, granted, time.monotonic())
+            lease = Lease(self, background, granted, time.monotonic())
             lease.renew(timeout)
         if renew:
-            self._background.add(lease)
+            background.add(lease)
         return lease
 
     # --- asyncio -------------------------------------------------------------------------------
@@ -179,10 +187,14 @@ class KeyValue(Operations):
         value: Data | None,
         *,
         lease: SupportsInt = 0,
+        ttl: float | None = None,
         timeout: float | None = None,
     ) -> bool:
         """See `compare_and_swap`."""
-        return branch(await self.acall(swap_request(key, expected, value, lease), timeout)).succeeded
+        request = swap_request(key, expected, value, lease)
+        if ttl is not None:
+            return await _expiry.arun(_expiry.swap_steps(request, ttl, self._timeout(timeout)), self.acall)
+        return branch(await self.acall(request, timeout)).succeeded
 
     async def atransaction(
         self,

@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import functools
 import math
+import os
 import threading
 import time
 from collections.abc import Callable
@@ -115,6 +116,7 @@ class Background:
 
     def __init__(self, session: Session) -> None:
         self.session = session
+        self._pid = os.getpid()
         self.link: Link[Pipeline, Dispatcher] = Link(session, CompactPipeline, Dispatcher)
         self._members: dict[Member, OnProgress | None] = {}
         self._changing = threading.Lock()
@@ -123,9 +125,14 @@ class Background:
         """When the next progress request is due.  It is infinite while one is unanswered."""
 
     @property
+    def is_inherited(self) -> bool:
+        """True in a forked child.  The watches and leases stay the parent's."""
+        return os.getpid() != self._pid
+
+    @property
     def closed(self) -> bool:
         """True if the connection is closed, and in a forked child."""
-        return self.session.closed or self.session.is_inherited
+        return self.session.closed or self.is_inherited
 
     def add(self, member: Member, on_progress: OnProgress | None = None) -> None:
         """Call a member from now on."""

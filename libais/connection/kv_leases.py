@@ -56,9 +56,13 @@ class Lease(Closing):
 
     def check(self) -> None:
         """Raise LeaseLostError if the lease is lost or has been revoked."""
+        self._check_owner()
         if self.lost:
-            advice = FORKED if self._background.session.is_inherited else f"{self._loss}: create a new one"
-            raise with_builtin(LeaseLostError(f"lease {self.id:x}", advice=advice))
+            raise with_builtin(LeaseLostError(f"lease {self.id:x}", advice=f"{self._loss}: create a new one"))
+
+    def _check_owner(self) -> None:
+        if self._background.is_inherited:
+            raise with_builtin(LeaseLostError(f"lease {self.id:x}", advice=FORKED))
 
     def wait_lost(self, timeout: float | None = None) -> bool:
         """Wait until the lease is lost or revoked, and return True.  Return False after `timeout` seconds."""
@@ -76,6 +80,7 @@ class Lease(Closing):
 
     def revoke(self, timeout: float | None = None) -> None:
         """End the lease and delete its keys, unless it has ended already."""
+        self._check_owner()
         self._background.remove(self)
         self._lose("it was revoked")
         with contextlib.suppress(LeaseLostError):

@@ -70,7 +70,7 @@ class Watch(Source[Event]):
             self._check()
             if self._interruption is not None:
                 raise error_of(self._request, self._interruption)
-            raise with_builtin(timeout_error(what))
+            raise with_builtin(timeout_error(what, is_read=True))
         except BaseException:
             self.close()
             raise
@@ -120,7 +120,7 @@ class Watch(Source[Event]):
         return bool(self._unread) or self._failure is not None or self.closed
 
     def _take(self) -> Event | None:
-        if self._background.session.is_inherited:  # a thread of the parent may have held the lock
+        if self._background.is_inherited:  # a thread of the parent may have held the lock
             raise with_builtin(BadHandleError(describe(self._request), advice=FORKED))
         with self._lock:
             if self.closed or not self._unread:

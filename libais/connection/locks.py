@@ -57,9 +57,14 @@ class Lock(Closing):
         """
         return self._lock.lost
 
+    @property
+    def held(self) -> bool:
+        """True until the lock is `lost` or any thread releases it.  A release does not make it `lost`."""
+        return not self._has_ended()
+
     def check(self) -> None:
         """Raise LockLostError if the lock is lost or has been released."""
-        if self._session.is_inherited:
+        if self._lock.handle._connection.is_inherited:
             raise with_builtin(LockLostError(f"lock {self.name!r}", advice=FORKED))
         if self._has_ended():
             raise with_builtin(LockLostError(f"lock {self.name!r} is no longer held"))
@@ -82,8 +87,8 @@ class Lock(Closing):
         return is_lost or self._lock.released
 
     def close(self) -> None:
-        """Release the lock.  If the daemon hangs, this returns, and the release follows when it resumes."""
-        with contextlib.suppress(deadline.Expired), deadline.Deadline(ANSWER_MARGIN):
+        """Release the lock.  If the daemon is busy or hangs, this returns, and the release follows later."""
+        with contextlib.suppress(deadline.Expired, TryAgainError), deadline.Deadline(ANSWER_MARGIN):
             self._lock.release()
 
     release = close

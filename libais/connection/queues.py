@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import itertools
 import math
 import weakref
@@ -17,6 +18,7 @@ from libais.connection.session import DISCONNECTED, DISCONNECTION, Link, Loss, S
 from libais.connection.streams import Stream
 from libais.errors import FORKED, CsException
 from libais.limits import ANSWER_MARGIN
+from libais.msg._backoff import Delay
 
 JOBS_AT_ONCE: Final = 1000
 """`put_many` sends this many jobs within one timeout.  After a restart of the daemon, it repeats no more."""
@@ -57,7 +59,7 @@ class Job:
         """Remove the job, because it is done.  Raises JobLostError if this worker no longer holds it."""
         self._queue.ack_many([self], timeout=timeout)
 
-    def nack(self, *, delay: float | None = None, timeout: float | None = None) -> None:
+    def nack(self, *, delay: Delay | None = None, timeout: float | None = None) -> None:
         """Return the job to its queue, or move it to the dead-letter queue.  Raises JobLostError.
 
         delay: seconds before the job returns.  None means the queue's `backoff`, if it has one.
@@ -81,7 +83,7 @@ class Job:
         """The asyncio form of `ack`."""
         await self._queue.aack_many([self], timeout=timeout)
 
-    async def anack(self, *, delay: float | None = None, timeout: float | None = None) -> None:
+    async def anack(self, *, delay: Delay | None = None, timeout: float | None = None) -> None:
         """The asyncio form of `nack`."""
         await self._queue.anack_many([self], delay=delay, timeout=timeout)
 
@@ -117,53 +119,49 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
             session,
             _QueueHandle,
             lambda handle: handle.work_queue(name, timeout=math.inf, **options),
-            self._losses,
+            functools.partial(_losses, name, self._held),  # the link must not keep this object alive
             ANSWER_MARGIN,
         )
         link.is_object_broken = lambda queue: queue._connection.is_broken
+        link.forget_received = self._held.clear
         super().__init__("queue", name, link, timeout)
-
-    def _losses(self, _: msg.WorkQueue) -> list[Loss]:
-        held, self._held = self._held, weakref.WeakSet()
-        reason = f"{DISCONNECTED}; {len(held)} unacknowledged, to be delivered again"
-        return [Loss("jobs", self.name, reason)] if held else []
 
     def _seconds(self, timeout: float | None) -> float:
         return _or_forever(self._link.session.timeout if timeout is None else timeout)
 
     # --- senders -------------------------------------------------------------------------------
 
-    def put(self, data: Buffer, *, delay: float = 0.0, timeout: float | None = None) -> None:
+    def put(self, data: Buffer, *, delay: Delay = 0.0, timeout: float | None = None) -> None:
         """Append a job, after `delay` seconds.  Raises QueueFullError if the queue stays full.
 
-        The call does not wait for the delay.
+        The call does not wait for the delay, which may be a timedelta.  A negative delay counts as none.
         """
         self._put([data], delay, timeout)
 
-    def put_many(self, items: Iterable[Buffer], *, delay: float = 0.0, timeout: float | None = None) -> None:
+    def put_many(self, items: Iterable[Buffer], *, delay: Delay = 0.0, timeout: float | None = None) -> None:
         """Append jobs in order.  If the call fails, the first ones may have been queued."""
         for jobs in _batches(items):
             self._put(jobs, delay, timeout)
 
-    async def aput(self, data: Buffer, *, delay: float = 0.0, timeout: float | None = None) -> None:
+    async def aput(self, data: Buffer, *, delay: Delay = 0.0, timeout: float | None = None) -> None:
         """The asyncio form of `put`."""
         await self._aput([data], delay, timeout)
 
     async def aput_many(
-        self, items: Iterable[Buffer], *, delay: float = 0.0, timeout: float | None = None
+        self, items: Iterable[Buffer], *, delay: Delay = 0.0, timeout: float | None = None
     ) -> None:
         """The asyncio form of `put_many`."""
         for jobs in _batches(items):
             await self._aput(jobs, delay, timeout)
 
-    def _put(self, jobs: list[Buffer], delay: float, timeout: float | None) -> None:
+    def _put(self, jobs: list[Buffer], delay: Delay, timeout: float | None) -> None:
         self._link.wait(
             f"sending to {self._what}",
             lambda queue, left: queue.put_many(jobs, delay=delay, timeout=_or_forever(left)),
             self._seconds(timeout),
         )
 
-    async def _aput(self, jobs: list[Buffer], delay: float, timeout: float | None) -> None:
+    async def _aput(self, jobs: list[Buffer], delay: Delay, timeout: float | None) -> None:
         await self._link.await_action(
             f"sending to {self._what}",
             lambda queue, left: queue.aput_many(jobs, delay=delay, timeout=_or_forever(left)),
@@ -189,13 +187,22 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
     # --- workers -------------------------------------------------------------------------------
 
     def get(self, timeout: float | None = None) -> Job:
-        """Return the next job.  Raises TimeoutError after `timeout` seconds; None waits indefinitely."""
+        """Return the next job.  A timeout of None waits indefinitely, also for the daemon.
+
+        After `timeout` seconds, it raises TimeoutError, or ConnectionError if the daemon is not running.
+        """
         return self._hold(self._link.wait(f"receiving from {self._what}", msg.WorkQueue.get, timeout))
 
     async def aget(self, timeout: float | None = None) -> Job:
         """The asyncio form of `get`.  If it is cancelled, its job returns to the queue uncounted."""
         what = f"receiving from {self._what}"
         return self._hold(await self._link.await_action(what, msg.WorkQueue.aget, timeout))
+
+    @property
+    def prefetched(self) -> int:
+        """The number of jobs that have arrived.  `get` returns them at once, unless they are lost first."""
+        queue = self._link.current()
+        return 0 if queue is None else queue.prefetched
 
     def _hold(self, received: msg.Job) -> Job:
         self._held.add(job := Job(self, received))
@@ -214,7 +221,7 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
                 await held[0]._queue.aack_many(held, timeout=self._seconds(timeout))
 
     def nack_many(
-        self, jobs: Iterable[Job], *, delay: float | None = None, timeout: float | None = None
+        self, jobs: Iterable[Job], *, delay: Delay | None = None, timeout: float | None = None
     ) -> None:
         """Reject several jobs at once: see `Job.nack`.  JobLostError is raised after the others are."""
         with self._using("rejecting", list(jobs), settles=True) as held:
@@ -222,7 +229,7 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
                 held[0]._queue.nack_many(held, delay=delay, timeout=self._seconds(timeout))
 
     async def anack_many(
-        self, jobs: Iterable[Job], *, delay: float | None = None, timeout: float | None = None
+        self, jobs: Iterable[Job], *, delay: Delay | None = None, timeout: float | None = None
     ) -> None:
         """The asyncio form of `nack_many`."""
         with self._using("rejecting", list(jobs), settles=True) as held:
@@ -243,13 +250,20 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
         except CsException as error:
             raise in_python_terms(error, what) from None
         if len(held) < len(jobs):
-            if self._link.session.is_inherited:
+            if any(job._job._queue._connection.is_inherited for job in jobs):
                 raise in_python_terms(msg.JobLostError("", advice=FORKED), what)
             self._link.drop_if_broken()
             cause = "the queue was closed" if self.closed else DISCONNECTED
             raise in_python_terms(msg.JobLostError("", advice=f"{cause}; another worker may get it"), what)
         if settles:
             self._held.difference_update(jobs)
+
+
+def _losses(name: str, held: weakref.WeakSet[Job], _: msg.WorkQueue) -> list[Loss]:
+    count = len(held)
+    held.clear()
+    reason = f"{DISCONNECTED}; {count} unacknowledged, to be delivered again"
+    return [Loss("jobs", name, reason)] if count else []
 
 
 def _or_forever(seconds: float | None) -> float:

@@ -14,7 +14,7 @@ from typing import Any, Final, Generic, Literal, TypeVar
 
 from aisexec_ipc import deadline
 from aisexec_ipc.addresses import socket_directory, using_directory
-from aisexec_ipc.waiting import default_waiter
+from aisexec_ipc.waiting import Waiter, default_waiter
 from libais import lck, quorum
 from libais._common.handle import ServiceHandle
 from libais._common.sa_types import decode
@@ -22,7 +22,6 @@ from libais._common.threads import cancellable
 from libais._common.timeouts import Countdown, check_seconds, timeout_error
 from libais.connection.waking import Signal
 from libais.errors import (
-    FORKED,
     AccessError,
     BadHandleError,
     CsException,
@@ -83,29 +82,46 @@ class Link(Generic[H, R]):
         self.session = session
         self.closed = False
         self._connect, self._prepare, self._losses, self._retry_for = connect, prepare, losses, retry_for
-        self._opening = session.waiter.lock()
-        self._changing = threading.Lock()
-        """Protects `_ready`.  It is never held during a blocking call."""
-        self._handle: H | None = None
-        """The newest handle, which may still be opening its object."""
-        self._ready: tuple[H, R] | None = None
         self.finish: Callable[[R], object] | None = None
         """Called on closing, to hand over to the daemon what has not reached it yet."""
         self.is_object_broken: Callable[[R], bool] = lambda _: False
         """For an object that has a connection of its own."""
+        self.forget_received: Callable[[], object] = lambda: None
+        """Called in a forked child, to drop the jobs or events that the parent has received."""
+        self.user: weakref.ref[Any] | None = None
+        """The program's object, if the link is needed only while that exists.  See `Session.close_unused`."""
+        self.reset()
         session.links.add(self)
+
+    def reset(self) -> None:
+        """Begin without a handle, and with locks that no thread of a parent process holds."""
+        self._opening: Any = None
+        """The waiter's lock that is held while the handle opens.  It is created on first use."""
+        self._changing = threading.Lock()
+        """Protects `_ready` and `_opening`.  It is never held during a blocking call."""
+        self._handle: H | None = None
+        """The newest handle, which may still be opening its object."""
+        self._ready: tuple[H, R] | None = None
 
     # --- calls ---------------------------------------------------------------------------------
 
     def call(
-        self, what: str, action: Callable[[R], T], timeout: float | None = None, *, repeatable: bool = True
+        self,
+        what: str,
+        action: Callable[[R], T],
+        timeout: float | None = None,
+        *,
+        repeatable: bool = True,
+        is_read: bool = False,
     ) -> T:
         """Run an action that waits only for the cluster.  None selects the connection's timeout.
 
         repeatable: the action may run again if the daemon has exited during it.
+        is_read: the action changes nothing, so a timeout leaves nothing in doubt.
         """
         check_seconds(timeout)
-        return self._run(what, action, self.session.timeout if timeout is None else timeout, 0.0, repeatable)
+        seconds = self.session.timeout if timeout is None else timeout
+        return self._run(what, action, seconds, 0.0, repeatable, is_read)
 
     def wait(
         self,
@@ -152,7 +168,13 @@ class Link(Generic[H, R]):
                     raise in_python_terms(error, what) from None
 
     def _run(
-        self, what: str, action: Callable[[R], T], seconds: float | None, margin: float, repeatable: bool
+        self,
+        what: str,
+        action: Callable[[R], T],
+        seconds: float | None,
+        margin: float,
+        repeatable: bool,
+        is_read: bool = False,
     ) -> T:
         limit = deadline.Deadline(None if seconds is None else seconds + margin)
         unreachable: CsException | None = None
@@ -173,6 +195,8 @@ class Link(Generic[H, R]):
                             self._check_usable()
                             if has_begun and not (repeatable and self._is_broken(ready)):
                                 raise
+                            if has_begun and ready[0]._connection.is_inherited:
+                                raise  # a fork has copied this greenlet, and the parent completes the call
                             if isinstance(error, NotSupportedError) and self._handle is not None:
                                 raise  # otherwise the daemon may be loading or unloading its services
                             unreachable = error
@@ -180,17 +204,16 @@ class Link(Generic[H, R]):
                         limit.check()
             except deadline.Expired as expired:
                 if expired.deadline is not limit:
+                    expired.is_read = is_read
                     raise
                 what = f"{what} timed out after {seconds:.3g} s"
                 if unreachable is not None:
                     raise with_builtin(type(unreachable)(f"{what}: {unreachable.what}", advice="")) from None
-                raise with_builtin(timeout_error(what)) from None
+                raise with_builtin(timeout_error(what, is_read)) from None
             except CsException as error:
                 raise in_python_terms(error, what) from None
 
     def _check_usable(self) -> None:
-        if self.session.is_inherited:
-            raise BadHandleError("", advice=FORKED)
         if self.closed or self.session.closed:
             raise BadHandleError("", advice="it is closed")
 
@@ -213,6 +236,8 @@ class Link(Generic[H, R]):
         if self is not self.session.locks:
             with contextlib.suppress(AccessError):  # the user may have a right only for this service
                 self.session.locks._get()  # its handle notices when the daemon exits
+        with self._changing:
+            self._opening = self._opening or self.session.waiter.lock()
         with deadline.holding(self._opening):
             return self._ready or self._open()
 
@@ -230,8 +255,6 @@ class Link(Generic[H, R]):
 
     def drop_if_broken(self) -> None:
         """Close a handle whose daemon has gone, and report its losses once."""
-        if self.session.is_inherited:
-            return  # the parent has lost nothing
         with self._changing:
             ready = self._ready
             if ready is None or not self._is_broken(ready):
@@ -270,9 +293,8 @@ class Session:
         check_seconds(timeout)
         self.timeout = timeout
         self.closed = False
-        self._pid = os.getpid()
         self.directory = socket_directory()
-        self.waiter = default_waiter()
+        self._waiter: Waiter | None = None
         self.links: set[Link[Any, Any]] = set()
         self.lock_losses = Signal()
         """Wakes the threads and tasks that wait for the loss of a lock."""
@@ -282,11 +304,31 @@ class Session:
             self, lck.Handle, self._start_watching, self._losses_of_locks, LOCK_RETRY
         )
         self.quorum: Link[quorum.Handle, quorum.Handle] = Link(self, quorum.Handle, lambda handle: handle)
+        _sessions.add(self)
 
     @property
-    def is_inherited(self) -> bool:
-        """True in a forked child of the process that has connected."""
-        return os.getpid() != self._pid
+    def waiter(self) -> Waiter:
+        """The waiter is chosen on first use, because gunicorn applies gevent's patches after it forks."""
+        if self._waiter is None:
+            self._waiter = default_waiter()
+        return self._waiter
+
+    def on_fork(self) -> None:
+        """Leave all handles to the parent.  The child's calls then open their own, and report no loss."""
+        self._waiter = None
+        self.lock_losses = Signal()
+        for link in self.links:
+            link.reset()
+            link.forget_received()
+
+    def close_unused(self) -> None:
+        """Close the links whose objects the program has dropped.
+
+        A finalizer cannot do this, because closing may block, and finalizers run in the middle of any call.
+        """
+        for link in self.links.copy():
+            if link.user is not None and link.user() is None:
+                link.close()
 
     def lacks_quorum(self) -> bool:
         """Return True if the daemon reports promptly that it has no quorum."""
@@ -340,3 +382,14 @@ class Session:
         self.closed = True
         for link in [*(self.links - {self.locks}), self.locks]:
             link.close()
+
+
+_sessions: weakref.WeakSet[Session] = weakref.WeakSet()
+
+
+def _on_fork() -> None:
+    for session in list(_sessions):
+        session.on_fork()
+
+
+os.register_at_fork(after_in_child=_on_fork)

@@ -23,7 +23,8 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], MutableMapping[str, bytes]):
         super().__init__("settings", name, link, timeout)
 
     def __getitem__(self, key: str) -> bytes:
-        return self._link.call(f"reading {key!r} from {self._what}", lambda mapping: mapping[key])
+        what = f"reading {key!r} from {self._what}"
+        return self._link.call(what, lambda mapping: mapping[key], is_read=True)
 
     def __setitem__(self, key: str, value: bytes) -> None:
         self._link.call(f"writing {key!r} to {self._what}", lambda mapping: mapping.__setitem__(key, value))
@@ -33,10 +34,11 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], MutableMapping[str, bytes]):
         self._link.call(what, lambda mapping: mapping.__delitem__(key), repeatable=False)
 
     def __iter__(self) -> Iterator[str]:
-        return iter(self._link.call(f"reading {self._what}", lambda mapping: list(iter(mapping))))
+        keys = self._link.call(f"reading {self._what}", lambda mapping: list(iter(mapping)), is_read=True)
+        return iter(keys)
 
     def __len__(self) -> int:
-        return self._link.call(f"reading {self._what}", len)
+        return self._link.call(f"reading {self._what}", len, is_read=True)
 
     def setdefault(self, key: str, default: bytes = b"") -> bytes:
         """Return the value of `key`, after setting it to `default` if it is missing.  This is atomic."""
@@ -45,7 +47,7 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], MutableMapping[str, bytes]):
 
     def snapshot(self) -> list[tuple[str, bytes]]:
         """Return the keys and values.  Unlike `items`, this skips a key that is deleted meanwhile."""
-        return self._link.call(f"reading {self._what}", ckpt.Mapping.snapshot)
+        return self._link.call(f"reading {self._what}", ckpt.Mapping.snapshot, is_read=True)
 
     @threaded
     def aget(self, key: str, default: bytes | None = None) -> bytes | None:

@@ -66,9 +66,14 @@ class Subscription(Stream[H, R, E]):
 
     def __init__(self, kind: str, name: str, link: Link[H, R], timeout: float | None) -> None:
         self._unread: deque[E] = deque()
+        link.forget_received = self._unread.clear
         super().__init__(kind, name, link, timeout)
 
     def get(self, timeout: float | None = None) -> E:
+        """Wait for the next item.  None waits indefinitely, also for the daemon.
+
+        After `timeout` seconds, it raises TimeoutError, or ConnectionError if the daemon is not running.
+        """
         return self._link.wait(f"receiving from {self._what}", self._get, timeout)
 
     async def aget(self, timeout: float | None = None) -> E:
@@ -145,6 +150,7 @@ class Group(Subscription[cpg.Handle, cpg.Handle, cpg.Deliver | cpg.ConfigChange]
     """A process group.  All members get its messages and membership changes in the same order."""
 
     def __init__(self, session: Session, name: str, timeout: float | None) -> None:
+        # The link refers to this object, so the process stays a member even if the program drops it.
         link = Link(session, cpg.Handle, self._join, lambda _: [Loss("group", name, DISCONNECTED)])
         link.finish = cpg.Handle.finalize  # the daemon drops the messages that it has not read yet
         super().__init__("group", name, link, timeout)
@@ -166,7 +172,9 @@ class Group(Subscription[cpg.Handle, cpg.Handle, cpg.Deliver | cpg.ConfigChange]
 
     def members(self, timeout: float | None = None) -> tuple[cpg.Process, ...]:
         """Return the processes that are in the group."""
-        return self._link.call(self._what, lambda handle: handle.membership_get(self.name), timeout)
+        return self._link.call(
+            self._what, lambda handle: handle.membership_get(self.name), timeout, is_read=True
+        )
 
     asend = threaded(send)
     amembers = threaded(members)

@@ -1,4 +1,4 @@
-"""`put` with a `ttl`: the calls that give a key a lease of its own.  This module does no I/O.
+"""A write with a `ttl`: the calls that give a key a lease of its own.  This module does no I/O.
 
 An overwritten key would leave its lease behind, and a key that is refreshed often would use up the store's
 leases.  The id of such a lease therefore begins with a checksum of its key.  Any later `put` with a `ttl`, in
@@ -12,11 +12,11 @@ import math
 import os
 import zlib
 from collections.abc import Awaitable, Callable, Generator
-from typing import Final, TypeAlias, TypeVar
+from typing import Final, TypeAlias, TypeVar, cast
 
 from aisexec_ipc import deadline, kv
 from aisexec_ipc.kv import Answer, Request
-from libais._common.timeouts import Countdown
+from libais._common.timeouts import Countdown, not_seconds
 from libais.errors import CsException, NoSpaceError, with_builtin
 from libais.kv._errors import LeaseLostError, OutcomeUnknownError, describe
 from libais.limits import ANSWER_MARGIN
@@ -31,7 +31,11 @@ RANDOM_BITS: Final = 32
 
 def whole_seconds(ttl: float) -> int:
     """Return a ttl as the store takes it.  Raises ValueError."""
-    if not 0 < ttl <= kv.TTL_MAX:
+    try:
+        is_valid = 0 < ttl <= kv.TTL_MAX
+    except TypeError:
+        raise not_seconds("ttl", ttl) from None
+    if not is_valid:
         raise ValueError(f"the ttl is {ttl}; it must be above 0 and at most {kv.TTL_MAX} seconds")
     return math.ceil(ttl)
 
@@ -43,17 +47,36 @@ def _mark(key: bytes) -> int:
 
 def put_steps(put: kv.Put, ttl: float, timeout: float | None) -> Steps[int]:
     """Write a key that expires, and return the new revision."""
+    return (yield from _write_steps(put, (), ttl, timeout)).header.revision
+
+
+def swap_steps(swap: kv.Txn, ttl: float, timeout: float | None) -> Steps[bool]:
+    """Run the transaction of `compare_and_swap` so that its key expires.  Return True if it has written."""
+    compares, (put,), _ = swap
+    if not isinstance(put, kv.Put):
+        raise ValueError("a value of None deletes the key, so it takes no ttl")
+    result = (yield from _write_steps(put, tuple(compares), ttl, timeout)).result
+    assert isinstance(result, kv.Branch)
+    return result.succeeded
+
+
+def _write_steps(
+    put: kv.Put, compares: tuple[kv.Compare, ...], ttl: float, timeout: float | None
+) -> Steps[Answer]:
     if put.lease:
         raise ValueError("pass either ttl or lease, not both: a key with a lease expires with that lease")
     seconds, countdown = whole_seconds(ttl), Countdown(timeout)
     lease = _mark(put.key) << RANDOM_BITS | int.from_bytes(os.urandom(RANDOM_BITS // 8))
+    grant, put = kv.Grant(seconds, lease), put._replace(lease=lease, wants_previous=True)
     try:
-        yield kv.Grant(seconds, lease), countdown.left
+        yield grant, countdown.left
     except NoSpaceError:
         advice = f"the store has {kv.LEASES_MAX} leases, and each key with a ttl needs one: use shorter ttls"
         raise with_builtin(NoSpaceError(describe(put), advice=advice)) from None
+    except CsException as error:
+        raise with_builtin(error, error.what.replace(describe(grant), describe(put))) from None
     try:
-        answer = yield put._replace(lease=lease, wants_previous=True), countdown.left
+        answer = yield (kv.Txn(compares, (put,)) if compares else put), countdown.left
     except OutcomeUnknownError:
         raise  # a revocation would delete the key if it has been written
     except LeaseLostError:
@@ -62,11 +85,17 @@ def put_steps(put: kv.Put, ttl: float, timeout: float | None) -> Steps[int]:
     except CsException:
         yield from _revoke_if_unused(lease)
         raise
-    assert isinstance(answer.result, kv.Found)
-    for previous in answer.result.entries:
+    result: object = answer.result
+    if isinstance(result, kv.Branch):
+        if not result.succeeded:
+            yield from _revoke_if_unused(lease)
+            return answer
+        result = result.results[0]
+    assert isinstance(result, kv.Found)
+    for previous in result.entries:
         if previous.lease >> RANDOM_BITS == _mark(put.key):
             yield from _revoke_if_unused(previous.lease)
-    return answer.header.revision
+    return answer
 
 
 def _revoke_if_unused(lease: int) -> Steps[None]:
@@ -79,7 +108,7 @@ def _revoke_if_unused(lease: int) -> Steps[None]:
             yield kv.Revoke(lease), countdown.left
 
 
-def run(steps: Steps[int], call: Callable[[Request, float | None], Answer]) -> int:
+def run(steps: Steps[T], call: Callable[[Request, float | None], Answer]) -> T:
     """Make the calls of `steps`, and return its result."""
     try:
         step = next(steps)
@@ -91,10 +120,10 @@ def run(steps: Steps[int], call: Callable[[Request, float | None], Answer]) -> i
             else:
                 step = steps.send(answer)
     except StopIteration as end:
-        return int(end.value)
+        return cast("T", end.value)
 
 
-async def arun(steps: Steps[int], call: Callable[[Request, float | None], Awaitable[Answer]]) -> int:
+async def arun(steps: Steps[T], call: Callable[[Request, float | None], Awaitable[Answer]]) -> T:
     """The asyncio form of `run`."""
     try:
         step = next(steps)
@@ -106,4 +135,4 @@ async def arun(steps: Steps[int], call: Callable[[Request, float | None], Awaita
             else:
                 step = steps.send(answer)
     except StopIteration as end:
-        return int(end.value)
+        return cast("T", end.value)

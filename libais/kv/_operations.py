@@ -156,13 +156,18 @@ class Operations:
         value: Data | None,
         *,
         lease: SupportsInt = 0,
+        ttl: float | None = None,
         timeout: float | None = None,
     ) -> bool:
         """Write `value`, or delete the key if that is None, provided that the key is as expected.
 
         expected: its value; or an Entry, if it must not have changed since; or None, if it must not exist.
+        lease, ttl: as in `put`.  Without either, the key no longer expires.
         """
-        return branch(self.call(swap_request(key, expected, value, lease), timeout)).succeeded
+        request = swap_request(key, expected, value, lease)
+        if ttl is not None:
+            return _expiry.run(_expiry.swap_steps(request, ttl, self._timeout(timeout)), self.call)
+        return branch(self.call(request, timeout)).succeeded
 
     def transaction(
         self,

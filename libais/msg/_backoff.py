@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import math
-from typing import Final, NamedTuple
+from datetime import timedelta
+from typing import Final, NamedTuple, TypeAlias
 
 from aisexec_ipc.layouts.msg_work import DELAY_MAX
 from libais.errors import InvalidParamError
+
+Delay: TypeAlias = float | timedelta
+"""A number means seconds.  A negative delay is over already."""
 
 LONGEST: Final = DELAY_MAX // 1000
 """The longest delay in seconds."""
@@ -36,8 +40,13 @@ def to_backoff(first: float | None, longest: float) -> Backoff | None:
     return Backoff(first, longest)
 
 
-def to_delay(seconds: float, what: str) -> int:
-    """Return a delay in milliseconds, rounded up.  Raises InvalidParamError."""
-    if not 0 <= seconds <= LONGEST:
-        raise InvalidParamError(what, advice=f"delay must be between 0 and {LONGEST} seconds, not {seconds}")
-    return math.ceil(1000 * seconds)
+def to_delay(delay: Delay, what: str) -> int:
+    """Return a delay in milliseconds, rounded up.  Raises InvalidParamError and TypeError."""
+    seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
+    try:
+        is_valid = seconds <= LONGEST
+    except TypeError:
+        raise TypeError(f"{what}: delay must be seconds or a timedelta, not {type(delay).__name__}") from None
+    if not is_valid:
+        raise InvalidParamError(what, advice=f"delay must be at most {LONGEST} seconds, not {seconds}")
+    return math.ceil(1000 * max(seconds, 0))

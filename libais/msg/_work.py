@@ -53,7 +53,7 @@ from libais.errors import (
     from_os_error,
 )
 from libais.limits import RETRY_PAUSE_MAX, RETRY_PAUSE_MIN
-from libais.msg._backoff import Backoff, to_delay
+from libais.msg._backoff import Backoff, Delay, to_delay
 from libais.msg._channel import Channel, Steps, Wait
 from libais.msg._types import UNAVAILABLE, CancelledError, EmptyError, MessageId
 
@@ -113,7 +113,7 @@ class Job:
         """Remove the job, because it is done.  Raises JobLostError if this worker no longer holds it."""
         self._queue.ack_many([self], timeout=timeout)
 
-    def nack(self, *, delay: float | None = None, timeout: float | None = None) -> None:
+    def nack(self, *, delay: Delay | None = None, timeout: float | None = None) -> None:
         """Move the job to the end of its queue, or after `max_deliveries` to the dead-letter queue.
 
         delay: seconds before the job returns to its queue.  None means the queue's `backoff`, if it has one.
@@ -143,7 +143,7 @@ class Job:
         """The asyncio form of `ack`."""
         await self._queue.aack_many([self], timeout=timeout)
 
-    async def anack(self, *, delay: float | None = None, timeout: float | None = None) -> None:
+    async def anack(self, *, delay: Delay | None = None, timeout: float | None = None) -> None:
         """The asyncio form of `nack`."""
         await self._queue.anack_many([self], delay=delay, timeout=timeout)
 
@@ -230,7 +230,7 @@ class WorkQueue(Closing):
 
     # --- senders -------------------------------------------------------------------------------
 
-    def put(self, data: Buffer, *, delay: float = 0.0, timeout: float | None = None) -> None:
+    def put(self, data: Buffer, *, delay: Delay = 0.0, timeout: float | None = None) -> None:
         """Append a job.  When the call returns, the job will be delivered at least once.
 
         delay: seconds, up to a year, after which the job joins the end of the queue.
@@ -239,7 +239,7 @@ class WorkQueue(Closing):
         """
         self._run(self._put(self._batch([data]), delay, timeout))
 
-    def put_many(self, items: Iterable[Buffer], *, delay: float = 0.0, timeout: float | None = None) -> None:
+    def put_many(self, items: Iterable[Buffer], *, delay: Delay = 0.0, timeout: float | None = None) -> None:
         """Append jobs in order, many with each request.  The timeout applies to each request.
 
         If the call fails, the first jobs may have been queued.
@@ -247,12 +247,12 @@ class WorkQueue(Closing):
         for batch in self._batches(items):
             self._run(self._put(batch, delay, timeout))
 
-    async def aput(self, data: Buffer, *, delay: float = 0.0, timeout: float | None = None) -> None:
+    async def aput(self, data: Buffer, *, delay: Delay = 0.0, timeout: float | None = None) -> None:
         """The asyncio form of `put`."""
         await self._arun(self._put(self._batch([data]), delay, timeout))
 
     async def aput_many(
-        self, items: Iterable[Buffer], *, delay: float = 0.0, timeout: float | None = None
+        self, items: Iterable[Buffer], *, delay: Delay = 0.0, timeout: float | None = None
     ) -> None:
         """The asyncio form of `put_many`."""
         for batch in self._batches(items):
@@ -277,10 +277,10 @@ class WorkQueue(Closing):
             if len(jobs) < PUT_JOBS_MAX:
                 return
 
-    def _put(self, jobs: list[bytes], delay: float, timeout: float | None) -> Steps[None]:
+    def _put(self, jobs: list[bytes], delay: Delay, timeout: float | None) -> Steps[None]:
         request, head = WorkRequest.PUT, b""
-        if delay:
-            request, head = WorkRequest.PUT_DELAYED, MILLISECONDS.pack(to_delay(delay, self._what))
+        if delay and (milliseconds := to_delay(delay, self._what)):
+            request, head = WorkRequest.PUT_DELAYED, MILLISECONDS.pack(milliseconds)
             self._require_features("put")
         deadline, pause = self._deadline(timeout), RETRY_PAUSE_MIN
         done, most = 0, len(jobs)
@@ -370,13 +370,13 @@ class WorkQueue(Closing):
         await self._arun(self._settle(list(jobs), WorkOutcome.DONE, timeout))
 
     def nack_many(
-        self, jobs: Iterable[Job], *, delay: float | None = None, timeout: float | None = None
+        self, jobs: Iterable[Job], *, delay: Delay | None = None, timeout: float | None = None
     ) -> None:
         """Reject several jobs at once: see `Job.nack`.  JobLostError is raised after the others are."""
         self._run(self._settle(list(jobs), WorkOutcome.REJECTED, timeout, delay))
 
     async def anack_many(
-        self, jobs: Iterable[Job], *, delay: float | None = None, timeout: float | None = None
+        self, jobs: Iterable[Job], *, delay: Delay | None = None, timeout: float | None = None
     ) -> None:
         """The asyncio form of `nack_many`."""
         await self._arun(self._settle(list(jobs), WorkOutcome.REJECTED, timeout, delay))
@@ -449,7 +449,7 @@ class WorkQueue(Closing):
                 self._ready.clear()
 
     def _settle(
-        self, jobs: list[Job], outcome: WorkOutcome, timeout: float | None, delay: float | None = None
+        self, jobs: list[Job], outcome: WorkOutcome, timeout: float | None, delay: Delay | None = None
     ) -> Steps[None]:
         if any(job._queue is not self for job in jobs):
             raise InvalidParamError(self._what, advice="acknowledge a job on the WorkQueue that returned it")
@@ -468,7 +468,7 @@ class WorkQueue(Closing):
         if lost:
             raise JobLostError(f"{self._what}: {call}: {lost} of {len(jobs)} jobs are no longer held")
 
-    def _by_delay(self, jobs: list[Job], delay: float | None) -> dict[int, list[Job]]:
+    def _by_delay(self, jobs: list[Job], delay: Delay | None) -> dict[int, list[Job]]:
         """Group rejected jobs by their delay in milliseconds."""
         groups: dict[int, list[Job]] = {}
         for job in jobs:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import multiprocessing
+import os
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack
 
@@ -15,6 +16,7 @@ from aisexec_ipc import kv as wire
 from aisexec_ipc.addresses import using_directory
 from aisexec_tools.testing import dev_node
 from libais import amf_admin, cfg, ckpt, clm, cmap, cpg, evs, evt, kv, lck, msg, quorum, votequorum
+from tests.harness.wait import wait_until
 
 TIMEOUT = 60.0
 
@@ -71,7 +73,7 @@ async def first(source):
     return None
 
 
-def test_child_cannot_use_or_disturb_a_connection(node):
+def test_child_connects_again_and_leaves_the_parent_what_it_holds(node):
     losses = []
     with node.selected(), ExitStack() as opened:
         keep = opened.enter_context
@@ -83,35 +85,41 @@ def test_child_cannot_use_or_disturb_a_connection(node):
         queue.put(b"job")
         job = queue.get(TIMEOUT)
 
-        def assert_no_losses():
-            assert not losses
-            cluster.members()
+        store = cluster.kv
+
+        def use_everything():
+            assert not lock.held
+            with pytest.raises(TimeoutError):
+                cluster.lock("lock", 0)
+            with cluster.leader("other", "child"):
+                assert cluster.who_leads("other").pid == os.getpid()
+            asyncio.run(queue.aput(b"child"))
+            own_job = queue.get(TIMEOUT)
+            assert own_job.data == b"child"
+            own_job.ack()
+            settings["k"] = b"child"
+            events.publish(b"child")
+            assert events.get(TIMEOUT).data == b"child"
+            assert len(group.get(TIMEOUT).members) == 2
+            with store.lease(600) as own_lease, store.watch("child") as own_watch:
+                asyncio.run(store.aput("child", "v", lease=own_lease))
+                assert own_watch.get(TIMEOUT).entry.value == b"v"
+            opened.close()
+            return losses
+
+        assert in_child(use_everything) == []
+        assert settings["k"] == events.get(TIMEOUT).data == b"child"
 
         calls = [
-            lambda: cluster.lock("other"),
-            lambda: libais.AsyncConnection(cluster).lock("other"),
-            lambda: cluster.who_leads("lead"),
-            lambda: cluster.queue("other"),
-            lambda: cluster.has_quorum(),
             lambda: lock.check(),
             lambda: lead.say("child"),
-            lambda: queue.put(b""),
-            lambda: queue.aget(),
-            lambda: list(queue),
             lambda: job.ack(),
             lambda: job.anack(),
-            lambda: settings.get("k"),
-            lambda: events.publish(b""),
-            lambda: events.get(),
-            lambda: group.send(b""),
-            lambda: cluster.kv.put("k", "child"),
-            lambda: cluster.kv.aput("k", "child", ttl=3),
-            lambda: cluster.kv.watch("k"),
+            lambda: lease.revoke(),
             lambda: lease.renew(),
             lambda: (lease.close(), lease.check()),
             lambda: list(watch),
             lambda: first(watch),
-            assert_no_losses,
         ]
         check_child(calls, opened)
 
@@ -123,7 +131,7 @@ def test_child_cannot_use_or_disturb_a_connection(node):
         assert watch.get(TIMEOUT).entry.value == b"parent"
         events.publish(b"event")
         assert events.get(TIMEOUT).data == b"event"
-        assert len(group.members()) == 1
+        wait_until(lambda: len(group.members()) == 1, TIMEOUT, "the child has left the group")
         assert not losses
 
 

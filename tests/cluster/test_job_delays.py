@@ -8,6 +8,7 @@ import re
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
 from pathlib import Path
 from unittest import mock
 
@@ -133,9 +134,22 @@ def test_command_requeues_dead_letters_and_lists_delayed_jobs(handle, capsys):
     assert "there is no queue 'mial'" in capsys.readouterr().err
 
 
+def test_delay_may_be_over_or_a_timedelta(handle):
+    jobs = handle.work_queue("due")
+    jobs.put(b"later", delay=timedelta(hours=1))
+    for delay in (-0.1, timedelta(seconds=-1), timedelta(milliseconds=1)):
+        jobs.put(b"due", delay=delay)
+        jobs.get(TIMEOUT).nack(delay=delay)
+        job = jobs.get(TIMEOUT)
+        assert (job.data, job.deliveries) == (b"due", 2)
+        job.ack()
+    with pytest.raises(TypeError, match="'due': delay must be seconds or a timedelta, not str"):
+        jobs.put(b"", delay="1")
+
+
 def test_refusals(handle):
     jobs = handle.work_queue("refusing")
-    for delay in (-1, float("nan"), float("inf")):
+    for delay in (timedelta(days=400), float("nan"), float("inf")):
         with pytest.raises(InvalidParamError, match="delay must be"):
             jobs.put(b"a", delay=delay)
     with pytest.raises(InvalidParamError, match="max_backoff"):

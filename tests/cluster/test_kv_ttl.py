@@ -83,3 +83,24 @@ def test_refused_put_leaves_no_lease(store, key, options, text):
     with pytest.raises(ValueError, match=text):
         asyncio.run(store.aput(key, "v", **options))
     assert not leases(store)
+
+
+def test_compare_and_swap_replaces_the_ttl_and_leaves_no_lease_behind(store):
+    assert store.compare_and_swap("swapped", None, "a", ttl=LONG) is True
+    assert store.compare_and_swap("swapped", None, "b", ttl=LONG) is False
+    assert asyncio.run(store.acompare_and_swap("swapped", "a", "c", ttl=2 * LONG))
+    entry = store.get("swapped")
+    assert entry.value == b"c"
+    assert store.call(wire.TimeToLive(entry.lease)).result.ttl > LONG
+    assert leases(store) == {entry.lease}
+    with pytest.raises(ValueError, match="takes no ttl"):
+        store.compare_and_swap("swapped", "c", None, ttl=LONG)
+    assert store.compare_and_swap("swapped", "c", "d")
+    assert not store.get("swapped").lease
+
+
+def test_error_names_the_key_if_its_lease_is_not_granted(node):
+    with node.selected(), libais.connect(timeout=TIMEOUT) as cluster:
+        store = cluster.kv
+    with pytest.raises(ValueError, match=r"^kv put 'session': it is closed"):
+        store.put("session", "v", ttl=LONG)

@@ -1,0 +1,101 @@
+"""Common ways to use libais.connect() that must not surprise a program."""
+
+from __future__ import annotations
+
+import gc
+import os
+import signal
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+
+import pytest
+
+import libais
+from aisexec_tools.testing import dev_node
+from libais import clm
+from tests.harness import process
+from tests.harness.wait import wait_until
+
+TIMEOUT = 60.0
+
+
+@pytest.fixture(scope="module")
+def node():
+    with dev_node() as started:
+        yield started
+
+
+@pytest.fixture
+def cluster(node):
+    with node.selected(), libais.connect(timeout=TIMEOUT) as connection:
+        yield connection
+
+
+def test_objects_that_a_request_handler_drops_are_closed(cluster):
+    def handle_request(number):
+        cluster.queue("mail").put(b"%d" % number)
+        cluster.settings("volatile", durable=False)[str(number)] = b""
+        cluster.events("news").publish(b"%d" % number)
+        return len(os.listdir("/proc/self/fd"))
+
+    cluster.group("peers")
+    news = cluster.events("news")
+    handle_request(0)
+    job = cluster.queue("mail").get(TIMEOUT)
+    gc.disable()
+    try:
+        descriptors = [handle_request(number) for number in range(1, 10)]
+    finally:
+        gc.enable()
+    assert descriptors[-1] <= descriptors[0] + 2  # the connection's thread opens two whenever it waits
+    job.ack()
+    assert len(cluster.settings("volatile", durable=False)) == 10
+    assert [int(news.get(TIMEOUT).data) for _ in range(10)] == list(range(10))
+    with libais.cpg.Handle(retry_for=TIMEOUT) as groups:
+        assert len(groups.membership_get("peers")) == 1
+
+
+def test_release_by_another_thread_is_no_loss(cluster):
+    with cluster.leader("scheduler") as lead, ThreadPoolExecutor(1) as pool:
+        assert lead.held
+        pool.submit(lead.release).result()
+        assert (lead.held, lead.lost) == (False, False)
+
+
+def test_only_a_write_may_take_effect_after_its_timeout(cluster, monkeypatch):
+    settings = cluster.settings("shop")
+    with clm.Handle(retry_for=TIMEOUT) as handle:
+        daemon = handle.executive_pid
+    monkeypatch.setattr("libais._common.timeouts.QUORUM_QUERY_TIMEOUT", 0.01)
+    os.kill(daemon, signal.SIGSTOP)
+    try:
+        wait_until(lambda: process.state(daemon) == "T", TIMEOUT, "the daemon is paused")
+        with pytest.raises(TimeoutError, match=r"does not answer$"), libais.timeout(0.01):
+            settings.get("currency")
+        with pytest.raises(TimeoutError, match="may still take effect"), libais.timeout(0.01):
+            settings["currency"] = b"EUR"
+        cluster._session.timeout = 0.01
+        with pytest.raises(TimeoutError, match=r"^reading 'currency'.*does not answer$"):
+            settings.get("currency")
+    finally:
+        os.kill(daemon, signal.SIGCONT)
+
+
+@pytest.mark.parametrize("argument", ["ttl", "timeout"])
+def test_error_names_the_duration_that_is_no_number(cluster, argument):
+    with pytest.raises(TypeError, match=f"the {argument} must be a number of seconds, not timedelta"):
+        cluster.kv.put("k", "v", **{argument: timedelta(seconds=5)})
+
+
+def test_import_libais_is_enough():
+    program = """
+import libais, sys
+assert "libais.kv" not in sys.modules
+assert issubclass(libais.kv.OutcomeUnknownError, libais.errors.CsException)
+assert (libais.Job, libais.Queue) == (libais.connection.Job, libais.connection.Queue)
+from libais import *
+assert "Queue" not in globals()
+"""
+    subprocess.run([sys.executable, "-c", program], check=True, timeout=TIMEOUT)
