@@ -195,8 +195,8 @@ def _refusal_text(service: str, code: int) -> str:
     if code == errno.EACCES:
         return (
             f"uid {os.getuid()} gid {os.getgid()} may not use service {service!r}: "
-            f"add uidgid {{ uid: {os.getuid()} }} to corosync.conf or a file in uidgid.d,"
-            " with the key on its own line, or run as root"
+            "name the user in section rights of corosync.conf (`data` is for applications); "
+            "uidgid allows every service, and also control of the cluster"
         )
     if code == errno.EAGAIN:
         cause = "the daemon is forming its first membership or loading durable state"

@@ -103,7 +103,7 @@ class BusyError(CsException):
 
 class AccessError(CsException):
     code = CsError.ACCESS
-    advice = "run as root, or give the user the permission in section rights of corosync.conf"
+    advice = "the user lacks this permission: see section rights of corosync.conf"
 
 
 class NotExistError(CsException):

@@ -35,6 +35,11 @@ def read_key(path: str) -> bytearray:
     try:
         # O_NONBLOCK keeps a FIFO at this path from blocking the start.
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
+    except PermissionError as error:
+        raise KeyFileError(
+            f"could not open key file {path}: {error.strerror}",
+            f"run as root, or let user {os.geteuid()} read the file and enter its directory",
+        ) from None
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or str(error)
         raise KeyFileError(

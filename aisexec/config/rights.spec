@@ -12,3 +12,6 @@ order = text(default='', change=reload)
 # Users who may read and write the key-value store, directly or through the etcd gateway on loopback. Also
 # list the user that runs aisexec-gateway.
 store = text(default='', change=reload)
+# Users who may run applications, with locks, leader election, queues, settings, checkpoints, events and the
+# key-value store. They cannot control the cluster or join process groups.
+data = text(default='', change=reload)

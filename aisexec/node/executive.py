@@ -463,8 +463,9 @@ class Executive(NodeState):
         key = f"denied {uid}:{gid}"
         if self._log_limit.allow(key, self.now) is not None:
             advice = (
-                f"To allow it, add `uidgid {{ uid: {uid} }}` to corosync.conf or a file in uidgid.d, with the"
-                " key on its own line, and reload. Or run"
+                "Section rights of corosync.conf gives limited access, such as `data` for an application."
+                f" For full access, add `uidgid {{ uid: {uid} }}` to corosync.conf or a file in uidgid.d,"
+                " with the key on its own line, and reload. Or run"
                 f" `corosync-cmapctl -s uidgid.uid.{uid} u8 1`, which lasts until a restart."
             )
             if rights:

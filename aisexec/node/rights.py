@@ -15,7 +15,7 @@ from aisexec_ipc.layouts.cpg import CpgRequest
 from aisexec_ipc.layouts.lck import LckRequest
 from aisexec_ipc.layouts.msg import MsgRequest
 from aisexec_ipc.layouts.votequorum import VotequorumRequest
-from aisexec_ipc.state_keys import CATCHING_UP_KEY
+from aisexec_ipc.state_keys import CATCHING_UP_KEY, STORE_PAUSE_KEY
 
 EVERYTHING: Final = None
 
@@ -51,18 +51,28 @@ LOOK: Final[Mapping[str, frozenset[int] | None]] = {
 }  # fmt: skip
 """The read-only requests, by the service's socket name."""
 
+STORE: Final[Mapping[str, frozenset[int] | None]] = {"kv": EVERYTHING, "cmap": frozenset({CmapRequest.GET})}
+
+DATA: Final[Mapping[str, frozenset[int] | None]] = {
+    **STORE,
+    **dict.fromkeys(("ckpt", "clm", "evt", "lck", "msg", "quorum"), EVERYTHING),
+    "amf": frozenset({AmfRequest.HEALTH}),  # the error of a lock says what the cluster waits for
+}
+"""Process groups are left out, because Pacemaker and dlm_controld act on the messages in theirs."""
+
 ALLOWED: Final[Mapping[Right, Mapping[str, frozenset[int] | None]]] = {
     Right.LOOK: LOOK,
     Right.LOCK: {"lck": EVERYTHING},
     Right.ORDER: {**LOOK, "amf": frozenset({AmfRequest.ADMIN, *(LOOK["amf"] or ())})},
-    Right.STORE: {"kv": EVERYTHING, "cmap": frozenset({CmapRequest.GET})},
+    Right.STORE: STORE,
+    Right.DATA: DATA,
 }
 
 GATEWAY_KEYS: Final = re.compile(
     rb"kv\.(?:listen|tls_\w+)|rights\.store|nodelist\.node\.\d+\.(?:nodeid|name|ring0_addr)|"
-    + re.escape(CATCHING_UP_KEY.encode())
+    + b"|".join(re.escape(key.encode()) for key in (CATCHING_UP_KEY, STORE_PAUSE_KEY))
 )
-"""The only cmap keys that the right `store` shows. The etcd gateway's user may not read corosync.conf."""
+"""The only cmap keys that `store` and `data` show. The etcd gateway's user may not read corosync.conf."""
 
 Rights = frozenset[Right]
 
@@ -115,6 +125,6 @@ def restrict(
         else request._replace(handler=refused if request.answered else silent, flow_control=False)
         for number, request in requests.items()
     }
-    if service == "cmap" and tables == [ALLOWED[Right.STORE]["cmap"]]:
+    if service == "cmap" and all(table == STORE["cmap"] for table in tables):
         restricted[CmapRequest.GET] = restricted[CmapRequest.GET]._replace(handler=get_gateway_key)
     return restricted

@@ -19,13 +19,14 @@ from aisexec_ipc.layouts.sa import pack_name
 from aisexec_ipc.state_keys import CATCHING_UP_KEY, DISK_KEY
 from tests.harness.failover import Failover
 
-ANNA, BEN, CARL, DORA, EMIL = 1001, 1002, 1003, 1004, 1005
+ANNA, BEN, CARL, DORA, EMIL, FRED, GINA = range(1001, 1008)
 OPS = 2000
 RIGHTS = {
     Right.LOOK: Principals(frozenset({ANNA})),
     Right.LOCK: Principals(frozenset({BEN})),
     Right.ORDER: Principals(gids=frozenset({OPS})),
-    Right.STORE: Principals(frozenset({EMIL})),
+    Right.STORE: Principals(frozenset({EMIL, GINA})),
+    Right.DATA: Principals(frozenset({FRED, GINA})),
 }
 
 
@@ -46,6 +47,7 @@ def executive():
         (BEN, 1, {"lck"}),
         (CARL, OPS, {"amf", "cmap", "lck", "quorum", "cpg"}),
         (CARL, 1, set()),
+        (FRED, 1, {"amf", "cmap", "lck", "quorum", "ckpt"}),
         (DORA, 1, {"amf", "cmap", "lck", "quorum", "cpg", "ckpt"}),
     ],
 )
@@ -96,7 +98,8 @@ def test_admin_commands_need_the_order_right(executive, uid, gid, may_order):
 )
 def test_right_store_shows_only_the_settings_of_the_gateway(executive, key, is_shown):
     get = GET_REQUEST.pack(GetRequest(CmapRequest.GET, GET_REQUEST.size, len(key), key, 0))
-    assert (answer_to(executive, EMIL, 1, "cmap", get) is not CsError.ACCESS) is is_shown
+    for uid in (EMIL, FRED, GINA):
+        assert (answer_to(executive, uid, 1, "cmap", get) is not CsError.ACCESS) is is_shown
     assert answer_to(executive, ANNA, 1, "cmap", get) is not CsError.ACCESS
 
 
@@ -104,6 +107,14 @@ def test_right_store_shows_only_the_settings_of_the_gateway(executive, key, is_s
 def test_right_store_allows_no_other_request_of_cmap(executive, number):
     request = REQUEST_HEADER.pack(RequestHeader(number, 1024)).ljust(1024, b"\0")
     assert answer_to(executive, EMIL, 1, "cmap", request) is CsError.ACCESS
+
+
+def test_right_data_gives_no_control_of_the_cluster(executive):
+    for service in ("cfg", "votequorum", "cpg", "evs"):
+        assert executive.client_admit(service, 1, FRED, 1) == errno.EACCES
+    for service, number in ("amf", AmfRequest.ADMIN), ("amf", AmfRequest.REGISTER), ("cmap", CmapRequest.SET):
+        request = REQUEST_HEADER.pack(RequestHeader(number, 4096)).ljust(4096, b"\0")
+        assert answer_to(executive, FRED, 1, service, request) is CsError.ACCESS
 
 
 def test_read_only_client_is_subject_to_the_iterator_limit(executive):

@@ -25,6 +25,7 @@ class Right(StrEnum):
     LOCK = "lock"
     ORDER = "order"
     STORE = "store"
+    DATA = "data"
 
 
 class Principals(NamedTuple):

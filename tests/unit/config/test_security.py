@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import errno
 import os
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -423,3 +425,10 @@ def test_missing_or_irregular_key_file_is_refused(
     path = tmp_path / "authkey"
     make(path)
     assert says in refused(path)
+
+
+def test_unreadable_key_is_not_to_be_replaced() -> None:
+    refusal = PermissionError(errno.EACCES, "Permission denied")
+    with mock.patch("os.open", side_effect=refusal), pytest.raises(KeyFileError) as raised:
+        read_key("authkey")
+    assert raised.value.write.startswith(f"run as root, or let user {os.geteuid()} read the file")
