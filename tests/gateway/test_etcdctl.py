@@ -1,12 +1,14 @@
 """Debian's etcdctl works with the gateway."""
 
+import json
 import select
 import subprocess
 from contextlib import contextmanager
 
 import pytest
 
-from tests.gateway.servers import TIMEOUT, need_program
+from aisexec_tools.testing import dev_node
+from tests.gateway.servers import TIMEOUT, gateway, need_program
 from tests.harness.wait import wait_until
 
 
@@ -100,6 +102,13 @@ def test_endpoint_health_status_and_members(etcdctl, url):
     assert etcdctl("endpoint", "health")[:3] == [url, "is", "healthy:"]
     assert "true," in etcdctl("endpoint", "status")
     assert etcdctl("member", "list").count(f"{url},") == 2  # as its peer URL and its client URL
+
+
+def test_size_of_an_empty_store_can_be_divided_by(tmp_path):
+    need_program("etcdctl", "etcd-client")
+    with dev_node() as node, gateway(node, tmp_path) as url:
+        (endpoint,) = json.loads("".join(Etcdctl(url)("endpoint", "status", "--write-out=json")))
+    assert endpoint["Status"]["dbSizeInUse"] / endpoint["Status"]["dbSize"] == 1
 
 
 def test_unserved_call_is_unimplemented(etcdctl):

@@ -11,8 +11,9 @@ import gevent
 import gevent.socket
 import pytest
 from h2.connection import H2Connection
+from hyperframe.frame import DataFrame, GoAwayFrame
 
-from aisexec_tools.gateway import _http2, limits
+from aisexec_tools.gateway import _http2, grpc_server, limits
 from aisexec_tools.gateway.pump import Pump
 from tests.gateway.clients import GrpcClient, encode, request_headers
 from tests.gateway.offline import Offline
@@ -93,6 +94,38 @@ def test_refused_call_is_reset_behind_its_status():
     pair.client.send_headers(1, request_headers("KV/Unknown"))
     assert pair.exchange() == ["ResponseReceived", "StreamEnded", "StreamReset"]
     assert pair.put() == ANSWER
+
+
+def test_data_of_refused_calls_does_not_close_the_connection():
+    """nghttp2 1.68 allows 1,000 such frames by default. LD_LIBRARY_PATH selects the library under test."""
+    pair = Pair()
+    for _ in range(40):
+        stream = pair.open()
+        pair.client.send_data(stream, (limits.BODY_BYTES_MAX + 1).to_bytes(5, "big"))
+        assert pair.exchange()[-1] == "StreamReset"
+        pair.connection.on_received(DataFrame(stream, b"late").serialize() * 64)
+    assert pair.put() == ANSWER
+
+
+@pytest.mark.parametrize("last_stream", [0, 1], ids=["as in the RFC", "as in Go"])
+@pytest.mark.parametrize(("error", "reasons"), [(0, []), (2, ["the client has sent GOAWAY with error 2"])])
+def test_goaway_is_logged_only_if_it_has_an_error(monkeypatch, last_stream, error, reasons):
+    logged, pair = [], Pair()
+    monkeypatch.setattr(grpc_server, "log_rarely", lambda what, reason: logged.append(reason))
+    pair.put()
+    pair.connection.on_received(GoAwayFrame(0, last_stream, error).serialize())
+    pair.output()
+    assert (logged, pair.connection.is_finished()) == (reasons, True)
+
+
+def test_answer_after_the_goaway_of_a_go_client_is_dropped_quietly(monkeypatch):
+    log, pair = Mock(), Pair()
+    monkeypatch.setattr(grpc_server, "log_rarely", log)
+    pair.client.send_data(pair.open(), encode("kv/put", KEY), end_stream=True)
+    pair.connection.on_received(pair.client.data_to_send() + GoAwayFrame(0, 1).serialize())
+    pair.answer()
+    pair.output()
+    assert (log.mock_calls, pair.connection.is_finished(), pair.budget.used) == ([], True, 0)
 
 
 def test_answers_that_the_socket_has_not_taken_count_in_the_budget():

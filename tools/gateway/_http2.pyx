@@ -139,6 +139,14 @@ cdef int set_callback(void *library, str name, void *callback) except -1:
     return 0
 
 
+cdef int lift_rate_limit(void *library, str name) except -1:
+    """Turn off a limit that only newer versions of the library have."""
+    cdef void *set_rate = dlsym(library, f"nghttp2_option_set_{name}_rate_limit".encode())
+    if set_rate is not NULL:
+        (<SetRate>set_rate)(options, 1 << 30, 1 << 30)
+    return 0
+
+
 def load():
     global is_loaded
     if is_loaded:
@@ -175,9 +183,9 @@ def load():
     (<SetOption>find(library, "option_set_no_closed_streams"))(options, 1)
     (<SetOption>find(library, "option_set_no_auto_ping_ack"))(options, 1)
     # The gateway limits resets itself. Where the library does so too, its 33 a second are too few.
-    cdef void *set_reset_rate = dlsym(library, b"nghttp2_option_set_stream_reset_rate_limit")
-    if set_reset_rate is not NULL:
-        (<SetRate>set_reset_rate)(options, 1 << 30, 1 << 30)
+    lift_rate_limit(library, "stream_reset")
+    # Version 1.68 counts each DATA frame that was already under way when its call was refused as a glitch.
+    lift_rate_limit(library, "glitch")
     is_loaded = True
 
 
@@ -358,6 +366,9 @@ cdef int on_frame(void *session, const FrameHead *frame, void *owner) except -90
 
 
 cdef int on_invalid_frame(void *session, const FrameHead *frame, int code, void *owner) except -902:
+    if frame.type == FRAME_GOAWAY and frame.stream_id == 0:
+        # Go's client closes with the id of its own last stream, where RFC 9113 asks for one of the server's.
+        return on_frame(session, frame, owner)
     (<Session>owner).violation = f"invalid frame of type {frame.type}: {lib.strerror(code).decode()}"
     return 0
 

@@ -268,6 +268,8 @@ class GrpcConnection:
         if self._resets > limits.RESETS_MAX:
             self._session.close(_ENHANCE_YOUR_CALM)
             self._fail(f"more than {limits.RESETS_MAX} resets in a second")
+        elif not self._session.is_open:
+            self.close()
 
     def _fail(self, reason: str) -> None:
         log_rarely("Closing a gRPC connection", reason)

@@ -22,9 +22,10 @@ _NOSPACE: Final = ENUMS["AlarmType"].index("NOSPACE")
 
 def status_response(request: Any, header: kv.Header, size: kv.Size, is_full: bool) -> Fields:
     """Return a StatusResponse without its header."""
+    db_size = max(size.size, 1)  # etcd's file is never empty, so clients divide by its size
     return {
-        "version": ETCD_VERSION, "dbSize": size.size, "leader": size.coordinator, "raftIndex": size.writes,
-        "raftTerm": header.term, "raftAppliedIndex": size.writes, "dbSizeInUse": size.size,
+        "version": ETCD_VERSION, "dbSize": db_size, "leader": size.coordinator, "raftIndex": size.writes,
+        "raftTerm": header.term, "raftAppliedIndex": size.writes, "dbSizeInUse": db_size,
         "errors": [f"memberID:{size.coordinator} alarm:NOSPACE "] * is_full,
     }  # fmt: skip
 
