@@ -114,6 +114,8 @@ cdef class Turn:
     # When a client's request last had its first result, and the total number of requests at that time.
     cdef double answered_at
     cdef long long requests_at_answer
+    # True until a visit has waited for the message that follows that answer, or has skipped the wait.
+    cdef bint is_answer_new
     # True if the last visit was already full, so that clients are polled after the token has left.
     cdef bint later
     # When busy clients are next checked for CPU starvation, and the result of the last check.
@@ -373,11 +375,16 @@ cdef class Turn:
         return bool(self.core.send_queue or self.core.staging.staged)
 
     cdef int wait_for_client(self, double until) except -1:
+        """Wait for the message that follows an answer. The backoff counts answers, not visits.
+
+        A skipped wait causes a second visit. A retry there would have little time left, and fail every time.
+        """
         cdef double left = until - self.environment.now()
-        if left > 0 and not is_skipped(&self.client_waits):
+        if left > 0 and self.is_answer_new and not is_skipped(&self.client_waits):
             if self.clients.wait(left, -1):
                 self.take_requests(self.environment.now())
             note_wait(&self.client_waits, self.has_message())
+        self.is_answer_new = False
         self.core.expects_message = not self.has_message()
         return 0
 
@@ -405,6 +412,7 @@ cdef class Turn:
             is_awaited = self.clients.requests.taken - self.requests_at_answer <= _request_reply_max
             self.requests_at_answer = self.clients.requests.taken
             self.answered_at = self.environment.now() if is_awaited else -INFINITY
+            self.is_answer_new = True
         self.clients.carry_out(self.executive.take_client_effects())
         return True
 

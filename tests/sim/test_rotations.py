@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.turn.pacing import DISK_WAIT
+from aisexec.turn.pacing import CLIENT_WAIT, DISK_WAIT
 from aisexec_ipc import kv
 from aisexec_ipc.kv_codec import pack_call
 from aisexec_tools.sim.cluster import disk
 from aisexec_tools.sim.cluster.clients import PROGRAMS
+from aisexec_tools.sim.programs.program import Pending
 from aisexec_tools.sim.rehearsal import fixture
 from tests.sim.test_kv_two_servers import TWO_NODE, Servers, StoreClient
 
@@ -47,6 +48,27 @@ def rotations_per_call(cluster, request, think):
 )
 def test_call_takes_few_rotations(cluster, call, think, most):
     assert rotations_per_call(cluster, call, think) <= most
+
+
+def test_reads_take_one_rotation_again_after_a_late_one(cluster, monkeypatch):
+    """A token that circles takes the CPU from the client, whose next call is then late, too."""
+    client, stats, tokens = cluster.clients[2], cluster.nodes[1].executive.totem.stats, []
+
+    def read():
+        client.want(Pending("", pack_call(1, kv.Range(b"key")), answered=False))
+
+    def on_ready():
+        has_token_circled = stats.orf_token_rx > tokens[-1]
+        client.node.later(CLIENT_WAIT * has_token_circled, read)
+
+    def on_answer(event):
+        tokens.append(stats.orf_token_rx)
+        client.node.later(CLIENT_WAIT * (5 if len(tokens) == CALLS else 0.8), on_ready)
+
+    monkeypatch.setattr(client, "event", on_answer)
+    read()
+    assert cluster.wait(lambda: len(tokens) == 3 * CALLS, 1.0)
+    assert tokens[-1] - tokens[-1 - CALLS] <= 1.25 * CALLS
 
 
 def test_token_does_not_circle_while_disks_are_slow(cluster, monkeypatch):
