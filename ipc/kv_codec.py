@@ -139,8 +139,10 @@ def pack_answer(answer: Answer) -> bytes:
 
 
 def _pack_result(result: Result) -> bytes:
-    if type(result) is kv.Found and not result.entries:  # the result of most writes needs no generator
-        return _RESULTS[_FOUND].pack(_FOUND, result.revision, result.total, 0)
+    if type(result) is kv.Found and len(result.entries) <= 1:  # the result of most calls needs no generator
+        revision, total, entries = result
+        head = _RESULTS[_FOUND].pack(_FOUND, revision, total, len(entries))
+        return head + pack_entry(entries[0]) if entries else head
     return b"".join(_result_pieces(result))
 
 

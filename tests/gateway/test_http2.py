@@ -128,8 +128,9 @@ def test_answer_after_the_goaway_of_a_go_client_is_dropped_quietly(monkeypatch):
     assert (log.mock_calls, pair.connection.is_finished(), pair.budget.used) == ([], True, 0)
 
 
-def test_answers_that_the_socket_has_not_taken_count_in_the_budget():
-    """Only the first may skip its queue."""
+def test_answers_that_the_socket_has_not_taken_count_in_the_budget(monkeypatch):
+    """Answers skip their queues only until they fill SMALL_BYTES, which the first one does here."""
+    monkeypatch.setattr(limits, "SMALL_BYTES", 32)
     pair = Pair()
     for _ in range(3):
         pair.client.send_data(pair.open(), encode("kv/put", KEY), end_stream=True)

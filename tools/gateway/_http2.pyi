@@ -63,6 +63,6 @@ class Session:
         """Send GOAWAY with an error code of HTTP/2."""
 
     @property
-    def has_output(self) -> bool: ...
+    def output_bytes(self) -> int: ...
     def take_output(self) -> bytes:
         """Remove and return the output."""

@@ -196,6 +196,7 @@ cdef class Session:
     cdef str violation  # Why the connection ends after the bytes that are being received.
     cdef list events  # None outside of `receive`.
     cdef list output
+    cdef readonly Py_ssize_t output_bytes
     cdef dict headers  # Those of the request that is arriving. None for a client's trailers.
     cdef size_t header_bytes, header_bytes_max
     cdef int32_t last_stream
@@ -238,6 +239,7 @@ cdef class Session:
             if not size:
                 return 0
             self.output.append(PyBytes_FromStringAndSize(chunk, size))
+            self.output_bytes += size
 
     @property
     def is_open(self):
@@ -307,13 +309,10 @@ cdef class Session:
         self.check(lib.session_terminate_session(self.session, code))
         self.serialize()
 
-    @property
-    def has_output(self):
-        return len(self.output) > 0
-
     def take_output(self):
         output = b"".join(self.output)
         self.output.clear()
+        self.output_bytes = 0
         return output
 
 

@@ -219,12 +219,12 @@ class GrpcConnection:
     def finish_at_once(self, stream: int, answer: bytes) -> bool:
         """End a call with its only answer, without queueing it. Return False if it has to take turns.
 
-        The session's output is not counted in the budget, so it takes only one small answer in this way.
+        The session's output is not counted in the budget, so it takes only SMALL_BYTES in this way.
         """
         session = self._session
-        if session.has_output or not session.is_open:
+        if not session.is_open:
             return False
-        if len(answer) > min(limits.SMALL_BYTES, session.window(stream)):
+        if len(answer) > min(limits.SMALL_BYTES - session.output_bytes, session.window(stream)):
             return False
         del self._calls[stream]
         try:
@@ -239,7 +239,7 @@ class GrpcConnection:
         return not self._session.is_open
 
     def has_output(self) -> bool:
-        return bool(self._ready) or self._session.has_output
+        return bool(self._ready or self._session.output_bytes)
 
     def on_received(self, data: bytes) -> None:
         try:

@@ -18,6 +18,8 @@ TURN_BYTES: Final = 256 * 1024
 """After this many bytes, the network and other clients are served."""
 SHORT_RESULTS_MAX: Final = 8
 """The answer to a transaction with no more operations and no keys fits into any ring, and is sent at once."""
+SMALL_KEY_BYTES: Final = 4096
+"""An answer with a key and value of this size is one event in the smallest ring."""
 UNSENT_MAX: Final = 100_000
 """The answers that may wait for one client. It is disconnected beyond that."""
 AHEAD_BYTES: Final = 2 * 1024 * 1024
@@ -107,6 +109,8 @@ class Answers:
             if not self._is_paused and _is_short(answer.result):
                 self._context.event(client, pack_answer(answer))
                 return
+            if self._send_single_key(client, answer):
+                return
             backlog = self._unsent[client] = _Backlog(self._context.now)
         elif len(backlog.answers) >= UNSENT_MAX:
             self._context.close(client, f"more than {UNSENT_MAX} answers of the key-value store are waiting")
@@ -115,6 +119,19 @@ class Answers:
         backlog.answers.append((_events(answer, size), keys, self.written))
         self.keys += keys
         self._flush()
+
+    def _send_single_key(self, client: int, answer: Answer) -> bool:
+        """Send an answer with one small key at once. Return False if it is another, or has to wait."""
+        result = answer.result
+        if type(result) is not Found or len(result.entries) != 1 or self._bytes_left <= SMALL_KEY_BYTES:
+            return False
+        (entry,) = result.entries
+        if len(entry.key) + len(entry.value) > SMALL_KEY_BYTES or self._context.queued_bytes(client):
+            return False
+        event = pack_answer(answer)
+        self._context.event(client, event)
+        self._bytes_left -= len(event)
+        return True
 
     def forget(self, client: int) -> None:
         """Drop the answers of a client that has disconnected."""

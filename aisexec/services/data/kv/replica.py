@@ -13,7 +13,7 @@ from aisexec.services.data.kv.lease_origins import LeaseOrigins
 from aisexec.services.data.kv.lease_timers import LeaseTimers
 from aisexec.services.data.kv.persistence import Persistence
 from aisexec.services.data.kv.store import Lease, Selection, Store
-from aisexec.services.data.kv.transactions import Transaction, put_plainly
+from aisexec.services.data.kv.transactions import Transaction, get_plainly, put_plainly
 from aisexec.services.durable.engine import Durable
 from aisexec.services.durable.view_change import EPOCH_RINGS, ViewNumber
 from aisexec_ipc import kv
@@ -161,7 +161,9 @@ class Replica:
 
     def read(self, request: Request) -> Outcome:
         """Answer a call that changes nothing. For a watch, the events are those that it has missed."""
-        store = self.store
+        store = self.persistence.store
+        if type(request) is kv.Range and (found := get_plainly(store, request)) is not None:
+            return tuple.__new__(Outcome, (found, (), False))
         match request:
             case kv.Range() | kv.Txn():
                 try:

@@ -197,6 +197,15 @@ def put_plainly(store: Store, put: kv.Put, limits: Limits = LIMITS) -> Found | N
     return tuple.__new__(Found, (store.revision + 1, int(has_previous), ()))
 
 
+def get_plainly(store: Store, read: kv.Range) -> Found | None:
+    """Read the current entry of one key, which cannot be refused. Return None for any other read."""
+    key, end, _, revision, keys_only, count_only = read
+    if end or revision or keys_only or count_only:
+        return None
+    entry = store.entries.get(key)
+    return tuple.__new__(Found, (store.revision, 0, ()) if entry is None else (store.revision, 1, (entry,)))
+
+
 def work_of_read(store: Store, read: kv.Range) -> int:
     """Return the keys that a read handles. Copying one without its value counts twice."""
     count = 0 if read.count_only else store.count(read.key, read.end)

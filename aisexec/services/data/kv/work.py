@@ -21,9 +21,9 @@ WORK_IN_FLIGHT_MAX: Final = 100_000
 
 def work_of(store: Store, request: kv.Request) -> int:
     """Estimate the work of a request, as if all of its branches were taken."""
+    if type(request) is kv.Put or (type(request) is kv.Range and not (request.end or request.revision)):
+        return CHANGE_WORK
     match request:
-        case kv.Put():
-            return CHANGE_WORK
         case kv.Range():
             more = work_of_read(store, request)
         case kv.Delete(key, end):

@@ -49,7 +49,7 @@ def connected():
         kv.Branch(True, (kv.Found(3, 9, (ENTRY,)), kv.Branch(False, ()))),
         kv.Changes((Event(ENTRY, None), Event(ENTRY, ENTRY))),
         kv.Lease(1, -1, 5, (b"a", b"")), kv.Leases((1, -2)), kv.Size(1, 2, 3, 4, 5), kv.Done(),
-        kv.Failure(Error.COMPACTED, 7),
+        kv.Failure(Error.COMPACTED, 7), kv.Found(3, 9, (ENTRY,)),
     ],
 )  # fmt: skip
 def test_answer_survives_encoding(result):
@@ -70,6 +70,16 @@ def test_long_answer_is_spread_over_turns_and_lets_other_clients_pass():
         context.call_later.call_args.args[1]()
     assert [(client, answer.result) for client, answer in received] == [(2, ()), (1, long), (1, ())]
     assert turns >= 3_600_000 // answers.TURN_BYTES
+
+
+def test_many_answers_with_one_key_are_spread_over_turns_in_order():
+    context, received = connected()
+    sender, found = answers.Answers(context), kv.Found(3, 1, (ENTRY._replace(value=bytes(4000)),))
+    for number in range(100):
+        sender.send(1, Answer(number, HEADER, found))
+    assert len(received) <= answers.TURN_BYTES // 4000 + 1 < 100
+    context.call_later.call_args.args[1]()
+    assert [answer.call for _, answer in received] == list(range(100))
 
 
 def blocked_behind_a_long_answer():

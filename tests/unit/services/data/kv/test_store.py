@@ -1,5 +1,6 @@
 """The store gives the answers of a list of complete snapshots, and a refused call changes nothing."""
 
+import itertools
 import math
 import random
 import sys
@@ -11,7 +12,7 @@ from aisexec.services.base.machine import Pace
 from aisexec.services.data.kv import entries, history, transfer
 from aisexec.services.data.kv.bulk_events import within
 from aisexec.services.data.kv.store import Lease, Stamp, Store
-from aisexec.services.data.kv.transactions import LIMITS, Transaction, put_plainly
+from aisexec.services.data.kv.transactions import LIMITS, Transaction, get_plainly, put_plainly
 from aisexec.services.data.kv.validation import validate
 from aisexec.services.data.kv.watches import Caller, Watches
 from aisexec_ipc import kv
@@ -51,6 +52,17 @@ def test_plain_put_does_what_a_transaction_does():
             assert found == Transaction(twin, limits, has_client=True).run(put)
         assert (store.commit(), store.entries, store.leases) == (twin.commit(), twin.entries, twin.leases)
     assert plain > 100
+
+
+def test_plain_get_reads_what_a_transaction_reads():
+    store = Store()
+    for key in KEYS[:3] * 2:
+        call(store, Put(key, b"value"))
+    fields = itertools.product(KEYS, ENDS, (-1, 0, 1), (-1, 0, 2, 99), (False, True), (False, True))
+    results = {read: get_plainly(store, read) for read in map(Range._make, fields)}
+    plain = {read: found for read, found in results.items() if found is not None}
+    assert plain == {read: call(store, read) for read in plain}
+    assert {found.total for found in plain.values()} == {0, 1}
 
 
 @pytest.mark.tier("ci", from_seed=3)
