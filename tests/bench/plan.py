@@ -258,6 +258,7 @@ SEALED_LATENCY_GOAL = Goal(1.3, at_least=False)
 CURVE_GOAL = Goal(1.0)
 LINK_GOAL = Goal(0.92)
 """The share of the link's bit rate that carries payload."""
+GRPC_GOAL = Goal(1.0)
 DURABLE_RATE_GOAL = Goal(2.0)
 DURABLE_LATENCY_GOAL = Goal(0.5, at_least=False)
 """The durable goals are ratios to etcd."""

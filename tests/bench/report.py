@@ -105,7 +105,7 @@ def _details(measured: Measured, machine: Mapping[str, object]) -> list[str]:
     if found := list(address_rows(measured)):
         lines += ["## Virtual IPs compared with keepalived", "", *table(KEEPALIVED, OURS, found), ""]
     if found := list(durable_rows(measured)):
-        lines += ["## Durable writes compared with etcd", "", *table(ETCD, OURS, found), ""]
+        lines += ["## Durable state compared with etcd", "", *table(ETCD, OURS, found), ""]
     if found := list(service_rows(measured)):
         few, many = (f"{count} services" for count in services.COUNTS)
         lines += ["## AMF's CPU time in the simulator", "", *table(few, many, found), ""]

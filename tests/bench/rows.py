@@ -19,6 +19,7 @@ from tests.bench.plan import (
     ETCD,
     FAILOVER,
     FLOOR,
+    GRPC_GOAL,
     IDLE,
     IDLE_GOAL,
     KEEPALIVED,
@@ -49,7 +50,7 @@ from tests.bench.plan import (
     throughput_goal,
 )
 from tests.bench.rounds import Measured
-from tests.bench.workloads import WORKLOADS
+from tests.bench.workloads import GRPC_WORKLOADS, WORKLOADS
 
 PERCENTILES = {"p50": "median", "p99": "p99"}
 PLACES = {"self": "sender", "remote": "slowest other", **{f"node{node}": f"node {node}" for node in OTHERS}}
@@ -211,8 +212,14 @@ def sealed_rows(measured: Measured) -> Iterator[Row]:
 
 
 def durable_rows(measured: Measured) -> Iterator[Row]:
-    """Yield the rows that compare durable writes with etcd. SUMMARY has the goals of the store."""
-    for part, name, *_ in WORKLOADS:
+    """Yield the rows that compare durable state with etcd. SUMMARY has the goals of the Python clients."""
+    for part, name, *_ in GRPC_WORKLOADS:
+        base, ours, before = (
+            measured.spread(kind, NODES, part, name, "rate") for kind in (ETCD, OURS, BEFORE)
+        )
+        if base is not None and ours is not None:
+            yield Row(name, "calls/s", base, ours, GRPC_GOAL, before)
+    for part, name, *_ in (workload for workload in WORKLOADS if workload not in GRPC_WORKLOADS):
         for figure, detail, unit, goal in (
             ("rate", "", "writes/s", DURABLE_RATE_GOAL),
             ("median", ", median latency", "ms", DURABLE_LATENCY_GOAL),

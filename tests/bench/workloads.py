@@ -1,4 +1,4 @@
-"""The runs with Python clients or etcdctl, which compare aisexec with etcd, Redis and NATS."""
+"""The runs with Python clients, etcdctl or h2load, which compare aisexec with etcd, Redis and NATS."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
-from tests.bench import check_perf, durable, others, pause
+from tests.bench import check_perf, durable, grpc_calls, others, pause
 from tests.bench.counts import Figures
 from tests.bench.plan import CHECKS, ETCD, NATS, PAUSE, REDIS, Effort, Part
 from tests.bench.systems import System
@@ -41,6 +41,12 @@ def _jobs(workers: int, batch: int) -> Workload:
     return Workload(Part.OTHERS, name, (REDIS, NATS), partial(others.measure_jobs, workers, batch))
 
 
+def _grpc(call: str, in_flight: int) -> Workload:
+    name = f"gRPC {call}, {_many(in_flight, 'call')} in flight"
+    return Workload(Part.STORE, name, (ETCD,), partial(grpc_calls.measure, call, in_flight))
+
+
+GRPC_WORKLOADS = tuple(_grpc(call, count) for call in grpc_calls.CALLS for count in grpc_calls.IN_FLIGHT)
 WORKLOADS = (
     *(Workload(Part.CHECK, name, (ETCD,), partial(check_perf.measure, one)) for one, name in CHECKS.items()),
     *(
@@ -52,6 +58,7 @@ WORKLOADS = (
         )
         for clients in durable.CLIENTS
     ),
+    *GRPC_WORKLOADS,
     *map(_queue, others.SENDERS),
     *(_jobs(workers, batch) for workers, batch in others.JOBS),
     *map(_locks, others.LOCKERS),

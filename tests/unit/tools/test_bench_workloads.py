@@ -11,7 +11,7 @@ import pytest
 
 from aisexec_tools.bench.figures import BenchError
 from libais.errors import TryAgainError
-from tests.bench import check_perf, pause, report, systems, workloads
+from tests.bench import check_perf, grpc_calls, pause, report, systems, workloads
 from tests.bench.__main__ import parse
 from tests.bench.plan import BEFORE, CHECKS, ETCD, NATS, OURS, PYTHON_PARTS, REDIS, SUMMARY, Effort, Part
 from tests.bench.rounds import Bench, Measured, Record
@@ -62,6 +62,7 @@ def test_the_summary_selects_exactly_the_runs_of_its_targets():
         (["--named", "store, 1 client"], [ETCD, OURS], 2),
         (["--named", "a lock each, 16", "a queue, 1 sender"], [REDIS, OURS], 4),
         (["--named", "gateway", "--alone"], [OURS], 2),
+        (["--named", "gRPC"], [ETCD, OURS], 12),
         (["--only", "others"], [REDIS, NATS, OURS, ETCD], 24),
     ],
 )
@@ -83,6 +84,16 @@ def test_the_whole_check_runs_by_default_but_not_in_a_quick_run():
     assert names() == names("--quick", "--only", "check") == list(CHECKS.values())
     assert names("--named", "load l") == [CHECKS["l"]]
     assert names("--quick") == names("--summary") == []
+
+
+def test_grpc_errors_do_not_count_as_answered_calls():
+    output = (
+        "requests: 20 total, 20 started, 20 done, 20 succeeded, 0 failed, 0 errored, 0 timeout\n"
+        "traffic: 6.64KB (6800) total, 84B (84) headers (space savings 91.60%), 5.96KB ({}) data\n"
+    )
+    assert grpc_calls.answered_calls("get", output.format(6100)) == 20
+    with pytest.raises(BenchError):
+        grpc_calls.answered_calls("get", output.format(0))
 
 
 PASSED = "PASS: Throughput is 957 writes/s\nPASS: Slowest request took 0.25s\nPASS: Stddev is 0.01s\nPASS\n"
