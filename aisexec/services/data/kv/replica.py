@@ -162,8 +162,8 @@ class Replica:
     def read(self, request: Request) -> Outcome:
         """Answer a call that changes nothing. For a watch, the events are those that it has missed."""
         store = self.persistence.store
-        if type(request) is kv.Range and (found := get_plainly(store, request)) is not None:
-            return tuple.__new__(Outcome, (found, (), False))
+        if type(request) is kv.Range and (answer := get_plainly(store, request)) is not None:
+            return tuple.__new__(Outcome, (answer, (), False))
         match request:
             case kv.Range() | kv.Txn():
                 try:

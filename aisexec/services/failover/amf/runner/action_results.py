@@ -10,9 +10,9 @@ from aisexec.config.types.cluster import META, Component
 from aisexec.services.base.programs import UNKNOWN_STATUS, Command, Ended, Ran
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.process import NO_OPERATION
-from aisexec.services.failover.amf.drivers.systemd import SHOW_START_TIMEOUT
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.fencing.fence_agents import SECRET_OPTION
+from aisexec_guard.core.unit_members import SHOW_START_TIMEOUT
 from aisexec_guard.protocol import NOT_SHOWN, SECRET_MIN
 
 START, STOP, CHECK, PROBE = "start", "stop", "check", "probe"
