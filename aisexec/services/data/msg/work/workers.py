@@ -365,11 +365,26 @@ class Workers:
 
     def on_agreed(self) -> None:
         """Take away the jobs that local workers have lost, and return those that no worker has any more."""
-        holds = self._replica.holds.by_worker()
+        holds = {worker: set(idents) for worker, idents in self._replica.holds.by_worker().items()}
         for session in self.sessions.values():
-            held = set(holds.get(session.worker, ()))
+            held = holds.get(session.worker, set())
             self._take_away(session, [tag for tag, job in session.jobs.items() if job.ident not in held])
+        for unsettled in list(self._unsettled.values()):
+            self._drop_lost_jobs(unsettled, holds.get(unsettled.settle.worker, set()))
         self._return_orphans(lambda name: not self._replica.is_incomplete(name))
+
+    def _drop_lost_jobs(self, unsettled: Unsettled, held: set[bytes]) -> None:
+        """Limit a waiting Settle to the jobs that its worker still holds.
+
+        A paused queue may grant a lost job to the same worker first. The Settle would then end that new hold.
+        """
+        settle = unsettled.settle
+        jobs = [job for job in settle.jobs if job[0] in held]
+        unsettled.missed += len(settle.jobs) - len(jobs)
+        unsettled.settle = settle._replace(jobs=jobs)
+        if not jobs:
+            del self._unsettled[settle.number]
+            self._answer_settle(unsettled, 0)
 
     def on_supplied(self, name: bytes) -> None:
         self._return_orphans(lambda other: other == name)

@@ -3,6 +3,7 @@
 import random
 import time
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
@@ -16,6 +17,7 @@ from aisexec.services.data.msg.table import Table
 from aisexec.services.data.msg.work import messages as m
 from aisexec.services.data.msg.work.holds import Holds
 from aisexec.services.data.msg.work.jobs import PRIORITY, stored_jobs
+from aisexec.services.data.msg.work.replica import Replica
 from aisexec.services.data.msg.work.workers import EARLY_TIME, LOOP_MIN
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import msg_work as work
@@ -289,3 +291,27 @@ def test_job_with_a_single_delivery_is_not_reserved():
     other.push(b"a")
     assert [job[1:] for job in other.take()] == [(b"a", 1)]
     assert worker.jobs() == []
+
+
+@pytest.mark.parametrize("outcome", [WorkOutcome.DONE, WorkOutcome.REJECTED])
+def test_late_settle_of_a_lost_job_does_not_end_its_next_delivery(outcome):
+    nodes, _ = cluster(3)
+    worker, other = Worker(nodes[0]), Worker(nodes[1])
+    worker.push(b"a")
+    ((tag, _, _),) = worker.take()
+    with mock.patch.object(Replica, "has_quorum", property(lambda replica: replica._context.nodeid != 1)):
+        split(nodes, (1,), (2, 3))
+        worker.ask(WorkRequest.SETTLE, outcome, work.pack_tags([tag]))
+        assert worker.take() == []
+    # Durable state pauses the queue until after the worker's request has been delivered.
+    with mock.patch.object(Replica, "is_paused", return_value=True):
+        ring = Ring(*nodes)
+    for node in nodes:
+        node.msg.work.on_supplied(b"q")
+    ring.run()
+    again = worker.jobs()
+    assert [job[1] for job in again] == [b"a"]
+    assert other.take() == []
+    assert worker.result().number == 1
+    assert worker.settle(again) == 0
+    assert ring.agree()
