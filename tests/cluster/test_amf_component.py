@@ -5,8 +5,10 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
+import pytest
+
 from aisexec_tools.lab import Network
-from tests.conftest import need
+from tests.conftest import NewCluster, need
 from tests.harness.cluster import Cluster, prefix
 from tests.harness.config_file import Settings
 from tests.harness.wait import wait_until
@@ -71,3 +73,35 @@ def test_component_receives_its_roles_and_the_stop_request(tmp_path: Path) -> No
         wait_for("node1 stops", "node1 ends", "node2 active red")
         written = notes.read_text().splitlines()
         assert written.index("node1 stops") < written.index("node2 active red")
+
+
+SERVER_OF_SEVERAL = """
+import sys
+from libais import amf
+
+def work(role):
+    colour = role.attributes["colour"]
+    notes.write(f"{role.state.name} {colour}\\n".encode())
+    role.changed.wait()
+    notes.write(f"stopped {colour}\\n".encode())
+
+with open(sys.argv[1], "ab", buffering=0) as notes, amf.Component() as component:
+    component.serve(work)
+"""
+
+
+@pytest.mark.tier("all")
+def test_component_serves_two_instances(new_cluster: NewCluster, tmp_path: Path) -> None:
+    notes, program = tmp_path / "notes", tmp_path / "program.py"
+    notes.touch()
+    program.write_text(SERVER_OF_SEVERAL)
+    units = UNIT.format(name="node1")
+    text = SERVICE.format(python=sys.executable, program=program, notes=notes, units=units)
+    second = "safSi = more {\nsafCsi = painter {\nsafCSIAttr = colour {\nblue\n}\n}\n}\n"
+    cluster = new_cluster("a")
+    (cluster[1].directory / "amf.conf").write_text(text.replace("safSi = work", f"{second}safSi = work"))
+    cluster.start()
+    wait_until(lambda: notes.read_text().count("ACTIVE") == 2, TIMEOUT, lambda: cluster[1].log.text(0))
+    assert "stopped" not in notes.read_text()
+    cluster[1].stop()
+    assert sorted(notes.read_text().splitlines()[2:]) == ["stopped blue", "stopped red"]

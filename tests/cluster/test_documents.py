@@ -49,7 +49,7 @@ AMF_HEADER = "saAmf.h"
 """Examples with this header must be started by AMF; tests/cluster/test_amf_story.py runs them."""
 
 
-def python(block: Block, directory: Path) -> list[str | Path]:
+def python(block: Block, directory: Path, prelude: str = PRELUDE) -> list[str | Path]:
     text = block.text
     if text.startswith("async def main():"):
         text += "\nasyncio.run(main())\n"
@@ -57,7 +57,7 @@ def python(block: Block, directory: Path) -> list[str | Path]:
         text = "async def main():\n" + re.sub("^", "    ", text, flags=re.M) + "\nasyncio.run(main())\n"
     setup = "" if "from libais import" in text else PAGE_SETUP.get(block.page.stem, "")
     program = directory / f"{block.page.stem}{block.line}.py"
-    program.write_text(f"{PRELUDE}\nopen(__file__ + '.loaded', 'w').close()\n{setup}\n{text}")
+    program.write_text(f"{prelude}\nopen(__file__ + '.loaded', 'w').close()\n{setup}\n{text}")
     return [sys.executable, program]
 
 
