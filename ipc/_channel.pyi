@@ -1,16 +1,19 @@
 """The part of a client's connection that every request and event passes.
 
 A request or an event goes through a ring, and one notification byte through the socket.  The methods keep the
-GIL except while they wait, so only sending needs a lock.
+GIL except while they wait, so only requests need locks.  A message is counted in the same compiled call that
+moves it, where no signal handler can run in between.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from aisexec_ipc._ring import Ring
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.waiting import Waiter
+
+_T = TypeVar("_T")
 
 ALIVE_CHECK_INTERVAL: Final[float]
 """While it waits for the daemon, the client checks this often whether that has exited."""
@@ -21,13 +24,16 @@ class Channel:
     """The base class of `Connection`, which builds the exceptions and implements `_tear_down`."""
 
     _send_lock: Final[AbstractContextManager[Any]]
+    _call_lock: Final[AbstractContextManager[Any]]
     _users: Final[int]
     _closed: Final[bool]
     _foreign: Final[bool]
-    _unanswered: int
-    """The responses that have not been read.  After an interruption there may be more than one."""
+    _hung_up: Final[bool]
+    """True if the daemon had closed the connection before this process did."""
+    has_unanswered: Final[bool]
+    """True while a call waits for its response, or the response to an interrupted call is unread."""
 
-    def __init__(self, fd: int, requests: Ring, events: Ring, waiter: Waiter) -> None: ...
+    def __init__(self, fd: int, requests: Ring, responses: Ring, events: Ring, waiter: Waiter) -> None: ...
     @property
     def closed(self) -> bool:
         """True after close(), and in a forked child."""
@@ -40,15 +46,35 @@ class Channel:
     def check_usable(self) -> None:
         """Raise IpcError (EBADF) if the connection is closed or was inherited through a fork."""
 
-    def _enter(self) -> None:
-        """Keep the descriptor and the rings open until `_leave`.  Raises as `check_usable` does."""
+    def pinned(self) -> AbstractContextManager[int]:
+        """Return a context that yields the descriptor, and keeps it from being closed and reused."""
 
-    def _leave(self) -> None: ...
-    def _enter_last(self) -> bool:
-        """Enter, and mark the connection as closed.  Return False, and do nothing, if it was closed."""
+    def close(self) -> None:
+        """Disconnect.  Threads blocked on the connection get IpcError.  A second call has no effect."""
 
     def _disown(self) -> None:
         """Mark the connection as that of the parent process."""
+
+    def call(
+        self,
+        parts: Sequence[Buffer] | Buffer,
+        *,
+        limit: int = ...,
+        late: Callable[[bytes], object] | None = None,
+        on_response: Callable[[bytes], object] | None = None,
+    ) -> bytes:
+        """Send a request and wait for its response, for as long as the current `deadline` allows.
+
+        parts: the whole request, including its header.
+        limit: LIMIT_NORMAL or LIMIT_BULK.
+        late: if the wait is interrupted, the next call passes the missed response to `late`.
+        on_response: a step (see `_cleanup`) that always gets the response, in this call or in the next.
+        Raises IpcError with EAGAIN (ring full or flow control; nothing was sent), EMSGSIZE, ENOTCONN (the
+        daemon has exited) or EBADF (closed by this process).
+        """
+
+    def settle(self) -> None:
+        """Wait for the response to an interrupted call, and pass it on.  Raises the errors of `call`."""
 
     def send(self, parts: Sequence[Buffer] | Buffer, *, limit: int = ..., wait: bool = True) -> None:
         """Send a request that has no response.  Raises the errors of `Connection.call`.
@@ -62,16 +88,16 @@ class Channel:
         One system call announces them all, so the daemon wakes up only once.
         """
 
-    def _post(self, parts: Sequence[Buffer] | Buffer, limit: int, answered: bool, wait: bool) -> None:
-        """Write a request and announce it.  The caller has entered."""
-
-    def _announce(self) -> None:
-        """Send one notification byte per request.  The daemon reads the ring only when they arrive."""
-
     def take_event(self) -> bytes | None:
         """Return the next event, or None.  Call `acknowledge` after a run of events.
 
         Raises IpcError with EBADF if closed, and with EBADMSG or EIDRM if the shared memory is corrupt.
+        """
+
+    def process_events(self, step: Callable[[bytes], _T | None]) -> _T | None:
+        """Pass the pending events to a step (see `_cleanup`) until it has a result, and return that.
+
+        An interrupted step gets the same object again.  Raises the errors of `take_event`.
         """
 
     def acknowledge(self, leave: int = 0) -> None:

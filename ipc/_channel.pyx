@@ -8,6 +8,7 @@ from aisexec_ipc._ring cimport Ring
 from time import monotonic
 
 from aisexec_ipc import deadline
+from aisexec_ipc._cleanup import complete
 from aisexec_ipc._ring import RingError
 
 cdef extern from "<poll.h>" nogil:
@@ -20,7 +21,8 @@ cdef extern from "<poll.h>" nogil:
     int poll(pollfd *fds, unsigned long count, int timeout)
 
 cdef extern from "<sys/socket.h>" nogil:
-    enum: MSG_DONTWAIT, MSG_NOSIGNAL
+    enum: MSG_DONTWAIT, MSG_NOSIGNAL, SHUT_RDWR
+    int shutdown(int fd, int how)
     Py_ssize_t c_send "send"(int fd, const void *data, size_t size, int flags)
     Py_ssize_t recv(int fd, void *data, size_t size, int flags)
 
@@ -42,22 +44,51 @@ cdef int poll_now(int fd, short events) noexcept:
     return polled.revents
 
 
+cdef class Responses:
+    """The response ring as a waiter sees it.  It keeps what it has read, in case the waiter is interrupted."""
+
+    cdef Ring ring
+    cdef object kept
+
+    cpdef read(self, int timeout_ms=0):
+        if self.kept is None:
+            self.kept = self.ring.read(timeout_ms)
+        return self.kept
+
+
+cdef class Pinned:
+    cdef Channel channel
+
+    def __cinit__(self, Channel channel not None):
+        self.channel = channel
+
+    def __enter__(self):
+        self.channel._enter()
+        return self.channel.fd
+
+    def __exit__(self, kind, value, trace):
+        self.channel._leave()
+
+
 cdef class Channel:
     cdef int fd
     cdef Ring requests, events
+    cdef Responses responses
     cdef object waiter_
-    cdef readonly object _send_lock
+    cdef object late, on_response  # the callbacks of the call that is unanswered
+    cdef readonly object _send_lock, _call_lock
     cdef readonly Py_ssize_t _users
-    cdef readonly bint _closed, _foreign
-    cdef public Py_ssize_t _unanswered
+    cdef readonly bint _closed, _foreign, _hung_up, has_unanswered
     cdef Py_ssize_t unannounced, unreceived
 
     def __cinit__(self):
         self.fd, self._closed = -1, True
 
-    def __init__(self, int fd, Ring requests not None, Ring events not None, waiter):
+    def __init__(self, int fd, Ring requests not None, Ring responses not None, Ring events not None, waiter):
         self.fd, self.requests, self.events, self.waiter_ = fd, requests, events, waiter
-        self._send_lock, self._closed = waiter.lock(), False
+        self.responses = Responses()
+        self.responses.ring = responses
+        self._send_lock, self._call_lock, self._closed = waiter.lock(), waiter.lock(), False
 
     # --- life cycle -------------------------------------------------------------------------------
 
@@ -76,27 +107,92 @@ cdef class Channel:
         if self._closed or self._foreign:
             raise self._unusable()
 
-    cpdef _enter(self):
+    cdef _enter(self):
         self.check_usable()
         self._users += 1
 
-    cpdef _leave(self):
+    cdef _leave(self):
         self._users -= 1
         if self._closed and not self._users:
             self.fd = -1
-            self._tear_down()
+            complete(self._tear_down)
 
-    def _enter_last(self):
+    def pinned(self):
+        return Pinned(self)
+
+    def close(self):
         if self._closed or self._foreign:
-            return False
-        self._users += 1
-        self._closed = True
-        return True
+            return
+        self._enter()
+        self._closed, self._hung_up = True, poll_now(self.fd, 0) & GONE != 0
+        # This wakes polling threads.  The descriptor stays open until its last user has finished.
+        shutdown(self.fd, SHUT_RDWR)
+        self._leave()
 
     def _disown(self):
         self._foreign, self.fd = True, -1
 
     # --- requests ---------------------------------------------------------------------------------
+
+    def call(self, parts, *, long limit=LIMIT_NORMAL, late=None, on_response=None):
+        bound = deadline.current.get()
+        self.begin_call(bound)
+        try:
+            self.take_late(bound)
+            self.late, self.on_response = late, on_response
+            self._post(parts, limit, True, True)
+            return self.take_response(bound)
+        finally:
+            self.end_call()
+
+    def settle(self):
+        bound = deadline.current.get()
+        self.begin_call(bound)
+        try:
+            self.take_late(bound)
+        finally:
+            self.end_call()
+
+    cdef begin_call(self, bound):
+        self._enter()
+        try:
+            if bound is None:
+                self._call_lock.acquire()
+            else:
+                while not self._call_lock.acquire(True, bound.check()):
+                    pass
+        except BaseException:
+            self._leave()
+            raise
+
+    cdef end_call(self):
+        if not self.has_unanswered:
+            self.late = self.on_response = None
+        self._call_lock.release()
+        self._leave()
+
+    cdef take_late(self, bound):
+        if self.has_unanswered:
+            with self._send_lock:
+                self._announce()
+            response = self.take_response(bound)
+            if self.late is not None:
+                self.late(response)
+
+    cdef take_response(self, bound):
+        cdef Responses responses = self.responses
+        try:
+            while responses.kept is None:
+                self.waiter_.response(responses, ALIVE_CHECK_INTERVAL if bound is None else bound.check())
+                # The daemon may have responded just before it exited.
+                if responses.kept is None and self._is_gone() and responses.read() is None:
+                    raise self._gone()
+        except RingError as error:
+            raise self._ring_failed(error) from None
+        response, responses.kept, self.has_unanswered = responses.kept, None, False
+        if self.on_response is not None:
+            complete(self.on_response, response)
+        return response
 
     def send(self, parts, *, limit=LIMIT_NORMAL, bint wait=True):
         self._enter()
@@ -132,7 +228,7 @@ cdef class Channel:
                 "its send queue is full or the membership is changing"
             )
 
-    cpdef _post(self, parts, long limit, bint answered, bint wait):
+    cdef _post(self, parts, long limit, bint answered, bint wait):
         with self._send_lock:
             try:
                 self.check_accepting(limit)
@@ -143,10 +239,10 @@ cdef class Channel:
             except RingError as error:
                 raise self._ring_failed(error) from None
             self.unannounced += 1
-            self._unanswered += answered
+            self.has_unanswered |= answered
             self._announce()
 
-    cpdef _announce(self):
+    cdef _announce(self):
         cdef Py_ssize_t sent, count
         while self.unannounced:
             count = min(self.unannounced, <Py_ssize_t>BYTES_PER_CALL)
@@ -160,7 +256,7 @@ cdef class Channel:
 
     # --- events -----------------------------------------------------------------------------------
 
-    def take_event(self):
+    cpdef take_event(self):
         self.check_usable()
         try:
             event = self.events.read(0)
@@ -169,6 +265,12 @@ cdef class Channel:
         if event is not None:
             self.unreceived += 1
         return event
+
+    def process_events(self, step):
+        while (event := self.take_event()) is not None:
+            if (result := complete(step, event)) is not None:
+                return result
+        return None
 
     def acknowledge(self, Py_ssize_t leave=0):
         self.check_usable()

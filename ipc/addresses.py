@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
-from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Final
+
+from aisexec_ipc._cleanup import Override
 
 ADDRESS_SIZE: Final = 108
 """The size of sun_path.  libqb passes all of it, so the NULs after an abstract name are part of the name."""
@@ -34,14 +34,9 @@ def socket_directory() -> str | None:
     return _selected.get(os.environ.get(DIRECTORY_VARIABLE) or None)
 
 
-@contextmanager
-def using_directory(directory: str | None) -> Iterator[None]:
+def using_directory(directory: str | None) -> Override:
     """Override DIRECTORY_VARIABLE for this thread or task.  None selects the machine's daemon."""
-    token = _selected.set(directory)
-    try:
-        yield
-    finally:
-        _selected.reset(token)
+    return Override(_selected, directory)
 
 
 def abstract_address(service: str) -> bytes:

@@ -71,6 +71,12 @@ def connect(
     return Connection(service, sock, rings, rings.request.max_msg_size, waiter)
 
 
+def _raise_if_interruption(error: OSError) -> None:
+    """Pass on an error that no system call has caused, such as the TimeoutError of a signal handler."""
+    if error.errno is None and type(error) is not OSError:  # a path that is too long has no errno either
+        raise error
+
+
 def _find_service(service: str, waiter: Waiter) -> socket.socket:
     """Open a socket to the service, distinguishing a missing service from a daemon that is not running."""
     try:
@@ -107,6 +113,7 @@ def _open_socket(service: str) -> socket.socket:
     try:
         sock: socket.socket = original(socket, "socket")(socket.AF_UNIX, socket.SOCK_STREAM)
     except OSError as error:
+        _raise_if_interruption(error)
         raise IpcError(error.errno or errno.EIO, _connect_text(service, error)) from None
     try:
         sock.setblocking(False)
@@ -120,6 +127,7 @@ def _open_socket(service: str) -> socket.socket:
         sock.connect(abstract)
     except OSError as error:
         sock.close()
+        _raise_if_interruption(error)
         raise IpcError(error.errno or errno.ECONNREFUSED, _connect_text(service, error)) from None
     return sock
 
@@ -159,6 +167,7 @@ def _handshake(
     except IpcError:
         raise
     except OSError as error:
+        _raise_if_interruption(error)
         raise IpcError(
             error.errno or errno.ENOTCONN,
             f"the daemon closed the connection to service {service!r}: {error.strerror}",
@@ -222,6 +231,7 @@ def _open_rings(answer: ConnectResponse, service: str, asked: RingSizes | None) 
     except OSError as error:
         for ring in rings:
             ring.close()
+        _raise_if_interruption(error)
         if error.errno == errno.EMFILE:
             raise IpcError(errno.EMFILE, TOO_MANY_FILES) from None
         hint = ": is the daemon's /dev/shm visible here?" if error.errno == errno.ENOENT else ""

@@ -1,4 +1,4 @@
-"""The client side of an established connection: requests, events and closing.
+"""The client side of an established connection: its errors and its resources.  See also `Channel`.
 
 Failures raise `IpcError`, an OSError whose errno the libraries convert to a cs_error_t.  Calls and sends from
 several threads are serialised.  `take_event` is thread-safe too, but events are handled in order only if one
@@ -13,14 +13,11 @@ import os
 import socket
 import struct
 import weakref
-from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
-from aisexec_ipc import deadline
-from aisexec_ipc._channel import ALIVE_CHECK_INTERVAL, Channel
 from aisexec_ipc._channel import LIMIT_NORMAL as LIMIT_NORMAL
+from aisexec_ipc._channel import Channel
 from aisexec_ipc._ring import Ring, RingError
-from aisexec_ipc.layout import Buffer
 from aisexec_ipc.structure import NamedTuple
 from aisexec_ipc.waiting import Waiter
 
@@ -33,7 +30,10 @@ EXIT_CHECK_INTERVAL: Final = 0.01
 
 
 class IpcError(OSError):
-    """A connection could not be made or used.  `errno` gives the cause, and the message the remedy."""
+    """A connection could not be made or used.  `errno` gives the cause, and the message the remedy.
+
+    Callers catch this class and not OSError, which includes the TimeoutError of a program's signal handler.
+    """
 
 
 class Rings(NamedTuple):
@@ -55,7 +55,7 @@ class Connection(Channel):
     def __init__(
         self, service: str, sock: socket.socket, rings: Rings, max_msg_size: int, waiter: Waiter
     ) -> None:
-        super().__init__(sock.fileno(), rings.request, rings.event, waiter)
+        super().__init__(sock.fileno(), rings.request, rings.response, rings.event, waiter)
         self.service = service
         self.max_msg_size = max_msg_size
         self.has_small_response_ring = rings.response.max_msg_size < max_msg_size
@@ -64,11 +64,7 @@ class Connection(Channel):
         self.server_pid = _peer_pid(sock)
         self._sock = sock
         self._rings = rings
-        self._call_lock = waiter.lock()
         self._owner = os.getpid()
-        self._hung_up = False
-        self._late: Callable[[bytes], object] | None = None
-        """The callback that receives the response to an interrupted call.  See `call`."""
         _connections.add(self)
 
     def fileno(self) -> int:
@@ -88,105 +84,6 @@ class Connection(Channel):
     def is_inherited(self) -> bool:
         """True in a forked child of the process that has connected."""
         return self._foreign
-
-    @property
-    def has_unanswered(self) -> bool:
-        """True while a call waits for its response, or the response to an interrupted call is unread."""
-        return self._unanswered > 0
-
-    # --- requests ---------------------------------------------------------------------------------
-
-    def call(
-        self,
-        parts: Sequence[Buffer] | Buffer,
-        *,
-        limit: int = LIMIT_NORMAL,
-        late: Callable[[bytes], object] | None = None,
-    ) -> bytes:
-        """Send a request and wait for its response, for as long as the current `deadline` allows.
-
-        parts: the whole request, including its header.
-        limit: LIMIT_NORMAL or LIMIT_BULK.
-        late: if this call is interrupted, the next call passes the missed response to `late`.
-        Raises IpcError with EAGAIN (ring full or flow control; nothing was sent), EMSGSIZE, ENOTCONN (the
-        daemon has exited) or EBADF (closed by this process).
-        """
-        self._enter()
-        try:
-            with self._turn():
-                if self._unanswered:
-                    self._take_late()
-                self._late = late
-                self._post(parts, limit, answered=True, wait=True)
-                return self._await_response()
-        finally:
-            self._leave()
-
-    def _turn(self) -> contextlib.AbstractContextManager[object]:
-        """Return a context that excludes other calls."""
-        return self._call_lock if deadline.current.get() is None else deadline.holding(self._call_lock)
-
-    def settle(self) -> None:
-        """Wait for the response to an interrupted call and pass it to that call's `late`.
-
-        Raises the errors of `call`.
-        """
-        self._enter()
-        try:
-            with self._turn():
-                self._take_late()
-        finally:
-            self._leave()
-
-    def _take_late(self) -> None:
-        """Read the responses to calls that were interrupted by a signal or a greenlet kill."""
-        while self._unanswered:
-            with self._send_lock:
-                self._announce()
-            response = self._await_response()
-            if self._late is not None:
-                self._late(response)
-
-    def _await_response(self) -> bytes:
-        ring = self._rings.response
-        bound = deadline.current.get()
-        try:
-            response = None
-            while response is None:
-                pause = ALIVE_CHECK_INTERVAL if bound is None else bound.check()
-                response = self.waiter.response(ring, pause)
-                if response is None and self._is_gone():
-                    # The daemon may have responded just before it exited.
-                    response = ring.read()
-                    if response is None:
-                        raise self._gone()
-        except RingError as error:
-            raise self._ring_failed(error) from None
-        self._unanswered -= 1
-        return response
-
-    # --- life cycle -------------------------------------------------------------------------------
-
-    def close(self) -> None:
-        """Disconnect.  Threads blocked on the connection get IpcError.  A second call has no effect."""
-        if not self._enter_last():
-            return
-        try:
-            self._hung_up = self._is_gone()
-            # This wakes polling threads.  The descriptor stays open until its last user has finished.
-            with contextlib.suppress(OSError):
-                self._sock.shutdown(socket.SHUT_RDWR)
-        finally:
-            self._leave()
-
-    @contextlib.contextmanager
-    def pinned(self) -> Iterator[int]:
-        """Yield the descriptor, and keep it from being closed and reused inside the `with` block."""
-        self._enter()
-        try:
-            yield self._sock.fileno()
-        finally:
-            self._leave()
 
     def _unusable(self) -> IpcError:
         if self._foreign:
@@ -218,7 +115,7 @@ class Connection(Channel):
         unlink = self._hung_up and self._server_is_dead()
         directory = os.path.dirname(self._rings.request.base)
         for ring in self._rings:
-            with contextlib.suppress(OSError):
+            with contextlib.suppress(RingError):
                 ring.close(unlink=unlink)
         if unlink:
             with contextlib.suppress(OSError):

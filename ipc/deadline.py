@@ -6,7 +6,6 @@ up after a timeout.
 
 from __future__ import annotations
 
-import contextlib
 import math
 import os
 import time
@@ -15,6 +14,7 @@ from contextvars import ContextVar
 from types import TracebackType
 from typing import Any, Final
 
+from aisexec_ipc._cleanup import LockGuard, Override, contextmanager, on_failure
 from aisexec_ipc.addresses import socket_directory
 from aisexec_ipc.waiting import Waiter
 
@@ -48,23 +48,30 @@ class Deadline:
     Deadlines can be nested, and the earliest one applies.
     """
 
-    __slots__ = ("_at", "_extension", "_has_expired", "_outer", "_token")
+    __slots__ = ("_at", "_extension", "_has_expired", "_outer")
 
     def __init__(self, seconds: float | None, extension: Callable[[], float] | None = None) -> None:
         self._at = math.inf if seconds is None else time.monotonic() + seconds
         self._extension = extension
         self._has_expired = False
+        self._outer: Deadline | None = None
 
+    def _end(self) -> None:
+        self._at = math.inf  # a task that was created in the context may outlive it
+        if current.get() is self:
+            current.set(self._outer)
+
+    @on_failure(_end)
     def __enter__(self) -> Deadline:
-        self._outer: Deadline | None = current.get()
-        self._token = current.set(self)
+        self._outer = current.get()
+        current.set(self)
         return self
 
+    @on_failure(_end)
     def __exit__(
         self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._at = math.inf  # a task that was created in the context may outlive it
-        current.reset(self._token)
+        self._end()
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Copy this as a deadline that has passed, because its `with` block cannot be copied."""
@@ -103,16 +110,19 @@ def check() -> None:
         deadline.check()
 
 
-@contextlib.contextmanager
+def suspended() -> Override:
+    """Return a context in which the caller's deadlines do not apply."""
+    return Override(current, None)
+
+
+@contextmanager
 def holding(lock: Any) -> Iterator[None]:
     """Hold a lock of a `Waiter` in a `with` block.  Raises `Expired` while it waits for the lock."""
     deadline = current.get()
-    while not (lock.acquire() if deadline is None else lock.acquire(timeout=deadline.check())):
-        pass
-    try:
+    with LockGuard(lock) as guard:
+        while not (guard.acquire() if deadline is None else guard.acquire(True, deadline.check())):
+            pass
         yield
-    finally:
-        lock.release()
 
 
 def poll(waiter: Waiter, fd: int, events: int, timeout: float | None) -> int:

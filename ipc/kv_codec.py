@@ -261,6 +261,15 @@ def _packed_result(buffer: memoryview, at: int) -> tuple[Any, int]:
     return kind(*fields, Packed(buffer, read, bounds[:-1], bounds[1:])), at
 
 
+def join_answer(earlier: list[bytes], last: bytes) -> Answer:
+    """Decode an answer from all its events."""
+    data = last[PART.size : PART.unpack_from(last)[1]]
+    if earlier:
+        parts = [memoryview(event)[PART.size : PART.unpack_from(event)[1]] for event in earlier]
+        data = b"".join([*parts, data])
+    return Reader(data).answer()
+
+
 class Assembler:
     """Joins the events of one connection into answers.
 

@@ -11,10 +11,7 @@ import threading
 import time
 from contextlib import AbstractContextManager
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, Final, Protocol
-
-if TYPE_CHECKING:
-    from aisexec_ipc._ring import Ring
+from typing import Any, Final, Protocol
 
 # A round trip takes about 40 us, so yield this many times before sleeping.
 EAGER_TURNS: Final = 16
@@ -41,6 +38,12 @@ def poll_now(fd: int, events: int) -> int:
     return int(ready[0][1]) if ready else 0
 
 
+class Readable(Protocol):
+    """The reading end of a ring."""
+
+    def read(self, timeout_ms: int = 0) -> bytes | None: ...
+
+
 class Waiter(Protocol):
     """The blocking primitives that differ between threads and greenlets.  Times are in seconds."""
 
@@ -58,7 +61,7 @@ class Waiter(Protocol):
     def poll(self, fd: int, events: int, timeout: float | None) -> int:
         """Wait for `fd` and return its poll(2) flags, or 0 after `timeout` (None: no timeout)."""
 
-    def response(self, ring: Ring, seconds: float) -> bytes | None:
+    def response(self, ring: Readable, seconds: float) -> bytes | None:
         """Return the next chunk of a ring, or None after about `seconds`."""
 
 
@@ -83,7 +86,7 @@ class ThreadWaiter:
         ready = poller.poll(None if timeout is None else max(0.0, timeout) * 1000)
         return int(ready[0][1]) if ready else 0
 
-    def response(self, ring: Ring, seconds: float) -> bytes | None:
+    def response(self, ring: Readable, seconds: float) -> bytes | None:
         return ring.read(int(seconds * 1000))
 
 
@@ -121,7 +124,7 @@ class GeventWaiter:
             return 0
         return poll_now(fd, events)
 
-    def response(self, ring: Ring, seconds: float) -> bytes | None:
+    def response(self, ring: Readable, seconds: float) -> bytes | None:
         deadline = time.monotonic() + seconds
         pause = PAUSE_MIN
         turns = 0

@@ -5,6 +5,7 @@ from __future__ import annotations
 from types import TracebackType
 from typing import Self
 
+from aisexec_ipc._cleanup import on_failure
 from libais._common.threads import to_completion
 
 
@@ -19,9 +20,11 @@ class Closing:
         """Close the object from asyncio.  It is closed even if the task is cancelled meanwhile."""
         await to_completion(self.close)
 
+    @on_failure(lambda opened: opened.close())
     def __enter__(self) -> Self:
         return self
 
+    @on_failure(lambda opened: opened.close())
     def __exit__(
         self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
     ) -> None:

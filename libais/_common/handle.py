@@ -8,13 +8,15 @@ import sys
 import time
 import warnings
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Generator, Iterator, Sequence
 from types import GenericAlias, TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar
 
 from aisexec_ipc import deadline
+from aisexec_ipc._cleanup import on_failure
 from aisexec_ipc.addresses import socket_directory, using_directory
 from aisexec_ipc.client import LIMIT_NORMAL, Connection, connect
+from aisexec_ipc.connection import IpcError
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer, Layout, ShortBufferError
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
@@ -116,7 +118,7 @@ class ServiceHandle(Generic[E]):
                     return connect(
                         service, max_msg_size=size, ring_sizes=sizes, timeout=timeout, waiter=waiter
                     )
-            except OSError as error:
+            except IpcError as error:
                 failure = from_os_error(error, f"{service}_initialize")
                 may_pass = error.errno in NOT_RUNNING or isinstance(failure, TryAgainError)
             pause = retry.next_pause() if may_pass else None
@@ -127,7 +129,10 @@ class ServiceHandle(Generic[E]):
     # --- for the services ----------------------------------------------------------------------
 
     def _decode(self, message: bytes) -> E | None:
-        """Decode an event message.  Return None if it yields no event, as a fragment does."""
+        """Decode an event message.  Return None if it yields no event, as a fragment does.
+
+        If this raises an exception, which may be an interruption, it is called again with the same object.
+        """
         raise NotImplementedError
 
     def _call_back(self, event: E) -> None:
@@ -143,17 +148,18 @@ class ServiceHandle(Generic[E]):
         retry_for: float | None = None,
         lenient: bool = False,
         late: Callable[[bytes], object] | None = None,
+        on_response: Callable[[bytes], object] | None = None,
     ) -> bytes:
         """Send a request and return its response, or raise the exception for the response's error code.
 
         lenient: ignore every error code except TRY_AGAIN.  corosync leaves the code uninitialised in some
         responses.
-        late: see `Connection.call`.
+        late, on_response: see `Connection.call`.
         """
         retry = None
         while True:
             try:
-                return self._request_once(what, parts, limit, lenient, late)
+                return self._request_once(what, parts, limit, lenient, late, on_response)
             except TryAgainError:
                 retry = retry or Retry(self.retry_for if retry_for is None else retry_for)
                 pause = retry.next_pause()
@@ -177,10 +183,11 @@ class ServiceHandle(Generic[E]):
         limit: int,
         lenient: bool,
         late: Callable[[bytes], object] | None,
+        on_response: Callable[[bytes], object] | None,
     ) -> bytes:
         try:
-            response = self._connection.call(parts, limit=limit, late=late)
-        except OSError as error:
+            response = self._connection.call(parts, limit=limit, late=late, on_response=on_response)
+        except IpcError as error:
             raise from_os_error(error, what) from None
         if response[_ERROR] == _OK:
             return response
@@ -204,7 +211,7 @@ class ServiceHandle(Generic[E]):
         """
         try:
             return self._connection.fileno()
-        except OSError as error:
+        except IpcError as error:
             raise from_os_error(error, "fd_get") from None
 
     def fd_get(self) -> int:
@@ -257,7 +264,7 @@ class ServiceHandle(Generic[E]):
         self._check_open("events")
         return self._events(timeout)
 
-    def _events(self, timeout: float | None) -> Iterator[E]:
+    def _events(self, timeout: float | None) -> Generator[E, None, None]:
         handled = 0
         try:
             while not self.closed:
@@ -331,19 +338,15 @@ class ServiceHandle(Generic[E]):
         return self._connection.pinned()
 
     def _take(self) -> E | None:
-        while True:
-            try:
-                message = self._connection.take_event()
-            except OSError as error:
-                raise from_os_error(error, "dispatch") from None
-            if message is None:
-                return None
-            try:
-                event = self._decode(message)
-            except ValueError as error:
-                raise MessageError(f"dispatch: {error}") from None
-            if event is not None:
-                return event
+        return self._process_events(self._decode)
+
+    def _process_events(self, step: Callable[[bytes], T | None]) -> T | None:
+        try:
+            return self._connection.process_events(step)
+        except IpcError as error:
+            raise from_os_error(error, "dispatch") from None
+        except ValueError as error:
+            raise MessageError(f"dispatch: {error}") from None
 
     async def _atake(self) -> E | None:
         """Take the next event without blocking the asyncio loop."""
@@ -353,7 +356,7 @@ class ServiceHandle(Generic[E]):
     def _wait(self, timeout: float | None) -> bool:
         try:
             return self._connection.wait_event(timeout)
-        except OSError as error:
+        except IpcError as error:
             raise from_os_error(error, "dispatch") from None
 
     def _pause(self) -> None:
@@ -361,7 +364,7 @@ class ServiceHandle(Generic[E]):
         self._waiter.give_way()
 
     def _acknowledge(self) -> None:
-        with contextlib.suppress(OSError):
+        with contextlib.suppress(IpcError):
             self._connection.acknowledge()
 
     # --- life cycle ----------------------------------------------------------------------------
@@ -379,7 +382,7 @@ class ServiceHandle(Generic[E]):
     def _check_open(self, what: str) -> None:
         try:
             self._connection.check_usable()
-        except OSError as error:
+        except IpcError as error:
             raise from_os_error(error, what) from None
 
     def _check_owner(self, what: str) -> None:
@@ -399,9 +402,11 @@ class ServiceHandle(Generic[E]):
         self._check_open(f"{self._prefix}_finalize")
         self.close()
 
+    @on_failure(lambda handle: handle.close())
     def __enter__(self) -> Self:
         return self
 
+    @on_failure(lambda handle: handle.close())
     def __exit__(
         self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
     ) -> None:

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Sequence
 
 from aisexec_ipc.client import LIMIT_BULK
+from aisexec_ipc.connection import IpcError
 from aisexec_ipc.layout import Buffer
 from libais._common.handle import ContextHandle, E, Retry
 from libais.errors import TryAgainError, from_os_error
@@ -42,5 +43,5 @@ class MulticastHandle(ContextHandle[E]):
     def _send(self, what: str, request: Sequence[Buffer], *, wait: bool) -> None:
         try:
             self._connection.send(request, limit=LIMIT_BULK, wait=wait)
-        except OSError as error:
+        except IpcError as error:
             raise from_os_error(error, what) from None

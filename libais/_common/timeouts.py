@@ -11,8 +11,10 @@ from enum import Enum, auto
 from typing import Final
 
 from aisexec_ipc import deadline
+from aisexec_ipc._cleanup import contextmanager
 from aisexec_ipc.addresses import using_directory
 from aisexec_ipc.client import connect
+from aisexec_ipc.connection import IpcError
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.calls import pack_request
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
@@ -38,9 +40,9 @@ class NodeState(Enum):
 
 def node_state(waiter: Waiter | None = None) -> NodeState:
     """Ask the daemon whether it has quorum, on a new connection, because the caller's may be blocked."""
-    token = deadline.current.set(None)
     try:
         with (
+            deadline.suspended(),
             deadline.Deadline(QUORUM_QUERY_TIMEOUT),
             contextlib.closing(
                 connect(
@@ -51,10 +53,8 @@ def node_state(waiter: Waiter | None = None) -> NodeState:
             answer = link.call(pack_request(QuorumRequest.GETQUORATE))
     except deadline.Expired:
         return NodeState.UNKNOWN
-    except OSError as error:
+    except IpcError as error:
         return NodeState.NOT_RUNNING if error.errno == errno.ECONNREFUSED else NodeState.UNKNOWN
-    finally:
-        deadline.current.reset(token)
     if RESPONSE_HEADER.unpack(answer).error != CsError.OK:
         return NodeState.UNKNOWN
     return NodeState.QUORATE if GETQUORATE_RESPONSE.unpack(answer).quorate else NodeState.NO_QUORUM
@@ -92,7 +92,7 @@ def end_of(seconds: float | None) -> float:
     return math.inf if seconds is None else time.monotonic() + seconds
 
 
-@contextlib.contextmanager
+@contextmanager
 def timeout(seconds: float | None) -> Iterator[None]:
     """Limit the time for which all libais calls in a `with` block wait, taken together.
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import weakref
 from collections.abc import Callable, Sequence
 from typing import Protocol, TypeVar
 
 from aisexec_ipc.addresses import using_directory
 from aisexec_ipc.client import connect
-from aisexec_ipc.connection import Connection
+from aisexec_ipc.connection import Connection, IpcError
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer, Layout
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
@@ -24,7 +25,8 @@ class WaitingCalls:
         self._connect = connect
         self._lock = waiter.lock()
         self._idle: list[Connection] = []
-        self._busy: set[Connection] = set()
+        self._busy: weakref.WeakSet[Connection] = weakref.WeakSet()
+        """It is weak, so that a connection closes if an interrupted call fails to return it."""
         self._closed = False
 
     def call(
@@ -44,7 +46,7 @@ class WaitingCalls:
         try:
             connection = self._take()
             answer = connection.call(request, late=late)
-        except OSError:
+        except IpcError:
             self._drop(connection)
             raise
         except BaseException:
@@ -94,7 +96,7 @@ class WaitingCalls:
             connections = [*self._idle, *self._busy]
             self._idle.clear()
         for connection in connections:
-            with contextlib.suppress(OSError):
+            with contextlib.suppress(IpcError):
                 connection.close()
 
 
@@ -133,7 +135,7 @@ class WaitingHandle(ServiceHandle[E]):
         if self._connection.has_unanswered:
             try:
                 self._connection.settle()
-            except OSError as error:
+            except IpcError as error:
                 raise from_os_error(error, what) from None
 
     def _resolve(
@@ -169,7 +171,7 @@ class WaitingHandle(ServiceHandle[E]):
         """Wait for the result of a ticket on a separate connection.  See `_resolve`."""
         try:
             answer = self._waiting.call(wait(ticket), late, cancel and (lambda: cancel(ticket)))
-        except OSError as error:
+        except IpcError as error:
             if self.closed:
                 raise BadHandleError(f"{what}: the handle was closed") from None
             raise from_os_error(error, what) from None

@@ -6,8 +6,10 @@ from collections.abc import Callable, Sequence
 from typing import TypeVar
 
 from aisexec_ipc.client import LIMIT_NORMAL
+from aisexec_ipc.connection import IpcError
 from aisexec_ipc.deadline import Deadline, Expired
 from aisexec_ipc.layout import Buffer
+from aisexec_ipc.waiting import Waiter
 from libais._common.opening import E, OpeningHandle, T
 from libais._common.timeouts import QUORUM_CHECK_INTERVAL
 from libais.errors import NoQuorumError, from_os_error
@@ -23,10 +25,19 @@ class CheckpointHandle(OpeningHandle[E, T]):
 
     _needs_quorum = True
 
-    def _query(self, what: str, parts: Sequence[Buffer] | Buffer) -> bytes:
-        """Send a request that changes nothing, and return its response."""
+    def __init__(
+        self, service: str, *, retry_for: float, connect_timeout: float | None, waiter: Waiter | None
+    ) -> None:
+        self._iterations: dict[int, Callable[[], object]] = {}
+        """A weak reference to the iterator for each iteration that is open in the daemon, by number."""
+        super().__init__(service, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
+
+    def _query(
+        self, what: str, parts: Sequence[Buffer] | Buffer, step: Callable[[bytes], object] | None = None
+    ) -> bytes:
+        """Send a request that changes nothing, and return its response.  `step` is its `on_response`."""
         request = super()._request
-        return self._while_quorate(what, self.retry_for, lambda: request(what, parts))
+        return self._while_quorate(what, self.retry_for, lambda: request(what, parts, on_response=step))
 
     def _request(
         self,
@@ -37,10 +48,13 @@ class CheckpointHandle(OpeningHandle[E, T]):
         retry_for: float | None = None,
         lenient: bool = False,
         late: Callable[[bytes], object] | None = None,
+        on_response: Callable[[bytes], object] | None = None,
     ) -> bytes:
         if self._connection.has_unanswered:
             self._settle(what, self.retry_for)
-        return super()._request(what, parts, limit=limit, retry_for=retry_for, lenient=lenient, late=late)
+        return super()._request(
+            what, parts, limit=limit, retry_for=retry_for, lenient=lenient, late=late, on_response=on_response
+        )
 
     def _close_checkpoint(self, number: int) -> None:
         """Close a checkpoint.  Behind a deferred read, leave that to the next open or the handle's close."""
@@ -55,7 +69,7 @@ class CheckpointHandle(OpeningHandle[E, T]):
     def _settle(self, what: str, seconds: float) -> None:
         try:
             self._while_quorate(what, seconds, self._connection.settle)
-        except OSError as error:
+        except IpcError as error:
             raise from_os_error(error, what) from None
 
     def _while_quorate(self, what: str, seconds: float, call: Callable[[], R]) -> R:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
+import weakref
 from collections import deque
 from typing import Any
 
+from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.ckpt import (
     CKPT_ITERATION_INITIALIZE_REQUEST,
     CKPT_ITERATION_INITIALIZE_RESPONSE,
@@ -15,9 +18,11 @@ from aisexec_ipc.layouts.ckpt import (
     CkptSectionsChosen,
     unpack_sections,
 )
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from libais._common.iteration import ServiceIteration
 from libais.ckpt._handle import CheckpointHandle
 from libais.ckpt._types import Section, section_of
+from libais.errors import BadHandleError
 
 SECTIONS_AT_ONCE = 256
 
@@ -29,7 +34,12 @@ class SectionIteration(ServiceIteration[Section]):
         self, handle: CheckpointHandle[Any, Any], checkpoint: int, chosen: CkptSectionsChosen, time: int
     ) -> None:
         super().__init__(handle, "saCkptSectionIterationNext")
-        self._query = handle._query
+        self._query, self._iterations = handle._query, handle._iterations
+        for number, iterator in self._iterations.copy().items():
+            if iterator() is None:  # an interrupted call has left it open
+                with contextlib.suppress(BadHandleError):
+                    self._finalize(number)
+                self._iterations.pop(number, None)
         self._ready: deque[Section] = deque()
         what = "saCkptSectionIterationInitialize"
         request = CkptIterationInitializeRequest(
@@ -39,14 +49,19 @@ class SectionIteration(ServiceIteration[Section]):
             checkpoint,
             chosen,
         )
-        response = self._query(what, CKPT_ITERATION_INITIALIZE_REQUEST.pack(request))
+        response = self._query(what, CKPT_ITERATION_INITIALIZE_REQUEST.pack(request), self._register)
         self._number = handle._unpack(what, CKPT_ITERATION_INITIALIZE_RESPONSE, response).iteration
+
+    def _register(self, response: bytes) -> None:
+        layout = CKPT_ITERATION_INITIALIZE_RESPONSE
+        if len(response) >= layout.size and RESPONSE_HEADER.unpack(response).error == CsError.OK:
+            self._iterations[layout.unpack(response).iteration] = weakref.ref(self)
 
     def __next__(self) -> Section:
         return self._ready.popleft() if self._ready else super().__next__()
 
     def _request_next(self) -> bytes:
-        return self._call("saCkptSectionIterationNext", CkptRequest.ITERATION_NEXT)
+        return self._call("saCkptSectionIterationNext", CkptRequest.ITERATION_NEXT, self._number)
 
     def _decode(self, response: bytes) -> Section:
         self._ready.extend(section_of(packed, key) for packed, key in unpack_sections(response))
@@ -55,10 +70,12 @@ class SectionIteration(ServiceIteration[Section]):
         return self._ready.popleft()
 
     def _request_finalize(self) -> None:
-        self._call("saCkptSectionIterationFinalize", CkptRequest.ITERATION_FINALIZE)
+        self._finalize(self._number)
 
-    def _call(self, what: str, identifier: CkptRequest) -> bytes:
-        request = CkptIterationRequest(
-            identifier, CKPT_ITERATION_REQUEST.size, self._number, SECTIONS_AT_ONCE
-        )
+    def _finalize(self, number: int) -> None:
+        self._call("saCkptSectionIterationFinalize", CkptRequest.ITERATION_FINALIZE, number)
+        self._iterations.pop(number, None)
+
+    def _call(self, what: str, identifier: CkptRequest, number: int) -> bytes:
+        request = CkptIterationRequest(identifier, CKPT_ITERATION_REQUEST.size, number, SECTIONS_AT_ONCE)
         return self._query(what, CKPT_ITERATION_REQUEST.pack(request))

@@ -66,7 +66,12 @@ def connect(
     on_lost: called with each `Loss`, from any thread.  It must not block.  By default, losses are logged.
     Raises ConnectionError if no daemon runs, and PermissionError if the user may not connect.
     """
-    return Connection(Session(timeout, on_lost))
+    session = Session(timeout, on_lost)
+    try:
+        return Connection(session)
+    except BaseException:
+        session.close()
+        raise
 
 
 def aconnect(
@@ -111,11 +116,7 @@ class Connection(Closing):
     def __init__(self, session: Session) -> None:
         self._session = session
         self._members: Link[clm.Handle, clm.Handle] = Link(session, clm.Handle, lambda handle: handle)
-        try:
-            self._connect()
-        except BaseException:
-            session.close()
-            raise
+        self._connect()
 
     def _connect(self) -> None:
         try:
@@ -156,10 +157,15 @@ class Connection(Closing):
     def _lock(self, name: str, timeout: float | None, shared: bool, owner: int) -> Lock:
         def acquire(handle: lck.Handle, left: float | None) -> lck.Lock:
             mode = lck.Mode.SHARED if shared else lck.Mode.EXCLUSIVE
-            return handle._lock(lck.Lock, name, mode, left, owner)
+            return handle._lock(lck.Lock, name, mode, left, owner, requested)
 
-        lock = self._session.locks.wait(f"lock {name!r}", acquire, timeout, needs_quorum=True)
-        return Lock(self._session, lock)
+        requested: list[lck.Lock] = []
+        try:
+            lock = self._session.locks.wait(f"lock {name!r}", acquire, timeout, needs_quorum=True)
+            return Lock(self._session, lock)
+        except BaseException:
+            lck._give_up(requested)
+            raise
 
     def leader(self, name: str, value: Name = b"", timeout: float | None = None) -> Leadership:
         """Wait to become the leader for `name`, and publish `value`.  Raises the errors of `lock`."""
@@ -167,10 +173,15 @@ class Connection(Closing):
 
     def _lead(self, name: str, value: Name, timeout: float | None, owner: int) -> Leadership:
         def acquire(handle: lck.Handle, left: float | None) -> lck.Leadership:
-            return handle._lead(name, value, left, owner)
+            return handle._lead(name, value, left, owner, requested)
 
-        lock = self._session.locks.wait(f"leader {name!r}", acquire, timeout, needs_quorum=True)
-        return Leadership(self._session, lock)
+        requested: list[lck.Lock] = []
+        try:
+            lock = self._session.locks.wait(f"leader {name!r}", acquire, timeout, needs_quorum=True)
+            return Leadership(self._session, lock)
+        except BaseException:
+            lck._give_up(requested)
+            raise
 
     def who_leads(self, name: str, timeout: float | None = None) -> Leader | None:
         """Return the leader for `name` as this node knows it, or None."""
@@ -196,7 +207,13 @@ class Connection(Closing):
 
     def group(self, name: str, *, timeout: float | None = None) -> Group:
         """Join a process group.  A process can be in a group only once."""
-        return Group(self._session, name, timeout)
+        links: list[Link[Any, Any]] = []
+        try:
+            return Group(self._session, name, timeout, links.append)
+        except BaseException:
+            for link in links:  # otherwise the process could never join again
+                link.close()
+            raise
 
     def members(self, timeout: float | None = None) -> tuple[clm.Node, ...]:
         """Return the nodes that are in the cluster with this one."""

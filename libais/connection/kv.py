@@ -120,9 +120,13 @@ class KeyValue(Operations):
             # The call has waited for the cluster, and that time must not count against the lease.
             lease = Lease(self, background, granted, time.monotonic())
             lease.renew(timeout)
-        if renew:
-            background.add(lease)
-        return lease
+        try:
+            if renew:
+                background.add(lease)
+            return lease
+        except BaseException:
+            background.remove(lease)
+            raise
 
     # --- asyncio -------------------------------------------------------------------------------
 

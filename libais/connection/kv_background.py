@@ -17,6 +17,7 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from aisexec_ipc import kv
+from aisexec_ipc._cleanup import LockGuard
 from aisexec_ipc.kv import Answer, Request
 from aisexec_ipc.limits import MESSAGE_SIZE_MIN
 from aisexec_ipc.ring_sizes import RingSizes
@@ -65,8 +66,8 @@ class Dispatcher:
         number = next(self._pipeline._numbers)
         self._receivers[number] = receiver, False
         try:
-            with contextlib.closing(self._pipeline._sending(number, request, end)) as pauses:
-                for pause in pauses:
+            with LockGuard(self._pipeline._sending_parts) as turn:
+                for pause in self._pipeline._sending(number, request, end, turn):
                     await asyncio.sleep(pause)
         except BaseException:
             self._receivers.pop(number, None)
@@ -120,7 +121,8 @@ class Background:
         self.link: Link[Pipeline, Dispatcher] = Link(session, CompactPipeline, Dispatcher)
         self._members: dict[Member, OnProgress | None] = {}
         self._changing = threading.Lock()
-        self._is_running = False
+        self._thread: threading.Thread | None = None
+        """The thread that calls the members.  Another one, whose start was interrupted, exits."""
         self._progress_at = 0.0
         """When the next progress request is due.  It is infinite while one is unanswered."""
 
@@ -137,15 +139,10 @@ class Background:
     def add(self, member: Member, on_progress: OnProgress | None = None) -> None:
         """Call a member from now on."""
         with self._changing:
-            # With gevent, a timeout can interrupt `start` although the thread runs.  The caller then gets no
-            # lease, so it must not have become a member.
-            if not self._is_running:
-                self._is_running = True
-                try:
-                    threading.Thread(target=self._run, name="libais.kv.timers", daemon=True).start()
-                except RuntimeError:
-                    self._is_running = False
-                    raise
+            if self._thread is None:
+                thread = threading.Thread(target=self._run, name="libais.kv.timers", daemon=True)
+                thread.start()
+                self._thread = thread
             self._members[member] = on_progress
 
     def remove(self, member: Member) -> None:
@@ -156,8 +153,10 @@ class Background:
         while True:
             time.sleep(TICK)
             with self._changing:
+                if self._thread is not threading.current_thread():
+                    return
                 if self.closed or not self._members:
-                    self._is_running = False
+                    self._thread = None
                     return
             dispatcher = None
             with contextlib.suppress(CsException):

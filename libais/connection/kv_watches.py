@@ -9,6 +9,7 @@ from collections import deque
 from collections.abc import Sequence
 
 from aisexec_ipc import kv
+from aisexec_ipc._cleanup import complete
 from aisexec_ipc.kv import Answer, Error, Event, Failure
 from libais._common.timeouts import end_of, timeout_error
 from libais.connection.kv_background import Background, Dispatcher
@@ -126,9 +127,14 @@ class Watch(Source[Event]):
             if self.closed or not self._unread:
                 self._check()
                 return None
-            event = self._unread.popleft()
-            self._unread_bytes -= _size_of(event)
-            return event
+            event = self._unread[0]
+            return complete(self._remove, event, self._unread_bytes - _size_of(event))
+
+    def _remove(self, event: Event, bytes_left: int) -> Event:
+        self._unread_bytes = bytes_left
+        if self._unread and self._unread[0] is event:
+            self._unread.popleft()
+        return event
 
     def _check(self) -> None:
         if self.closed:
@@ -175,6 +181,8 @@ class Watch(Source[Event]):
     def _on_answer(self, dispatcher: Dispatcher, answer: Answer | None) -> None:
         with self._lock:
             if not self._runs_on(dispatcher):
+                if answer is not None:  # an interrupted `tick` may not have recorded its call
+                    dispatcher.cancel(answer.call)
                 return
             if answer is None:
                 self._call, self._is_confirmed = None, False

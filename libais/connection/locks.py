@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
 from aisexec_ipc import deadline
+from aisexec_ipc._cleanup import on_failure
 from aisexec_ipc.addresses import using_directory
 from libais import lck
 from libais._common.closing import Closing
@@ -86,6 +87,7 @@ class Lock(Closing):
             await asyncio.sleep(RETRY_PAUSE_MAX)
         return is_lost or self._lock.released
 
+    @on_failure(lambda lock: lock._lock._abandon())
     def close(self) -> None:
         """Release the lock.  If the daemon is busy or hangs, this returns, and the release follows later."""
         with contextlib.suppress(deadline.Expired, TryAgainError), deadline.Deadline(ANSWER_MARGIN):

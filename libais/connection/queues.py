@@ -10,6 +10,7 @@ import weakref
 from collections.abc import AsyncGenerator, Generator, Iterable, Iterator, Mapping
 from typing import Any, Final, TypedDict
 
+from aisexec_ipc._cleanup import Finally, contextmanager
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.limits import MESSAGE_SIZE_MIN
 from libais import msg
@@ -71,12 +72,13 @@ class Job:
         with self._queue._using("extending", [self]):
             self._job.extend(seconds, timeout=self._queue._seconds(timeout))
 
-    @contextlib.contextmanager
+    @contextmanager
     def keep(self, *, timeout: float | None = None) -> Generator[None, None, None]:
         """Suspend the job's `ack_timeout` during a `with` block.  See `libais.msg.Job.keep`."""
-        with contextlib.ExitStack() as stack:
+        block, seconds = object(), self._queue._seconds(timeout)
+        with Finally(self._job._end_keeping, block, seconds):
             with self._queue._using("keeping", [self]):
-                stack.enter_context(self._job.keep(timeout=self._queue._seconds(timeout)))
+                self._job._begin_keeping(block, seconds)
             yield
 
     async def aack(self, *, timeout: float | None = None) -> None:
@@ -191,7 +193,14 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
 
         After `timeout` seconds, it raises TimeoutError, or ConnectionError if the daemon is not running.
         """
-        return self._hold(self._link.wait(f"receiving from {self._what}", msg.WorkQueue.get, timeout))
+        what = f"receiving from {self._what}"
+        taken: list[msg.Job] = []
+        try:
+            return self._hold(self._link.wait(what, lambda queue, left: queue._take(left, taken), timeout))
+        except BaseException:
+            if taken:
+                taken[0]._queue._give_back(taken)
+            raise
 
     async def aget(self, timeout: float | None = None) -> Job:
         """The asyncio form of `get`.  If it is cancelled, its job returns to the queue uncounted."""
@@ -236,7 +245,7 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
             if held:
                 await held[0]._queue.anack_many(held, delay=delay, timeout=self._seconds(timeout))
 
-    @contextlib.contextmanager
+    @contextmanager
     def _using(self, verb: str, jobs: list[Job], *, settles: bool = False) -> Iterator[list[msg.Job]]:
         """Yield those of the jobs whose connection still exists, and report the others as lost."""
         what = f"{verb} a job of {self._what}"

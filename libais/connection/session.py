@@ -268,7 +268,6 @@ class Link(Generic[H, R]):
     def close(self) -> None:
         """Close the handle permanently.  This never fails, and blocked calls raise an error."""
         was_closed, self.closed = self.closed, True
-        self.session.links.discard(self)
         ready = self._ready
         try:
             if ready is not None and self.finish is not None and not was_closed:
@@ -277,6 +276,7 @@ class Link(Generic[H, R]):
         finally:
             if (handle := self._handle) is not None:
                 handle.close()
+            self.session.links.discard(self)  # only now, so that the session can finish an interrupted close
 
 
 def in_python_terms(error: CsException, what: str) -> CsException:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from typing import Any, Generic, TypeVar
 
+from aisexec_ipc._cleanup import Finally
 from aisexec_ipc.layout import Buffer
 from libais import cpg, evt
 from libais._common.closing import Closing
@@ -39,12 +40,11 @@ class Source(Closing, Generic[E]):
     def __iter__(self) -> Iterator[E]:
         while True:
             try:
-                item = self.get()
+                yield self.get()
             except CsException as error:
                 if self.closed and error.advice != FORKED:
                     return
                 raise
-            yield item
 
     async def __aiter__(self) -> AsyncIterator[E]:
         while True:
@@ -91,8 +91,10 @@ class Subscription(Stream[H, R, E]):
 
 
 def _next_event(handle: ServiceHandle[E], timeout: float | None) -> E:
-    for event in handle.events(timeout):
-        return event
+    events = handle._events(timeout)
+    with Finally(events.close):  # as a finalizer, the generator's clean-up would swallow an interruption
+        for event in events:
+            return event
     if handle.closed:
         raise BadHandleError("")
     raise TimedOutError("", advice="nothing arrived within the timeout")
@@ -149,10 +151,17 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
 class Group(Subscription[cpg.Handle, cpg.Handle, cpg.Deliver | cpg.ConfigChange]):
     """A process group.  All members get its messages and membership changes in the same order."""
 
-    def __init__(self, session: Session, name: str, timeout: float | None) -> None:
+    def __init__(
+        self,
+        session: Session,
+        name: str,
+        timeout: float | None,
+        on_link: Callable[[Link[Any, Any]], object] = lambda _: None,
+    ) -> None:
         # The link refers to this object, so the process stays a member even if the program drops it.
         link = Link(session, cpg.Handle, self._join, lambda _: [Loss("group", name, DISCONNECTED)])
         link.finish = cpg.Handle.finalize  # the daemon drops the messages that it has not read yet
+        on_link(link)
         super().__init__("group", name, link, timeout)
 
     def _join(self, handle: cpg.Handle) -> cpg.Handle:

@@ -9,6 +9,8 @@ import time
 from collections.abc import Callable, Iterator
 
 from aisexec_ipc import deadline
+from aisexec_ipc._cleanup import Finally
+from libais._common.gate import Gate
 
 
 class Signal:
@@ -31,13 +33,10 @@ class Signal:
 
     def wait(self, is_met: Callable[[], bool], end: float) -> bool:
         """Wait until `is_met` or the monotonic time `end`, and return whether the condition holds."""
-        woken = threading.Event()
-        try:
-            for pause in self._pauses(woken.set, is_met, end):
-                woken.wait(pause)
-                woken.clear()
-        finally:
-            self._wakers.discard(woken.set)
+        gate = Gate(threading.Lock())
+        with Finally(self._wakers.discard, gate.wake):
+            for pause in self._pauses(gate.wake, is_met, end):
+                gate.wait(pause)
         return is_met()
 
     async def await_(self, is_met: Callable[[], bool], end: float) -> bool:

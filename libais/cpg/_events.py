@@ -59,7 +59,12 @@ class Decoder:
 
     def __init__(self) -> None:
         self._fragments: dict[tuple[int, int], bytearray] = {}
-        self._held = 0
+        self._added: bytes | None = None
+        """The newest fragment of an incomplete message.  An interrupted call passes it again."""
+
+    @property
+    def _held(self) -> int:
+        return sum(map(len, self._fragments.values()))
 
     def decode(self, message: bytes) -> Event | None:
         """Return the event in `message`, or None if it is a fragment of an incomplete message.
@@ -91,6 +96,8 @@ class Decoder:
         )
 
     def _partial(self, message: bytes) -> Deliver | None:
+        if message is self._added:
+            return None
         head = PARTIAL_DELIVER_EVENT.unpack(message)
         fragment = payload(message, PARTIAL_DELIVER_EVENT.size, head.fraglen)
         sender = (head.nodeid, head.pid)
@@ -110,11 +117,11 @@ class Decoder:
                 f"{size} bytes received, {held} bytes buffered for all senders, "
                 f"limits are {MESSAGE_MAX} and {REASSEMBLY_BYTES_MAX}"
             )
-        collected += fragment
-        self._held = held
+        collected[len(collected) :], self._added = fragment, message  # no signal can separate these two
         if head.type != PartialType.LAST:
             return None
         self._drop(sender)
+        self._added = None
         if len(collected) != head.msglen:
             raise ValueError(
                 f"message of {head.msglen} bytes from process {head.pid} on node {head.nodeid} "
@@ -123,9 +130,7 @@ class Decoder:
         return Deliver(decode_group(group_name(head)), head.nodeid, head.pid, bytes(collected))
 
     def _drop(self, sender: tuple[int, int]) -> None:
-        collected = self._fragments.pop(sender, None)
-        if collected is not None:
-            self._held -= len(collected)
+        self._fragments.pop(sender, None)
 
 
 def _deliver(message: bytes) -> Deliver:

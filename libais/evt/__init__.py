@@ -221,23 +221,21 @@ class Handle(OpeningHandle[Event | Opened, Channel]):
                 if in_flight.done():
                     self._fetch_in_flight = None
 
-    def _fetch(self, at_most: int) -> list[Event]:
+    def _fetch(self, at_most: int) -> None:
         """Fetch the events of highest priority.  The daemon sends another notification if more remain."""
         what = "saEvtDispatch"
         size = EVT_TAKE_REQUEST.size
         request = EvtTakeRequest(EvtRequest.EVENTS_TAKE, size, at_most, BYTES_AT_ONCE)
-        self._available = False
         try:
-            answer = self._request(what, EVT_TAKE_REQUEST.pack(request), late=self._fetched_late)
+            self._available = False
+            self._request(what, EVT_TAKE_REQUEST.pack(request), on_response=self._on_fetched)
         except BaseException:
             self._available = True
             raise
-        return self._unpack_events(answer)
 
-    def _fetched_late(self, answer: bytes) -> None:
-        """Buffer the events in the response to an interrupted fetch."""
-        if RESPONSE_HEADER.unpack(answer).error == CsError.OK:
-            self._fetched.add(self._unpack_events(answer))
+    def _on_fetched(self, answer: bytes) -> None:
+        if self._unpack("saEvtDispatch", RESPONSE_HEADER, answer).error == CsError.OK:
+            self._fetched.add(answer, self._unpack_events(answer))
 
     def _unpack_events(self, answer: bytes) -> list[Event]:
         try:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
 import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager
 from typing import Any, Final
 
+from aisexec_ipc._cleanup import Finally, contextmanager
 from libais.evt._types import Event
 
 EVENTS_AT_ONCE: Final = 64
@@ -30,7 +30,8 @@ class EventBuffer:
         self._changing = threading.Lock()
         """Protects `_events`.  It is never held during a blocking call."""
         self._events: deque[Event] = deque()
-        self._single_fetchers = 0
+        self._single_fetchers: set[object] = set()
+        self._newest_response: bytes | None = None
 
     def __bool__(self) -> bool:
         return bool(self._events)
@@ -40,15 +41,16 @@ class EventBuffer:
         with self._changing:
             return self._events.popleft() if self._events else None
 
-    def add(self, events: Iterable[Event]) -> None:
-        """Append events to the buffer."""
+    def add(self, response: bytes, events: Iterable[Event]) -> None:
+        """Append the events of a response, unless an interrupted call has already done so."""
         with self._changing:
-            self._events.extend(events)
+            if response is not self._newest_response:
+                self._events, self._newest_response = deque([*self._events, *events]), response
 
-    def fetch(self, request: Callable[[int], Iterable[Event]]) -> None:
-        """Fetch more events by calling `request` with the maximum number to fetch."""
+    def fetch(self, request: Callable[[int], object]) -> None:
+        """Call `request` with the maximum number of events that it may fetch and `add`."""
         with self._fetching:
-            self.add(request(1 if self._single_fetchers else EVENTS_AT_ONCE))
+            request(1 if self._single_fetchers else EVENTS_AT_ONCE)
 
     def forget(self, unwanted: Callable[[Event], bool]) -> None:
         """Drop the events that match `unwanted`, including those in flight."""
@@ -61,14 +63,12 @@ class EventBuffer:
             if not self._events:
                 action()
 
-    @contextlib.contextmanager
+    @contextmanager
     def one_by_one(self) -> Iterator[bool]:
         """Fetch events one at a time inside this context.  Yields whether events are already buffered."""
-        with self._fetching:
-            self._single_fetchers += 1
-            found = bool(self._events)
-        try:
-            yield found
-        finally:
+        fetcher = object()
+        with Finally(self._single_fetchers.discard, fetcher):
             with self._fetching:
-                self._single_fetchers -= 1
+                self._single_fetchers.add(fetcher)
+                found = bool(self._events)
+            yield found

@@ -7,20 +7,24 @@ import itertools
 import struct
 import threading
 import time
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from aisexec_ipc import deadline, kv
+from aisexec_ipc._cleanup import Finally, LockGuard
+from aisexec_ipc.connection import IpcError
 from aisexec_ipc.kv import Answer, Error, Failure, Request
-from aisexec_ipc.kv_codec import Assembler, pack_call, split_call
+from aisexec_ipc.kv_codec import PART, Assembler, join_answer, pack_call, split_call
 from aisexec_ipc.limits import MESSAGE_SIZE, MESSAGE_SIZE_MIN
 from aisexec_ipc.ring_sizes import RingSizes
 from aisexec_ipc.waiting import Waiter
+from libais._common.gate import Gate
 from libais._common.handle import ServiceHandle
 from libais.errors import (
     CsException,
     InvalidParamError,
     LibraryError,
+    MessageError,
     TimedOutError,
     TryAgainError,
     with_builtin,
@@ -68,29 +72,25 @@ class Pipeline(ServiceHandle[Answer]):
         return number
 
     def _send(self, number: int, request: Request, end: float | None = None) -> None:
-        pauses = self._sending(number, request, end)
-        try:
-            for pause in pauses:
+        with LockGuard(self._sending_parts) as turn:
+            for pause in self._sending(number, request, end, turn):
                 self._waiter.sleep(pause)
-        finally:
-            pauses.close()
 
-    def _sending(self, number: int, request: Request, end: float | None) -> Generator[float, None, None]:
+    def _sending(self, number: int, request: Request, end: float | None, turn: LockGuard) -> Iterator[float]:
         """Send a request, and yield a pause whenever the ring is full, until the monotonic time `end`.
 
         Without an `end`, only the later parts of a long request wait.  The daemon drops an incomplete one.
-        The caller must close the generator, so that the next long request can begin.
+        turn: the caller's guard of `_sending_parts`, which a long request acquires.
         """
-        has_turn = False
         try:
             parts = split_call(pack_call(number, request, is_local=True), self._connection.max_msg_size)
             if len(parts) > 1:
                 if not self._connection.has_small_response_ring:  # release 1.4.0 takes no parts
                     raise kv.RefusedError(Error.TOO_LARGE_FOR_MEMBER)
                 pause = RING_FULL_PAUSE
-                while not (has_turn := self._sending_parts.acquire(False)):
+                while not turn.acquire(False):
                     if end is None or time.monotonic() >= end:
-                        raise OSError(errno.EAGAIN, "another long request is being sent: try again")
+                        raise IpcError(errno.EAGAIN, "another long request is being sent: try again")
                     deadline.check()
                     yield pause
                     pause = min(2 * pause, RETRY_PAUSE_MAX)
@@ -100,7 +100,7 @@ class Pipeline(ServiceHandle[Answer]):
                     try:
                         self._connection.send(part, wait=False)
                         break
-                    except OSError as error:
+                    except IpcError as error:
                         if error.errno != errno.EAGAIN or end is None or time.monotonic() >= end:
                             raise
                     deadline.check()
@@ -112,15 +112,12 @@ class Pipeline(ServiceHandle[Answer]):
         except struct.error as error:
             advice = f"revisions, limits, leases and times must be integers of 64 bits ({error})"
             raise with_builtin(InvalidParamError(describe(request), advice=advice)) from None
-        except OSError as error:
+        except IpcError as error:
             if error.errno == errno.EAGAIN:
                 raise with_builtin(TryAgainError(describe(request), advice=error.strerror)) from None
             self._check_owner(describe(request))
             # The request may be in the ring, where the daemon could read it before it exited.
             raise unanswered(request, LibraryError, CONNECTION_LOST) from None
-        finally:
-            if has_turn:
-                self._sending_parts.release()
 
     def _decode(self, message: bytes) -> Answer | None:
         try:
@@ -133,21 +130,10 @@ class Pipeline(ServiceHandle[Answer]):
             self.on_answer(event)
 
 
-class _Call:
-    """A blocking call.  Its thread sleeps by acquiring `gate`."""
+class _Call(Gate):
+    """A blocking call, whose thread sleeps while another one reads the answers."""
 
-    __slots__ = ("answer", "gate")
-
-    def __init__(self, gate: Any) -> None:
-        self.answer: Answer | None = None
-        self.gate = gate
-        gate.acquire()
-
-    def wake(self) -> None:
-        try:  # noqa: SIM105 (contextlib.suppress would be a tenth of a call's time)
-            self.gate.release()
-        except (RuntimeError, ValueError):  # it is awake; gevent raises ValueError
-            pass
+    answer: Answer | None = None
 
 
 class Calls:
@@ -163,36 +149,38 @@ class Calls:
         self._reading: Any = self._waiter.lock()
         self._unanswered: dict[int, _Call] = {}
         self._taken = 0
+        self._parts: list[bytes] = []
+        """The events of an answer that is still incomplete."""
 
     def call(self, request: Request, end: float) -> Answer:
         """Send a request once, and wait until the monotonic time `end` for an answer that is no Failure."""
         number, call = next(self.pipeline._numbers), _Call(self._waiter.lock())
-        self._unanswered[number] = call
-        try:
+        with Finally(self._leave, number):
+            self._unanswered[number] = call
             self.pipeline._send(number, request, end)
             answer = self._wait(call, request, end)
-        finally:
-            self._unanswered.pop(number, None)
-            if self._unanswered and not self._reading.locked():
-                for successor in list(self._unanswered.values())[:1]:
-                    successor.wake()
         if isinstance(answer.result, Failure):
             raise error_of(request, answer.result)
         return answer
 
+    def _leave(self, number: int) -> None:
+        self._unanswered.pop(number, None)
+        if self._unanswered and not self._reading.locked():
+            for successor in list(self._unanswered.values())[:1]:
+                successor.wake()
+
     def _wait(self, call: _Call, request: Request, end: float) -> Answer:
+        connection = self.pipeline._connection
         try:
             while call.answer is None and (left := end - time.monotonic()) > 0:
                 pause = min(left, deadline.CHECK_INTERVAL)
-                if self._reading.acquire(False):
-                    try:
-                        if call.answer is None:
-                            self._read(call, pause)
-                    finally:
-                        self._reading.release()
-                elif not call.gate.acquire(True, pause):
-                    deadline.check()
-        except (OSError, CsException):
+                with LockGuard(self._reading) as turn:
+                    if turn.acquire(False):
+                        if call.answer is None and connection.wait_event(pause):
+                            connection.process_events(self._on_event)
+                    elif not call.wait(pause):
+                        deadline.check()
+        except (IpcError, CsException):
             self.pipeline.close()
             if call.answer is None:
                 raise unanswered(request, LibraryError, CONNECTION_LOST) from None
@@ -203,23 +191,22 @@ class Calls:
             raise unanswered(request, TimedOutError, NO_ANSWER)
         return call.answer
 
-    def _read(self, own: _Call, timeout: float) -> None:
-        """Wait for answers, and pass on those that have arrived."""
-        pipeline = self.pipeline
-        if not pipeline._connection.wait_event(timeout):
-            return
+    def _on_event(self, event: bytes) -> None:
+        """Pass a complete answer to its call.  After an interruption, this runs again with the same event."""
+        self._taken += 1
+        if self._taken % EVENTS_PER_TURN == 0:
+            self.pipeline._acknowledge()
         try:
-            while (answer := pipeline._take()) is not None:
-                self._taken += 1
-                if self._taken % EVENTS_PER_TURN == 0:
-                    pipeline._acknowledge()
-                if (call := self._unanswered.pop(answer.call, None)) is None:
-                    continue  # it has timed out
-                call.answer = answer
-                if call is not own:
-                    call.wake()
-                elif not self._unanswered:
-                    return
-        except BaseException:
-            pipeline.close()  # an interruption may have dropped a part of an answer
-            raise
+            has_more, _, _ = PART.unpack_from(event)
+            if has_more:
+                if not self._parts or self._parts[-1] is not event:
+                    self._parts.append(event)
+                return
+            answer = join_answer(self._parts, event)
+        except (struct.error, ValueError) as error:
+            raise MessageError(f"malformed answer: {error}") from None
+        if (call := self._unanswered.get(answer.call)) is not None:  # otherwise it has timed out
+            call.answer = answer
+            call.wake()
+            self._unanswered.pop(answer.call, None)
+        self._parts = []  # this must come last, because a second run needs the parts

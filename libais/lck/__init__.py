@@ -35,6 +35,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, NamedTuple, Self, TypeVar
 
 from aisexec_ipc import deadline
+from aisexec_ipc._cleanup import Finally, on_failure
 from aisexec_ipc.addresses import using_directory
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
@@ -195,6 +196,7 @@ class Lock:
         self.id = id
         """The number that identifies the lock on this connection."""
         self._resource = resource
+        """Invariant: while the daemon may have the lock, this is not 0 or the lock is in `_abandoned`."""
         self._handle = handle
         self._lost = False
         self._has_expired = False
@@ -260,6 +262,17 @@ class Lock:
         if self._watch is not None:
             self._watch.set()
 
+    def _abandon(self) -> None:
+        """Leave the release to another thread, because the program will not try again."""
+        self._released = True
+        self._handle._release_later(self)
+
+    def _give_up(self) -> None:
+        """Withdraw the request of a call that has failed.  A daemon that hangs delays this only briefly."""
+        with contextlib.suppress(deadline.Expired, CsException), deadline.Deadline(deadline.CLEAN_UP_TIME):
+            self.release()
+
+    @on_failure(_abandon)
     def release(self) -> None:
         """Release the lock.  This has no effect if the lock is already released or lost."""
         if not self._released:
@@ -270,9 +283,11 @@ class Lock:
         """Release the lock from asyncio.  It is released even if the task is cancelled meanwhile."""
         await to_completion(self.release)
 
+    @on_failure(_abandon)
     def __enter__(self) -> Self:
         return self
 
+    @on_failure(_abandon)
     def __exit__(
         self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
     ) -> None:
@@ -304,10 +319,11 @@ class Leadership(Lock):
 
     asay = threaded(say)
 
+    @on_failure(Lock._abandon)
     def release(self) -> None:
         """Step down, so that another program can lead.  A second call has no effect."""
         try:
-            if not self.released and not self.lost:
+            if self.number and not self.released and not self.lost:  # a request has no number yet
                 self._handle._leaders().forget(self.name)
         finally:
             super().release()
@@ -383,14 +399,29 @@ class Handle(WaitingHandle[Lost]):
         return PendingLock(lambda: lock(owner))
 
     def _lock(
-        self, kind: type[L], name: Name, mode: Mode, timeout: float | None, owner: int | None = None
+        self,
+        kind: type[L],
+        name: Name,
+        mode: Mode,
+        timeout: float | None,
+        owner: int | None = None,
+        requested: list[Lock] | None = None,
     ) -> L:
-        key = encode(name)
-        resource = self._open(key)
-        lock = kind(self, next(self._numbers), resource, key, mode, 0)
-        owner = _owner(self._waiter) if owner is None else owner
+        """Acquire a lock.  It is first put into `requested`, so that an interrupted caller can give it up."""
+        lock = kind(self, next(self._numbers), 0, encode(name), mode, 0)
+        if requested is not None:
+            requested[:] = [lock]
+        try:
+            self._acquire(lock, timeout, _owner(self._waiter) if owner is None else owner)
+            return lock
+        except BaseException:
+            lock._give_up()
+            raise
+
+    def _acquire(self, lock: Lock, timeout: float | None, owner: int) -> None:
+        self._open(lock)
         request = _lock_request(LckRequest.LOCK, lock, owner, timeout)
-        status, is_queued = None, False
+        is_queued = False
 
         def wait_for(ticket: int) -> bytes:
             nonlocal is_queued
@@ -403,24 +434,21 @@ class Handle(WaitingHandle[Lost]):
             if self._abandoned:
                 self._unlock_abandoned()
             outcome, _ = self._resolve(_LOCK, request, LCK_LOCK_RESPONSE, wait_for)
-            lock.number = outcome.number
-            if outcome.status == LckStatus.GRANTED and self._lease.on_granted():
-                self._lease.settle()
-            status = outcome.status
         except TimedOutError:
-            raise self._timed_out(key, timeout) from None
-        except BaseException as error:
-            if is_queued or not isinstance(error, CsException):
-                self._unlock(lock.id)  # the daemon has not refused the request, and may still grant it
+            self._discard(lock)
+            raise self._timed_out(lock.name, timeout) from None
+        except CsException as error:
+            if not is_queued:  # otherwise the daemon may still grant the request
+                self._discard(lock)
             if type(error) is TryAgainError and self.retry_for and (advice := self._obstacles()):
                 raise TryAgainError(error.what, advice=advice) from None
             raise
-        finally:
-            if status != LckStatus.GRANTED:
-                self._discard(lock)
-        if status != LckStatus.GRANTED:
-            raise _refusal(key, status)
-        return lock
+        if outcome.status != LckStatus.GRANTED:
+            self._discard(lock)
+            raise _refusal(lock.name, outcome.status)
+        lock.number = outcome.number
+        if self._lease.on_granted():
+            self._lease.settle()
 
     async def _alock(self, kind: type[L], name: Name, mode: Mode, timeout: float | None, owner: int) -> L:
         from libais.lck._waiters import NotTakenError
@@ -435,7 +463,7 @@ class Handle(WaitingHandle[Lost]):
             return to_completion(lambda: self._timed_out(lock.name, timeout))  # the calls thread may be busy
 
         def request() -> None:
-            lock._resource = self._open(lock.name)
+            self._open(lock)
             self._locks[lock.id] = lock
             self._unlock_abandoned()
             left = None if end is None else max(end - time.monotonic(), 1 / NANOSECONDS)  # 0 means NO_QUEUE
@@ -481,8 +509,8 @@ class Handle(WaitingHandle[Lost]):
 
     def _discard(self, lock: Lock) -> None:
         """Forget a lock that the program has not got."""
-        del self._locks[lock.id]
-        self._idle.put(lock.name, lock._resource)
+        self._locks.pop(lock.id, None)
+        self._idle.reclaim(lock)
 
     def _timed_out(self, name: bytes, timeout: float | None) -> LockedError:
         advice = NoQuorumError.advice if self._lacks_quorum() else self._obstacles() or None
@@ -494,24 +522,24 @@ class Handle(WaitingHandle[Lost]):
         with using_directory(self._directory):
             return describe_obstacles(self._waiter)
 
-    def _open(self, name: bytes) -> int:
-        """Return the number of an idle open resource for `name`, opening one if necessary."""
-        number = self._idle.take(name)
-        if number is not None:
-            return number
+    def _open(self, lock: Lock) -> None:
+        """Give `lock` an idle open resource for its name, opening one if necessary."""
+        if self._idle.lend(lock):
+            return
         self._close_idle(keep=IDLE_LOCK_NAMES_MAX - 1)
         while True:
             try:
-                return self._open_resource(name)
+                self._open_resource(lock)
+                return
             except NoResourcesError as error:
                 if not self._close_idle(keep=0):
                     raise NoResourcesError(
                         error.what,
-                        advice=f"cannot lock {decode(name)!r}: too many lock names are in use, "
+                        advice=f"cannot lock {decode(lock.name)!r}: too many lock names are in use, "
                         f"{len(self._locks)} of them on this handle (limits: lck.opens and lck.resources)",
                     ) from None
 
-    def _open_resource(self, name: bytes) -> int:
+    def _open_resource(self, lock: Lock) -> None:
         what = "saLckResourceOpen"
         number = next(self._numbers)
         request = LckOpenRequest(
@@ -519,50 +547,48 @@ class Handle(WaitingHandle[Lost]):
             LCK_OPEN_REQUEST.size,
             number,
             LckOpenFlag.CREATE,
-            packed_name(what, name),
+            packed_name(what, lock.name),
         )
         try:
             self._request(what, LCK_OPEN_REQUEST.pack(request))
+            lock._resource = number
         except CsException:
             raise
         except BaseException:
-            self._idle.put(None, number)  # the call was interrupted, but the open may still succeed
+            self._idle.retired[number] = lock.name  # the call was interrupted, but the open may still succeed
             raise
-        return number
 
     def _close_idle(self, keep: int) -> bool:
         """Close all but `keep` idle resources.  Return True if there were more."""
-        has_closed = False
-        while (number := self._idle.take_surplus(keep)) is not None:
+        self._idle.retire_surplus(keep)
+        return self._close_retired()
+
+    def _close_retired(self) -> bool:
+        numbers = list(self._idle.retired)
+        for number in numbers:
             self._close_resource(number)
-            has_closed = True
-        return has_closed
+            self._idle.retired.pop(number, None)
+        return bool(numbers)
 
     def _close_resource(self, number: int) -> None:
         request = LckResourceRequest(LckRequest.RESOURCE_CLOSE, LCK_RESOURCE_REQUEST.size, number)
         try:
             self._request("saLckResourceClose", LCK_RESOURCE_REQUEST.pack(request))
         except BadHandleError:
-            self._check_open("saLckResourceClose")  # otherwise an interrupted open had failed
-        except BaseException:
-            self._idle.put(None, number)
-            raise
+            self._check_open("saLckResourceClose")  # otherwise the resource was not open
 
     def _release(self, lock: Lock) -> None:
         self._locks.pop(lock.id, None)
-        if not self.closed:
-            try:
-                self._unlock(lock.id)
-            finally:
-                self._idle.put(lock.name, lock._resource)
+        if lock._resource and not self.closed:
+            self._request_unlock(lock.id)
+            self._idle.reclaim(lock)
 
-    def _unlock(self, number: int) -> None:
-        try:
-            self._request_unlock(number)
-        except BaseException:
-            self._abandoned.add(number)
-            in_thread(lambda: self._unlock_eventually(number))  # no program could release the lock now
-            raise
+    def _release_later(self, lock: Lock) -> None:
+        self._locks.pop(lock.id, None)
+        if lock._resource and not self.closed:
+            self._abandoned.add(lock.id)
+            in_thread(lambda: self._unlock_eventually(lock.id))
+            self._idle.reclaim(lock)
 
     def _unlock_eventually(self, number: int) -> None:
         while True:
@@ -588,8 +614,8 @@ class Handle(WaitingHandle[Lost]):
 
         No program needs this, because the handle closes the least recently used resources by itself.
         """
-        while (number := self._idle.take(encode(name))) is not None:
-            self._close_resource(number)
+        self._idle.retire(encode(name))
+        self._close_retired()
 
     # --- the lease -----------------------------------------------------------------------------
 
@@ -608,7 +634,7 @@ class Handle(WaitingHandle[Lost]):
             if RESPONSE_HEADER.unpack(response).error == CsError.OK:
                 on_answer(_seconds_left(response))
 
-        receive(self._request("lease_left", _LEASE_QUERY, retry_for=math.inf, late=receive))
+        self._request("lease_left", _LEASE_QUERY, retry_for=math.inf, on_response=receive)
 
     def _held(self) -> list[int]:
         return [lock.id for lock in self._locks.copy().values() if lock.number and not lock._lost]
@@ -629,14 +655,21 @@ class Handle(WaitingHandle[Lost]):
         value: up to 4096 bytes that `who_leads` returns, such as the leader's address.
         Raises the errors of `exclusive` and of checkpoints.
         """
-        return self._lead(name, value, timeout, _owner(self._waiter))
+        return self._lead(name, value, timeout, _owner(self._waiter), [])
 
     def aleader(self, name: Name, value: Name = b"", timeout: float | None = None) -> PendingLock[Leadership]:
         """Become the leader for `name` with `async with` or `await`.  See `leader`."""
         return self._pending(lambda owner: self._alead(name, value, timeout, owner))
 
-    def _lead(self, name: Name, value: Name, timeout: float | None, owner: int) -> Leadership:
-        return self._publish(self._lock(Leadership, name, Mode.EXCLUSIVE, timeout, owner), value)
+    def _lead(
+        self, name: Name, value: Name, timeout: float | None, owner: int, requested: list[Lock]
+    ) -> Leadership:
+        try:
+            lock = self._lock(Leadership, name, Mode.EXCLUSIVE, timeout, owner, requested)
+            return self._publish(lock, value)
+        except BaseException:
+            _give_up(requested)
+            raise
 
     async def _alead(self, name: Name, value: Name, timeout: float | None, owner: int) -> Leadership:
         lock = await self._alock(Leadership, name, Mode.EXCLUSIVE, timeout, owner)
@@ -647,7 +680,7 @@ class Handle(WaitingHandle[Lost]):
         try:
             lock.say(value)
         except BaseException:
-            lock.release()
+            lock._give_up()
             raise
         return lock
 
@@ -718,11 +751,11 @@ class Handle(WaitingHandle[Lost]):
 
     def purge(self, name: Name) -> None:
         """Release orphan locks on `name` that C programs took with SA_LCK_LOCK_ORPHAN (saLckLockPurge)."""
-        key = encode(name)
-        number = self._open(key)
-        request = LckResourceRequest(LckRequest.PURGE, LCK_RESOURCE_REQUEST.size, number)
-        self._request("saLckLockPurge", LCK_RESOURCE_REQUEST.pack(request))
-        self._idle.put(key, number)
+        borrower = Lock(self, 0, 0, encode(name), Mode.EXCLUSIVE, 0)
+        with Finally(self._idle.reclaim, borrower):
+            self._open(borrower)
+            request = LckResourceRequest(LckRequest.PURGE, LCK_RESOURCE_REQUEST.size, borrower._resource)
+            self._request("saLckLockPurge", LCK_RESOURCE_REQUEST.pack(request))
 
     afree = threaded(free)
     apurge = threaded(purge)
@@ -732,9 +765,12 @@ class Handle(WaitingHandle[Lost]):
     def _collect(self) -> bool:
         """Decode the notices that have arrived, and return True if one of them reports a loss."""
         before = len(self._seen)
-        while (event := super()._take()) is not None:
-            self._queue(event)
+        self._process_events(self._on_notice)
         return len(self._seen) > before
+
+    def _on_notice(self, message: bytes) -> None:
+        if (event := self._decode(message)) is not None:
+            self._queue(event)
 
     def _queue(self, event: Lost) -> None:
         self._seen.append(event)
@@ -811,6 +847,11 @@ class Handle(WaitingHandle[Lost]):
 
     def _call_back(self, event: Lost) -> None:
         """Do nothing: there is no callback, and a program that dispatches checks `Lock.lost`."""
+
+
+def _give_up(requested: list[Lock]) -> None:
+    for lock in requested:
+        lock._give_up()
 
 
 def _lock_request(kind: LckRequest, lock: Lock, owner: int, timeout: float | None) -> bytes:

@@ -3,39 +3,61 @@
 from __future__ import annotations
 
 import threading
+from typing import Protocol
+
+
+class Borrower(Protocol):
+    """A lock.  Its `_resource` is 0 while it has none."""
+
+    name: bytes
+    _resource: int
 
 
 class IdleResources:
-    """The numbers of open resources that serve no lock, by name, with the least recently used first."""
+    """The numbers of open resources that serve no lock, by name, with the least recently used first.
+
+    A resource changes its place in a single assignment, so an interruption neither loses nor duplicates it.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         """It is never held during a blocking call."""
-        self._numbers: dict[bytes | None, list[int]] = {}
-        """No list is empty."""
+        self._numbers: dict[bytes, tuple[int, ...]] = {}
         self._count = 0
+        self.retired: dict[int, bytes] = {}
+        """The names of the resources that the handle must close, by number.  Some may not be open."""
 
-    def take(self, name: bytes | None) -> int | None:
-        """Remove and return a resource for `name`, or return None if there is none."""
+    def lend(self, lock: Borrower) -> bool:
+        """Move a resource for its name to `lock`.  Return False if there is none."""
+        name = lock.name
         with self._lock:
-            return self._take(name)
+            if numbers := self._numbers.get(name, ()):
+                self._numbers[name], self._count, lock._resource = numbers[:-1], self._count - 1, numbers[-1]
+            if len(numbers) == 1:
+                del self._numbers[name]
+        return bool(numbers)
 
-    def put(self, name: bytes | None, number: int) -> None:
-        """Add a resource.  Its name is None if it must not be used, because it may not be open."""
+    def reclaim(self, lock: Borrower) -> None:
+        """Take the resource of `lock`, if it has one."""
         with self._lock:
-            self._numbers.setdefault(name, []).append(number)
-            self._count += 1
+            if lock._resource:
+                numbers = (*self._numbers.get(lock.name, ()), lock._resource)
+                self._numbers[lock.name], self._count, lock._resource = numbers, self._count + 1, 0
 
-    def take_surplus(self, keep: int) -> int | None:
-        """Remove and return the least recently used resource, or return None if at most `keep` are idle."""
+    def retire(self, name: bytes) -> None:
+        """Move the resources for `name` to `retired`."""
         with self._lock:
-            return self._take(next(iter(self._numbers))) if self._count > keep else None
+            while name in self._numbers:
+                self._retire_last(name)
 
-    def _take(self, name: bytes | None) -> int | None:
-        numbers = self._numbers.get(name)
-        if numbers is None:
-            return None
-        if len(numbers) == 1:
+    def retire_surplus(self, keep: int) -> None:
+        """Move all but the `keep` most recently used resources to `retired`."""
+        with self._lock:
+            while self._count > keep:
+                self._retire_last(next(iter(self._numbers)))
+
+    def _retire_last(self, name: bytes) -> None:
+        if numbers := self._numbers[name]:
+            self._numbers[name], self._count, self.retired[numbers[-1]] = numbers[:-1], self._count - 1, name
+        if len(numbers) <= 1:
             del self._numbers[name]
-        self._count -= 1
-        return numbers.pop()

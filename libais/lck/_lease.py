@@ -75,14 +75,13 @@ class LeaseWatch:
             self._idle_polls = 0
             if self._is_running:
                 return now() >= self._clock.until
-            self._is_running = True
             self._clock = LeaseClock(time_suspended())  # the configuration may have changed meanwhile
-        try:
-            self._start()
-        except RuntimeError:
-            self._is_running = False
-            if threading.main_thread().is_alive():  # an exit handler may take a lock, but gets no thread
-                raise
+            try:
+                self._start()
+                self._is_running = True  # after an interruption, a second thread is better than none
+            except RuntimeError:
+                if threading.main_thread().is_alive():  # an exit handler may take a lock, but gets no thread
+                    raise
         return True
 
     def settle(self) -> None:
@@ -109,12 +108,9 @@ class LeaseWatch:
             with self._changing:
                 is_running = clock.on_answer(asked, left, now(), time_suspended())
 
-        token = deadline.current.set(None)  # the caller's timeout must not pass for a hung daemon
-        try:
-            with contextlib.suppress(deadline.Expired), deadline.Deadline(timeout):
-                holder._query_lease(on_answer)
-        finally:
-            deadline.current.reset(token)
+        # The caller's timeout must not pass for a hung daemon.
+        with deadline.suspended(), contextlib.suppress(deadline.Expired), deadline.Deadline(timeout):
+            holder._query_lease(on_answer)
         return is_running
 
     def _start(self) -> None:

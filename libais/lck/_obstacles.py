@@ -14,12 +14,13 @@ def describe_obstacles(waiter: Waiter | None) -> str:
 
     The query has its own connection and its own deadline, because the caller's may have expired.
     """
-    token = deadline.current.set(None)
     try:
-        with deadline.Deadline(QUORUM_QUERY_TIMEOUT), amf_admin.Handle(waiter=waiter) as amf:
+        with (
+            deadline.suspended(),
+            deadline.Deadline(QUORUM_QUERY_TIMEOUT),
+            amf_admin.Handle(waiter=waiter) as amf,
+        ):
             health = amf.health(services=False)
     except (deadline.Expired, CsException):
         return ""
-    finally:
-        deadline.current.reset(token)
     return " ".join(f"{one.reason} {one.next_step}" for one in health.lock_problems)

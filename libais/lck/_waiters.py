@@ -7,7 +7,7 @@ import contextlib
 import queue
 import threading
 from collections.abc import Callable
-from concurrent.futures import Future
+from concurrent.futures import Future, InvalidStateError
 from typing import Any, Final, TypeVar
 
 from aisexec_ipc import deadline
@@ -151,9 +151,10 @@ class Waiters:
 
     def notify(self, notice: LckGrantedNotice) -> None:
         """Wake the task that waits for this notice, unless it has withdrawn its request."""
-        with contextlib.suppress(KeyError):
-            self._outcomes.pop(notice.lock).set_result(notice)
+        with contextlib.suppress(KeyError, InvalidStateError):
+            self._outcomes[notice.lock].set_result(notice)
+        self._outcomes.pop(notice.lock, None)  # only now, because an interrupted call is repeated
 
     def _fail(self, number: int, error: Exception) -> None:
-        with contextlib.suppress(KeyError):
+        with contextlib.suppress(KeyError, InvalidStateError):
             self._outcomes.pop(number).set_exception(error)

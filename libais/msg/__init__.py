@@ -24,6 +24,7 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby
 from typing import Final, NamedTuple, TypeVar
 
+from aisexec_ipc._cleanup import contextmanager
 from aisexec_ipc.layout import Buffer, Layout
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.msg import (
@@ -387,7 +388,7 @@ class Handle(WaitingHandle[Event]):
             await queue._arun(queue._open(request, delays, timeout))
         return queue
 
-    @contextlib.contextmanager
+    @contextmanager
     def _new_work_queue(self, name: Name, timeout: float | None) -> Iterator[WorkQueue]:
         """Yield a work queue with a connection of its own, which is closed if the block fails."""
         self._check_open("work_queue")

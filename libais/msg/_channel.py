@@ -9,10 +9,12 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Callable, Generator
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
+from aisexec_ipc._cleanup import Finally
 from aisexec_ipc.connection import Connection
 from aisexec_ipc.deadline import current
+from libais._common.gate import Gate
 
 if TYPE_CHECKING:
     import asyncio  # imported late at run time, because it slows down short commands
@@ -52,25 +54,36 @@ class Channel:
         self._on_notice = on_notice
         self.lock = connection.waiter.recursive_lock()
         """Held while `on_notice` or an operation's step runs."""
-        self._is_polled = False
+        self._poller: object = None
+        """The operation whose thread blocks on the descriptor."""
         self._sleepers: set[Callable[[], object]] = set()
         self._watchers: dict[asyncio.AbstractEventLoop, int] = {}
         """The number of tasks for which each event loop watches the descriptor."""
 
     def _read(self) -> None:
-        if self._is_polled:
-            return
-        notice = self.connection.take_event()
-        if notice is not None:
-            while notice is not None:
-                self._on_notice(notice)
-                notice = self.connection.take_event()
+        if self._poller is None:
+            self.connection.process_events(self._receive)
             self.connection.acknowledge()
-            self._wake_all()
+
+    def _receive(self, notice: bytes) -> None:
+        self._wake_all()  # they continue only when the lock is free
+        self._on_notice(notice)
 
     def _wake_all(self) -> None:
-        while self._sleepers:
-            self._sleepers.pop()()
+        if self._sleepers:
+            for wake in list(self._sleepers):
+                wake()
+            self._sleepers.clear()
+
+    def _stop_polling(self, steps: Steps[T]) -> None:
+        if self._poller is steps:
+            self._wake_all()
+            self._poller = None
+
+    def _end(self, steps: Steps[T]) -> None:
+        with self.lock:
+            self._stop_polling(steps)
+            steps.close()
 
     def _step(self, steps: Steps[T], wait: Wait | None) -> Wait:
         """Run an operation until it has to wait.  Raises StopIteration with its result."""
@@ -83,33 +96,23 @@ class Channel:
         """Run an operation, and block while it waits.  Raises OSError if the connection fails."""
         wait = None
         try:
-            while True:
-                gate: Any = None
-                polls = False
-                try:
+            with Finally(self._end, steps):
+                while True:
                     with self.lock:
+                        self._stop_polling(steps)
                         wait = self._step(steps, wait)
-                        if self._is_polled:
-                            gate = self.connection.waiter.lock()
-                            gate.acquire()
-                            self._sleepers.add(gate.release)
+                        if self._poller is None:
+                            self._poller = steps
                         else:
-                            polls = self._is_polled = True
-                    if polls:
+                            gate = Gate(self.connection.waiter.lock())
+                            self._sleepers.add(gate.wake)
+                    if self._poller is steps:
                         self.connection.wait_event(wait.left)
                     else:
-                        gate.acquire(timeout=wait.left)
-                finally:
-                    if polls:
-                        with self.lock:
-                            self._is_polled = False
-                            self._wake_all()
+                        gate.wait(wait.left)
         except StopIteration as end:
             result: T = end.value
             return result
-        finally:
-            with self.lock:
-                steps.close()
 
     async def arun(self, steps: Steps[T]) -> T:
         """Run an operation without blocking the event loop.  Raises OSError if the connection fails."""
@@ -126,7 +129,7 @@ class Channel:
 
                 with self.lock:
                     wait = self._step(steps, wait)
-                    watches = not self._is_polled
+                    watches = self._poller is None
                     if watches and self.connection.wait_event(0.0):  # raises if the daemon has exited
                         continue
                     pause = wait.left
@@ -143,8 +146,7 @@ class Channel:
             result: T = end.value
             return result
         finally:
-            with self.lock:
-                steps.close()
+            self._end(steps)
 
     @contextlib.contextmanager
     def _watched(self, loop: asyncio.AbstractEventLoop) -> Generator[None, None, None]:

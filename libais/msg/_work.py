@@ -7,12 +7,12 @@ import errno
 import itertools
 import math
 import time
-from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Generator, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
-from aisexec_ipc.connection import Connection
+from aisexec_ipc._cleanup import Finally, complete, contextmanager
+from aisexec_ipc.connection import Connection, IpcError
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
@@ -124,20 +124,24 @@ class Job:
         """Hold the job for at least `seconds` from now; None means `ack_timeout`.  Raises JobLostError."""
         self._queue._run(self._queue._extend(self, seconds, timeout))
 
-    @contextlib.contextmanager
+    @contextmanager
     def keep(self, *, timeout: float | None = None) -> Generator[None, None, None]:
         """Suspend the job's `ack_timeout` during a `with` block, and start it again afterwards.
 
         The job is still lost if the process exits, or its node fails or is cut off.  Entering the block
         raises JobLostError if the worker no longer holds the job.
         """
-        queue = self._queue
-        try:
-            queue._run(queue._begin_keeping(self, timeout))
+        block = object()
+        with Finally(self._end_keeping, block, timeout):
+            self._begin_keeping(block, timeout)
             yield
-        finally:
-            with contextlib.suppress(CsException):  # `ack` will report the loss
-                queue._run(queue._end_keeping(self, timeout))
+
+    def _begin_keeping(self, block: object, timeout: float | None) -> None:
+        self._queue._run(self._queue._begin_keeping(self, block, timeout))
+
+    def _end_keeping(self, block: object, timeout: float | None) -> None:
+        with contextlib.suppress(CsException):  # `ack` will report the loss
+            self._queue._run(self._queue._end_keeping(self, block, timeout))
 
     async def aack(self, *, timeout: float | None = None) -> None:
         """The asyncio form of `ack`."""
@@ -154,13 +158,13 @@ class Job:
     @contextlib.asynccontextmanager
     async def akeep(self, *, timeout: float | None = None) -> AsyncGenerator[None, None]:
         """The asyncio form of `keep`, for `async with`."""
-        queue = self._queue
+        queue, block = self._queue, object()
         try:
-            await queue._arun(queue._begin_keeping(self, timeout))
+            await queue._arun(queue._begin_keeping(self, block, timeout))
             yield
         finally:
             with contextlib.suppress(CsException):
-                await queue._arun(queue._end_keeping(self, timeout))
+                await queue._arun(queue._end_keeping(self, block, timeout))
 
 
 def open_request(
@@ -217,7 +221,8 @@ class WorkQueue(Closing):
         """The error and number that answer each call in flight, or None until they arrive."""
         self._ready: dict[int, Job] = {}
         """The prefetched jobs by tag, oldest first."""
-        self._getters = 0
+        self._getters: set[object] = set()
+        """One token for each call that waits for a job."""
         self._want = 0
         """The call number of the WANT that is in force, or 0."""
         self._has_quorum = True
@@ -225,8 +230,8 @@ class WorkQueue(Closing):
         """None if the daemon does not even know the requests that depend on this."""
         self._backoff: Backoff | None = None
         self._dead_letter = name + b".dead"
-        self._kept: Counter[int] = Counter()
-        """The number of `keep` blocks that are running, by tag."""
+        self._kept: dict[object, int] = {}
+        """The tag of the job for each `keep` block that is running."""
 
     # --- senders -------------------------------------------------------------------------------
 
@@ -342,23 +347,30 @@ class WorkQueue(Closing):
         On timeout, raises EmptyError, NoQuorumError, or TimedOutError while durable state is unavailable.
         Raises CancelledError if the queue is closed meanwhile.
         """
+        return self._take(timeout, [])
+
+    def _take(self, timeout: float | None, taken: list[Job]) -> Job:
+        """Get a job, and also put it into `taken`, so that an interrupted caller can `_give_back` it."""
         try:
-            return self._run(self._get(timeout))
+            return self._run(self._get(timeout, taken))
         except BaseException as error:
             if not isinstance(error, CsException):  # an interruption, such as gevent.Timeout
-                with contextlib.suppress(CsException):
-                    self._run(self._withdraw())
+                self._give_back(taken)
             raise
+
+    def _give_back(self, taken: list[Job]) -> None:
+        with contextlib.suppress(CsException):
+            self._run(self._withdraw(taken))
 
     async def aget(self, timeout: float | None = None) -> Job:
         """The asyncio form of `get`.  If it is cancelled, its job returns to the queue uncounted."""
-        import asyncio
-
+        taken: list[Job] = []
         try:
-            return await self._arun(self._get(timeout))
-        except asyncio.CancelledError:
-            with contextlib.suppress(CsException):
-                await self._arun(self._withdraw())
+            return await self._arun(self._get(timeout, taken))
+        except BaseException as error:
+            if not isinstance(error, CsException | GeneratorExit):
+                with contextlib.suppress(CsException):
+                    await self._arun(self._withdraw(taken))
             raise
 
     def ack_many(self, jobs: Iterable[Job], *, timeout: float | None = None) -> None:
@@ -398,12 +410,12 @@ class WorkQueue(Closing):
             while not self.closed:
                 yield await self.aget()
 
-    def _get(self, timeout: float | None) -> Steps[Job]:
+    def _get(self, timeout: float | None, taken: list[Job]) -> Steps[Job]:
         error: int = CsError.OK
         if not self._ready:
             error = yield from self._await_job(math.inf if timeout is None else time.monotonic() + timeout)
         if self._ready:
-            return self._ready.pop(next(iter(self._ready)))
+            return complete(self._hand_over, next(iter(self._ready.values())), taken)
         if not self._has_quorum:
             raise self._error("get", CsError.TIMEOUT)
         if error == CsError.TRY_AGAIN:
@@ -411,10 +423,16 @@ class WorkQueue(Closing):
         advice = "the queue is empty, or this worker already holds `prefetch` unacknowledged jobs"
         raise EmptyError(f"{self._what}: no job within {timeout} s", advice=advice)
 
+    def _hand_over(self, job: Job, taken: list[Job]) -> Job:
+        taken[:] = [job]
+        self._ready.pop(job._tag, None)
+        return job
+
     def _await_job(self, deadline: float) -> Steps[int]:
         """Wait for a job until the deadline, and return the result of withdrawing the request then."""
-        self._getters += 1
-        try:
+        getter = object()
+        with Finally(self._stop_waiting, getter):
+            self._getters.add(getter)
             while not self._ready:
                 if not self._want and self._send(WorkRequest.WANT, call := next(self._calls)):
                     self._want = call
@@ -430,14 +448,20 @@ class WorkQueue(Closing):
             self._want = 0
             error, _ = yield from self._call(WorkRequest.CANCEL, 0, b"", deadline)
             return error
-        finally:
-            self._getters -= 1
-            with contextlib.suppress(OSError):
-                if self._want and not self._getters and self._send(WorkRequest.CANCEL):
+
+    def _stop_waiting(self, getter: object) -> None:
+        self._getters.discard(getter)
+        if self._want and not self._getters:
+            with contextlib.suppress(IpcError):
+                if self._send(WorkRequest.CANCEL):
                     self._want = 0
 
-    def _withdraw(self) -> Steps[None]:
+    def _withdraw(self, taken: list[Job]) -> Steps[None]:
         """Return the jobs that were granted for an interrupted `get`, unless another one waits for them."""
+        if taken:
+            job = taken.pop()
+            self._ready = {job._tag: job, **self._ready}
+            self._channel._wake_all()
         if not self._getters:
             # The result arrives after all jobs that were granted before the cluster saw the withdrawal.
             self._want = 0
@@ -495,17 +519,15 @@ class WorkQueue(Closing):
                 raise self._error("extend", error)
             pause = yield from _sleep(pause, deadline)
 
-    def _begin_keeping(self, job: Job, timeout: float | None) -> Steps[None]:
-        self._kept[job._tag] += 1
+    def _begin_keeping(self, job: Job, block: object, timeout: float | None) -> Steps[None]:
+        self._kept[block] = job._tag
         self._require_features("keep")
         yield from self._extend(job, math.inf, timeout)
 
-    def _end_keeping(self, job: Job, timeout: float | None) -> Steps[None]:
+    def _end_keeping(self, job: Job, block: object, timeout: float | None) -> Steps[None]:
         """Start the timeout again after the job's last `keep` block.  Nothing depends on the answer."""
-        blocks = self._kept.pop(job._tag, 0)
-        if blocks > 1:
-            self._kept[job._tag] = blocks - 1
-        elif self._has_features is not None:
+        self._kept.pop(block, None)
+        if job._tag not in self._kept.values() and self._has_features is not None:
             body = MILLISECONDS.pack(0) + pack_tags([job._tag])
             deadline, pause = self._deadline(timeout), RETRY_PAUSE_MIN
             while not self._send(WorkRequest.EXTEND, 0, 1, body) and time.monotonic() < deadline:
@@ -525,7 +547,7 @@ class WorkQueue(Closing):
             try:
                 response = self._connection.call(WORK_OPEN_REQUEST.pack(request._replace(call=call)))
                 error = RESPONSE_HEADER.unpack(response).error
-            except OSError as failure:
+            except IpcError as failure:
                 if failure.errno != errno.EAGAIN:
                     raise
                 error = CsError.TRY_AGAIN
@@ -576,14 +598,14 @@ class WorkQueue(Closing):
         self._check_open()
         try:
             return self._channel.run(steps)
-        except OSError as error:
+        except IpcError as error:
             raise self._failure(error) from None
 
     async def _arun(self, steps: Steps[T]) -> T:
         self._check_open()
         try:
             return await self._channel.arun(steps)
-        except OSError as error:
+        except IpcError as error:
             raise self._failure(error) from None
 
     def _check_owner(self) -> None:
@@ -618,7 +640,7 @@ class WorkQueue(Closing):
         head = WORK_CALL_REQUEST.struct.pack(request, WORK_CALL_REQUEST.size + len(body), call, number)
         try:
             self._connection.send((head, body), wait=False)
-        except OSError as error:
+        except IpcError as error:
             if error.errno != errno.EAGAIN:
                 raise
             return False
@@ -635,12 +657,10 @@ class WorkQueue(Closing):
         return (yield from self._result(call, deadline))
 
     def _result(self, call: int, deadline: float) -> Steps[tuple[int, int]]:
-        self._results[call] = None
-        try:
+        with Finally(self._results.pop, call, None):
+            self._results[call] = None
             yield Wait(lambda: self._results[call], max(deadline, time.monotonic() + ROUND_TRIP))
             return self._results[call] or (CsError.TIMEOUT, 0)
-        finally:
-            del self._results[call]
 
     def _on_notice(self, notice: bytes) -> None:
         kind, _, error, call, number = WORK_NOTICE.struct.unpack_from(notice)

@@ -135,11 +135,11 @@ def test_interrupted_client_misses_no_event(
     handle = handles[0]
     sent = publish_some(handle, "interrupted")
 
-    def interrupted() -> bytes:
+    def interrupted(*_: object) -> bytes:
         monkeypatch.undo()
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(handle._connection, "_await_response", interrupted)
+    monkeypatch.setattr(handle._waiter, "response", interrupted)
     with pytest.raises(KeyboardInterrupt):
         next(handle.events(TIMEOUT))
     assert readable(handle)

@@ -11,6 +11,7 @@ import pytest
 
 import libais
 from aisexec_ipc import deadline
+from aisexec_ipc.connection import IpcError
 from aisexec_tools.testing import dev_node
 from libais import lck, msg
 from libais.errors import CsException
@@ -114,7 +115,7 @@ def test_task_is_cancelled_at_each_wait(cluster, competitor, call, has_result):
 @pytest.mark.parametrize("code", [errno.EAGAIN, errno.EMFILE], ids=errno.errorcode.get)
 def test_request_is_withdrawn_if_there_is_no_connection_to_wait_on(node, competitor, monkeypatch, code):
     def refuse(service):
-        raise OSError(code, "no connection")
+        raise IpcError(code, "no connection")
 
     name = f"refused {code}"
     with lck.Handle(retry_for=TIMEOUT) as handle:
@@ -126,7 +127,7 @@ def test_request_is_withdrawn_if_there_is_no_connection_to_wait_on(node, competi
 
 def test_get_takes_no_message_if_there_is_no_connection_to_wait_on(node, monkeypatch):
     def refuse(service):
-        raise OSError(errno.EMFILE, "no connection")
+        raise IpcError(errno.EMFILE, "no connection")
 
     with msg.Handle(retry_for=TIMEOUT) as handle, handle.open("refused", create=True) as queue:
         with monkeypatch.context() as patch:

@@ -186,7 +186,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     "aisexec_tools.sim.operations": {
         "aisexec.config", "aisexec.journal", "aisexec.loop.compared", "aisexec.services",
         "aisexec_ipc.steps", "aisexec_ipc.waiting", "aisexec_tools.aisctl", "aisexec_tools.common.stored",
-        "aisexec_tools.corosync.quorumtool", "aisexec_tools.sim", *SHARED, *BORDER,
+        "aisexec_ipc.connection", "aisexec_tools.corosync.quorumtool", "aisexec_tools.sim", *SHARED, *BORDER,
     },
     "aisexec.diagnostics": {
         "aisexec.config.model",

@@ -14,7 +14,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Final
 
 from aisexec_ipc import client as ipc_client
-from aisexec_ipc._ring import Ring, RingError
+from aisexec_ipc._ring import RingError
 from aisexec_ipc.connection import Connection, IpcError
 from aisexec_ipc.layouts import cpg
 from aisexec_ipc.layouts.calls import pack_response
@@ -27,7 +27,7 @@ from aisexec_ipc.layouts.headers import (
     ConnectResponse,
 )
 from aisexec_ipc.ringset import create_ring
-from aisexec_ipc.waiting import ThreadWaiter
+from aisexec_ipc.waiting import Readable, ThreadWaiter
 from libais.cpg import Handle
 from libais.errors import CsException
 from tests.fuzz.hostile import Leaf, leaves
@@ -105,7 +105,7 @@ class NonBlockingWaiter(ThreadWaiter):
             flags = super().poll(fd, events, 0)
         return flags
 
-    def response(self, ring: Ring, seconds: float) -> bytes | None:
+    def response(self, ring: Readable, seconds: float) -> bytes | None:
         chunk = ring.read(1)
         if chunk is None:
             self._executive.hang_up()

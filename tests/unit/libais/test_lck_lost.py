@@ -50,13 +50,13 @@ def test_notice_that_is_read_before_the_grant_counts(executive, handle, monkeypa
     resolve, events = handle._resolve, []
 
     def overtaken(*arguments):
-        lose(executive, 2)
+        lose(executive, 1)
         events.extend(handle.events(0))
         return resolve(*arguments)
 
     monkeypatch.setattr(handle, "_resolve", overtaken)
     lock = take(executive, handle, "job")
-    assert (lock.id, lock.number, lock.lost, events) == (2, 7, True, [lck.Lost(lock)])
+    assert (lock.id, lock.number, lock.lost, events) == (1, 7, True, [lck.Lost(lock)])
 
 
 @pytest.mark.parametrize("is_watched_before", [False, True])

@@ -16,6 +16,7 @@ from itertools import count
 from typing import Any, ClassVar, Final, NoReturn, cast
 from unittest.mock import patch
 
+from aisexec_ipc.connection import IpcError
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.waiting import ThreadWaiter
 from aisexec_tools.aisctl import main as aisctl
@@ -79,14 +80,14 @@ class _Connection:
             raise Hung
         response = cast("bytes | None", process.response)
         if response is None:
-            raise OSError(errno.ENOTCONN, "the daemon has closed the connection")
+            raise IpcError(errno.ENOTCONN, "the daemon has closed the connection")
         return response
 
     def check_usable(self) -> None:
         if self.closed:
-            raise OSError(errno.EBADF, "the connection is closed")
+            raise IpcError(errno.EBADF, "the connection is closed")
         if self._process.has_ended:
-            raise OSError(errno.ENOTCONN, "the daemon has closed the connection")
+            raise IpcError(errno.ENOTCONN, "the daemon has closed the connection")
 
     def close(self) -> None:
         if not self.closed and not self._process.has_ended:
@@ -189,7 +190,7 @@ class Terminal:
         if not site.wait(CALL_TIMEOUT, lambda: not (node.up and node.paused)):
             raise Hung
         if not node.up:
-            raise OSError(errno.ECONNREFUSED, "Connection refused")
+            raise IpcError(errno.ECONNREFUSED, "Connection refused")
         done: list[None] = []
 
         def connect() -> None:
@@ -200,5 +201,5 @@ class Terminal:
         site.wait(CALL_TIMEOUT, lambda: bool(done) or not node.up)
         process = node.clients.program(pid)
         if not isinstance(process, _Process):
-            raise OSError(errno.EAGAIN, "the daemon does not admit clients now")
+            raise IpcError(errno.EAGAIN, "the daemon does not admit clients now")
         return _Connection(site, node, process)

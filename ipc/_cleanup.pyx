@@ -1,0 +1,142 @@
+# cython: language_level=3, auto_pickle=False
+"""Clean-up that an asynchronous exception cannot skip.  See _cleanup.pyi."""
+
+import contextlib
+import functools
+from types import FunctionType
+
+cdef extern from "Python.h":
+    object PyMethod_New(object function, object instance)
+
+
+cdef run_to_end(step, tuple arguments):
+    try:
+        return step(*arguments)
+    except BaseException:
+        step(*arguments)
+        raise
+
+
+def complete(step, *arguments):
+    return run_to_end(step, arguments)
+
+
+cdef class FunctionProxy:
+    """Behaves like the function that it wraps, also for `inspect`, `pickle` and `mock.create_autospec`."""
+
+    cdef object function
+    cdef dict __dict__
+    cdef object __weakref__
+
+    def __init__(self, function):
+        self.function = function
+        functools.update_wrapper(self, function)
+
+    @property
+    def __class__(self):
+        return FunctionType
+
+    def __getattr__(self, name):
+        return getattr(self.function, name)
+
+    def __get__(self, instance, owner):
+        return self if instance is None else PyMethod_New(self, instance)
+
+    def __reduce_ex__(self, protocol):
+        return self.__qualname__
+
+
+cdef class GuardedMethod(FunctionProxy):
+    cdef object clean_up
+
+    def __init__(self, clean_up, method):
+        super().__init__(method)
+        self.clean_up = clean_up
+
+    def __call__(self, *arguments, **keywords):
+        try:
+            return self.function(*arguments, **keywords)
+        except BaseException:
+            run_to_end(self.clean_up, arguments[:1])
+            raise
+
+
+def on_failure(clean_up):
+    return functools.partial(GuardedMethod, clean_up)
+
+
+cdef class Finally:
+    cdef object step
+    cdef tuple arguments
+
+    def __cinit__(self, step, *arguments):
+        self.step, self.arguments = step, arguments
+
+    def __enter__(self):
+        pass
+
+    def __exit__(self, kind, value, trace):
+        run_to_end(self.step, self.arguments)
+
+
+cdef class Override:
+    cdef object variable, value, token
+
+    def __cinit__(self, variable, value):
+        self.variable, self.value = variable, value
+
+    def __enter__(self):
+        self.token = self.variable.set(self.value)
+
+    def __exit__(self, kind, value, trace):
+        self.variable.reset(self.token)
+
+
+cdef class LockGuard:
+    cdef object lock
+    cdef bint is_held
+
+    def __cinit__(self, lock):
+        self.lock = lock
+
+    def acquire(self, *arguments):
+        self.is_held = self.lock.acquire(*arguments)
+        return self.is_held
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, kind, value, trace):
+        if self.is_held:
+            self.is_held = False
+            self.lock.release()
+
+
+cdef class GeneratorContext:
+    cdef object context
+
+    def __cinit__(self, context):
+        self.context = context
+
+    def __call__(self, function):
+        return self.context(function)
+
+    def __enter__(self):
+        return next(self.context.gen)
+
+    def __exit__(self, kind, value, trace):
+        try:
+            if kind is not None:
+                return self.context.__exit__(kind, value, trace)
+            next(self.context.gen, None)
+        finally:
+            self.context.gen.close()
+
+
+cdef class ContextFunction(FunctionProxy):
+    def __call__(self, *arguments, **keywords):
+        return GeneratorContext(self.function(*arguments, **keywords))
+
+
+def contextmanager(function):
+    return ContextFunction(contextlib.contextmanager(function))
