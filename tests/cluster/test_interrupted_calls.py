@@ -1,6 +1,7 @@
 """An exception at any point of a call, or a cancellation at any of its waits, leaves the client intact."""
 
 import asyncio
+import gc
 import itertools
 import subprocess
 import sys
@@ -57,6 +58,7 @@ def test_exception_at_every_point(node, mode, name):
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.parametrize(
     "stride", [pytest.param(59, marks=pytest.mark.tier("ci")), pytest.param(1, marks=pytest.mark.tier("all"))]
 )
@@ -72,6 +74,7 @@ def test_exit_at_any_point_of_a_task_ends_the_loop_and_frees_the_lock(client, st
             is_interrupted = interrupter.run(lambda: asyncio.run(work(cluster)))
         client.assert_free(client.name)
     assert interrupter.where
+    gc.collect()  # abandoned coroutines must not warn during a later test
 
 
 @types.coroutine
