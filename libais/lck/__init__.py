@@ -691,8 +691,8 @@ class Handle(WaitingHandle[Lost]):
         key = encode(name)
         for taken in self.taken():
             if taken.name == key and not taken.waits and taken.mode == Mode.EXCLUSIVE:
-                value = self._leaders().load(key, taken.number)
-                return Leader(taken.node, taken.pid, value, taken.since, taken.number)
+                number, value = self._leaders().load(key, taken.number)
+                return Leader(taken.node, taken.pid, value, taken.since, number)
         return None
 
     awho_leads = threaded(who_leads)

@@ -21,6 +21,9 @@ NAME: Final = "aisexec-leaders"
 VALUE_MAX: Final = 4096
 """The maximum size of a leader's value in bytes."""
 
+TOKENS_PER_GRANT: Final = 1000
+"""A holder that retakes its lock at once gets a later token of this range.  The list shows only the first."""
+
 _NUMBER: Final = struct.Struct("<Q")
 
 _ATTRIBUTES: Final = ckpt.Attributes(
@@ -76,13 +79,14 @@ class LeaderValues:
         except ExistError:
             checkpoint.section_overwrite(name, content)
 
-    def load(self, name: bytes, number: int) -> bytes | None:
-        """Return the value of the leader whose fencing token is `number`, or None if it has none."""
+    def load(self, name: bytes, first: int) -> tuple[int, bytes | None]:
+        """Return the fencing token and the value, if any, of the leader that is listed with token `first`."""
         try:
             content = self._open().read(name)
         except NotExistError:
-            return None
-        return content[_NUMBER.size :] if content[: _NUMBER.size] == _NUMBER.pack(number) else None
+            return first, None
+        number = int.from_bytes(content[: _NUMBER.size], "little")
+        return (number, content[_NUMBER.size :]) if 0 <= number - first < TOKENS_PER_GRANT else (first, None)
 
     def forget(self, name: bytes) -> None:
         """Delete the value for `name`, ignoring errors.  The caller must still hold the lock."""

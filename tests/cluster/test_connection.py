@@ -14,10 +14,12 @@ import pytest
 
 import libais
 from aisexec.limits import CMAP_ITERATIONS_PER_CLIENT_MAX
+from aisexec.services.data.lck.limits import LCK_NUMBERS
 from aisexec_ipc.addresses import using_directory
 from aisexec_tools.testing import Cluster, dev_node, why_no_cluster
 from libais import ckpt, clm, cmap, cpg, evt, lck, msg, quorum
 from libais.errors import TimedOutError
+from libais.lck._leaders import TOKENS_PER_GRANT
 from libais.limits import IDLE_LOCK_NAMES_MAX
 from tests.harness import process
 from tests.harness.wait import wait_until
@@ -53,6 +55,15 @@ def patient(monkeypatch):
 def connect(node, **options):
     with node.selected():
         return libais.connect(**{"timeout": TIMEOUT, **options})
+
+
+def test_leader_that_leads_again_at_once_is_found_with_its_value(node, patient):
+    assert TOKENS_PER_GRANT == LCK_NUMBERS
+    with connect(node) as cluster:
+        for term in range(50):
+            with cluster.leader("again", str(term)) as lead:
+                found = cluster.who_leads("again")
+                assert (found.number, found.value) == (lead.number, b"%d" % term)
 
 
 def test_every_service_is_one_call_away(node, patient):
