@@ -261,6 +261,13 @@ class Executive(NodeState):
         """Note that the network interface is down."""
         self.link_up = False
 
+    def prepare_restart(self, now: float) -> bool:
+        """Let the services move work away before `prepare_leave`. Return True while they need more time."""
+        self.now = self.core.now = now
+        waits = [service.prepare_restart() for service in self.services.values()]
+        self._ask_for_token()
+        return any(waits)
+
     def prepare_leave(self, now: float) -> bool:
         """Let the services send their final messages before `leave`. Return True if there are any."""
         self.now = self.core.now = now

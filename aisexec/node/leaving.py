@@ -43,17 +43,25 @@ class Leaving:
         self._programs_until = self._flush_until = self._catch_up_until = inf
 
     def advance(self, now: float) -> None:
-        """Announce the shutdown, unless a transfer needs this node. Until then, the node works as usual.
+        """Announce the shutdown, unless a transfer or a move needs this node, which then works as usual.
 
         A transfer can also come to need the node afterwards, as when the other holder stops at the same time.
         """
-        self._waits = self._last_copy is not None and self._last_copy.must_wait(now)
+        self._waits = self._must_wait(now)
         if self._waits:
             self._flush_until, self._catch_up_until = now + LEAVE_FLUSH_TIMEOUT, inf
         elif not self._is_announced:
             self._is_announced, self._sends = True, self._executive.prepare_leave(now)
             self._programs_until = now + self._programs_end_timeout
             self._flush_until = now + LEAVE_FLUSH_TIMEOUT
+
+    def _must_wait(self, now: float) -> bool:
+        if self._last_copy is None:
+            return False
+        if self._last_copy.must_wait(now):  # this comes first, because a standby needs the data to take over
+            return True
+        executive = self._executive
+        return executive.machine.is_restarting and not self._is_announced and executive.prepare_restart(now)
 
     def over(self, now: float) -> bool:
         """Return True if the node may leave. The effects of `advance` must have been carried out."""

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from aisexec.config.amf import alerts, node_checks
+from aisexec.config.amf.aware import REFUSED_KEYS
 from aisexec.config.amf.components import CHECK_PERIOD, MOUNT_TIMES
 from aisexec.config.amf.hooks import HOOK_KEYS, HOOKS
 from aisexec.config.amf.services import SERVICE_KEYS
@@ -27,6 +28,7 @@ from aisexec.config.types.cluster import (
 )
 from aisexec.services.failover.amf.drivers.systemd import UNLIMITED_START_TIMEOUT
 from aisexec_tools.monitoring.exporter.document import page_with
+from docs.generate.amf_attributes import attribute_table
 
 PAGE: Final = Path(__file__).parents[1] / "reference" / "amf-conf.md"
 
@@ -130,6 +132,12 @@ OPTIONS: Final = {
 SERVICE: Final = {
     "nodes": Key(
         "NODE ...", "Lists the nodes that may run the service, in order of preference.", "all nodes"
+    ),
+    "amf_aware": Key(
+        "yes",
+        "Declares that the program uses the AMF API, and keeps a"
+        " [warm standby](../operating/amf.md#amf-aware-applications).",
+        "`no`",
     ),
     "copies": Key(
         "NUMBER",
@@ -369,6 +377,13 @@ def _models() -> Iterator[str]:
         yield f"| `{model.value}` | {MODELS[model]} |"
 
 
+def _refused_keys() -> Iterator[str]:
+    yield from ("| Keys | Reason |", "|---|---|")
+    for reason in dict.fromkeys(REFUSED_KEYS.values()):
+        keys = ", ".join(f"`{key}`" for key in REFUSED_KEYS if REFUSED_KEYS[key] == reason)
+        yield f"| {keys} | {reason.capitalize()}. |"
+
+
 def updated(text: str) -> str:
     """Return the page with current tables."""
     tables = {
@@ -379,7 +394,9 @@ def updated(text: str) -> str:
         "tests": table(TESTS, node_checks._TESTS),
         "test options": table(TEST_OPTIONS, node_checks.OPTIONS),
         "alerts": table(ALERT, (*alerts.SINGLE, *alerts.REPEATED)),
+        "refused keys": _refused_keys(),
         "models": _models(),
+        "attributes": attribute_table(),
     }
     for name, lines in tables.items():
         text = page_with(text, name, lines)

@@ -111,7 +111,7 @@ def _is_contradictory(item: Item, group: Group, other: Group, team: Sequence[int
     elif is_bound or team[group.number] == team[other.number]:
         what, write = f"'with' keeps {group.label} and {other.label} on one node", "remove one of the lines"
     elif any(builder.units[unit].is_sa_aware or not builder.units[unit].nodeid for unit in other.units):
-        what, write = f"{other.label} is an AMF-aware application", "name a 'service' block"
+        what, write = f"{other.label} is an AMF-aware application", "name an ordinary 'service' block"
     elif item.key == "apart" and len(nodes) == 1 and group.enabled and other.enabled:
         what, write = f"{group.label} and {other.label} have only one node", "add a node to one of them"
     else:

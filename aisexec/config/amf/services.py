@@ -9,6 +9,7 @@ from typing import Final
 
 from aisexec.config.amf.agent_options import check_notified
 from aisexec.config.amf.alerts import is_alert_line
+from aisexec.config.amf.aware import as_aware, check_aware
 from aisexec.config.amf.building import Builder
 from aisexec.config.amf.components import cleanup, components_of, name_of
 from aisexec.config.amf.failures import FAILURE_KEYS, with_failure_options
@@ -31,7 +32,7 @@ from aisexec.config.types.disks import may_be_disk
 
 SERVICE_KEYS: Final = (
     "nodes", "copies", "cleanup", "with", "after", "node_checks", "address_probe", "unfenced_takeover",
-    "leader_check", "takeover_check", *PLACEMENT_KEYS, *FAILURE_KEYS, *HOOK_KEYS,
+    "leader_check", "takeover_check", "amf_aware", *PLACEMENT_KEYS, *FAILURE_KEYS, *HOOK_KEYS,
 )  # fmt: skip
 
 
@@ -44,6 +45,9 @@ def add_service(block: Block, builder: Builder) -> None:
     items = _items(block, builder)
     dn = f"safApp={name}"
     if not builder.is_new(dn, block.where):
+        return
+    is_aware = flag(items.get("amf_aware"), builder, default=False)
+    if is_aware and not check_aware(block, builder):
         return
     nodes = _nodes(items.get("nodes"), block.where, builder)
     copies = _copies(items.get("copies"), builder)
@@ -70,6 +74,7 @@ def add_service(block: Block, builder: Builder) -> None:
         if not steps:
             return
     components = _with_probe(_named(steps), items.get("address_probe"), builder)
+    components = as_aware(components) if is_aware else components
     check_notified(block, components, builder)
     active = copies if promoted == 1 else promoted
     redundancy = Redundancy.TWO_N if active == 1 else Redundancy.N_WAY_ACTIVE

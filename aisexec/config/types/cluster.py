@@ -362,6 +362,12 @@ class Unit:
         return any(component.aware for component in self.components)
 
     @property
+    def is_aware_service(self) -> bool:
+        """True for a `service` block with `amf_aware`. The OpenAIS formats have no Kind.PROGRAM."""
+        programs = (step for step in self.components if step.kind is Kind.PROGRAM)
+        return any(step.aware and step.recovery is Recovery.COMPONENT_FAILOVER for step in programs)
+
+    @property
     def replica(self) -> Component | None:
         """The component that is promoted while the unit is active, if there is one."""
         return next((one for one in self.components if one.promotes), None)

@@ -398,6 +398,10 @@ class Service:
         """True during a short exchange after a synchronisation or transfer, which a shutdown should await."""
         return False
 
+    def prepare_restart(self) -> bool:
+        """Move work that cannot outlast a restart. Return True to delay `on_leaving` and be called again."""
+        return False
+
     def on_leaving(self) -> bool:
         """Prepare to leave the ring. Return True if final messages were sent, which the node must wait for.
         """

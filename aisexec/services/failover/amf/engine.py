@@ -34,6 +34,7 @@ from aisexec.services.failover.amf.cluster.failback import FailbackTimers
 from aisexec.services.failover.amf.cluster.hello import Handshake
 from aisexec.services.failover.amf.cluster.old_guards import OldGuards
 from aisexec.services.failover.amf.cluster.replica_keeper import ReplicaKeeper
+from aisexec.services.failover.amf.cluster.restart_moves import RestartMoves
 from aisexec.services.failover.amf.cluster.self_fencing import SelfFencing
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.supervisor import Supervisor
@@ -156,6 +157,7 @@ class Amf(Service):
         ledger.subscribe(self.settle)
         self._handshake = handshake = Handshake(context, status, ledger)
         self._supervisor = Supervisor(status, send, local, sync, takeover, handshake, self.settle)
+        self._restart_moves = RestartMoves(status, local, takeover)
         self._service_lease = self._supervisor.service_lease
         self._self_fencing = SelfFencing(status, local, takeover, self._service_lease, watchdog)
         self._maintenance = self._supervisor.maintenance
@@ -305,6 +307,10 @@ class Amf(Service):
         """True while a restart would stop the services only because a member's hello is still to come."""
         keeps_services = self.context.machine.is_restarting and self.local.is_busy
         return keeps_services and not self._supervisor.readoption.has_all_hellos
+
+    def prepare_restart(self) -> bool:
+        with self._handling():
+            return self._restart_moves.advance()
 
     def on_leaving(self) -> bool:
         with self._handling():

@@ -68,7 +68,10 @@ STEPS_AT_ONCE_MAX: Final = 100
 """The maximum number of steps that a unit takes in a row before it yields to the event loop."""
 
 HANDOVER_WAIT_MAX: Final = 30.0
-"""During a shutdown, the seconds that a local service waits for its dependents on other nodes to stop."""
+"""During a shutdown, the seconds that a local service waits for its dependents on other nodes to stop.
+
+A restart waits equally long for the AMF-aware services to move.
+"""
 
 PROBE_INTERVAL: Final = 60.0
 """Seconds between two probes of a systemd unit or OCF resource that should be stopped on this node."""

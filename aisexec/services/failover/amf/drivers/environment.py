@@ -57,6 +57,8 @@ class Host:
     """
     stored_maintenance: frozenset[str] = frozenset()
     """The names of the groups that the state file puts in maintenance. A new daemon's table lacks them."""
+    terminating: frozenset[str] = frozenset()
+    """The names of the SA-aware units that give up their roles, because the daemon is about to restart."""
     keeps_removed: bool = False
     """True while maintenance postpones the stop of the steps that amf.conf no longer has on this node."""
     is_back_late: bool = False

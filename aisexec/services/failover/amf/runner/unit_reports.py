@@ -189,6 +189,8 @@ class UnitReporter:
         if not (follows_table or unit.restarts_in_place) or (floating and not unit.running):
             return
         presence = Presence.INSTANTIATED if unit.running else Presence.UNINSTANTIATED
+        if unit.running and config.name in self._env.host.terminating:
+            presence = Presence.TERMINATING
         known = self._known_presence()
         # The table derives the presence of a unit that is not SA-aware from its assignments. Such a unit
         # reports its presence only to end the state RESTARTING or TERMINATION_FAILED.

@@ -284,6 +284,7 @@ class Table:
         return (
             unit.is_sa_aware
             and bool(unit.nodeid)
+            and self.cluster.groups[unit.group].enabled
             and self.phase is not Phase.GATHERING
             and not self.units[unit.number].fault
             and all(self.admin.get(key) is not Admin.LOCKED_INSTANTIATION for key in scopes(unit))

@@ -1,0 +1,248 @@
+"""A `service` block with `amf_aware`: its roles, its refusals, and its move before a daemon restart."""
+
+from __future__ import annotations
+
+from itertools import count
+
+import pytest
+
+from aisexec.config.types.quorum import QuorumOptions
+from aisexec.node.last_copy import LastCopy
+from aisexec.services.failover.amf.cluster import restart_moves
+from aisexec.services.failover.amf.engine import Amf
+from aisexec_ipc.layouts.amf import Operation
+from aisexec_tools.sim.cluster.history import Notified
+from tests.harness.failover import NAMES, Failover, described
+
+pytestmark = pytest.mark.tier("ci")
+
+PLAIN = "service plain {\n run = /bin/plain\n}\n"
+SHOP = "service shop {\n address = 192.0.2.50/24\n run = /bin/member\n amf_aware = yes\n%s\n}\n"
+BOTH = SHOP % "" + PLAIN
+FOLLOWER = "service follower {\n run = /bin/follower\n with = shop\n after = shop\n}\n"
+AWAY = 0.2
+
+
+def roles(cluster):
+    """Return the programs' roles by node. Assert that no two have ever been active, or had the address."""
+    found, addresses = {}, set()
+    for record in cluster.history.records:
+        if not isinstance(record, Notified) or "safApp=shop" not in str(record.content):
+            continue
+        node = NAMES[record.incarnation[0] - 1]
+        if record.event == "role":
+            found[node] = record.content[0]
+        elif record.event in ("runs", "ended") and record.content[0].startswith("safComp=address"):
+            (addresses.add if record.event == "runs" else addresses.discard)(node)
+        elif record.event == "ended":
+            found.pop(node, None)
+        assert list(found.values()).count("active") <= 1
+        assert len(addresses) <= 1
+    return {role: node for node, role in found.items() if role in ("active", "standby")}
+
+
+def serving(cluster):
+    active = roles(cluster).get("active")
+    return active if cluster.running("shop", "address") == [active] else None
+
+
+def started(text=BOTH, **options):
+    cluster = Failover(text, **options).start()
+    assert cluster.wait(lambda: cluster.running("shop", "address"), 20)
+    cluster.pass_time(0.5)
+    assert roles(cluster) == {"active": "alpha", "standby": "beta"}
+    return cluster
+
+
+def kill(cluster, name):
+    cluster.node(name).guard.software.kill("shop", "program")
+
+
+def restart(cluster, name="alpha", within=1):
+    """Ask for a restart, and run until the old daemon has exited."""
+    cluster.node(name).restart(AWAY)
+    assert cluster.wait(lambda: not cluster.node(name).up, within)
+
+
+def has_begun_move(cluster):
+    return any("Moving shop" in line for line in cluster.log(1))
+
+
+def test_crash_hands_over_to_the_standby():
+    cluster = started()
+    assert {service.state.value for service in cluster.health().services} == {"healthy"}
+    for _ in range(3):
+        before = roles(cluster)
+        kill(cluster, before["active"])
+        cluster.pass_time(0.3)
+        assert serving(cluster) == before["standby"]
+        cluster.pass_time(1)
+
+
+def test_disabled_service_runs_no_program():
+    cluster = started()
+    cluster.reload(SHOP % "enabled = no")
+    assert cluster.runs("shop")
+    cluster.reload(BOTH)
+    cluster.pass_time(2)
+    assert serving(cluster)
+
+
+def test_option_can_be_added_to_a_running_service_and_removed():
+    ordinary = BOTH.replace("yes", "no").replace("member", "shop")
+    cluster = Failover(ordinary).start()
+    assert cluster.runs("shop", "alpha")
+    cluster.reload(BOTH)
+    cluster.pass_time(2)
+    assert serving(cluster)
+    assert "standby" in roles(cluster)
+    cluster.reload(ordinary)
+    cluster.pass_time(2)
+    (node,) = cluster.running("shop")
+    assert (cluster.running("shop", "address"), roles(cluster)) == ([node], {})
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "run = /bin/other", "unit = a.service", "agent = ocf:heartbeat:Dummy", "mount = /dev/sdb /srv",
+        "copies = 2", "cleanup = /bin/true", "with = plain", "after = plain", "apart = plain",
+        "prefer_apart = plain", "migration_threshold = 2", "failure_timeout = 1s", "leader_check = a",
+    ],
+)  # fmt: skip
+def test_other_steps_and_ignored_keys_are_refused(line):
+    with pytest.raises(AssertionError, match="an AMF-aware service"):
+        described(SHOP % line + PLAIN, 3)
+
+
+def test_option_needs_a_program():
+    with pytest.raises(AssertionError, match="without a 'run'"):
+        described(BOTH.replace("run = /bin/member", ""), 3)
+
+
+def test_option_is_refused_while_a_node_runs_the_previous_release():
+    cluster = Failover(PLAIN)
+    cluster.node("gamma").is_previous_release = True
+    assert cluster.start().runs("plain", "alpha")
+    with pytest.raises(AssertionError):
+        cluster.reload(BOTH)
+    assert any("amf_aware cannot be used yet" in line for line in cluster.log(1))
+
+
+@pytest.mark.parametrize("options", [{}, {"nodes": 2, "quorum": QuorumOptions(two_node=True)}])
+def test_restart_moves_only_the_service_and_its_followers(options):
+    cluster = started(BOTH + FOLLOWER, **options)
+    plain = cluster.running("plain")
+    for _ in range(2):
+        before = roles(cluster)
+        restart(cluster, before["active"])
+        for seconds in (0, 3):
+            cluster.pass_time(seconds)
+            assert [serving(cluster)] == cluster.running("follower") == [before["standby"]]
+            assert cluster.running("plain") == plain
+
+
+def test_failback_waits_for_the_new_daemon():
+    cluster = started(SHOP % "failback = yes")
+    restart(cluster)
+    assert serving(cluster) == "beta"
+    cluster.pass_time(4)
+    assert serving(cluster) == "alpha"
+
+
+def test_restart_of_the_standby_leaves_the_active_program_alone():
+    cluster = started()
+    restart(cluster, "beta")
+    cluster.pass_time(3)
+    assert roles(cluster) == {"active": "alpha", "standby": "gamma"}
+
+
+@pytest.mark.parametrize(
+    "command",
+    [(Operation.LOCK, "beta"), *((Operation.MAINTENANCE_ON, name) for name in ("alpha", "beta", "follower"))],
+)
+def test_restart_moves_nothing_in_maintenance_or_without_a_standby(command):
+    cluster = started(SHOP % "nodes = alpha beta" + FOLLOWER)
+    assert cluster.order(*command) == "OK"
+    cluster.pass_time(0.5)
+    restart(cluster)
+    assert not has_begun_move(cluster)
+    assert cluster.running("shop", "address") == ["alpha"]
+
+
+def test_restart_moves_nothing_without_quorum():
+    cluster = started()
+    cluster.partition([1], [2, 3])
+    cluster.settle([1])
+    restart(cluster)
+    assert not has_begun_move(cluster)
+
+
+def test_move_follows_the_wait_for_a_transfer(monkeypatch):
+    cluster = started()
+    with monkeypatch.context() as patch:
+        patch.setattr(LastCopy, "must_wait", lambda *_: True)
+        cluster.node("alpha").restart(AWAY)
+        cluster.pass_time(1)
+        assert serving(cluster) == "alpha"
+    assert cluster.wait(lambda: not cluster.node("alpha").up, 1)
+    assert serving(cluster) == "beta"
+
+
+def test_restart_does_not_wait_for_ever_for_a_hung_standby(monkeypatch):
+    cluster = started()
+    monkeypatch.setattr(restart_moves, "HANDOVER_WAIT_MAX", 2)
+    cluster.node("beta").guard.software.has_fault = lambda what, _: what == "hang active"
+    restart(cluster, within=3)
+    assert any("have not moved" in line for line in cluster.log(1))
+
+
+INTERRUPTIONS = {
+    "the standby crashes": lambda cluster: kill(cluster, "beta"),
+    "the program crashes": lambda cluster: kill(cluster, "alpha"),
+    "the daemon crashes": lambda cluster: cluster.node("alpha").end("crash"),
+    "the node loses power": lambda cluster: cluster.node("alpha").power_off(),
+    "the standby loses power": lambda cluster: cluster.node("beta").power_off(),
+    "the spare loses power": lambda cluster: cluster.node("gamma").power_off(),
+    "the standby restarts": lambda cluster: cluster.node("beta").restart(AWAY),
+    "the standby shuts down": lambda cluster: cluster.node("beta").leave(),
+    "all restart": lambda cluster: [node.restart(AWAY) for node in cluster.nodes.values()],
+    "the node is cut off": lambda cluster: cluster.partition([1], [2, 3]),
+    "the standby is cut off": lambda cluster: cluster.partition([2], [1, 3]),
+    "a reload": lambda cluster: cluster.reload(PLAIN.replace("plain", "new") + BOTH, at="beta"),
+    "maintenance": lambda cluster: cluster.order(Operation.MAINTENANCE_ON, "beta", at="beta"),
+}
+
+
+@pytest.mark.tier("all", after=1)
+@pytest.mark.parametrize("interruption", INTERRUPTIONS)
+def test_move_can_be_interrupted_after_each_message(interruption, monkeypatch):
+    delivered, apply = [], Amf._apply
+
+    def record(engine, sender, message, time):
+        if engine.context.nodeid == 1:
+            delivered.append(message)
+        apply(engine, sender, message, time)
+
+    monkeypatch.setattr(Amf, "_apply", record)
+
+    def interrupt_after(messages):
+        cluster = started()
+        alpha, old_daemon = cluster.node("alpha"), cluster.engine()
+        delivered.clear()
+        alpha.restart(AWAY)
+        assert cluster.wait(lambda: len(delivered) >= messages or not alpha.up, 1)
+        if not alpha.up:
+            return False
+        INTERRUPTIONS[interruption](cluster)
+        assert cluster.wait(lambda: not alpha.up or cluster.engine() is not old_daemon, 5), delivered
+        if interruption == "maintenance":
+            cluster.pass_time(2)
+            assert cluster.order(Operation.MAINTENANCE_OFF, "beta", at="beta") == "OK"
+        cluster.pass_time(10)
+        assert serving(cluster), (messages, cluster.log(3))
+        assert "standby" in roles(cluster), (messages, cluster.log(3))
+        assert len(cluster.running("plain")) == 1
+        return True
+
+    assert next(messages for messages in count() if not interrupt_after(messages)) > 4
