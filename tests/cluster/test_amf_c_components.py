@@ -245,10 +245,8 @@ class TestTheManual:
         source.write_text(re.findall(r"^```c\n(.*?)^```", page, re.M | re.S)[0])
         flags = [*linking.cflags(), *linking.libs(["amf"])]
         subprocess.run(["cc", "-o", program, source, *flags], check=True)
-        described = re.findall(r"^    safAmfCluster.*?^    }\n", page, re.M | re.S)[0]
-        for name, here in {"/usr/local/bin/orders": program, "alpha": "node1", "beta": "node2"}.items():
-            described = described.replace(name, str(here))
-        return textwrap.dedent(described)
+        service = re.findall(r"^    service .*?^    }\n", page, re.M | re.S)[0]
+        return textwrap.dedent(re.sub(r"run = .*\n.*address = .*", f"run = {program}", service))
 
     @pytest.mark.tier("ci")
     def test_c_example_is_active_on_one_node_and_standby_on_the_other(self, amf: AmfCluster) -> None:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -33,6 +34,8 @@ WATCH = 1.5
 """Seconds for which the clients keep writing after each step."""
 RATE = 40
 """Updates per second that each client writes."""
+AMOUNT = 10
+"""The amount that each request adds to the session's total."""
 POLL = 0.02
 """Seconds between polls of the nodes."""
 INSIDE = "AISEXEC_DEMO_INSIDE"
@@ -88,7 +91,7 @@ class Demo:
         self.network = network
         self.screen = screen
         self.nodes: dict[int, DemoNode] = {}
-        self.visitors = 0
+        self.total = 0
         self.status = ""
         addresses = {number: network.add_host(number).address for number in NODES}
         for number in NODES:
@@ -100,10 +103,10 @@ class Demo:
         self.replicate()
         self.partition({1, 2}, {3})
         self.merge({1, 2}, {3})
-        self.serve(2)
-        self.kill(2)
-        self.take_over(2, 3)
-        self.rejoin(2)
+        active = self.crash_server(self.serve())
+        self.kill(active)
+        self.take_over(active)
+        self.rejoin(active)
         return self.verify()
 
     def form(self) -> None:
@@ -121,28 +124,42 @@ class Demo:
         self._until(lambda: self._agreed(set(NODES)), "one group")
         self._watch()
 
-    def serve(self, number: int) -> None:
-        """Show the amf.conf and wait until the given node serves the visitor counter."""
-        self.screen.step(f"A web page that counts its visitors runs on node {number}, with this amf.conf:")
-        for line in self.nodes[number].services.splitlines():
+    def serve(self) -> int:
+        """Show the amf.conf, begin a session, and return the node that serves it."""
+        self.screen.step("A server with a warm standby keeps a total for each session, with this amf.conf:")
+        for line in self.nodes[1].services.splitlines():
             self.screen.detail(f"    {line}")
-        self._until(partial(self._is_served, number), f"node {number} serves the page")
-        self._is_served(number)
+        self._add()
+        self._wait_for_standby()
+        return self._add()
 
-    def take_over(self, dead: int, number: int) -> None:
-        """Wait until the page fails over to the given node with its count intact."""
-        self.screen.step(f"The page's node is down; node {number} takes over when the lease expires")
-        self._until(partial(self._is_served, number), f"node {number} serves the page")
+    def crash_server(self, number: int) -> int:
+        """Kill the active server, and return the node that continues the session."""
+        self.screen.step(f"Killing the server on node {number} with SIGKILL; the session outlives it")
+        self.nodes[number].kill_server()
+        if (successor := self._add()) == number:
+            raise DemoError("the standby did not take over")
+        self._wait_for_standby()
+        return successor
 
-    def _is_served(self, number: int) -> bool:
-        page = self.nodes[1].visit()
-        if not page:
-            return False
-        self.visitors += 1
-        self.screen.detail(f"visitor    reads: {page}", "36")
-        if f"visitor {self.visitors}." not in page:
-            raise DemoError(f"wrong visitor count: expected {self.visitors}")
-        return f"node{number}." in page
+    def take_over(self, dead: int) -> None:
+        """Continue the session without the given node."""
+        self.screen.step("The server's node is down; the standby takes over when the lease expires")
+        if self._add() == dead:
+            raise DemoError(f"node {dead} still answers")
+
+    def _wait_for_standby(self) -> None:
+        healthy = re.compile(r"sessions +healthy +node\d +node\d")
+        self._until(lambda: bool(healthy.search(self.nodes[1].status())), "a standby")
+
+    def _add(self) -> int:
+        """Add to the session's total, check the answer, and return the node that has sent it."""
+        self.total += AMOUNT
+        answer = self.nodes[1].add_to_session(AMOUNT)
+        self.screen.detail(f"session    adds {AMOUNT}: {answer or 'no answer'}", "36")
+        if not (found := re.match(rf"total {self.total} from node(\d)", answer)):
+            raise DemoError(f"expected the session's total to be {self.total}")
+        return int(found[1])
 
     def kill(self, number: int) -> None:
         """Kill a node's daemon and wait until the other nodes form a new group."""

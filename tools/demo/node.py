@@ -5,23 +5,23 @@ from __future__ import annotations
 import json
 import os
 import re
+import signal
 import subprocess
 import sys
 import threading
 from collections import deque
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from aisexec_tools.demo.history import History, Message
-from aisexec_tools.lab import Host
+from aisexec_tools.lab import Host, command
 
 ROOT = Path(__file__).resolve().parents[2]
 """The directory that contains the packages: the checkout, its build/demo or site-packages."""
 
-PAGE_ADDRESS = "10.77.0.100"
-PAGE_PORT = 8000
-VISIT = "import sys, urllib.request as r; print(r.urlopen(sys.argv[1], timeout=1).read().decode())"
+SERVICE_ADDRESS = "10.77.0.100"
 
 EXIT_TIMEOUT = 10.0
 """Seconds that a process gets to exit before it is killed."""
@@ -55,8 +55,9 @@ logging {{
 """
 
 SERVICES = """\
-service page {{
-    run = {python} -m {package}.page
+service sessions {{
+    run = {python} -m libais.examples.sessions {address}
+    amf_aware = yes
     directory = {root}
     nodes = node2 node3
     address = {address}/24
@@ -86,9 +87,7 @@ class DemoNode:
         )
         self.configuration = directory / "corosync.conf"
         self.configuration.write_text(CONFIGURATION.format(nodes=nodes, directory=directory, keyfile=keyfile))
-        self.services = SERVICES.format(
-            python=sys.executable, package=__package__, root=ROOT, address=PAGE_ADDRESS
-        )
+        self.services = SERVICES.format(python=sys.executable, root=ROOT, address=SERVICE_ADDRESS)
         (directory / "amf.conf").write_text(self.services)
         self.histories: list[History] = []
         self.ring_members: set[int] = set()
@@ -102,6 +101,7 @@ class DemoNode:
         self.end: dict[str, Any] | None = None
         self._executive: subprocess.Popen[bytes] | None = None
         self._program: subprocess.Popen[str] | None = None
+        self._session: subprocess.Popen[str] | None = None
         self._reader: threading.Thread | None = None
         self._lines: deque[str] = deque()
         self._read = 0
@@ -259,11 +259,25 @@ class DemoNode:
             case {"event": "end"}:
                 self.end = event
 
-    def visit(self) -> str:
-        """Fetch the web page from this node and return its text, or "" if it is unreachable."""
-        program = [sys.executable, "-c", VISIT, f"http://{PAGE_ADDRESS}:{PAGE_PORT}/"]
-        done = subprocess.run(self.host.enter(program), capture_output=True, text=True, check=False)
-        return done.stdout.strip()
+    def add_to_session(self, amount: int) -> str:
+        """Send an amount through this node's session client. Return the answer, or "" if none comes."""
+        if self._session is None:
+            program = [sys.executable, "-m", "libais.examples.sessions_client", SERVICE_ADDRESS]
+            client, pipe = self.host.enter(program), subprocess.PIPE
+            self._session = subprocess.Popen(
+                client, cwd=ROOT, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, text=True
+            )
+        assert self._session.stdout is not None
+        print(amount, file=self._session.stdin, flush=True)
+        answer: str = self._session.stdout.readline()
+        return answer.strip()
+
+    def kill_server(self) -> None:
+        """Kill the session server in this node's namespace with SIGKILL."""
+        for pid in command("ip", "netns", "pids", self.host.name).split():
+            with suppress(OSError):
+                if b"\0libais.examples.sessions\0" in Path(f"/proc/{pid}/cmdline").read_bytes():
+                    os.kill(int(pid), signal.SIGKILL)
 
     def status(self) -> str:
         """Return the output of `aisctl status` on this node. Raise RuntimeError if it shows no status."""
@@ -274,8 +288,8 @@ class DemoNode:
         return done.stdout.rstrip()
 
     def close(self) -> None:
-        """Kill the client and the daemon."""
-        for process in (self._program, self._executive):
+        """Kill the clients and the daemon."""
+        for process in (self._session, self._program, self._executive):
             if process is not None and process.poll() is None:
                 process.kill()
                 process.wait()
