@@ -91,10 +91,11 @@ def _is_moving(table: Table, unit: Unit) -> bool:
     if table.is_in_service(unit) or _is_active(table, unit):
         return True
     groups = _affected_groups(table, unit)
+    working = table.present - table.maintenance  # a node in maintenance confirms nothing
     return not groups.isdisjoint(table.dirty_groups) or any(
         not assignment.done
         and (assignment.role is ACTIVE or assignment.may_be_active)
-        and table.cluster.units[number].nodeid in table.present
+        and table.cluster.units[number].nodeid in working
         for group in groups
         for instance in table.cluster.groups[group].instances
         for number, assignment in table.assignments[instance].items()
