@@ -23,6 +23,7 @@ OF_KIND = {
     "pcs": f"{WITH_PACEMAKER} pcs",
     "patroni": "postgresql patroni python3-etcd python3-venv libnghttp2-14 openssh-server logrotate curl",
     "postgresql": "postgresql resource-agents openssh-server python3 logrotate",
+    "redis": "redis-server resource-agents openssh-server python3 logrotate",
     "nginx": "openssh-server nginx curl python3 logrotate",
     "servers": (
         "openssh-server python3 logrotate curl mariadb-server redis-server haproxy apache2 samba smbclient"

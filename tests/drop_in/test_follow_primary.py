@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
+import signal
 import subprocess
 import tempfile
 from pathlib import Path
@@ -203,3 +205,20 @@ def test_max_connections_is_lowered_on_the_primary_first(pair):
         first.ask("insert into numbers select max(n) + 1 from numbers")
         wait_until(lambda: second.rows == first.rows, 20, (second.home / "log").read_text)
     assert second.ask("show max_connections").strip() == "20"
+
+
+def test_timeout_of_the_paf_recipe_ends_the_wait_for_a_silent_standby(pair):
+    """A standby falls silent when the virtual IP, through which it has connected, is removed."""
+    first, second = pair
+    recipe = (ROOT / PAGE).read_text().partition("\n## PostgreSQL with PAF\n")[2]
+    with (first.data / "postgresql.conf").open("a") as file:
+        file.writelines(re.findall(r"wal_sender_timeout = .*\n", recipe))
+    first.ask("select pg_reload_conf()")
+    receiver = int(second.ask("select pid from pg_stat_wal_receiver"))
+    os.kill(receiver, signal.SIGSTOP)
+    try:
+        # With PostgreSQL's default, the stop would take a minute.
+        postgres("pg_ctl", "-D", first.data, "-m", "fast", "--timeout=25", "stop")
+    finally:
+        os.kill(receiver, signal.SIGCONT)
+    assert "due to replication timeout" in (first.home / "log").read_text()
