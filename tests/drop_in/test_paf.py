@@ -47,7 +47,7 @@ def examples() -> list[str]:
         .split("\n## PostgreSQL with PAF\n")[1]
         .replace("192.0.2.11", VIRTUAL)
         .replace("192.0.2.0/24", "10.77.0.0/24")
-        .replace("/usr/lib/postgresql/15/bin", str(PROGRAMS))
+        .replace("/usr/lib/postgresql/VERSION/bin", str(PROGRAMS))
         .replace("scram-sha-256", "trust")
         .replace("every = 5s", "every = 2s")
     )

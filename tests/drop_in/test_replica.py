@@ -45,9 +45,10 @@ pytestmark = [
 def adapted(text: str, nodes: list[str]) -> str:
     """Return a text of the manual, adapted to the test network and these nodes."""
     return (
-        text.replace("192.0.2.11", VIRTUAL)
+        re.sub(r"/usr/lib/postgresql/\w+/bin", str(PROGRAMS), text)
+        .replace("192.0.2.11", VIRTUAL)
         .replace("alpha beta", " ".join(nodes))
-        .replace("/usr/lib/postgresql/15/bin", str(PROGRAMS))
+        .replace("aisexec-pgcheck", str(Path(sys.executable).with_name("aisexec-pgcheck")))
         .replace("scram-sha-256", "trust")
     )
 
