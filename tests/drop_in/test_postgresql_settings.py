@@ -82,3 +82,19 @@ def test_template_without_the_agents_lines_degrades_the_service(cluster):
     cluster.wait_until_degraded()
     replica.run(f"cat /root/settings >{SETTINGS}; {reload}")
     cluster.wait_until_healthy()
+
+
+def test_status_names_the_start_that_a_typo_prevents(cluster):
+    """The replica stops before the primary, so it is not provably current and must not take over."""
+    primary = cluster.primary
+    cluster.run(primary, f"echo 'max_conections = 5' >>{SETTINGS}")
+    cluster.aisctl(primary, "service restart db --no-wait")
+    machine = cluster.servers[primary]
+    cluster.wait(lambda: "retrying after" in machine.run("journalctl -u corosync"), "the starts have failed")
+    wait_for_cause(cluster, "failed", "Can't start PostgreSQL")
+    assert "max_conections" in machine.run("journalctl -u corosync")
+
+    cluster.run(primary, f"sed -i /max_conections/d {SETTINGS}")
+    cluster.aisctl(primary, "service clear db")
+    cluster.wait_until_healthy()
+    assert cluster.primary == primary
