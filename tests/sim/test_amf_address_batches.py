@@ -175,6 +175,16 @@ def test_lost_address_restarts_without_its_neighbours():
     assert site.changes_in(3) == "-2 -web +2 +web"
 
 
+def test_addresses_that_are_lost_together_are_one_failure():
+    site = Site([DB, *range(1, 9), WEB])
+    for number in range(1, 8):
+        site.alpha.guard.kernel.network.conflict(ip(number), is_lost=True)
+    changes = site.changes_in(0.8).split()
+    assert not site.cluster.engine("alpha").table.troubles
+    assert changes[-1] == "+web"
+    assert "-8" not in changes
+
+
 def test_address_in_use_is_retried_alone_and_then_fails_the_service_over():
     site = Site([1, 2, 3, WEB])
     site.beta.guard.kernel.network.neighbours.add(ip(2))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from aisexec.config.types.cluster import Component
+from aisexec.config.types.cluster import Component, Recovery
 from aisexec.config.types.step_changes import consecutive_addresses
 from aisexec.services.failover.amf.limits import ADDRESSES_AT_ONCE_MAX
 from aisexec.services.failover.amf.runner import waits
@@ -33,3 +33,10 @@ def to_stop(unit: LocalUnit, last: Component, is_due: Callable[[Component], bool
     beside = consecutive_addresses(unit.components, last) if last.name in known else ()
     others = (step for step in reversed(beside) if step.name != last.name and step.name in known)
     return [last, *filter(is_due, others)][:ADDRESSES_AT_ONCE_MAX]
+
+
+def lost_with(unit: LocalUnit, failed: Component) -> list[Component]:
+    """Return the addresses beside a failed one that need a restart too. Together they are one failure."""
+    faults = (unit.env.faults.get(step.name) for step in consecutive_addresses(unit.components, failed))
+    lost = (fault.component for fault in faults if fault and fault.recovery is Recovery.NO_RECOMMENDATION)
+    return [step for step in lost if step.recovery is Recovery.COMPONENT_RESTART]

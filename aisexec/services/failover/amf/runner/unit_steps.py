@@ -284,6 +284,7 @@ class UnitSteps:
         if recovery is Recovery.COMPONENT_RESTART:
             self._reporter.send_presence(Presence.RESTARTING, f"{reason}; restarting it")
             yield from self.stop_from(component)
+            yield from self._stop_in_reverse(batches.lost_with(unit, component))
         else:
             self._reporter.send_presence(Presence.RESTARTING, f"{reason}; restarting the whole service")
             yield from self.stop_all()
