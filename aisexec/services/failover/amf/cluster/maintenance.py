@@ -65,6 +65,15 @@ class Maintenance:
         content = self._context.machine.load(ADMIN_STATE_FILE)
         if has_news(self._status.table, content):
             self._reports.post(AdminState, lambda: AdminState(content))
+            if self._status.synchronised:  # only then does the table know the members' releases
+                self._check_size(content)
+
+    def _check_size(self, content: bytes) -> None:
+        """Stop relying on this node's state file if the members will ignore it because of its size."""
+        if len(content) > (limit := size_limit(self._status.table)):
+            text = f"{ADMIN_STATE_FILE} exceeds {limit} bytes, so its locks and maintenance do not apply"
+            self._context.log(LOG_WARNING, f"{text} until all members are upgraded; finish the upgrade")
+            self.read()
 
     @property
     def _version(self) -> object:

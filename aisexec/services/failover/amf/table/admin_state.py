@@ -80,7 +80,10 @@ def pack_admin_state(table: Table, stored: bytes = b"") -> bytes:
         for one, time in sorted(state.stamps.recent.items())
     ]
     content = json.dumps({**saved, "stamps": {"floor": state.stamps.floor, "recent": recent}}).encode()
-    return content if len(content) <= size_limit(table) else json.dumps(saved).encode()
+    # A file without stamps looks newer than the table until it is restored, so they go only if that helps.
+    unstamped = json.dumps(saved).encode()
+    limit = size_limit(table) if len(unstamped) <= size_limit(table) else ADMIN_STATE_BYTES_MAX
+    return content if len(content) <= limit else unstamped
 
 
 def size_limit(table: Table) -> int:
@@ -98,7 +101,7 @@ def restore_admin_state(table: Table, content: bytes) -> bool:
 
     Entities that no longer exist are skipped.
     """
-    merged = _merge(table, content) if len(content) <= size_limit(table) else None
+    merged = _restored(table, content)
     if merged is None:
         return False
     table.admin_time, table.admin_stamps, table.admin = merged.time, merged.stamps, merged.admin
@@ -111,7 +114,7 @@ def restore_admin_state(table: Table, content: bytes) -> bool:
 
 def maintenance_by_file(table: Table, content: bytes, nodeid: int) -> tuple[bool, frozenset[str]]:
     """Return whether a node is in maintenance, and which groups are, if the state file is merged in."""
-    state = _merge(table, content) or table
+    state = _restored(table, content) or table
     groups = frozenset(table.cluster.groups[number].name for number in state.maintained)
     return not state.maintenance.isdisjoint((0, nodeid)), groups
 
@@ -125,6 +128,11 @@ def _state_of(table: Table) -> _State:
     values |= {Setting(True, *_node(nodeid)): Admin.LOCKED for nodeid in table.maintenance}
     values |= {Setting(True, Entity.GROUP, number): Admin.LOCKED for number in table.maintained}
     return _State(table.admin_time, table.admin_stamps, values, table.unleased)
+
+
+def _restored(table: Table, content: bytes) -> _State | None:
+    """Return the result of `_merge`, or None if the members ignore a file of this size."""
+    return _merge(table, content) if len(content) <= size_limit(table) else None
 
 
 def _merge(table: Table, content: bytes) -> _State | None:
