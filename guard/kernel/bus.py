@@ -117,12 +117,16 @@ class Bus:
             self._connect_timer.cancel()
             self._loop.forget(self._socket.fileno())
             self._socket.close()
+            self._urgent.clear()
+            self._ordinary.clear()
             self._lost(why)
 
     def call(self, call: Call) -> None:
         """Send a call as soon as fewer than OPEN_CALLS_MAX are open."""
-        (self._urgent if call.is_urgent else self._ordinary)[call] = None
-        self._send_queued()
+        if self._urgent or self._ordinary or len(self._replies) >= OPEN_CALLS_MAX:
+            (self._urgent if call.is_urgent else self._ordinary)[call] = None
+        else:
+            self._send_call(call)
 
     def cancel(self, call: Call) -> bool:
         """Drop a call and return True, unless it has been sent."""
@@ -215,4 +219,4 @@ class Bus:
             done = self._replies.pop(header[fields.reply_serial], None)
             if done is not None:
                 done(Reply(message.body, header.get(fields.error_name, "")))
-                self._send_queued()
+                self._loop.defer(self._send_queued)

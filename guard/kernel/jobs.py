@@ -124,7 +124,6 @@ class Jobs:
         self._leftovers: dict[int, list[str]] = {}
         """The cgroups of an earlier guard, by the resource that has adopted them."""
         self._unforked: dict[int, Spawn] = {}
-        self._next_fork: Timer | None = None
         self._next_kill: Timer | None = None
 
     def spawn(self, effect: Spawn, emit: Emit | None = None, output_max: int = OUTPUT_MAX) -> None:
@@ -148,11 +147,11 @@ class Jobs:
     def spawn_soon(self, effect: Spawn) -> None:
         """Start a program in a turn of the loop of its own. A renewal must not wait for hundreds of forks."""
         self._unforked[effect.resource] = effect
-        self._next_fork = self._next_fork or self._loop.call_later(0.0, self._fork_next)
+        self._loop.defer(self._fork_next)
 
     def _fork_next(self) -> None:
-        self._next_fork = self._loop.call_later(0.0, self._fork_next) if len(self._unforked) > 1 else None
         if self._unforked:
+            self._loop.defer(self._fork_next)
             self.spawn(self._unforked.pop(next(iter(self._unforked))))
 
     def _add(self, job: Job) -> Job:

@@ -35,7 +35,7 @@ class Kernel:
         self._emit = emit
         self.jobs = jobs = Jobs(loop, emit, record, cgroup)
         self.drop_ins = drop_ins = DropIns(
-            loop, jobs.spawn, lambda text: self._report(Notice(text)), self._on_reloaded
+            loop, jobs.spawn, lambda text: self._report(Notice(text)), partial(loop.defer, self._on_reloaded)
         )
         self._mounts = mounts = Mounts(loop, emit, jobs.children)
         addresses, systemd = Addresses(loop, emit), Systemd(loop)
@@ -78,10 +78,15 @@ class Kernel:
     def _spawn(self, effect: effects.Spawn) -> None:
         is_job = tuple(effect.argv[:2]) in (("systemctl", "start"), ("systemctl", "stop"))
         changes_unit = is_job or unit_stopped_by(effect.argv)
-        if changes_unit and self.drop_ins.is_pending_for(effect.component):
+        if changes_unit and self._must_wait(effect.component):
             self._waiting[effect.resource] = effect
         elif not any(queries.begin(effect) for queries in self._unit_queries):
             self._start(effect, self.jobs.spawn_soon if changes_unit else self.jobs.spawn)
+
+    def _must_wait(self, component: str) -> bool:
+        """Return True until systemd has read a component's drop-in, and its earlier commands have begun."""
+        has_earlier = any(effect.component == component for effect in self._waiting.values())
+        return has_earlier or self.drop_ins.is_pending_for(component)
 
     def _start(self, effect: effects.Spawn, spawn: Callable[[effects.Spawn], object]) -> None:
         if tuple(effect.argv[:2]) == ("systemctl", "stop"):

@@ -46,6 +46,7 @@ class Loop:
         self._epoll = select.epoll()
         self._readers: dict[int, Callable[[], object]] = {}
         self._timers: list[Timer] = []
+        self._deferred: dict[Callable[[], object], None] = {}
         self._signals = -1
         self._seen = now(), time.monotonic()
         self._resumed_at = float("-inf")
@@ -83,6 +84,14 @@ class Loop:
     def call_later(self, seconds: float, callback: Callable[[], object]) -> Timer:
         return self.call_at(now() + seconds, callback)
 
+    def defer(self, callback: Callable[[], object]) -> None:
+        """Run a callback once, at the beginning of the next turn.
+
+        The core has then checked the lease. Readers and timers run before that check, even after a pause, so
+        they must not start a queued command themselves.
+        """
+        self._deferred[callback] = None
+
     def catch_signals(self, numbers: Iterable[int], on_signals: Callable[[bytes], object]) -> None:
         """Catch the given signals, and call `on_signals` with the numbers that were received."""
         self._signals, writer = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
@@ -99,7 +108,10 @@ class Loop:
 
     def run_once(self, until: float = inf) -> None:
         """Wait for events until that time at most, then run the callbacks of ready descriptors and timers."""
-        for fd, _ in self._epoll.poll(self._poll_timeout(until)):
+        deferred, self._deferred = self._deferred, {}
+        for callback in deferred:
+            callback()
+        for fd, _ in self._epoll.poll(0.0 if deferred else self._poll_timeout(until)):
             if (reader := self._readers.get(fd)) is not None:
                 reader()
         self._look_for_pause()

@@ -222,6 +222,16 @@ def test_expired_lease_cancels_queued_starts(guard, systemd, bus):
     assert len(systemd.calls) == OPEN_CALLS_MAX
 
 
+def test_replies_that_arrive_with_the_end_of_the_lease_release_no_queued_start(guard, systemd, bus):
+    with backlog(guard, systemd, bus, "start"), guard.paused():
+        bus.process.send_signal(signal.SIGCONT)
+        wait_until(lambda: len(systemd.calls) == OPEN_CALLS_MAX, 20, "systemd has got the open calls")
+        guard.send(Lease(soon(-1)))
+    while isinstance(guard.expect(Clean | Ran), Ran):
+        pass
+    assert len(systemd.calls) == OPEN_CALLS_MAX
+
+
 @pytest.mark.tier("ci")
 def test_guard_falls_back_to_systemctl_without_a_bus(guard, systemd, bus, called):
     systemd.units[WEB].state = "active"
