@@ -11,6 +11,7 @@ import signal
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from fnmatch import fnmatchcase
+from functools import cache
 from typing import Final
 
 from aisexec_guard.kernel.processes import read, signal_if
@@ -19,7 +20,13 @@ ENTER_ATTEMPTS: Final = 10
 """Attempts to enter a new cgroup, since systemd removes empty ones after the executive's unit stops."""
 
 
-def _hierarchies() -> Iterator[tuple[bytes, str, str]]:
+@cache
+def _hierarchies() -> tuple[tuple[bytes, str, str], ...]:
+    """Return the hierarchies, which systemd mounts at boot. Reading them would dominate each unit's kill."""
+    return tuple(_read_hierarchies())
+
+
+def _read_hierarchies() -> Iterator[tuple[bytes, str, str]]:
     """Yield the label in /proc/PID/cgroup, the root and the mount point of each of systemd's hierarchies."""
     lines = [line.split(b" ") for line in read("/proc/self/mountinfo").split(b"\n") if line]
     for label, kind, option in ((b"", b"cgroup2", b""), (b"name=systemd", b"cgroup", b"name=systemd")):
