@@ -53,6 +53,8 @@ class Spawn(NamedTuple):
     identity: Identity = AS_GUARD
     log: str = ""
     """The tag under which the output goes to the system log, or empty."""
+    is_urgent: bool = False
+    """True for a lookup of a unit that overtakes the queued ones."""
 
 
 class AdoptLeftovers(NamedTuple):

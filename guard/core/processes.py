@@ -236,12 +236,15 @@ def spawn(
     argv: Sequence[str],
     env: Mapping[str, str],
     identity: Identity = AS_GUARD,
+    *,
+    is_urgent: bool = False,
 ) -> int:
     """Start a program as the resource `processes`, and return the resource's id."""
     context.add(processes).program = "".join(argv[:1])
     # A component's name ends in that of its service. The output of a command goes in the reply instead.
     log = processes.component.rpartition("=")[2] if processes.role == Role.SERVICE else ""
-    context.deliver(processes, Acquire(Spawn(processes.id, processes.component, argv, env, identity, log)))
+    effect = Spawn(processes.id, processes.component, argv, env, identity, log, is_urgent)
+    context.deliver(processes, Acquire(effect))
     return processes.id
 
 
@@ -257,7 +260,7 @@ def run_tool(
         keeps=True,
         timeout=timeout,
     )
-    return spawn(context, tool, argv, env)
+    return spawn(context, tool, argv, env, is_urgent=owner.is_awaiting_commands)
 
 
 def is_changing(context: Context, component: str) -> bool:

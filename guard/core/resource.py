@@ -133,6 +133,11 @@ class Resource:
         """True if the guard's own system calls end the resource when the lease expires."""
         return False
 
+    @property
+    def is_awaiting_commands(self) -> bool:
+        """True if the resource can still act until its queued commands have run, although it should stop."""
+        return False
+
     def on_command_queued(self, context: Context) -> None:
         """Learn that a command of this resource is waiting behind those of others."""
 

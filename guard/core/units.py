@@ -96,6 +96,10 @@ class Unit(Resource):
         return len(self.members) <= 1 and not self.has_escaped
 
     @property
+    def is_awaiting_commands(self) -> bool:
+        return self.state is RELEASING and not (self.has_processes and self.cgroup and self.is_plain)
+
+    @property
     def stop_command(self) -> list[str]:
         """The command that stops all members. A trigger starts nothing once its stop is queued."""
         return ["systemctl", "stop", *(self.members or [self.name])]

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from functools import partial
-from itertools import count, islice
+from itertools import count
 from typing import Final
 
 from aisexec_guard.core.effects import AS_GUARD, Spawn
@@ -80,7 +80,8 @@ class UnitQueries:
 
     def _start(self) -> None:
         self._timer = None
-        batch = {resource: self._waiting.pop(resource) for resource in list(islice(self._waiting, BATCH_MAX))}
+        due = sorted(self._waiting.values(), key=lambda effect: not effect.is_urgent)[:BATCH_MAX]
+        batch = {effect.resource: self._waiting.pop(effect.resource) for effect in due}
         if not batch:
             return
         self._start_after(BATCH_WAIT)

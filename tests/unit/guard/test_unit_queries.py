@@ -8,9 +8,10 @@ from aisexec_guard.core.effects import Spawn
 from aisexec_guard.core.events import Exited, Queued
 from aisexec_guard.core.processes import KILLED
 from aisexec_guard.core.resource import HELD, RELEASING, STUCK, Context, Release
+from aisexec_guard.core.unit_members import SHOW
 from aisexec_guard.core.units import Unit
 from aisexec_guard.kernel.loop import Loop
-from aisexec_guard.kernel.unit_queries import UnitQueries
+from aisexec_guard.kernel.unit_queries import BATCH_MAX, UnitQueries
 
 
 class Batch:
@@ -57,6 +58,17 @@ def test_batch_is_killed_with_its_last_command():
     batch.queries.cancel(2)
     batch.jobs.kill.assert_called_once_with(batch.command.resource)
     assert batch.exit(KILLED, "") == [Exited(1, KILLED), Exited(2, KILLED)]
+
+
+def test_unit_that_only_systemd_can_stop_is_looked_up_before_the_killed_ones():
+    context, loop, jobs = Context(), Loop(), Mock()
+    queries = UnitQueries(loop, jobs, Mock(), SHOW)
+    for name in [*(f"web{number}" for number in range(BATCH_MAX)), "nfs"]:
+        unit = Unit(component=name, name=name, state=HELD, cgroup=f"/{name}", has_processes=name != "nfs")
+        context.deliver(context.add(unit), Release(10.0, is_urgent=True))
+    assert all(queries.begin(effect) for effect in context.effects if isinstance(effect, Spawn))
+    loop.run_once()
+    assert "nfs.service" in jobs.spawn.call_args.args[0].argv
 
 
 def test_stop_does_not_fail_while_its_lookup_is_in_a_queue_that_moves():
