@@ -15,7 +15,8 @@ from libais.connection.session import H, Link, R
 class Named(Closing, Generic[H, R]):
     """A queue, channel, group or mapping.  Each has a handle of its own, so it blocks no other.
 
-    If the program drops one without closing it, opening the next one closes it.  Only a group stays joined.
+    If the program drops one without closing it, opening the next one closes it.  But a group stays joined,
+    and a queue stays open while it holds a job that the program has got.
     """
 
     def __init__(self, kind: str, name: str, link: Link[H, R], timeout: float | None) -> None:

@@ -125,6 +125,7 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
             ANSWER_MARGIN,
         )
         link.is_object_broken = lambda queue: queue._connection.is_broken
+        link.is_busy = msg.WorkQueue._has_unsettled
         link.forget_received = self._held.clear
         super().__init__("queue", name, link, timeout)
 

@@ -90,6 +90,8 @@ class Link(Generic[H, R]):
         """Called in a forked child, to drop the jobs or events that the parent has received."""
         self.user: weakref.ref[Any] | None = None
         """The program's object, if the link is needed only while that exists.  See `Session.close_unused`."""
+        self.is_busy: Callable[[R], bool] = lambda _: False
+        """True while closing would take something from the program, even though `user` is gone."""
         self.reset()
         session.links.add(self)
 
@@ -328,7 +330,9 @@ class Session:
         """
         for link in self.links.copy():
             if link.user is not None and link.user() is None:
-                link.close()
+                opened = link.current()
+                if opened is None or not link.is_busy(opened):
+                    link.close()
 
     def lacks_quorum(self) -> bool:
         """Return True if the daemon reports promptly that it has no quorum."""

@@ -790,6 +790,7 @@ class Handle(WaitingHandle[Lost]):
     def _poll_lost(self) -> None:
         """Update the locks' `lost` flags without blocking.  The events stay queued for the program."""
         try:
+            self._check_owner("lost")
             with self._dispatch_lock:
                 self._collect()
                 self._has_unread = False

@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Generator, Iterable, 
 from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
-from aisexec_ipc._cleanup import Finally, complete, contextmanager
+from aisexec_ipc._cleanup import Finally, complete, contextmanager, on_failure
 from aisexec_ipc.connection import Connection, IpcError
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer
@@ -221,6 +221,10 @@ class WorkQueue(Closing):
         """The error and number that answer each call in flight, or None until they arrive."""
         self._ready: dict[int, Job] = {}
         """The prefetched jobs by tag, oldest first."""
+        self._unsettled: set[int] = set()
+        """The tags of the jobs that `get` has returned, until the program settles or loses them."""
+        self._returning: dict[int, Job] = {}
+        """The prefetched jobs that `close` gives back, by tag."""
         self._getters: set[object] = set()
         """One token for each call that waits for a job."""
         self._want = 0
@@ -425,6 +429,7 @@ class WorkQueue(Closing):
 
     def _hand_over(self, job: Job, taken: list[Job]) -> Job:
         taken[:] = [job]
+        self._unsettled.add(job._tag)
         self._ready.pop(job._tag, None)
         return job
 
@@ -460,6 +465,7 @@ class WorkQueue(Closing):
         """Return the jobs that were granted for an interrupted `get`, unless another one waits for them."""
         if taken:
             job = taken.pop()
+            self._unsettled.discard(job._tag)
             self._ready = {job._tag: job, **self._ready}
             self._channel._wake_all()
         if not self._getters:
@@ -482,7 +488,9 @@ class WorkQueue(Closing):
         groups = self._by_delay(jobs, delay) if outcome is WorkOutcome.REJECTED else {0: jobs}
         for milliseconds, some in groups.items():
             for at in range(0, len(some), PREFETCH_MAX):
-                request, body = WorkRequest.SETTLE, pack_tags([j._tag for j in some[at : at + PREFETCH_MAX]])
+                tags = [job._tag for job in some[at : at + PREFETCH_MAX]]
+                self._unsettled.difference_update(tags)
+                request, body = WorkRequest.SETTLE, pack_tags(tags)
                 if milliseconds:
                     request, body = WorkRequest.POSTPONE, MILLISECONDS.pack(milliseconds) + body
                 error, missed = yield from self._call(request, outcome, body, deadline)
@@ -568,26 +576,42 @@ class WorkQueue(Closing):
         """True if the queue or its handle has been closed."""
         return self._connection.closed
 
-    def close(self) -> None:
-        """Return the unacknowledged jobs to the queue, and disconnect.  It is safe to repeat."""
+    def _has_unsettled(self) -> bool:
+        """Return True if the program may still be working on a job.  This does not wait for the daemon."""
+        try:
+            if self._unsettled:
+                self._run(_sleep(0.0, 0.0))  # this reads the notices of lost jobs
+        except CsException:
+            return False
+        return bool(self._unsettled)
+
+    def _close_promptly(self) -> None:
         try:
             with contextlib.suppress(CsException):
-                self._run(self._return_prefetched())
+                self._run(self._return_prefetched(0.0))
         finally:
             self._connection.close()
+
+    @on_failure(_close_promptly)
+    def close(self) -> None:
+        """Return the unacknowledged jobs to the queue, and disconnect.  It is safe to repeat."""
+        with contextlib.suppress(CsException):
+            self._run(self._return_prefetched(CLOSE_TIMEOUT))
+        self._connection.close()
 
     async def aclose(self) -> None:
         """The asyncio form of `close`."""
         try:
             with contextlib.suppress(CsException):
-                await self._arun(self._return_prefetched())
+                await self._arun(self._return_prefetched(CLOSE_TIMEOUT))
         finally:
             self._connection.close()
 
-    def _return_prefetched(self) -> Steps[None]:
+    def _return_prefetched(self, timeout: float) -> Steps[None]:
         """Return the jobs that the program has not seen, so that their deliveries are not counted."""
-        jobs, self._ready = list(self._ready.values()), {}
-        yield from self._settle(jobs, WorkOutcome.UNSEEN, CLOSE_TIMEOUT if self._has_quorum else 0.0)
+        self._returning.update(self._ready)
+        jobs, self._ready = list(self._returning.values()), {}
+        yield from self._settle(jobs, WorkOutcome.UNSEEN, timeout if self._has_quorum else 0.0)
 
     def __repr__(self) -> str:
         return f"<libais.msg.WorkQueue {self.name!r}{' closed' if self.closed else ''}>"
@@ -673,6 +697,7 @@ class WorkQueue(Closing):
         elif kind == WorkNotice.LOST:
             for tag in unpack_tags(notice[WORK_NOTICE.size :]):
                 self._ready.pop(tag, None)
+                self._unsettled.discard(tag)
         elif kind == WorkNotice.QUORUM:
             self._has_quorum = bool(number)
         elif kind == WorkNotice.FEATURES:

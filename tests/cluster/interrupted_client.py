@@ -330,6 +330,27 @@ def open_queue(client):
 
 
 @case
+def close_dropped_queue(client):
+    """The prefetched job returns, at the latest when the next object is opened."""
+    dropped = client.cluster.queue(client.name, durable=False, ack_timeout=None, prefetch=2)
+    dropped.put_many([b"done", b"prefetched"])
+    assert (finish_job(dropped), dropped.prefetched) == (b"done", 1)
+    del dropped
+    yield client.cluster._session.close_unused
+    with client.cluster.queue(client.name, durable=False) as queue:
+        assert finish_job(queue) == b"prefetched"
+
+
+@case
+def first_call_after_fork(client):
+    """A new session has no handles, like that of a forked child."""
+    with contextlib.closing(session.Session(TIMEOUT, client.losses.append)) as unconnected:
+        yield lambda: unconnected.locks.call("connecting", lambda _: None)
+        libais.Connection(unconnected).lock(client.name, TIMEOUT).release()
+    assert not client.losses
+
+
+@case
 def open_settings(client):
     yield block(client.cluster.settings, client.name, durable=False)
 

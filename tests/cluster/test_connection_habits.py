@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import multiprocessing
 import os
 import signal
 import subprocess
@@ -55,6 +56,41 @@ def test_objects_that_a_request_handler_drops_are_closed(cluster):
     assert [int(news.get(TIMEOUT).data) for _ in range(10)] == list(range(10))
     with libais.cpg.Handle(retry_for=TIMEOUT) as groups:
         assert len(groups.membership_get("peers")) == 1
+
+
+def test_dropped_queue_keeps_its_unacknowledged_job(cluster):
+    cluster.queue("shards").put_many([b"first", b"second"])
+    claimed = [cluster.queue("shards", ack_timeout=None).get(TIMEOUT).data for _ in range(2)]
+    assert claimed == [b"first", b"second"]
+    with pytest.raises(TimeoutError):
+        cluster.queue("shards").get(0)
+
+
+@pytest.mark.parametrize("end", ["ack", "nack", "timeout"])
+def test_dropped_queue_is_closed_after_its_job(cluster, end):
+    cluster.queue(end).put(b"job")
+    job = cluster.queue(end, ack_timeout=0.5 if end == "timeout" else None).get(TIMEOUT)
+    link = job._queue._link
+    if end != "timeout":
+        getattr(job, end)()
+    del job
+    wait_until(lambda: cluster.queue(end).close() or link.closed, TIMEOUT, "the queue is closed")
+
+
+@pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
+def test_child_does_not_wait_for_a_thread_that_was_checking_the_lock(cluster):
+    with cluster.leader("forking") as lead, ThreadPoolExecutor(1) as pool:
+        child = multiprocessing.get_context("fork").Process(target=lead.release)
+        mutex = lead._lock.handle._dispatch_lock  # `lead.held` takes it briefly
+        pool.submit(mutex.acquire).result()
+        try:
+            child.start()
+        finally:
+            pool.submit(mutex.release).result()
+        child.join(TIMEOUT)
+        child.kill()
+        assert child.exitcode == 0
+        assert lead.held
 
 
 def test_release_by_another_thread_is_no_loss(cluster):
