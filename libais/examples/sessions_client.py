@@ -16,8 +16,8 @@ def add(client: socket.socket, serial: int, amount: int) -> str:
     """Repeat a request until a server acknowledges it, and describe the answer."""
     began = time.monotonic()
     while time.monotonic() < began + TIMEOUT:
-        client.sendto(f"{SESSION} {serial} {amount}".encode(), ADDRESS)
-        with suppress(TimeoutError):
+        with suppress(TimeoutError):  # sending can time out too, while no node has the address
+            client.sendto(f"{SESSION} {serial} {amount}".encode(), ADDRESS)
             while True:
                 answered, total, node = client.recv(1000).decode().split()
                 if int(answered) == serial:  # an earlier request can have several answers
