@@ -39,6 +39,14 @@ static pid_t parent_of(pid_t pid)
 /* A child's pid cannot be reused before this process reaps it. Its own children arrive for the next round. */
 static void kill_children(void)
 {
+    FILE *children = fopen("/proc/thread-self/children", "r");
+    if (children != NULL) {
+        for (int pid; fscanf(children, "%d", &pid) == 1 && pid > 0;)
+            kill(pid, SIGKILL);
+        fclose(children);
+        return;
+    }
+    /* The kernel lacks CONFIG_PROC_CHILDREN. This search is slow if hundreds of shims make it at once. */
     DIR *processes = opendir("/proc");
     if (processes == NULL)
         return;
