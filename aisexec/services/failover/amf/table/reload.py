@@ -89,6 +89,8 @@ def _hosts_of_removed_steps(old: Table, new: Table) -> set[int]:
             kept = []
             if was.number in units:
                 now = with_component_names(new.cluster.units[units[was.number]], was.components)
+                if now.components == was.components:
+                    continue
                 kept = [one.setup for one in now.components]
             if any(one.setup not in kept for one in was.components):
                 nodes.add(was.nodeid)
