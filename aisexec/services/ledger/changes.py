@@ -1,7 +1,20 @@
 """Rule CHANGE: when a term adds a new charter, and when it commits that charter by dropping the old ones.
 
-This resembles Raft's joint consensus. The functions follow `may_change` and `change` in
-tests/model/ledger.pml.
+Each member announces its *wish*: the charter that its own files and its maintenance call for. The wishes
+combine into the *wanted* charter. As in Raft's joint consensus, the term reaches that charter in two steps,
+which `next_change` chooses:
+
+    {old}  --add-->  {old, wanted}  --commit-->  {wanted}
+
+Adding is safe at once, because the strictest charter of a set counts. The commit drops the restrictions of
+the old charters, so it waits for three conditions:
+
+* `is_clear`: no absent node still holds anything under an old charter.
+* `is_stored`: every later majority will find the wanted charter on one of its disks.
+* `is_obeyed`: no member still holds anything that the wanted charter forbids.
+
+docs/internals/ledger.md has worked examples under "Changing the charter". The functions follow `may_change`
+and `change` in tests/model/ledger.pml.
 """
 
 from __future__ import annotations
@@ -26,25 +39,64 @@ REMOVED_MAX: Final = 64
 
 
 def wanted_charter(facts: Facts, decision: Decision) -> Charter | None:
-    """Return the charter that combines the members' configurations.
+    """Return the charter that combines the members' wishes.
 
-    Return None if `_voters` yields no voter set of which the members are a majority.
+    Return None if the members are a majority of no candidate voter set.
     """
-    members, has_vote = facts.ring.members, facts.voted_since < inf
-    voters = next((one for one in _voters(facts) if one.is_majority(members, with_device=has_vote)), None)
-    if voters is None:
-        return None
-    wishes, charters = facts.ring.wishes, facts.memory.charters
-    charter = combined(wishes, voters)
+    has_device_vote = facts.voted_since < inf
+    for voters in _candidate_voters(facts):
+        if voters.is_majority(facts.ring.members, with_device=has_device_vote):
+            charter = combined(facts.ring.wishes, voters)
+            return replace(
+                charter,
+                unleased=_nodes_in_maintenance(facts, decision, charter),
+                removed=_removed_nodes(facts, decision, voters),
+            )
+    return None
+
+
+def _candidate_voters(facts: Facts) -> Iterator[Voters]:
+    """Yield the candidate voter sets for the next charter, the preferred one first.
+
+    The first is the configured set, if all members agree on it. The second is the current set, if all
+    charters of the term agree on it.
+    """
+    ring, charters = facts.ring, facts.memory.charters
+    configured = {wish.voters for wish in ring.wishes}
+    if expected := max(status.expected_nodes for status in ring.statuses.values()):
+        # Without a nodelist, the voters are the nodes seen so far. The absent ones are dropped once the ring
+        # alone has the expected number of nodes.
+        nodes = ring.members if len(ring.members) >= expected else ring.members | charters.nodes
+        yield Voters(tuple((nodeid, 1) for nodeid in sorted(nodes)), is_proof_only=True)
+    elif len(configured) == 1:
+        yield configured.pop()
+    current = {charter.voters for charter in charters.each}
+    if len(current) == 1:
+        yield current.pop()
+
+
+def _nodes_in_maintenance(facts: Facts, decision: Decision, wanted: Charter) -> tuple[int, ...]:
+    """Return the voters that `wanted` must list, so that their services may run without a lease."""
+    requested = {nodeid for wish in facts.ring.wishes for nodeid in wish.unleased}
     # An absent node that a charter lists as in maintenance keeps that entry until the node is released.
     # Otherwise each restart of its daemon would change the charter.
-    absent = {nodeid for one in charters.each for nodeid in one.unleased} & {*decision.awaited(Use.SERVICES)}
-    unleased = absent.union(*(wish.unleased for wish in wishes)) & voters.nodes
-    needs_entry = (nodeid for nodeid in sorted(unleased) if Use.SERVICES not in charter.kept_by(nodeid))
-    # A disk that has missed the removal of a node can bring that node back into the set of a fresh term. The
-    # charter therefore records the proof, which would otherwise be lost with the term.
-    gone = sorted((charters.removed | removed(facts, _proven_off(decision))) - voters.nodes)
-    return replace(charter, unleased=tuple(needs_entry), removed=tuple(gone[-REMOVED_MAX:]))
+    listed = {nodeid for charter in facts.memory.charters.each for nodeid in charter.unleased}
+    not_released = listed.intersection(decision.awaited(Use.SERVICES))
+    in_maintenance = (requested | not_released) & wanted.voters.nodes
+    # A node that keeps its services anyway, such as the only node, needs no entry.
+    return tuple(nodeid for nodeid in sorted(in_maintenance) if Use.SERVICES not in wanted.kept_by(nodeid))
+
+
+def _removed_nodes(facts: Facts, decision: Decision, voters: Voters) -> tuple[int, ...]:
+    """Return the nodes that a charter with these voters records as proven off and removed.
+
+    A disk that has missed the removal of a node can bring that node back into the set of a fresh term. The
+    charter therefore records the proof, which would otherwise be lost with the term.
+    """
+    recorded = facts.memory.charters.removed
+    newly_removed = removed(facts, _proven_off(decision))
+    still_removed = (recorded | newly_removed) - voters.nodes
+    return tuple(sorted(still_removed)[-REMOVED_MAX:])
 
 
 def combined(wishes: Sequence[Charter], voters: Voters) -> Charter:
@@ -52,10 +104,10 @@ def combined(wishes: Sequence[Charter], voters: Voters) -> Charter:
     requires_fence = any(wish.requires_fence for wish in wishes)
     return Charter(
         voters,
-        max(wish.lease_ms for wish in wishes),
-        max(wish.device_ms for wish in wishes),
-        requires_fence,
-        reduce(and_, (wish.takeover for wish in wishes)) if voters.stands_alone else Use.NONE,
+        lease_ms=max(wish.lease_ms for wish in wishes),
+        device_ms=max(wish.device_ms for wish in wishes),
+        requires_fence=requires_fence,
+        takeover=reduce(and_, (wish.takeover for wish in wishes)) if voters.stands_alone else Use.NONE,
         scope=_scope(wishes, voters) if requires_fence and not voters.is_proof_only else EVERY_NODE,
     )
 
@@ -63,32 +115,16 @@ def combined(wishes: Sequence[Charter], voters: Voters) -> Charter:
 def _scope(wishes: Sequence[Charter], voters: Voters) -> FenceScope:
     """Return the scope that exempts a node only if every wish does."""
     scopes, nodes = {wish.scope for wish in wishes}, tuple(sorted(voters.nodes))
-    hosts, fenceable = (
-        tuple(nodeid for nodeid in nodes if any(use in one.uses_of(nodeid) for one in scopes))
-        for use in (Use.SERVICES, Use.LOCKS)
-    )
+
+    def fenced_for(use: Use) -> tuple[int, ...]:
+        return tuple(nodeid for nodeid in nodes if any(use in scope.uses_of(nodeid) for scope in scopes))
+
+    hosts, fenceable = fenced_for(Use.SERVICES), fenced_for(Use.LOCKS)
     return EVERY_NODE if hosts == fenceable == nodes else FenceScope(True, hosts, fenceable)
 
 
 def _proven_off(decision: Decision) -> set[int]:
-    return {nodeid for nodeid, one in decision.absences.items() if one.wait.proven == Use.ALL}
-
-
-def _voters(facts: Facts) -> Iterator[Voters]:
-    """Yield the candidate voter sets for the next charter, the preferred one first.
-
-    The first is the configured set, if all members agree on it. The second is the current set, if all
-    charters of the term agree on it.
-    """
-    ring, charters = facts.ring, facts.memory.charters
-    wished = {wish.voters for wish in ring.wishes}
-    if expected := max(one.expected_nodes for one in ring.statuses.values()):
-        # Without a nodelist, the voters are the nodes seen so far. The absent ones are dropped once the ring
-        # alone has the expected number of nodes.
-        nodes = ring.members if len(ring.members) >= expected else ring.members | charters.nodes
-        wished = {Voters(tuple((nodeid, 1) for nodeid in sorted(nodes)), is_proof_only=True)}
-    for candidates in (wished, {one.voters for one in charters.each}):
-        yield from candidates if len(candidates) == 1 else ()
+    return {nodeid for nodeid, absence in decision.absences.items() if absence.wait.proven == Use.ALL}
 
 
 def next_change(facts: Facts, decision: Decision) -> Charters | None:
@@ -110,9 +146,11 @@ def may_commit(facts: Facts, decision: Decision, wanted: Charter) -> bool:
 
 
 def _are_enough(facts: Facts, decision: Decision, wanted: Charter, disks: Set[int]) -> bool:
+    """Return True if the nodes in `disks` cover by the current charters and by `wanted`."""
     # A node that is proven off, and that `wanted` removes, is treated as if it had stored `wanted`. This
     # assumes that the node never forms a ring of its own (assumption 1 in docs/internals/ledger.md).
-    overridden = (_proven_off(decision) | removed(facts, wanted.removed)) - wanted.voters.nodes
+    proven_off = _proven_off(decision) | removed(facts, wanted.removed)
+    overridden = proven_off - wanted.voters.nodes
     return covers(facts.memory.charters.with_charters([wanted]), disks | overridden)
 
 
@@ -129,14 +167,14 @@ def covers(charters: Charters, disks: Set[int]) -> bool:
 def is_stored(facts: Facts, decision: Decision, wanted: Charter) -> bool:
     """Return True if the members that have synced the current set of charters cover."""
     ring = facts.ring
-    disks = {nodeid for nodeid, one in ring.statuses.items() if one.stored == ring.changes}
+    disks = {nodeid for nodeid, status in ring.statuses.items() if status.stored == ring.changes}
     return _are_enough(facts, decision, wanted, disks)
 
 
 def is_obeyed(facts: Facts, wanted: Charter) -> bool:
     """Return True if every member has reported that it holds only what `wanted` allows."""
     position = facts.memory.charters.each.index(wanted)
-    return all(position in one.obeys for one in facts.ring.statuses.values())
+    return all(position in status.obeys for status in facts.ring.statuses.values())
 
 
 def obeyed_at(facts: Facts, charter: Charter) -> float:
@@ -146,23 +184,21 @@ def obeyed_at(facts: Facts, charter: Charter) -> float:
     them at once, but it may still hold resources that it acquired earlier under a more lenient one.
     """
     here, charters = facts.nodeid, facts.memory.charters
-    lost = Use(sum(use for use in Use.ALL if _loses(charters, charter, here, use)))
+    # This node may have held these uses without a lease, but `charter` lets time release them.
+    newly_leased = charters.ever_unleased_for(here) & ~charter.proof_for(here)
     # A node that `charter` removes never reports that it obeys `charter`, because after the commit the other
     # nodes would take over its resources without waiting for it.
     is_dropped = here in charters.nodes - charter.voters.nodes
-    if is_dropped or (Use.SERVICES in lost and facts.services.may_run_unleased):
+    if is_dropped or (Use.SERVICES in newly_leased and facts.services.may_run_unleased):
         return inf
     # The longest lease of the set must run out first if `charter` puts this node's locks under a lease or
     # shortens the lease, because lock clients learn of a new lease only with their next request. The same
     # holds if `charter` stops requiring this node's fence, because a paused guard process may still assume
     # that this node is fenced before any takeover.
     counts_on_fence = any(
-        Use.SERVICES in one.fenced_for(here) & ~charter.fenced_for(here) for one in charters.each
+        Use.SERVICES in old.fenced_for(here) & ~charter.fenced_for(here) for old in charters.each
     )
-    if Use.LOCKS in lost or counts_on_fence or charter.lease_ms / 1000 < charters.awaited_lease:
+    shortens_lease = charter.lease_ms / 1000 < charters.awaited_lease
+    if Use.LOCKS in newly_leased or shortens_lease or counts_on_fence:
         return facts.restricted_at + charters.awaited_lease
     return -inf
-
-
-def _loses(charters: Charters, charter: Charter, nodeid: int, use: Use) -> bool:
-    return use in charters.ever_unleased_for(nodeid) and use not in charter.proof_for(nodeid)
