@@ -34,7 +34,8 @@ def _elements(data: bytes) -> Iterator[tuple[int, bytes]]:
 def not_after(der: bytes) -> int:
     """Return a certificate's end of validity (RFC 5280, 4.1). Raise ValueError or IndexError if malformed.
 
-    The daemon does not depend on the package cryptography, and `ssl` decodes only what a peer has sent.
+    This function runs in the daemon, where importing `cryptography.x509` would add 9 MiB of resident memory
+    and over 40 ms of CPU time (measured with cryptography 51). `ssl` decodes only what a peer has sent.
     """
     import calendar  # most nodes have no certificates
 

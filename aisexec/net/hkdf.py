@@ -1,4 +1,9 @@
-"""Derives keys from one secret with HKDF-SHA-256 (RFC 5869)."""
+"""Derives keys from one secret with HKDF-SHA-256 (RFC 5869).
+
+The package cryptography has HKDF too, but the daemon loads that package only as a fallback for the system's
+OpenSSL (see crypto_models.py). Importing its HKDF would add 6 MiB of resident memory and 7 ms of CPU time
+(measured with cryptography 51). The tests compare this module with the RFC's vectors and with pycryptodome.
+"""
 
 from __future__ import annotations
 
