@@ -80,7 +80,10 @@ def takeover_report(loaded: Loaded, config: Effective) -> str:
 
 def protection_report(loaded: Loaded, config: Effective, harmless: Set[str] = frozenset()) -> str:
     """Return the lines about the services that no fence device or watchdog protects, if there are any."""
-    lines = [f"Unprotected: {one}" for one in unprotected_services(loaded.values, config.amf, harmless)]
+    lines = [
+        f"Unprotected: {description}"
+        for description in unprotected_services(loaded.values, config.amf, harmless)
+    ]
     if lines:
         lines.append("To protect services, require a fence device or set self_fence in section amf")
     manual = manual_failovers(loaded.values, config.quorum, config.amf, harmless)

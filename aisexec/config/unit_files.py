@@ -70,7 +70,7 @@ def grouped_units(unit: str, directories: Sequence[str] = UNIT_FILES) -> list[st
     """
     name = unit if unit.endswith(UNIT_KINDS) else f"{unit}.service"
     commands = _EXEC_START.findall("\n".join(map(_text, _files(name, directories))))
-    if not (name.endswith(".target") or any(basename(one.strip()) == "true" for one in commands)):
+    if not (name.endswith(".target") or any(basename(command.strip()) == "true" for command in commands)):
         return []
     return parse_parts(name, _output_of([*SHOW_GROUP, name]))
 

@@ -158,7 +158,7 @@ class Guard:
         context.now, self._has_executive = now, has_executive
         self._owes_inventory = True
         context.named_units = records.member(record, "named_units", dict)
-        resources = [context.add(one) for one in records.resources_after_crash(record)]
+        resources = [context.add(resource) for resource in records.resources_after_crash(record)]
         add_missing_disks(context)
         older = records.plans_before_release_1_6(record, resources, DEFAULT_TIMEOUT)
         self._stops.plans = {**{plan.component: plan for plan in older}, **records.plans_from(record)}
@@ -217,7 +217,7 @@ class Guard:
     def record(self) -> Json:
         """Return what the next guard must release if this one is killed."""
         resources = records.for_crash(self.context.resources.values())
-        plans = (self._stops.plans.get(one["component"]) for one in resources)
+        plans = (self._stops.plans.get(resource["component"]) for resource in resources)
         return {
             "resources": resources,
             "plans": [list(plan) for plan in plans if plan is not None],
@@ -249,7 +249,9 @@ class Guard:
         if context.is_dirty:
             context.is_dirty = False
             first = (
-                at for at, one in enumerate(effects) if not isinstance(one, (*BEFORE_SAVE, AdoptLeftovers))
+                at
+                for at, effect in enumerate(effects)
+                if not isinstance(effect, (*BEFORE_SAVE, AdoptLeftovers))
             )
             effects.insert(next(first, len(effects)), Save())
         return effects
@@ -520,7 +522,7 @@ class Guard:
             "keys": requests.keys,
             "numbers": requests.numbers,
             "ended": {component: list(report) for component, report in context.ended.items()},
-            "watches": [[type(one).__name__, *one] for one in requests.watches.values()],
+            "watches": [[type(watch).__name__, *watch] for watch in requests.watches.values()],
         }
 
     def resume(self, snapshot: Json, now: float) -> list[Effect]:
@@ -540,7 +542,7 @@ class Guard:
         context.named_units = records.member(snapshot, "named_units", dict)
         self._renew(Lease(*snapshot["lease"]))
         add_missing_disks(context)
-        self._deliver_to(lambda one: True, Upgraded())
+        self._deliver_to(lambda resource: True, Upgraded())
         for kind, *members in snapshot["watches"]:
             watch = requests.watches[members[0]] = _WATCHES[kind](*members)
             context.emit(Observe(watch, is_repeated=True))

@@ -344,7 +344,7 @@ class FileSystem(Resource):
         elif entry is not None and (child := inner(event.table, entry)) is not None:
             self._retry(context, f"{child.directory} is mounted in {self.directory}")
         elif entry is None and (
-            other := next((one for one in event.table if one.device == self.device), None)
+            other := next((mount for mount in event.table if mount.device == self.device), None)
         ):
             # This comes before the users, because systemd copies such a mount into many namespaces.
             self._retry(context, f"{self.source} is also mounted on {other.directory}")

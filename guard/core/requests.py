@@ -154,9 +154,11 @@ class Requests:
             self._prepared.remove(request.number)
         else:
             known = (
-                one for one in context.components.get(request.component, ()) if isinstance(one, units.Unit)
+                resource
+                for resource in context.components.get(request.component, ())
+                if isinstance(resource, units.Unit)
             )
-            unit = next((one for one in known if one.name == name), None)
+            unit = next((resource for resource in known if resource.name == name), None)
             is_start = isinstance(request, Run) and request.keeps
             if unit is None or is_start or (_is_stop_of(unit, request) and not unit.is_plain):
                 self._prepared.add(request.number)

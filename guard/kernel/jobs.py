@@ -219,13 +219,13 @@ class Jobs:
             if self._next_kill is not None:
                 self._next_kill.cancel()
             # The shims of a crashed guard kill their own processes.
-            for one in directories:
-                cgroups.kill(one)
+            for directory in directories:
+                cgroups.kill(directory)
             if self._record.has_earlier_shims or any(map(cgroups.is_populated, directories)):
                 self._next_kill = self._loop.call_later(KILL_INTERVAL, lambda: self.kill(resource))
                 return
-            for one in self._leftovers.pop(resource):
-                cgroups.remove(one)
+            for directory in self._leftovers.pop(resource):
+                cgroups.remove(directory)
             self._emit(Emptied(resource))
 
     def snapshot(self) -> list[dict[str, Any]]:

@@ -52,11 +52,11 @@ class Tree:
     def _terminate(self, *, orphans_only: bool = True) -> None:
         with self._processes() as found:
             spared = self._below_signalled(found) if orphans_only else set()
-            for one in found:
-                if one.pid not in self._signalled and one.pid not in spared:
-                    self._signalled.add(one.pid)
-                    one.send_signal(signal.SIGTERM)
-                    one.send_signal(signal.SIGCONT)
+            for process in found:
+                if process.pid not in self._signalled and process.pid not in spared:
+                    self._signalled.add(process.pid)
+                    process.send_signal(signal.SIGTERM)
+                    process.send_signal(signal.SIGCONT)
         self._repeat(max(REPEAT_INTERVAL, len(self._terminating) / SEARCHES_PER_SECOND_MAX), self._terminate)
         self._terminating.add(self)
 

@@ -23,4 +23,4 @@ def describe_obstacles(waiter: Waiter | None) -> str:
             health = amf.health(services=False)
     except (deadline.Expired, CsException):
         return ""
-    return " ".join(f"{one.reason} {one.next_step}" for one in health.lock_problems)
+    return " ".join(f"{problem.reason} {problem.next_step}" for problem in health.lock_problems)

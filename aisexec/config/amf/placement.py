@@ -104,7 +104,7 @@ def _reaches(edges: Mapping[int, set[int]], first: int, last: int) -> bool:
 
 def _is_contradictory(item: Item, group: Group, other: Group, team: Sequence[int], builder: Builder) -> bool:
     """Report an error and return True if two services cannot be kept apart."""
-    nodes = {builder.units[unit].nodeid for one in (group, other) for unit in one.units}
+    nodes = {builder.units[unit].nodeid for service in (group, other) for unit in service.units}
     is_bound = other.number in group.beside or group.number in other.beside
     if group is other:
         what, write = f"{group.label} cannot be apart from itself", "name another service"

@@ -46,7 +46,7 @@ def manual_failovers(
         return {}
     fenceable = _fenceable_nodes(root)
     units = {group: [cluster.units[number] for number in group.units] for group in groups}
-    nodes = {group: [one.node for one in units[group] if one.nodeid not in fenceable] for group in groups}
+    nodes = {group: [unit.node for unit in units[group] if unit.nodeid not in fenceable] for group in groups}
     return {group: names for group, names in nodes.items() if names}
 
 
@@ -62,11 +62,11 @@ def unprotected_services(root: Values, cluster: Cluster, harmless: Set[str]) -> 
             continue
         if needs_disk_proof(cluster, group, harmless) and root.one("quorum").value("provider"):
             continue  # it is never taken over by time
-        steps = (one for unit in units for one in unit.components if one.kind is not Kind.CLEANUP)
+        steps = (step for unit in units for step in unit.components if step.kind is not Kind.CLEANUP)
         risk = "may run twice if its node freezes"
         if has_exclusive_disk(cluster, group, harmless):
             risk = "may be mounted twice, which destroys its files, if its node freezes or is isolated"
-        elif any(one.kind in (Kind.AGENT, Kind.COMMANDS) or command_timeout(one) for one in steps):
+        elif any(step.kind in (Kind.AGENT, Kind.COMMANDS) or command_timeout(step) for step in steps):
             risk = "may run twice if its node freezes, or is isolated and fails to stop it"
         yield f"{group.label} (on {', '.join(exposed)}) {risk}"
 

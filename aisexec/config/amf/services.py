@@ -62,7 +62,7 @@ def add_service(block: Block, builder: Builder) -> None:
             check_command(items["cleanup"], last.cleanup, builder)
     promoted, standby = replicas(block, len(nodes), builder)
     steps = list(map(list, arranged(steps)))
-    has_address = any(one.kind is Kind.ADDRESS for step in steps for one in step)
+    has_address = any(component.kind is Kind.ADDRESS for step in steps for component in step)
     if promoted != 1 and has_address:
         what, write = "an address can be on only one node", f"move it to its own service with 'with = {name}'"
         problems.error(block.where, f"{name} is promoted on several nodes, but {what}", write)
@@ -79,7 +79,7 @@ def add_service(block: Block, builder: Builder) -> None:
     active = copies if promoted == 1 else promoted
     redundancy = Redundancy.TWO_N if active == 1 else Redundancy.N_WAY_ACTIVE
     group = Group(0, f"safSg={name},{dn}", name, redundancy, (), (), active=active)
-    if any(one.promotes for one in components):
+    if any(step.promotes for step in components):
         group = replace(group, standby=standby)
     instances = [_instance(name, dn, components, group.active)]
     if shares:  # each copy has its own address, so it is a separate service instance

@@ -39,30 +39,33 @@ def step_changes(old: Steps, new: Steps, reloadable: Mapping[str, Set[str]]) -> 
     """
     kept = _unaffected(old, new, reloadable)
     # The CSIs of an SA-aware unit belong together, and do not follow the order of its components.
-    is_whole = any(one.aware or one.kind is Kind.EXTERNAL for one in (*old, *new))
+    is_whole = any(step.aware or step.kind is Kind.EXTERNAL for step in (*old, *new))
     if is_whole and not len(old) == len(kept) == len(new):
         kept = []
-    by_name = {one.name: one for one in kept}
-    return StepChanges(by_name, [one for one in old if one.name not in by_name])
+    by_name = {step.name: step for step in kept}
+    return StepChanges(by_name, [step for step in old if step.name not in by_name])
 
 
 def _unaffected(old: Steps, new: Steps, reloadable: Mapping[str, Set[str]]) -> list[Component]:
-    before = {one.name: one for one in old}
+    before = {step.name: step for step in old}
     same = {
-        one.name
-        for one in new
-        if one.name in before and _can_become(before[one.name], one, reloadable.get(one.name, frozenset()))
+        step.name
+        for step in new
+        if step.name in before
+        and _can_become(before[step.name], step, reloadable.get(step.name, frozenset()))
     }
     # A second program moves the addresses in the start order, because a lone program always starts last. So
     # the position of an unchanged address does not count.
     addresses = {name for name in same if before[name].kind is Kind.ADDRESS}
     in_turn = (name for name in before if name not in addresses)
     kept: list[Component] = []
-    for one in new:
-        if one.name not in addresses and not (one.name in same and one.name == next(in_turn, None)):
-            beside = consecutive_addresses(new[len(kept) :], one)
+    for new_step in new:
+        if new_step.name not in addresses and not (
+            new_step.name in same and new_step.name == next(in_turn, None)
+        ):
+            beside = consecutive_addresses(new[len(kept) :], new_step)
             return kept + [step for step in beside if step.name in addresses]
-        kept.append(one)
+        kept.append(new_step)
     return kept
 
 
@@ -106,12 +109,12 @@ def with_running_names(new: Steps, running: Steps) -> tuple[Component, ...]:
     An address keeps its name wherever its line moves, and a program if it only gains or loses other programs.
     """
     new = _with_address_names(new, running)
-    old_names, new_names = ({_short(one) for one in steps} for steps in (running, new))
+    old_names, new_names = ({_short(step) for step in steps} for steps in (running, new))
     steps = list(new)
-    for old in (one for one in running if _short(one) not in new_names):
-        for place, one in enumerate(steps):
-            is_renamed = _short(one) not in old_names and not LONE_NAMES.isdisjoint(map(_short, (old, one)))
-            if is_renamed and _can_become(old, renamed := replace(one, name=old.name), frozenset()):
+    for old in (step for step in running if _short(step) not in new_names):
+        for place, step in enumerate(steps):
+            is_renamed = _short(step) not in old_names and not LONE_NAMES.isdisjoint(map(_short, (old, step)))
+            if is_renamed and _can_become(old, renamed := replace(step, name=old.name), frozenset()):
                 steps[place] = renamed
                 break
     return tuple(steps)

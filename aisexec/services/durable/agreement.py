@@ -75,12 +75,14 @@ class Agreement:
     def wanted(self) -> bool:
         """True if any node has durable state or is configured to have some."""
         statuses = self.statuses.values()
-        return bool(self.loading) or any(one.wanted or one.replica.view is not None for one in statuses)
+        return bool(self.loading) or any(
+            status.wanted or status.replica.view is not None for status in statuses
+        )
 
     @property
     def quorate(self) -> bool:
         """True if any node reports quorum."""
-        return any(one.quorate for one in self.statuses.values())
+        return any(status.quorate for status in self.statuses.values())
 
     @property
     def waits(self) -> bool:
@@ -100,16 +102,18 @@ class Agreement:
     @property
     def may_return(self) -> frozenset[int]:
         """The nodes whose return may end the wait. Any voter's disk can stand in for one that is lost."""
-        voters = NO_NODES.union(*(one.nodes for one in self._configured)) if self.lost else NO_NODES
+        voters = (
+            NO_NODES.union(*(voter_set.nodes for voter_set in self._configured)) if self.lost else NO_NODES
+        )
         return self.awaited.union(voters - self.present).difference(self.statuses)
 
     @property
     def _configured(self) -> frozenset[VoterSet]:
-        return frozenset(one.voters for one in self.statuses.values())
+        return frozenset(status.voters for status in self.statuses.values())
 
     def decide(self) -> Decision:
         """Decide from the nodes' statuses whose state is authoritative, and whether the ring may resume."""
-        replicas = {nodeid: one.replica for nodeid, one in self.statuses.items()}
+        replicas = {nodeid: status.replica for nodeid, status in self.statuses.items()}
         decision = decide(replicas, self.present, self._configured)
         if not decision.may_resume and self._forced:
             return Decision(decision.sources or _newest(self.statuses), NO_NODES, may_resume=True)
@@ -128,7 +132,7 @@ class Agreement:
     @property
     def _forced(self) -> bool:
         """True if an operator has given up the absent nodes with `aisctl state go-on`."""
-        return any(one.forced for one in self.statuses.values())
+        return any(status.forced for status in self.statuses.values())
 
     def on_status(self, nodeid: int, status: Status) -> None:
         """Apply a changed status. Keep the view and position known here, which are newer than the sender's.
@@ -154,14 +158,16 @@ class Agreement:
             return
         if self.loading and not self._needs_no_loading_votes:
             return
-        replicas = {nodeid: one.replica for nodeid, one in self.statuses.items()}
+        replicas = {nodeid: status.replica for nodeid, status in self.statuses.items()}
         sources = self.sources & decision.sources or self.sources or decision.sources
         decision = decision._replace(sources=sources)
         self.position += 1
         view = next_view(self._next_number(), replicas, decision, self._configured)
         if self._forced:
             view = view._replace(previous=view.previous & self.present)
-            self.statuses = {nodeid: one._replace(forced=False) for nodeid, one in self.statuses.items()}
+            self.statuses = {
+                nodeid: status._replace(forced=False) for nodeid, status in self.statuses.items()
+            }
         self._begin(view)
 
     @property
@@ -171,23 +177,23 @@ class Agreement:
         Otherwise a node that an operator has given up could resume with the vote of the one that went on.
         """
         nodes = self.statuses.keys()
-        is_majority = all(2 * one.of(nodes) > one.total for one in self._configured)
-        return is_majority or any(one.was_writable for one in self.statuses.values())
+        is_majority = all(2 * voter_set.of(nodes) > voter_set.total for voter_set in self._configured)
+        return is_majority or any(status.was_writable for status in self.statuses.values())
 
     def _next_number(self) -> ViewNumber:
         statuses = self.statuses.values()
-        known = [one.replica.view.number for one in statuses if one.replica.view is not None]
+        known = [status.replica.view.number for status in statuses if status.replica.view is not None]
         number = ViewNumber(
-            max([self.ring_seq, *(one.ring_seq for one in known)]),
-            max([*(one.time for one in statuses), *(one.time + 1 for one in known)]),
+            max([self.ring_seq, *(view.ring_seq for view in known)]),
+            max([*(status.time for status in statuses), *(view.time + 1 for view in known)]),
         )
         return number_in_epoch(number, self.ring_seq, begins=self._forced)
 
     def _stop(self, view: View) -> None:
-        for nodeid, one in self.statuses.items():
+        for nodeid, status in self.statuses.items():
             if nodeid in view.members or nodeid in self.recorded_by:
-                replica = ReplicaStatus(view, nodeid in view.members, self.position, off=one.replica.off)
-                self.statuses[nodeid] = one._replace(replica=replica)
+                replica = ReplicaStatus(view, nodeid in view.members, self.position, off=status.replica.off)
+                self.statuses[nodeid] = status._replace(replica=replica)
         self.sources, self.view, self.view_committed = view.members, None, False
         self.awaits_second_disk = False
         self._update_disk_quorum()
@@ -219,7 +225,9 @@ class Agreement:
                 self.view_committed &= is_first_view_safe(view, self.recorded_by)
         if not self.view_committed:
             return
-        joined = {n for n, one in self.saved.items() if one.complete and one.number == view.number}
+        joined = {
+            n for n, replica in self.saved.items() if replica.complete and replica.number == view.number
+        }
         if not joined <= view.members or needs_renewal(view, self._configured):
             self._begin(renewed(view, view.members | joined, self._configured))
             return
@@ -230,7 +238,7 @@ class Agreement:
         """The nodes that have the current view on disk."""
         if self.view is None:
             return NO_NODES
-        return frozenset(n for n, one in self.saved.items() if one.number == self.view.number)
+        return frozenset(n for n, replica in self.saved.items() if replica.number == self.view.number)
 
     @property
     def members_recorded(self) -> bool:
@@ -240,7 +248,7 @@ class Agreement:
 
     @property
     def _failing(self) -> frozenset[int]:
-        return frozenset(nodeid for nodeid, one in self.statuses.items() if one.failing)
+        return frozenset(nodeid for nodeid, status in self.statuses.items() if status.failing)
 
     @property
     def catching_up(self) -> frozenset[int]:
@@ -256,9 +264,9 @@ class Agreement:
             return
         stored, having = self.stored, NO_NODES
         ahead = []
-        for nodeid, one in self.saved.items():
-            if one.position > stored and one.complete:
-                ahead.append((one.position, nodeid))
+        for nodeid, replica in self.saved.items():
+            if replica.position > stored and replica.complete:
+                ahead.append((replica.position, nodeid))
         if len(ahead) == 1 and len(self.view.members) > 1:
             return  # the first disk of each round, which is never enough
         ahead.sort()

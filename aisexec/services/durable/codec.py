@@ -144,9 +144,9 @@ def _read_version(read: _Reader) -> StateVersion:
     return StateVersion(ViewNumber(ring_seq, time), position)
 
 
-def _voter_numbers(one: VoterSet) -> Iterator[int]:
-    yield from (one.expected, one.needed, one.device, one.two_node)
-    yield from _listed([number for pair in one.votes for number in pair])
+def _voter_numbers(voter_set: VoterSet) -> Iterator[int]:
+    yield from (voter_set.expected, voter_set.needed, voter_set.device, voter_set.two_node)
+    yield from _listed([number for pair in voter_set.votes for number in pair])
 
 
 def _read_voters(read: _Reader) -> VoterSet:
@@ -161,8 +161,8 @@ def _view_numbers(view: View) -> Iterator[int]:
     yield from _listed(sorted(view.members))
     yield from _listed(sorted(view.previous))
     yield len(view.voter_sets)
-    for one in view.voter_sets:
-        yield from _voter_numbers(one)
+    for voter_set in view.voter_sets:
+        yield from _voter_numbers(voter_set)
 
 
 def _read_view(read: _Reader) -> View:

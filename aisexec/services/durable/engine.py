@@ -273,7 +273,9 @@ class Durable(Service):
         view = self._agreement.view
         is_behind = view is not None and self.context.nodeid not in view.members
         # A node whose disk fails never becomes a member, but serves its clients from memory.
-        is_copying = is_behind and not (self._writer.failure and all(one.is_complete for one in self._owners))
+        is_copying = is_behind and not (
+            self._writer.failure and all(owner.is_complete for owner in self._owners)
+        )
         is_loading = self.is_loading or self._agreement.reloading == self.context.nodeid
         state = LOADING if is_loading else COPYING if is_copying else ""
         if self.context.map.text(CATCHING_UP_KEY) == LOADING != state:

@@ -57,7 +57,7 @@ class View(NamedTuple):
 
     def others_may_have_quorum(self, nodes: Nodes) -> bool:
         """Return True if the nodes outside `nodes` could form a quorum under any of the voter sets."""
-        return not all(one.covers(nodes) for one in self.voter_sets)
+        return not all(voter_set.covers(nodes) for voter_set in self.voter_sets)
 
 
 class ReplicaStatus(NamedTuple):
@@ -93,31 +93,35 @@ def decide(
 
     `replicas` covers the nodes that can hold durable state. `present` is the whole ring.
     """
-    views = [one.view for one in replicas.values() if one.view is not None]
+    views = [replica.view for replica in replicas.values() if replica.view is not None]
     newest = max((view.number for view in views), default=None)
-    recorded = {one for view in views if view.number == newest for one in view.voter_sets}
+    recorded = {voter_set for view in views if view.number == newest for voter_set in view.voter_sets}
     voter_sets = recorded | set(configured)
     if newest is None:
         return _first_view(frozenset(replicas), present, voter_sets)
     members = frozenset[int]().union(*(view.members for view in views if view.number == newest))
     previous = frozenset[int]().union(*(view.previous for view in views if view.number == newest))
-    current = {n: one for n, one in replicas.items() if one.view is not None and one.view.number == newest}
-    best = max((one.position for one in current.values() if one.complete), default=-1)
-    sources = frozenset(n for n, one in current.items() if one.complete and one.position == best)
-    with_view = frozenset(n for n, one in replicas.items() if one.view is not None)
+    current = {
+        n: replica
+        for n, replica in replicas.items()
+        if replica.view is not None and replica.view.number == newest
+    }
+    best = max((replica.position for replica in current.values() if replica.complete), default=-1)
+    sources = frozenset(n for n, replica in current.items() if replica.complete and replica.position == best)
+    with_view = frozenset(n for n, replica in replicas.items() if replica.view is not None)
     missing = (members | previous) - with_view
     # A committed change may exist only on absent members, or on members that had begun to fetch newer state.
-    ahead = {nodeid for nodeid, one in current.items() if one.position > best}
+    ahead = {nodeid for nodeid, replica in current.items() if replica.position > best}
     behind = members - (with_view - ahead)
     # Rule ABANDON: absent nodes go by the voters on their own disks, which may be any of the recorded ones.
-    others_may_resume = any(one.covers(missing | one.nodes - present) for one in recorded)
-    is_newest = any(_rules_out_newer_view(one, missing, voter_sets) for one in current.values())
+    others_may_resume = any(voter_set.covers(missing | voter_set.nodes - present) for voter_set in recorded)
+    is_newest = any(_rules_out_newer_view(replica, missing, voter_sets) for replica in current.values())
     may_resume = (
         bool(sources)
-        and (not behind or not all(one.covers(behind) for one in recorded))
+        and (not behind or not all(voter_set.covers(behind) for voter_set in recorded))
         and (
             not missing
-            or all(one.covers(with_view) for one in voter_sets)
+            or all(voter_set.covers(with_view) for voter_set in voter_sets)
             or (is_newest and not others_may_resume)
         )
     )
@@ -129,15 +133,15 @@ def decide(
 def _first_view(nodes: frozenset[int], present: Nodes, configured: Collection[VoterSet]) -> Decision:
     """Decide for a ring that knows of no committed state. It waits for all nodes, since any could have some.
     """
-    complete = all(one.total - one.device <= one.of(present) for one in configured)
-    missing = frozenset[int]().union(*(one.nodes for one in configured)) - present
+    complete = all(voter_set.total - voter_set.device <= voter_set.of(present) for voter_set in configured)
+    missing = frozenset[int]().union(*(voter_set.nodes for voter_set in configured)) - present
     return Decision(nodes, NO_NODES if complete else missing, complete)
 
 
-def _rules_out_newer_view(one: ReplicaStatus, missing: Nodes, voter_sets: Iterable[VoterSet]) -> bool:
+def _rules_out_newer_view(replica: ReplicaStatus, missing: Nodes, voter_sets: Iterable[VoterSet]) -> bool:
     """Return True if this replica proves that no other partition has used a quorum since its view."""
     alone = any(voters.two_node for voters in voter_sets)
-    return one.kept_quorum and one.complete and (not alone or missing <= one.off)
+    return replica.kept_quorum and replica.complete and (not alone or missing <= replica.off)
 
 
 def is_view_committed(view: View, recorded_by: Nodes, present: Nodes) -> bool:
@@ -195,13 +199,13 @@ def next_view(
     number: ViewNumber, replicas: Mapping[int, ReplicaStatus], decision: Decision, by: Iterable[VoterSet]
 ) -> View:
     """Return the view with which a ring resumes. `number` must be above all view numbers that it knows."""
-    views = [one.view for one in replicas.values() if one.view is not None]
+    views = [replica.view for replica in replicas.values() if replica.view is not None]
     newest = max((view.number for view in views), default=None)
     before = [view for view in views if view.number == newest]
     previous = NO_NODES
     if not any(replicas[nodeid].kept_quorum for nodeid in decision.sources):
         previous = previous.union(*(view.members | view.previous for view in before))
-    voter_sets = {*by, *(one for view in before for one in view.voter_sets)}
+    voter_sets = {*by, *(voter_set for view in before for voter_set in view.voter_sets)}
     is_first = all(view.is_first for view in views)
     return View(number, decision.sources, previous, tuple(sorted(voter_sets)), is_first)
 

@@ -143,16 +143,16 @@ class Charters(NamedTuple):
     @property
     def removed(self) -> frozenset[int]:
         """The nodes that any charter records as proven off and removed."""
-        return frozenset(nodeid for one in self.each for nodeid in one.removed)
+        return frozenset(nodeid for charter in self.each for nodeid in charter.removed)
 
     @property
     def nodes(self) -> frozenset[int]:
         """The nodes that any charter lists."""
-        return frozenset[int]().union(*(one.voters.nodes for one in self.each))
+        return frozenset[int]().union(*(charter.voters.nodes for charter in self.each))
 
     @property
     def is_proof_only(self) -> bool:
-        return any(one.voters.is_proof_only for one in self.each)
+        return any(charter.voters.is_proof_only for charter in self.each)
 
     @property
     def is_changing(self) -> bool:
@@ -161,43 +161,45 @@ class Charters(NamedTuple):
 
     def is_majority(self, nodes: Set[int], *, with_device: bool) -> bool:
         """Rule TERM: return True if the nodes are a majority under every charter."""
-        return all(one.voters.is_majority(nodes, with_device=with_device) for one in self.each)
+        return all(charter.voters.is_majority(nodes, with_device=with_device) for charter in self.each)
 
     def covers(self, nodes: Set[int]) -> bool:
-        return all(one.voters.covers(nodes) for one in self.each)
+        return all(charter.voters.covers(nodes) for charter in self.each)
 
     def lists(self, nodeid: int) -> bool:
         """Rule LEASE: return True if every charter lists the node.
 
         Only such a node may hold resources, because a partition waits only for the nodes that it knows.
         """
-        return all(nodeid in one.voters.nodes for one in self.each)
+        return all(nodeid in charter.voters.nodes for charter in self.each)
 
     @property
     def own_lease(self) -> float:
         """Rule LEASE: the shortest lease of the set, in seconds. A node applies it to its own resources."""
-        return min(one.lease_ms for one in self.each) / 1000
+        return min(charter.lease_ms for charter in self.each) / 1000
 
     @property
     def awaited_lease(self) -> float:
         """Rule RELEASE: the longest lease of the set, in seconds. A node assumes it for absent nodes."""
-        return max(one.lease_ms for one in self.each) / 1000
+        return max(charter.lease_ms for charter in self.each) / 1000
 
     def kept_by(self, nodeid: int) -> Use:
-        return reduce(and_, (one.kept_by(nodeid) for one in self.each))
+        return reduce(and_, (charter.kept_by(nodeid) for charter in self.each))
 
     def unleased_for(self, nodeid: int) -> Use:
-        return reduce(and_, (one.unleased_for(nodeid) for one in self.each))
+        return reduce(and_, (charter.unleased_for(nodeid) for charter in self.each))
 
     def ever_unleased_for(self, nodeid: int) -> Use:
-        return reduce(or_, (one.unleased_for(nodeid) for one in self.each))
+        return reduce(or_, (charter.unleased_for(nodeid) for charter in self.each))
 
     def proof_for(self, nodeid: int) -> Use:
-        return Use.ALL if self.is_doubted else reduce(or_, (one.proof_for(nodeid) for one in self.each))
+        return (
+            Use.ALL if self.is_doubted else reduce(or_, (charter.proof_for(nodeid) for charter in self.each))
+        )
 
 
 def united(sets: Iterable[Charters]) -> Charters:
     """Return the union of one or more sets of charters. The union is doubted if any of the sets is."""
     first, *others = sets
-    is_doubted = first.is_doubted or any(one.is_doubted for one in others)
-    return Charters(first.each, is_doubted).with_charters(each for one in others for each in one.each)
+    is_doubted = first.is_doubted or any(other.is_doubted for other in others)
+    return Charters(first.each, is_doubted).with_charters(each for other in others for each in other.each)

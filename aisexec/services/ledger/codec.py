@@ -34,7 +34,9 @@ FILE_FORMAT: Final = 3
 
 _STATUS_FIELDS: Final = Status._fields.index("is_intact")
 """The number of fields in a `Status` from release 1.6.0, if the others have their defaults."""
-_STATUS_DEFAULTS: Final = plain(tuple(Status._field_defaults[one] for one in Status._fields[_STATUS_FIELDS:]))
+_STATUS_DEFAULTS: Final = plain(
+    tuple(Status._field_defaults[field] for field in Status._fields[_STATUS_FIELDS:])
+)
 
 _HEAD: Final = struct.Struct("<QB")
 """The header: the ring's sequence number, and the index of the message type in `_KINDS`. JSON follows."""
@@ -95,13 +97,13 @@ def decode_handover(part: object) -> Handover:
 
 def _check_memory(memory: Memory) -> None:
     _check(memory.charters)
-    _check_32_bits(one.nodeid for one in memory.waits)
-    if not all(one.proven in one.released in Use.ALL for one in memory.waits):
+    _check_32_bits(wait.nodeid for wait in memory.waits)
+    if not all(wait.proven in wait.released in Use.ALL for wait in memory.waits):
         raise ValueError("a node is released for an unknown use, or is proven off and not released")
 
 
 def _check(charters: Charters) -> None:
-    if not charters.each or not all(one.lease_ms and one.voters.votes for one in charters.each):
+    if not charters.each or not all(charter.lease_ms and charter.voters.votes for charter in charters.each):
         raise ValueError("a charter is missing, or has no lease or no nodes")
     _check_32_bits(charters.nodes | charters.removed)
 
@@ -155,16 +157,20 @@ def decode_file(content: bytes, nodeid: int) -> tuple[Charters | None, dict[int,
     try:
         saved = _parse(content)
         if saved["format"] == 1:
-            records = {int(one): record for one, record in saved["nodes"].items()}
-            times = {one: max(r.get("stop_ms", 0), r.get("reset_ms", 0)) for one, r in records.items()}
+            records = {int(node): record for node, record in saved["nodes"].items()}
+            times = {node: max(r.get("stop_ms", 0), r.get("reset_ms", 0)) for node, r in records.items()}
             _check_32_bits(times.values())
             _check_32_bits(records)
-            unleased = {one for one, r in records.items() if one > 0 and "services" in r["unleased"]}
+            unleased = {node for node, r in records.items() if node > 0 and "services" in r["unleased"]}
             if not (saved["relied"] and "services" in saved["relied"]["unleased"]):
                 # In format 1, `relied` holds what the other nodes had confirmed about this node. They had not
                 # confirmed that its services need no lease, so the lease still applies.
                 unleased.discard(nodeid)
-            return None, {one: typed(int, stop_ms) for one, stop_ms in times.items()}, tuple(sorted(unleased))
+            return (
+                None,
+                {node: typed(int, stop_ms) for node, stop_ms in times.items()},
+                tuple(sorted(unleased)),
+            )
         if saved["format"] not in (2, FILE_FORMAT):
             raise ValueError(f"it has format {saved['format']}, and this release reads formats 1 to 3")
         file: LedgerFile = typed(LedgerFile, saved)

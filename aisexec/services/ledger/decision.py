@@ -94,7 +94,7 @@ class Decision(NamedTuple):
 
     def awaited(self, use: Use) -> list[int]:
         """Return the absent nodes that may hold something of these kinds."""
-        return [nodeid for nodeid, one in self.absences.items() if use not in one.wait.released]
+        return [nodeid for nodeid, absence in self.absences.items() if use not in absence.wait.released]
 
     def is_released(self, nodeid: int, use: Use) -> bool:
         """Return True if a node outside the ring is known to hold nothing of this kind."""
@@ -129,7 +129,7 @@ def decide(facts: Facts, now: float) -> Decision:
     unleased = charters.unleased_for(here) if facts.are_charters_current else charters.kept_by(here)
     # A disk that has missed the beginning of maintenance brings back an older charter. That does not end the
     # maintenance, because no term can drop the newer charter before this node has taken a lease again.
-    if Use.SERVICES in facts.unleased and any(here in one.unleased for one in charters.each):
+    if Use.SERVICES in facts.unleased and any(here in charter.unleased for charter in charters.each):
         unleased |= Use.SERVICES
     decision = Decision(
         is_deciding=not ring.is_decided,
@@ -141,16 +141,16 @@ def decide(facts: Facts, now: float) -> Decision:
         unleased=unleased & by_wish.unleased_for(here),
         inherited=charters.ever_unleased_for(here) & by_wish.ever_unleased_for(here),
         requires_fence=requires_fence(facts),
-        is_fenced_first=all(Use.SERVICES in one.fenced_for(here) for one in charters.each),
+        is_fenced_first=all(Use.SERVICES in charter.fenced_for(here) for charter in charters.each),
     )
     if not (ring.has_term and facts.is_quorate):
         return decision
     off = removed(facts, charters.removed)
-    waits = (one.with_proof(Use.ALL) if one.nodeid in off else one for one in memory.waits)
-    absences = {one.nodeid: _released(judge(facts, one), now) for one in waits}
-    clear = reduce(and_, (one.wait.released for one in absences.values()), Use.ALL)
+    waits = (wait.with_proof(Use.ALL) if wait.nodeid in off else wait for wait in memory.waits)
+    absences = {wait.nodeid: _released(judge(facts, wait), now) for wait in waits}
+    clear = reduce(and_, (absence.wait.released for absence in absences.values()), Use.ALL)
     settled = memory.settled | clear
-    ends = (one.ends_at(use) for one in absences.values() for use in Use.ALL & ~one.wait.released)
+    ends = (absence.ends_at(use) for absence in absences.values() for use in Use.ALL & ~absence.wait.released)
     decision = decision._replace(
         term=memory.term,
         clear=clear,
@@ -160,7 +160,7 @@ def decide(facts: Facts, now: float) -> Decision:
         expires_at=min(ends, default=inf),
     )
     assert ring.members.isdisjoint(absences), "a member reports what it holds, and no time releases it"
-    assert all(one.wait.proven in one.wait.released for one in absences.values())
+    assert all(absence.wait.proven in absence.wait.released for absence in absences.values())
     assert decision.kept in decision.unleased in charters.proof_for(here), "others would outwait no lease"
     assert decision.lease <= charters.awaited_lease
     assert decision.expires_at > now
@@ -177,7 +177,7 @@ def is_sole(charters: Charters, clear: Use, settled: Use) -> bool:
 
 def requires_fence(facts: Facts) -> bool:
     """Return True if a charter or any member's configuration requires fencing."""
-    return any(one.requires_fence for one in (*facts.memory.charters.each, *facts.ring.wishes))
+    return any(charter.requires_fence for charter in (*facts.memory.charters.each, *facts.ring.wishes))
 
 
 def unfenced(facts: Facts, wait: Wait) -> Use:
@@ -192,7 +192,7 @@ def judge(facts: Facts, wait: Wait) -> Absence:
     """
     nodeid, times, needs_proof = wait.nodeid, wait.times, wait.needs_proof
     if nodeid == UNLISTED:
-        expected = max(one.expected_nodes for one in facts.ring.statuses.values())
+        expected = max(status.expected_nodes for status in facts.ring.statuses.values())
         is_complete = len(facts.memory.charters.nodes | facts.ring.members) >= expected
         return Absence(wait, Use.NONE if is_complete else Use.ALL, wait.until)
     if requires_fence(facts) and facts.memory.charters.is_proof_only:

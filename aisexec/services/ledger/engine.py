@@ -182,7 +182,7 @@ class Ledger(Service):
         facts.ring, self._is_broken, self._unsent = Ring(), True, []  # no later message changes the term
         if memory.term == NO_TERM or not terms.stays_witness(memory.charters, has_left_others):
             return None
-        restarting = tuple(one.nodeid for one in waits if fences.is_restarting(one.nodeid))
+        restarting = tuple(wait.nodeid for wait in waits if fences.is_restarting(wait.nodeid))
         off, lost_at = tuple(sorted(fences.confirmed_off)), tuple(sorted(fences.lost_at.items()))
         return plain(Handover(memory, off, restarting, lost_at))
 
@@ -226,7 +226,7 @@ class Ledger(Service):
         facts.unleased = decision.unleased & ~decision.kept
         # Record the releases, so that neither a reload nor a continuing term revokes them.
         if decision.term is not None:
-            waits = tuple(one.wait for one in decision.absences.values())
+            waits = tuple(absence.wait for absence in decision.absences.values())
             facts.memory = facts.memory._replace(waits=waits, settled=decision.settled)
         return decision
 
@@ -261,7 +261,7 @@ class Ledger(Service):
 
     def _obeyed_at(self) -> list[float]:
         charters = self.facts.memory.charters
-        return [changes.obeyed_at(self.facts, one) for one in charters.each if charters.is_changing]
+        return [changes.obeyed_at(self.facts, charter) for charter in charters.each if charters.is_changing]
 
     def _status(self) -> Status:
         facts, options = self.facts, self.context.options
@@ -378,7 +378,7 @@ class Ledger(Service):
             return
         continues = message.previous == facts.memory.term != NO_TERM
         facts.lineage += not continues
-        waits = tuple(one for one in message.memory.waits if one.nodeid not in ring.members)
+        waits = tuple(wait for wait in message.memory.waits if wait.nodeid not in ring.members)
         self._adopt(message.memory.charters)
         facts.memory = message.memory._replace(waits=waits).shifted(self.context.now)
         ring.memories, self._has_charter = {}, True
@@ -403,7 +403,7 @@ class Ledger(Service):
         if term == NO_TERM and not ring.has_term:
             ring.off |= {nodeid} - ring.members
         elif term in (NO_TERM, facts.memory.term) and nodeid not in ring.members:
-            waits = {one.nodeid: one for one in facts.memory.waits}
+            waits = {wait.nodeid: wait for wait in facts.memory.waits}
             # A node that was added during the term has no `Wait`. Create one, because the status commands and
             # DLM ask whether the node is proven off.
             wait = waits.get(nodeid) or terms.wait_for_member(facts, nodeid, 0.0)._replace(released=Use.ALL)
@@ -432,7 +432,7 @@ class Ledger(Service):
 
     def _waits_after_ring(self, ended_at: float) -> tuple[Wait, ...]:
         known, waits = self.facts.memory.charters.nodes, terms.after_ring(self.facts, ended_at)
-        return tuple(one for one in waits if one.nodeid in known or one.released != Use.ALL)
+        return tuple(wait for wait in waits if wait.nodeid in known or wait.released != Use.ALL)
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
         context, facts = self.context, self.facts
@@ -441,7 +441,7 @@ class Ledger(Service):
         known = facts.memory.charters.nodes
         facts.memory = facts.memory._replace(waits=self._waits_after_ring(self._ended_at))
         facts.ring = Ring(ring_id.seq, frozenset(members))
-        facts.times = {one: times for one, times in facts.times.items() if one in {*known, *members}}
+        facts.times = {nodeid: times for nodeid, times in facts.times.items() if nodeid in {*known, *members}}
         facts.is_forced = self._is_broken = self._is_proposing = False
         self._sent_status = None
         self.fences.on_new_ring()
@@ -455,7 +455,7 @@ class Ledger(Service):
         stopping_ms = ceil(1000 * max(0.0, self.clients_stop_at - context.now))
         # Send only the waits for absent nodes. A term ignores waits for members, and decoding them would be
         # costly in a large ring.
-        absent = tuple(one for one in memory.waits if one.nodeid not in facts.ring.members)
+        absent = tuple(wait for wait in memory.waits if wait.nodeid not in facts.ring.members)
         hello = Hello(self._status(), memory._replace(waits=absent).shifted(-context.now), stopping_ms)
         facts.proposed_at = context.now
         if context.multicast([codec.encode(facts.ring.seq, hello)]):

@@ -72,8 +72,10 @@ class Explanations:
             if context.map.get(key) != value:
                 context.map.set(key, value)
         if not decision.is_deciding:
-            policies = {nodeid: settings.fence_policy(one) for nodeid, one in ring.statuses.items()}
-            members = {self._fences.name_of(one): policies[one] for one in sorted(policies) if decision.term}
+            policies = {nodeid: settings.fence_policy(status) for nodeid, status in ring.statuses.items()}
+            members = {
+                self._fences.name_of(nodeid): policies[nodeid] for nodeid in sorted(policies) if decision.term
+            }
             self._policy_warning.update(policies.get(context.nodeid, set()), members)
         if decision.is_deciding or not context.quorate or self._logged == (ring.seq, decision.term):
             return
@@ -90,14 +92,16 @@ class Explanations:
         That is so if the node's locks need proof, but the node is in maintenance or has no fence device.
         """
         facts, fences, absences = self._facts, self._fences, decision.absences
-        awaited = (one for one in decision.awaited(Use.LOCKS) if Use.LOCKS in absences[one].needs_proof)
-        return any(facts.is_in_maintenance(one) or not fences.with_device([one]) for one in awaited)
+        awaited = (
+            nodeid for nodeid in decision.awaited(Use.LOCKS) if Use.LOCKS in absences[nodeid].needs_proof
+        )
+        return any(facts.is_in_maintenance(nodeid) or not fences.with_device([nodeid]) for nodeid in awaited)
 
     # What the partition waits for.
 
     def waiting_for(self, use: Use) -> list[str]:
         """Return the obstacles to a grant or takeover with their advice, to follow "waiting for"."""
-        return [str(one) for one in self.obstacles(use)]
+        return [str(obstacle) for obstacle in self.obstacles(use)]
 
     def obstacles(self, use: Use) -> list[Obstacle]:
         """Return the obstacles to a grant or takeover on this node."""
@@ -135,7 +139,7 @@ class Explanations:
         return Obstacle("quorum", returns | vote | self._lower_votes(absent))
 
     def _known_charters(self) -> Charters:
-        return united(one.charters for one in (self._facts.memory, *self._facts.ring.memories.values()))
+        return united(memory.charters for memory in (self._facts.memory, *self._facts.ring.memories.values()))
 
     def _lacking(self) -> Obstacle | None:
         """Describe the nodes that a quorate ring still needs for a term, if it needs any."""
@@ -147,7 +151,7 @@ class Explanations:
         names = ", ".join(self._names(absent))
         what = f"more of the nodes {names}, which may have a majority without this partition"
         # The vote of a removed node counts for this ring once an operator has confirmed that the node is off.
-        unconfirmed = [one for one in absent if self.is_removed(one) and one in self.missed()]
+        unconfirmed = [node for node in absent if self.is_removed(node) and node in self.missed()]
         if not unconfirmed:
             return Obstacle(what, self.bring_back(absent) | self._lower_votes(absent))
         suffices = charters.is_majority(charters.nodes.difference(unconfirmed), with_device=has_vote)
@@ -157,7 +161,7 @@ class Explanations:
         """Return the advice to let the members have quorum by themselves."""
         facts, quorum = self._facts, quorum_view(self._context)
         votes = dict(quorum.votes)
-        total = sum(votes.get(one, 1) for one in facts.ring.members) + quorum.device * (
+        total = sum(votes.get(nodeid, 1) for nodeid in facts.ring.members) + quorum.device * (
             facts.voted_since < inf
         )
         gone = (Condition(Fact.GONE, tuple(self._names(absent))),)
@@ -172,7 +176,7 @@ class Explanations:
         is_waiting = context.map.number(WAIT_FOR_ALL_KEY) and not (context.quorate or ring.has_term)
         if not (is_waiting and self._fences.accepts_confirmation):
             return []
-        return self._names(one for one, _ in quorum.votes if one not in ring.members | ring.off)
+        return self._names(nodeid for nodeid, _ in quorum.votes if nodeid not in ring.members | ring.off)
 
     def describe_wait_for_all(self) -> str:
         """Return a sentence that says so if only `wait_for_all` prevents quorum, and otherwise ""."""
@@ -216,25 +220,27 @@ class Explanations:
         """Describe what a member waits for that may not yet hold locks or services."""
         ring, name = self._facts.ring, self._fences.name_of(nodeid)
         what = f"all nodes to add {name} to their nodelist"
-        if len({one.wish.voters for one in ring.statuses.values()}) > 1:
+        if len({status.wish.voters for status in ring.statuses.values()}) > 1:
             return Obstacle(
                 what, configure("give all nodes the same nodelist and quorum section, and reload")
             )
         absent = sorted(self._facts.memory.charters.nodes - ring.members)
-        unconfirmed = [one for one in absent if not self._fences.decision.has_left(one, Use.ALL)]
+        unconfirmed = [node for node in absent if not self._fences.decision.has_left(node, Use.ALL)]
         removed_nodes = self._names(filter(self.is_removed, unconfirmed))
         if removed_nodes:
             return Obstacle(what, power_off(*removed_nodes))
-        listed = self._names(one for one in absent if not self.is_removed(one))
+        listed = self._names(node for node in absent if not self.is_removed(node))
         gone = Condition(Fact.GONE, tuple(listed))
-        removals = (aisctl("node", "remove", one, given=gone, risky=True) for one in listed)
+        removals = (aisctl("node", "remove", name, given=gone, risky=True) for name in listed)
         return Obstacle(what, bring_back(*listed) | Advice.of(*removals) or WAIT)
 
     def unadmitted(self) -> list[int]:
         """Return the members of the term that may not yet hold locks or services."""
         facts, has_term = self._facts, self._fences.decision.term is not None
         return [
-            one for one in sorted(facts.ring.statuses) if has_term and not facts.memory.charters.lists(one)
+            nodeid
+            for nodeid in sorted(facts.ring.statuses)
+            if has_term and not facts.memory.charters.lists(nodeid)
         ]
 
     def describe_unfencing(self) -> Obstacle:
@@ -259,7 +265,7 @@ class Explanations:
     # Advice about absent nodes.
 
     def _names(self, nodes: Iterable[int]) -> list[str]:
-        return [self._fences.name_of(one) for one in sorted(nodes)]
+        return [self._fences.name_of(nodeid) for nodeid in sorted(nodes)]
 
     def is_removed(self, nodeid: int) -> bool:
         """Return True if no member's nodelist has an absent node, so that the node cannot return."""
@@ -277,7 +283,7 @@ class Explanations:
 
     def bring_back(self, nodes: Iterable[int]) -> Advice:
         """Return the advice to bring back those of these absent nodes that have not been removed."""
-        return bring_back(*self._names(one for one in nodes if not self.is_removed(one)))
+        return bring_back(*self._names(nodeid for nodeid in nodes if not self.is_removed(nodeid)))
 
     def way_out(self, nodeid: int) -> Advice:
         """Return the ways to end the wait for an absent node that only proof releases.
@@ -285,8 +291,8 @@ class Explanations:
         A takeover waits for all absent nodes, so the advice includes others that need an operator as well.
         """
         fences, name = self._fences, self._fences.name_of(nodeid)
-        awaited = (one for one in fences.decision.awaited(Use.SERVICES) if one not in (nodeid, UNLISTED))
-        manual = (one for one in islice(awaited, EXAMINED_MAX) if self.release_of(one) is Release.OPERATOR)
+        awaited = (node for node in fences.decision.awaited(Use.SERVICES) if node not in (nodeid, UNLISTED))
+        manual = (node for node in islice(awaited, EXAMINED_MAX) if self.release_of(node) is Release.OPERATOR)
         nodes = [nodeid, *islice(manual, NAMED_MAX - 1)]
         repair = Advice.of(act(Act.REPAIR_FENCE, name)) if fences.is_failing(nodeid) else NO_ADVICE
         confirmation = (power_off if any(map(self.is_removed, nodes)) else confirm_off)(*self._names(nodes))
@@ -312,7 +318,9 @@ class Explanations:
         """The absent nodes that may have quorum by themselves and fence this node, as with `two_node`."""
         decision = self._fences.decision
         is_exposed = decision.is_fenced_first and not decision.may_be_replaced(Use.SERVICES)
-        return [one for one in decision.awaited(Use.SERVICES) if one != UNLISTED] if is_exposed else []
+        return (
+            [nodeid for nodeid in decision.awaited(Use.SERVICES) if nodeid != UNLISTED] if is_exposed else []
+        )
 
     def is_unleased(self, nodeid: int) -> bool:
         """Return True if the charters exempt a member's services from the lease, as in maintenance.
@@ -341,9 +349,11 @@ class Explanations:
         facts, decision, members = self._facts, self._fences.decision, self._facts.ring.members
         if decision.term is None or Use.SERVICES in decision.unleased:
             return ""
-        voters = [one.voters for one in (*facts.memory.charters.each, facts.wish) if one is not None]
+        voters = [
+            charter.voters for charter in (*facts.memory.charters.each, facts.wish) if charter is not None
+        ]
         others, has_vote = members - {facts.nodeid}, facts.voted_since <= self._context.now
-        if others and all(one.has_most_votes(others, with_device=has_vote) for one in voters):
+        if others and all(voter_set.has_most_votes(others, with_device=has_vote) for voter_set in voters):
             return ""
         # The other members are too few witnesses to continue the term, so this node must stay a witness by
         # handing its memory over to its next daemon. The members must then be a majority without the quorum
@@ -351,7 +361,7 @@ class Explanations:
         is_witness = self._context.machine.programs.guard_release() != RELEASE_WITHOUT_HANDOVER
         is_witness &= stays_witness(facts.memory.charters, bool(others))
         has_quorum = not (others and self._context.options.quorum.wait_for_all)
-        are_enough = all(one.has_most_votes(members, with_device=False) for one in voters)
+        are_enough = all(voter_set.has_most_votes(members, with_device=False) for voter_set in voters)
         if is_witness and has_quorum and are_enough:
             return ""
         return " and ".join(map(self._fences.name_of, sorted(facts.memory.charters.nodes - members)))
@@ -387,7 +397,9 @@ class Explanations:
         # is enough.
         needs_power_off = Use.SERVICES in absence.wait.needs_proof or facts.memory.charters.is_proof_only
         is_enough = fences.can_power_off(nodeid) if needs_power_off else fences.with_device([nodeid])
-        has_fencer = any(one.can_fence for member, one in facts.ring.statuses.items() if member != nodeid)
+        has_fencer = any(
+            status.can_fence for member, status in facts.ring.statuses.items() if member != nodeid
+        )
         is_spared = absence.wait.is_cut_off or facts.is_in_maintenance(nodeid)
         may_fence = is_enough and has_fencer and not is_spared
         return Release.FENCE if may_fence else Release.OPERATOR
@@ -413,7 +425,7 @@ class Explanations:
         if not context.options.votequorum:
             return loss
         loss = loss._replace(
-            device_timeout=max(one.device_ms for one in charters.each) / 1000,
+            device_timeout=max(charter.device_ms for charter in charters.each) / 1000,
             needs_device=not charters.is_majority(survivors, with_device=False),
             lease=charters.awaited_lease,
             early_token=context.early_token,

@@ -67,7 +67,7 @@ class Wait(NamedTuple):
         A paused machine can resume after its lease has expired, so a timeout is not enough. A watchdog
         replaces the fence for services.
         """
-        uses = reduce(or_, (one.fenced_for(self.nodeid) for one in charters), Use.NONE)
+        uses = reduce(or_, (charter.fenced_for(self.nodeid) for charter in charters), Use.NONE)
         return Use.NONE if self.is_cut_off else uses & (~Use.SERVICES if self.times.reset_ms else Use.ALL)
 
     def with_proof(self, uses: Use) -> Wait:
@@ -95,7 +95,7 @@ class Memory(NamedTuple):
 
     def shifted(self, seconds: float) -> Memory:
         """Return a copy with `seconds` added to the deadline of every wait."""
-        return self._replace(waits=tuple(one._replace(until=one.until + seconds) for one in self.waits))
+        return self._replace(waits=tuple(wait._replace(until=wait.until + seconds) for wait in self.waits))
 
 
 class Handover(NamedTuple):
@@ -227,7 +227,7 @@ class Ring:
     @property
     def wishes(self) -> list[Charter]:
         """The charters that the members propose."""
-        return [one.wish for one in self.statuses.values()]
+        return [status.wish for status in self.statuses.values()]
 
 
 @dataclass(slots=True)
@@ -275,11 +275,15 @@ class Facts:
             return True
         if nodeid in statuses:
             return nodeid in statuses[nodeid].wish.unleased
-        all_know = all(one.knows_maintenance for one in statuses.values())
+        all_know = all(status.knows_maintenance for status in statuses.values())
         if self.services.knows_maintenance and all_know:
             return False
-        ended = self.services.maintenance_ended.union(*(one.maintenance_ended for one in statuses.values()))
-        return nodeid not in ended and any(nodeid in one.unleased for one in self.memory.charters.each)
+        ended = self.services.maintenance_ended.union(
+            *(status.maintenance_ended for status in statuses.values())
+        )
+        return nodeid not in ended and any(
+            nodeid in charter.unleased for charter in self.memory.charters.each
+        )
 
     @property
     def has_had_term(self) -> bool:

@@ -95,9 +95,12 @@ class Fences:
     def find_node(self, name: str) -> int | None:
         """Return the id of the node with this name or id, if it is configured or may still be awaited."""
         options, ring, memory = self._context.options, self._facts.ring, self._facts.memory
-        sets = (one.charters.nodes for one in (memory, *ring.memories.values()))
-        nodes = {*options.addresses, *options.learned, *(one.nodeid for one in memory.waits)}.union(*sets)
-        return min((one for one in nodes - {UNLISTED} if name in (self.name_of(one), str(one))), default=None)
+        sets = (known.charters.nodes for known in (memory, *ring.memories.values()))
+        nodes = {*options.addresses, *options.learned, *(wait.nodeid for wait in memory.waits)}.union(*sets)
+        return min(
+            (nodeid for nodeid in nodes - {UNLISTED} if name in (self.name_of(nodeid), str(nodeid))),
+            default=None,
+        )
 
     def configure(self) -> None:
         """Read the settings again."""
@@ -109,7 +112,7 @@ class Fences:
     def with_device(self, nodes: Iterable[int]) -> frozenset[int]:
         """Return those of these nodes that a device can fence."""
         config = self.fencing.config
-        return frozenset(one for one in nodes if config.is_configured and config.has_device(one))
+        return frozenset(nodeid for nodeid in nodes if config.is_configured and config.has_device(nodeid))
 
     # Events.
 
@@ -221,7 +224,7 @@ class Fences:
             return True
         votes = dict(quorum.votes)
         total = max(quorum.expected, sum(votes.values()) + quorum.device)
-        has_majority = 2 * sum(votes.get(one, 1) for one in ring.members) > total
+        has_majority = 2 * sum(votes.get(member, 1) for member in ring.members) > total
         return ring.is_decided and (context.quorate or has_majority or self.is_two_node)
 
     def _record_confirmation(self, nodeid: int) -> None:
@@ -252,14 +255,18 @@ class Fences:
         """Start or cancel fencing according to the decision. Return the time at which to call this again."""
         self.decision, context, statuses = decision, self._context, self._facts.ring.statuses
         self.unfencing.update(self._term if decision.term else None, self._unfencing_obstacle())
-        self._note_failed_stops({one for one in statuses if decision.term and statuses[one].has_failed_stop})
+        self._note_failed_stops(
+            {member for member in statuses if decision.term and statuses[member].has_failed_stop}
+        )
         to_remove = set(filter(self.is_to_be_removed, self.failed_stops))
         candidates = dict(self._candidates())
         self.fencing.kept_off = candidates.keys() | to_remove | self.known_off | self.confirmed_off
         self._assign_tests(is_fence_due=bool(candidates or to_remove))
         starts = candidates if context.nodeid == self._fencer(without=to_remove) else None
         if not decision.is_deciding:
-            self.power_status.ask_about({one: self.name_of(one) for one in starts or () if self.grace(one)})
+            self.power_status.ask_about(
+                {nodeid: self.name_of(nodeid) for nodeid in starts or () if self.grace(nodeid)}
+            )
             due = (nodeid for nodeid, start in (starts or {}).items() if start <= context.now)
             self.fencing.set_targets({nodeid: self.name_of(nodeid) for nodeid in due}, self._delay)
         for nodeid in sorted(to_remove) if starts is not None else ():
@@ -270,7 +277,10 @@ class Fences:
     def _fencer(self, without: Set[int]) -> int | None:
         """Return the lowest id among the members that can fence and are not in `without`, or None."""
         statuses = self._facts.ring.statuses.items()
-        return min((one for one, status in statuses if status.can_fence and one not in without), default=None)
+        return min(
+            (member for member, status in statuses if status.can_fence and member not in without),
+            default=None,
+        )
 
     def _candidates(self) -> Iterator[tuple[int, float]]:
         """Yield each node that has to be fenced, with the earliest time at which fencing may start."""
@@ -351,7 +361,11 @@ class Fences:
         ring = self._facts.ring
         if self.decision.term is None or ring.statuses.keys() != ring.members:
             return {}
-        return {one: self.name_of(one) for one in ring.members if not self._facts.is_in_maintenance(one)}
+        return {
+            member: self.name_of(member)
+            for member in ring.members
+            if not self._facts.is_in_maintenance(member)
+        }
 
     def can_power_off(self, nodeid: int) -> bool:
         """Return True if the given node has a fence device that can power it off."""
@@ -362,12 +376,14 @@ class Fences:
 
         With `two_node`, both nodes have a term after a split, so each can fence the other.
         """
-        waits = (one.wait for one in self.decision.absences.values() if self.is_two_node)
-        return [one.nodeid for one in waits if not (Use.SERVICES in one.proven or one.is_cut_off)]
+        waits = (absence.wait for absence in self.decision.absences.values() if self.is_two_node)
+        return [wait.nodeid for wait in waits if not (Use.SERVICES in wait.proven or wait.is_cut_off)]
 
     def _unfencing_obstacle(self) -> str:
         """Return why this node must not unfence itself, or "" if it may."""
-        return next((f"{self.name_of(one)} may have fenced this node" for one in self.possible_fencers()), "")
+        return next(
+            (f"{self.name_of(fencer)} may have fenced this node" for fencer in self.possible_fencers()), ""
+        )
 
     # Tests of the devices.
 
@@ -376,7 +392,7 @@ class Fences:
         # A term that does not continue this one has to fence the absent nodes again, so they are tested, too.
         absent = self.with_device(self.decision.absences.keys() & self._context.options.addresses.keys())
         nodes = (self._facts.ring.members | absent) - {here}
-        names = {one: self.name_of(one) for one in nodes if not is_fence_due}
+        names = {nodeid: self.name_of(nodeid) for nodeid in nodes if not is_fence_due}
         assigned = set(names) if here == first else set()
         if first is not None and here == self._fencer(without={first}):
             assigned = {first}
@@ -393,10 +409,10 @@ class Fences:
         if not found:
             return None
         fencer, charters = self._fencer(without={nodeid}), self._facts.memory.charters
-        failed = {one.device for tester, one in found if tester == fencer}
+        failed = {test.device for tester, test in found if tester == fencer}
         must_power_off = charters.is_proof_only or Use.SERVICES in charters.proof_for(nodeid)
         has_level = self.fencing.config.can_fence_without(nodeid, failed, must_power_off=must_power_off)
-        problems = "; ".join(f"on {self.name_of(tester)}, {one.problem}" for tester, one in found)
+        problems = "; ".join(f"on {self.name_of(tester)}, {test.problem}" for tester, test in found)
         return FailedTests(problems, is_fatal=bool(failed) and not has_level)
 
     def is_failing(self, nodeid: int) -> bool:
@@ -431,8 +447,11 @@ class Fences:
         """
         facts = self._facts
         others, has_vote = facts.ring.members - self.failed_stops - {nodeid}, facts.voted_since < inf
-        each = (one.voters for one in facts.memory.charters.each)
-        are_enough = (one.stands_alone or one.has_most_votes(others, with_device=has_vote) for one in each)
+        each = (charter.voters for charter in facts.memory.charters.each)
+        are_enough = (
+            voter_set.stands_alone or voter_set.has_most_votes(others, with_device=has_vote)
+            for voter_set in each
+        )
         return bool(others) and all(are_enough)
 
     def describe_failed_stop(self, nodeid: int) -> Obstacle:
@@ -441,7 +460,7 @@ class Fences:
         repair = Advice.of(act(Act.REMOVE_CAUSE, name))
         # The confirmation needs quorum, and a node that is still running.
         others = sorted(self._facts.ring.statuses.keys() - self.failed_stops)
-        elsewhere = [self.name_of(one) for one in others[:1] if nodeid == self._context.nodeid]
+        elsewhere = [self.name_of(other_id) for other_id in others[:1] if nodeid == self._context.nodeid]
         advice = repair | power_off(name, on=elsewhere) if self._is_dispensable(nodeid) else repair
         if is_removed and self.can_power_off(nodeid):
             what = f"{self.fencing.progress(nodeid) or f'fencing of {name}'} (it cannot stop a service)"

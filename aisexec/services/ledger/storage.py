@@ -50,7 +50,7 @@ class Storage:
         first = Charters((replace(doubted(wish).each[0], unleased=unleased),), is_doubted=True)
         facts.memory = Memory(charters or first, has_had_state=bool(content) or not machine.has_new_disk)
         facts.is_intact = not facts.memory.charters.is_doubted
-        facts.times = {nodeid: StopTimes(one) for nodeid, one in stop_ms.items()}
+        facts.times = {nodeid: StopTimes(ms) for nodeid, ms in stop_ms.items()}
 
     @property
     def is_synced(self) -> bool:
@@ -60,9 +60,13 @@ class Storage:
     def store(self, facts: Facts) -> None:
         """Start writing the file, unless it is up to date. The file records only this disk's own doubt."""
         nodes, times = facts.memory.charters.nodes, facts.times.items()
-        stop_ms = {nodeid: max(one.stop_ms, one.reset_ms) for nodeid, one in times if nodeid in nodes}
+        stop_ms = {
+            nodeid: max(stop_times.stop_ms, stop_times.reset_ms)
+            for nodeid, stop_times in times
+            if nodeid in nodes
+        }
         charters = facts.memory.charters._replace(is_doubted=not facts.is_intact)
-        contents = charters, {nodeid: one for nodeid, one in stop_ms.items() if one}
+        contents = charters, {nodeid: ms for nodeid, ms in stop_ms.items() if ms}
         if contents != self._written:
             self._written = contents
             self._context.machine.store(LEDGER_FILE, codec.encode_file(*contents))

@@ -38,10 +38,10 @@ def begin_term(facts: Facts, term: TermId, now: float) -> BeginTerm | None:
     if not has_majority(facts, charters):
         if not facts.is_forced:
             return None
-        old = old._replace(waits=tuple(_keeping_fence(one, charters) for one in old.waits))
+        old = old._replace(waits=tuple(_keeping_fence(wait, charters) for wait in old.waits))
         charters = _members_only(facts, charters)
-    absent = (one for one in old.waits if one.nodeid not in ring.members)
-    waits = tuple(one.with_proof(Use.ALL) if one.nodeid in ring.off else one for one in absent)
+    absent = (wait for wait in old.waits if wait.nodeid not in ring.members)
+    waits = tuple(wait.with_proof(Use.ALL) if wait.nodeid in ring.off else wait for wait in absent)
     escorts = tuple(sorted(ring.members - ring.statuses.keys()))
     return BeginTerm(Memory(charters, True, term, waits, old.settled, escorts).shifted(-now), old.term)
 
@@ -58,21 +58,21 @@ def _continued(facts: Facts, memories: Mapping[int, Memory], now: float) -> Memo
     A term can be continued if its witnesses, the members that remember it, rule out any later term.
     """
     found = []
-    for term in sorted({one.term for one in memories.values()} - {NO_TERM}):
-        own = {nodeid: one for nodeid, one in memories.items() if one.term == term}
-        witnesses = frozenset(own).union(*(one.escorts for one in own.values())) & facts.ring.members
-        charters = united(one.charters for one in own.values())
+    for term in sorted({memory.term for memory in memories.values()} - {NO_TERM}):
+        own = {nodeid: memory for nodeid, memory in memories.items() if memory.term == term}
+        witnesses = frozenset(own).union(*(memory.escorts for memory in own.values())) & facts.ring.members
+        charters = united(memory.charters for memory in own.values())
         with_device = device_is_witness(facts, own.values())
         is_whole = are_all(charters, witnesses, facts.ring.members) and keeps_disks(
             facts, charters, witnesses
         )
         if is_whole and are_enough(charters, witnesses, with_device):
-            waits = _joined(wait for one in own.values() for wait in one.waits)
+            waits = _joined(wait for memory in own.values() for wait in memory.waits)
             if not charters.is_majority(witnesses, with_device=False):
                 # The absent nodes may have renewed their leases until the quorum device voted for this ring.
                 restart = now + takeover_time(charters.awaited_lease)
-                waits = tuple(one._replace(until=max(one.until, restart)) for one in waits)
-            settled = reduce(or_, (one.settled for one in own.values()))
+                waits = tuple(wait._replace(until=max(wait.until, restart)) for wait in waits)
+            settled = reduce(or_, (memory.settled for memory in own.values()))
             found.append(Memory(charters, True, term, waits, settled))
     # Two terms can both qualify only if each counts the quorum device as its witness, so a break in the
     # device's vote went unnoticed. Neither term is continued then.
@@ -102,7 +102,7 @@ def keeps_disks(facts: Facts, charters: Charters, witnesses: Set[int]) -> bool:
 
 
 def _intact(facts: Facts) -> set[int]:
-    return {nodeid for nodeid, one in facts.ring.statuses.items() if one.is_intact}
+    return {nodeid for nodeid, status in facts.ring.statuses.items() if status.is_intact}
 
 
 def stays_witness(charters: Charters, has_left_others: bool) -> bool:
@@ -116,7 +116,7 @@ def stays_witness(charters: Charters, has_left_others: bool) -> bool:
 
 def device_is_witness(facts: Facts, witnesses: Iterable[Memory]) -> bool:
     """Return True if the quorum device cannot have voted for other nodes since the witnesses' term."""
-    return facts.voted_since <= facts.proposed_at and all(one.kept_device_vote for one in witnesses)
+    return facts.voted_since <= facts.proposed_at and all(memory.kept_device_vote for memory in witnesses)
 
 
 def _joined(waits: Iterable[Wait]) -> tuple[Wait, ...]:
@@ -125,22 +125,22 @@ def _joined(waits: Iterable[Wait]) -> tuple[Wait, ...]:
     A use counts as released if any entry says so. The latest deadline and the longest stop time apply.
     """
     found: dict[int, Wait] = {}
-    for one in waits:
-        other = found.setdefault(one.nodeid, one)
-        found[one.nodeid] = one._replace(
-            until=max(one.until, other.until),
-            needs_proof=one.needs_proof | other.needs_proof,
-            times=one.times if one.times == other.times else _longest(one.times, other.times),
-            released=one.released | other.released,
-            proven=one.proven | other.proven,
-            is_cut_off=one.is_cut_off or other.is_cut_off,
+    for wait in waits:
+        other = found.setdefault(wait.nodeid, wait)
+        found[wait.nodeid] = wait._replace(
+            until=max(wait.until, other.until),
+            needs_proof=wait.needs_proof | other.needs_proof,
+            times=wait.times if wait.times == other.times else _longest(wait.times, other.times),
+            released=wait.released | other.released,
+            proven=wait.proven | other.proven,
+            is_cut_off=wait.is_cut_off or other.is_cut_off,
         )
     return tuple(found[nodeid] for nodeid in sorted(found))
 
 
 def _longest(*announced: StopTimes) -> StopTimes:
     """Return the longest of the stop and reset times, as a plain stop time without digest or watchdog."""
-    return StopTimes(max(max(one.stop_ms, one.reset_ms) for one in announced))
+    return StopTimes(max(max(stop_times.stop_ms, stop_times.reset_ms) for stop_times in announced))
 
 
 def _fresh(facts: Facts, memories: Mapping[int, Memory], now: float) -> Memory:
@@ -149,10 +149,12 @@ def _fresh(facts: Facts, memories: Mapping[int, Memory], now: float) -> Memory:
     Absent nodes may have acted in terms that no member knows of, so each of them must be released before this
     term is clear.
     """
-    ring, charters = facts.ring, united(one.charters for one in memories.values())
+    ring, charters = facts.ring, united(memory.charters for memory in memories.values())
     charters = charters._replace(is_doubted=is_doubted(facts, memories, charters))
     until = now + takeover_time(charters.awaited_lease) + device_overlap(charters, ring.members)
-    known = {one.nodeid: one.times for one in _joined(w for one in memories.values() for w in one.waits)}
+    known = {
+        wait.nodeid: wait.times for wait in _joined(w for memory in memories.values() for w in memory.waits)
+    }
 
     def longest_stop(nodeid: int) -> StopTimes:
         return _longest(facts.times.get(nodeid, StopTimes()), known.get(nodeid, StopTimes()))
@@ -161,7 +163,7 @@ def _fresh(facts: Facts, memories: Mapping[int, Memory], now: float) -> Memory:
         Wait(nodeid, until, charters.proof_for(nodeid), longest_stop(nodeid))
         for nodeid in sorted(charters.nodes - ring.members)
     ]
-    if any(one.expected_nodes for one in ring.statuses.values()):
+    if any(status.expected_nodes for status in ring.statuses.values()):
         waits.insert(0, Wait(UNLISTED, now, Use.NONE, StopTimes()))
     return Memory(charters, True, NO_TERM, tuple(waits))
 
@@ -171,7 +173,7 @@ def is_doubted(facts: Facts, memories: Mapping[int, Memory], charters: Charters)
 
     It does not matter if the intact disks cover, because one of them then has every committed charter.
     """
-    has_state = any(one.has_had_state for one in memories.values())
+    has_state = any(memory.has_had_state for memory in memories.values())
     if not has_state and charters.covers(memories.keys()):
         return False  # the cluster is new
     return (charters.is_doubted or memories.keys() != facts.ring.members) and not are_intact(facts, charters)
@@ -189,12 +191,12 @@ def device_overlap(charters: Charters, members: Set[int]) -> float:
     """
     if charters.is_majority(members, with_device=False):
         return 0.0
-    return with_drift(max(one.device_ms for one in charters.each) / 1000)
+    return with_drift(max(charter.device_ms for charter in charters.each) / 1000)
 
 
 def removed(facts: Facts, nodes: Iterable[int]) -> frozenset[int]:
     """Return those of these nodes that no member's nodelist has."""
-    if any(one.expected_nodes for one in facts.ring.statuses.values()):
+    if any(status.expected_nodes for status in facts.ring.statuses.values()):
         return frozenset()  # without a nodelist, no file removes a node
     return frozenset(nodes).difference(*(wish.voters.nodes for wish in facts.ring.wishes))
 
@@ -206,7 +208,7 @@ def _overridden(facts: Facts, charters: Charters) -> frozenset[int]:
     votes count towards this ring's majority as if they were members.
     """
     waits = facts.memory.waits if facts.ring.has_term else ()
-    proven = (one.nodeid for one in waits if one.proven == Use.ALL)
+    proven = (wait.nodeid for wait in waits if wait.proven == Use.ALL)
     return removed(facts, {*facts.ring.off, *proven, *charters.removed})
 
 
@@ -225,7 +227,9 @@ def _members_only(facts: Facts, charters: Charters) -> Charters:
     voters = Voters(votes, is_proof_only=wish.voters.is_proof_only)
     lease_ms = round(1000 * charters.awaited_lease)
     # A member in maintenance has let its lease run out, and would stop its services if it needed one again.
-    unleased = tuple(nodeid for nodeid, _ in votes if all(nodeid in one.unleased for one in charters.each))
+    unleased = tuple(
+        nodeid for nodeid, _ in votes if all(nodeid in charter.unleased for charter in charters.each)
+    )
     return Charters((Charter(voters, lease_ms, wish.device_ms, wish.requires_fence, unleased=unleased),))
 
 
@@ -250,8 +254,8 @@ def after_ring(facts: Facts, ended_at: float) -> tuple[Wait, ...]:
     The new waits count from `ended_at`, because no member can renew its lease in a broken ring.
     """
     ring, memory = facts.ring, facts.memory
-    waits = {one.nodeid: one for one in memory.waits}
+    waits = {wait.nodeid: wait for wait in memory.waits}
     if facts.has_had_term:
         for nodeid in (ring.members & memory.charters.nodes) - {facts.nodeid}:
             waits[nodeid] = wait_for_member(facts, nodeid, ended_at)
-    return tuple(one.with_proof(ring.left.get(nodeid, Use.NONE)) for nodeid, one in sorted(waits.items()))
+    return tuple(wait.with_proof(ring.left.get(nodeid, Use.NONE)) for nodeid, wait in sorted(waits.items()))

@@ -203,20 +203,20 @@ class Relations:
             element.differ(reason)
 
 
-def _order_differences(one: Order, first: End, then: End) -> list[str]:
+def _order_differences(order: Order, first: End, then: End) -> list[str]:
     before, after = first.reference.resource, then.reference.resource
     is_partial = not (_is_at_edge(first.reference, -1) and _is_at_edge(then.reference, 0))
     found = (
         (
-            one.kind == "optional",
+            order.kind == "optional",
             "the order is mandatory: the later service does not run without the earlier",
         ),
         (
-            one.first.state in INVERSE,
+            order.first.state in INVERSE,
             "the service that stops first does not run without the other, although Pacemaker may start it",
         ),
-        (one.kind != "optional" and one.is_symmetrical and first.state == "start", NO_RESTART),
-        (not one.is_symmetrical, "the services also stop in the reverse order"),
+        (order.kind != "optional" and order.is_symmetrical and first.state == "start", NO_RESTART),
+        (not order.is_symmetrical, "the services also stop in the reverse order"),
         (before.is_promotable and first.state == "start", "the later service also waits for the promotion"),
         (
             then.state == "promote",

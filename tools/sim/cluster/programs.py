@@ -188,7 +188,7 @@ class SimulatedPrograms(GuardRequests):
         self._lease, self._allowed_pause = protocol.Lease(-inf), protocol.AllowPause(0.0)
         self._unread, self._is_attached, self._has_sent_lease = [], True, False
         self.driver.handle([Connected(), protocol.Recall()])
-        answers = (one for one in self._unread if isinstance(one, protocol.Recalled))
+        answers = (event for event in self._unread if isinstance(event, protocol.Recalled))
         recalled = next(answers, protocol.Recalled("", VERSION, is_busy=False))
         machine.handed_over = recalled.text
         self._is_late = recalled.is_late and recalled.release != RELEASE_WITHOUT_HANDOVER

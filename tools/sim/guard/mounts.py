@@ -119,7 +119,9 @@ class Mounts:
     ) -> Mount:
         """Mount a device, a server's file system, or with `is_bind` a directory."""
         anonymous = (f"0:{minor}" for minor in count(40))
-        number = self.disk_number(source) or next(one for one in anonymous if one not in self.systems)
+        number = self.disk_number(source) or next(
+            number for number in anonymous if number not in self.systems
+        )
         origin = self.at(source) if is_bind else None
         system = origin.system if origin else self.systems.get(number)
         is_new = system is None
@@ -165,7 +167,7 @@ class Mounts:
 
     def unmount(self, mount: Mount, *, is_lazy: bool = False, by_itself: bool = True) -> bool:
         """Unmount a mount, and with `is_lazy` those inside it. Return False if it is busy."""
-        if not is_lazy and (self._children(mount) or any(one.is_alive for one in mount.users)):
+        if not is_lazy and (self._children(mount) or any(user.is_alive for user in mount.users)):
             return False
         for child in self._children(mount):
             self.unmount(child, is_lazy=True, by_itself=by_itself)
@@ -212,12 +214,12 @@ class Mounts:
     def _collect(self, *, by_itself: bool = False) -> None:
         """Free the mounts and file systems that nothing refers to any more."""
         self.mounts = [
-            one
-            for one in self.mounts
-            if one.is_attached or any(user and user.is_alive for user in (one.namespace, *one.users))
+            mount
+            for mount in self.mounts
+            if mount.is_attached or any(user and user.is_alive for user in (mount.namespace, *mount.users))
         ]
         for system in list(self.systems.values()):
-            if not system.is_pinned and not any(one.system is system for one in self.mounts):
+            if not system.is_pinned and not any(mount.system is system for mount in self.mounts):
                 self._machine.drop(self.systems.pop(system.number), by_itself=by_itself)
                 if system.server is not None:
                     system.server.finish(system.server.stop_time)
@@ -303,8 +305,8 @@ class Mounts:
             if systems := self._systems_on_disk(effect):
                 users = ", ".join(filter(None, (self._describe_users(system.number) for system in systems)))
             else:  # the users of a bind mount's device are not all users of the bind mount
-                own = (one for one in self.mounts if problem and one.id == effect.identity.mount_id)
-                users = _names([user for one in own for user in one.users if user.is_alive])
+                own = (mount for mount in self.mounts if problem and mount.id == effect.identity.mount_id)
+                users = _names([user for mount in own for user in mount.users if user.is_alive])
             is_busy = bool(systems) or effect.pool in self.pools
             return MountReleased(effect.resource, (), is_busy, users, problem)
 

@@ -187,7 +187,7 @@ class Rules:
         if (unit := self.core.context.find(component, Unit)) is not None and unit.has_processes:
             return False  # it is a trigger, or systemd has yet to tell the guard its kind
         things = self._kernel.holdings.get(component, ())
-        return any(one.is_guarded and one.kind in (Kind.MOUNT, Kind.WORKLOAD) for one in things)
+        return any(thing.is_guarded and thing.kind in (Kind.MOUNT, Kind.WORKLOAD) for thing in things)
 
 
 def _raise(rule: str, text: str) -> None:

@@ -20,7 +20,7 @@ STEP_TIMES: Final = (0.005, 0.02, 0.05, 0.15)
 
 def with_slow_data(plan: Plan) -> Plan:
     """Return the plan, in half of the cases with slow nodes that restart and meet further faults."""
-    draw, nodes = random.Random(f"slow data {plan.seed}"), [str(one) for one in plan.aisexec_nodes]
+    draw, nodes = random.Random(f"slow data {plan.seed}"), [str(nodeid) for nodeid in plan.aisexec_nodes]
     if not nodes or draw.random() >= SLOW_CHANCE or any(step.verb == "slow-data" for step in plan.steps):
         return plan
     step_time = draw.choice(STEP_TIMES)

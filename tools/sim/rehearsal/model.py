@@ -115,9 +115,9 @@ class ClusterModel:
             for group in services.groups
             if group.leader_check
             or any(
-                one.standby or one.kind is Kind.EXTERNAL
+                component.standby or component.kind is Kind.EXTERNAL
                 for number in group.units
-                for one in services.units[number].components
+                for component in services.units[number].components
             )
         )
 

@@ -73,7 +73,7 @@ def service_changes(
     for name in (name for name in added if still_running and found[name].action is Action.START):
         for key in sorted(_keys(new, after[name]) & still_running.keys())[:1]:
             found[name] = _deferred(found[name], f"the deferred change of {still_running[key]}")
-    interrupted = [name for name, one in found.items() if one.action in (Action.STOP, Action.RESTART)]
+    interrupted = [name for name, change in found.items() if change.action in (Action.STOP, Action.RESTART)]
     for cause in (causes := added + interrupted):  # the list grows with the services that depend on these
         for name, group in after.items():
             is_calm = name not in found or found[name].action in _CALM
@@ -147,20 +147,20 @@ def _difference(old: Cluster, was: Group, new: Cluster, now: Group, agents: Agen
 def _step_effect(old: Steps, new: Steps, agents: Agents) -> Effect:
     """Name the steps that stop, restart, start and reload on a node that runs all of them."""
     reloadable = {
-        one.name: reloadable_variables(agents.get(one.instantiate[0], ""))
-        for one in old
-        if one.kind is Kind.AGENT
+        step.name: reloadable_variables(agents.get(step.instantiate[0], ""))
+        for step in old
+        if step.kind is Kind.AGENT
     }
     matched = with_running_names(new, old)
     kept, stopped = step_changes(old, matched, reloadable)
-    before = {one.name: one for one in old}
-    gone = [one for one in stopped if all(one.name != other.name for other in matched)]
+    before = {step.name: step for step in old}
+    gone = [step for step in stopped if all(step.name != other.name for other in matched)]
     steps = {"stops": gone, "restarts": [], "starts": [], "reloads": [], "keeps": []}
-    for shown, one in zip(new, matched, strict=True):
-        if one.name in kept:
-            steps["reloads" if changed_variables(before[one.name], one) else "keeps"].append(shown)
+    for shown, new_step in zip(new, matched, strict=True):
+        if new_step.name in kept:
+            steps["reloads" if changed_variables(before[new_step.name], new_step) else "keeps"].append(shown)
         else:
-            steps["restarts" if one.name in before else "starts"].append(shown)
+            steps["restarts" if new_step.name in before else "starts"].append(shown)
     # The name of an address says nothing if the lines have been renumbered.
     is_renumbered = any(step.address and step != same for step, same in zip(new, matched, strict=True))
     labels = {
@@ -207,10 +207,10 @@ def _placement(cluster: Cluster, group: Group) -> object:
     relations = group.beside, group.needs, group.apart, group.prefers_apart
     own = (cluster.instances[n] for n in group.instances)
     has_csis = any(cluster.units[n].is_sa_aware for n in group.units)  # otherwise they only mirror the steps
-    instances = [(one.name, has_csis and one.parts) for one in own]
+    instances = [(instance.name, has_csis and instance.parts) for instance in own]
     rules = group.redundancy, group.active, group.adjusts, group.failback, group.optional, group.node_checks
     checks = group.leader_check, group.switchover, group.takeover_check
-    return [_names(cluster, one) for one in relations], instances, rules, checks
+    return [_names(cluster, relation) for relation in relations], instances, rules, checks
 
 
 def _limits(group: Group) -> object:

@@ -37,13 +37,15 @@ class Merger:
         self, partitions: Iterable[Partition], table: Table, here: int, now: float, blocks: Blocks
     ) -> None:
         """Prepare a merge into this node's `table`. `here` is this node's id, `now` the monotonic time."""
-        self._partitions = sorted(partitions, key=lambda one: (-len(one.members), min(one.members)))
-        known_as = unions(pair for one in self._partitions for pair in one.moved.items())
+        self._partitions = sorted(
+            partitions, key=lambda partition: (-len(partition.members), min(partition.members))
+        )
+        known_as = unions(pair for partition in self._partitions for pair in partition.moved.items())
         for partition in self._partitions:
             partition.follow(known_as)
         self._table = table
         self._now = now
-        self._own = own = next(one for one in self._partitions if here in one.members)
+        self._own = own = next(partition for partition in self._partitions if here in partition.members)
         self.is_authoritative = own.is_authoritative
         """True if this node's durable queues are up to date, so that the merge uses them."""
         self._queues, self._moved = one_for_each_name(_surviving_queues(self._partitions, now))
@@ -99,19 +101,21 @@ class Merger:
         # Only a node's own partition knows which replies the node awaits and which daemon run is current.
         awaited = {
             sender_id: reply
-            for one in partitions
-            for sender_id, reply in one.awaited.items()
-            if reply.nodeid in one.members
+            for partition in partitions
+            for sender_id, reply in partition.awaited.items()
+            if reply.nodeid in partition.members
         }
-        current = frozenset[int]().union(*(one.current & one.members for one in partitions))
+        current = frozenset[int]().union(*(partition.current & partition.members for partition in partitions))
         groups = _groups(partitions, self._queues, self._moved)
         table.replace(self._queues.values(), groups, awaited)
-        table.set_applied(united(one.incarnations for one in partitions), current)
-        table.moves = max(one.moves for one in partitions)
+        table.set_applied(united(partition.incarnations for partition in partitions), current)
+        table.moves = max(partition.moves for partition in partitions)
         table.refused.clear()
         table.refused.extend(self._refused())
-        table.remember_moved(chain(*(one.moved.items() for one in partitions), self._moved.items()))
-        table.remember_unlinked(chain.from_iterable(one.unlinked for one in partitions))
+        table.remember_moved(
+            chain(*(partition.moved.items() for partition in partitions), self._moved.items())
+        )
+        table.remember_unlinked(chain.from_iterable(partition.unlinked for partition in partitions))
 
     def _refused(self) -> Iterator[Key]:
         """Yield the keys of messages that no partition accepted or that were in an outdated queue."""
@@ -190,7 +194,7 @@ def one_for_each_name(queues: Iterable[Queue]) -> tuple[dict[Key, Queue], dict[K
     found: dict[Key, Queue] = {}
     names: dict[bytes, Queue] = {}
     moved: dict[Key, Key] = {}
-    for queue in sorted(queues, key=lambda one: age(one.key)):
+    for queue in sorted(queues, key=lambda queue: age(queue.key)):
         oldest = names.setdefault(queue.name, queue) if queue.linked else queue
         if oldest is queue:
             found[queue.key] = queue

@@ -49,7 +49,7 @@ def merge_delays(
     copies that it took without comparing them, and that may date from before their delay.
     """
     remaining: dict[bytes, tuple[int, bool]] = {}
-    for partition in sorted(partitions, key=lambda one: one.moves, reverse=True):
+    for partition in sorted(partitions, key=lambda partition: partition.moves, reverse=True):
         for key, chunk in partition.delays:
             if key not in partition.discarded:
                 for ident, left in m.DELAY.iter_unpack(chunk):

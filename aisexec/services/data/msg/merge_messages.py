@@ -70,7 +70,9 @@ class MessageMerge:
     def merge(self, queues: Mapping[Key, Queue], moved: Mapping[Key, Key]) -> Iterator[None]:
         """Fill `queues` with the surviving messages. `moved` maps absorbed queues to their successors."""
         holders = [partition for partition in self._partitions if partition.messages]
-        if len(holders) > 1 or any(self._readers(one, key) for one in holders for key, _ in one.messages):
+        if len(holders) > 1 or any(
+            self._readers(holder, key) for holder in holders for key, _ in holder.messages
+        ):
             for partition in holders:
                 yield from partition.index_messages(self._known_as)
             yield from self._index_local()
@@ -80,7 +82,9 @@ class MessageMerge:
                 for (key, priority), chunks in partition.messages.items()
                 if (queue := queues.get(moved.get(key, key))) is not None
             ]
-            listings.sort(key=lambda one: one[0].moves if one[-1].is_work_queue else Moves(), reverse=True)
+            listings.sort(
+                key=lambda listing: listing[0].moves if listing[-1].is_work_queue else Moves(), reverse=True
+            )
             for listing in listings:
                 yield from self._add_surviving(*listing)
             for (key, priority), area in self._unsorted.items():
@@ -88,7 +92,9 @@ class MessageMerge:
                 yield
             return
         for partition in holders:
-            self.lacking.update(index for index, one in enumerate(self._partitions) if one is not partition)
+            self.lacking.update(
+                index for index, other in enumerate(self._partitions) if other is not partition
+            )
             for (key, priority), chunks in partition.messages.items():
                 queue = queues.get(moved.get(key, key))
                 if queue is None:
@@ -108,9 +114,9 @@ class MessageMerge:
         name = self._known_as.get(queue, queue)
         ident = ident_of(stored[IDENT], size, name)
         return any(
-            one.has_removed(nodeid, serial, ident) and not one.has_applied(*removal)
-            for one in self._partitions
-            if one is not self._own and one.knows_contents(queue)
+            partition.has_removed(nodeid, serial, ident) and not partition.has_applied(*removal)
+            for partition in self._partitions
+            if partition is not self._own and partition.knows_contents(queue)
         )
 
     def _index_local(self) -> Iterator[None]:
@@ -185,13 +191,13 @@ class MessageMerge:
                 serial, nodeid, size = HEAD.unpack(head)
                 ident = ident_of(head, size, name)
                 if ident in self._placed or any(
-                    one.has_removed(nodeid, serial, ident)
-                    or one.has_read_from_disk(partition, key, Key(nodeid, serial), ident)
-                    for one in readers
+                    reader.has_removed(nodeid, serial, ident)
+                    or reader.has_read_from_disk(partition, key, Key(nodeid, serial), ident)
+                    for reader in readers
                 ):
                     continue
                 self._placed.add(ident)
-                having = [index for index, one in enumerate(self._partitions) if one.listed.get(ident)]
+                having = [index for index, other in enumerate(self._partitions) if other.listed.get(ident)]
                 if not having:
                     area.lost.append(head)
                     continue

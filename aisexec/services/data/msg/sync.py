@@ -115,10 +115,12 @@ class Sync:
             if not self._exchange.send_next(members, context.multicast):
                 return False
             versions = self._exchange.versions()
-            if not all(is_complete(one.entries) or one.members & self._malformed for one in versions):
+            if not all(
+                is_complete(version.entries) or version.members & self._malformed for version in versions
+            ):
                 return False
             sources = frozenset[int]() if self._persistence is None else self._persistence.sources
-            partitions = [Partition(one.members, one.entries, sources) for one in versions]
+            partitions = [Partition(version.members, version.entries, sources) for version in versions]
             for partition in partitions:
                 origin = self._exchange.announcements[min(partition.members)].origin
                 partition.is_from_journal = not origin.ring_seq

@@ -81,8 +81,8 @@ class Hooks:
 
     def configure(self, units: Iterable[LocalUnit]) -> None:
         """Switch to the local units of another amf.conf. Adding a hook is no change of state."""
-        before = {one.unit: one for one in self._watched.values()}
-        self._removed += [one for unit, one in before.items() if unit.records.is_removed]
+        before = {watched.unit: watched for watched in self._watched.values()}
+        self._removed += [watched for unit, watched in before.items() if unit.records.is_removed]
         units, self._watched = list(units), {}
         known, self._units = self._units, set(units)
         for unit in (unit for unit in units if unit.group.hooks):

@@ -199,10 +199,12 @@ class Amf(Service):
 
     def counters(self) -> Mapping[str, int]:
         table = self.table
-        enabled = (one for group in table.cluster.groups if group.enabled for one in group.instances)
+        enabled = (
+            instance for group in table.cluster.groups if group.enabled for instance in group.instances
+        )
         return {
             "services": len(table.cluster.instances),
-            "services_without_active": sum(not table.actives(one) for one in enabled),
+            "services_without_active": sum(not table.actives(instance) for instance in enabled),
             "assignments": sum(map(len, table.assignments)),
             "components": sum(len(runner.unit.running) for runner in self.local.runners.values()),
             "units_failed": sum(bool(unit.fault) for unit in table.units),

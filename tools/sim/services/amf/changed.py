@@ -41,7 +41,7 @@ def check(history: History) -> None:
 
 
 def _is_needless(history: History, step: str, stopped_at: float, started_at: float) -> bool:
-    steps = [one for one in history.steps if one[0] <= stopped_at]
+    steps = [earlier for earlier in history.steps if earlier[0] <= stopped_at]
     if not any(verb == "reload" and started_at < at + CHANGE_TIME for at, verb, _ in steps):
         return False
     since = stopped_at - CALM_TIME
@@ -50,4 +50,6 @@ def _is_needless(history: History, step: str, stopped_at: float, started_at: flo
             return False
         if verb in _OTHER_CAUSES and at > since:
             return False
-    return not any(isinstance(one, Regular) and since < one.at < started_at for one in history.records)
+    return not any(
+        isinstance(record, Regular) and since < record.at < started_at for record in history.records
+    )

@@ -200,8 +200,10 @@ def edited(options: ExecutiveOptions, nodes: Sequence[int], edition: str) -> Exe
     elif edition in FAILURE_OPTIONS:
         most, seconds = FAILURE_OPTIONS[edition]
         groups = (
-            replace(one, migration_threshold=most, failure_timeout=seconds) if one.label == COUNTED else one
-            for one in cluster.groups
+            replace(group, migration_threshold=most, failure_timeout=seconds)
+            if group.label == COUNTED
+            else group
+            for group in cluster.groups
         )
         cluster = replace(cluster, groups=tuple(groups))
     elif edition == WITH_UNIT:

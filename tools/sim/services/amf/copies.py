@@ -46,15 +46,15 @@ def check(history: History) -> None:
 def _was_in_reach(history: History, copy: Notified, start: Notified) -> bool:
     """Return True if the copy's node has stayed up and in the starting node's ring, all of this release."""
     nodeid, members = copy.incarnation[0], set[int]()
-    for one in history.records:
-        if one.at >= start.at:
+    for record in history.records:
+        if record.at >= start.at:
             break
-        if isinstance(one, Ended) and one.incarnation[0] == nodeid and one.at >= copy.at:
+        if isinstance(record, Ended) and record.incarnation[0] == nodeid and record.at >= copy.at:
             return False
-        if isinstance(one, Regular) and one.incarnation[0] == start.incarnation[0]:
-            if one.at >= copy.at and nodeid not in members:
+        if isinstance(record, Regular) and record.incarnation[0] == start.incarnation[0]:
+            if record.at >= copy.at and nodeid not in members:
                 return False
-            members = set(one.members)
+            members = set(record.members)
     return nodeid in members
 
 

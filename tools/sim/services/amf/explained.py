@@ -37,7 +37,7 @@ def check(history: History) -> None:
         due = min(end.at for end in ends) - SHARING - size * SHARING_PER_ENTRY
         for source in ends:
             life = lives[source.incarnation]
-            synchronised = [one.at for one in life if isinstance(one, Synchronised)]
+            synchronised = [record.at for record in life if isinstance(record, Synchronised)]
             if synchronised:
                 _check_actions(source, source, _done(life, synchronised[0], due))
             if synchronised and synchronised[-1] < due:

@@ -36,12 +36,12 @@ def check(history: History) -> None:
     tables = [record.content for record in snapshots_of(history, "amf", "rest")]
     is_due = must_have_taken_over(history, history.ended_at)
     for service, nodeid in sorted(unfit & running.keys()):
-        fit = {one for table in tables for one in table.present if (service, one) not in unfit}
+        fit = {nodeid for table in tables for nodeid in table.present if (service, nodeid) not in unfit}
         involved = (service, USER) if service == USED else (service,)
         is_free = all(
             table.digest and table.follows_fitness and table.active.get(service) and not table.settings
             and (is_due or (table.may_assign and not table.is_gathering))
-            and not any(table.failed[one] for one in involved)
+            and not any(table.failed[other] for other in involved)
             for table in tables
         )  # fmt: skip
         if fit and is_free:

@@ -78,7 +78,8 @@ def hold(engine: Amf, pids: Mapping[int, int]) -> AmfSnapshot:
         },
         {
             instance.label: sum(
-                one.role is HaState.STANDBY for one in table.assignments[instance.number].values()
+                assignment.role is HaState.STANDBY
+                for assignment in table.assignments[instance.number].values()
             )
             for instance in cluster.instances
         },
@@ -114,10 +115,12 @@ class StatusSample(NamedTuple):
 def sample(engine: Amf) -> StatusSample:
     """Return what `aisctl status` would show now."""
     view, cluster, context = engine.health.view(), engine.table.cluster, engine.context
-    health = tuple(service_health(view, one) for one in cluster.instances if one.label in JUDGED)
+    health = tuple(
+        service_health(view, instance) for instance in cluster.instances if instance.label in JUDGED
+    )
     found = StatusSample(context.quorate or not context.options.votequorum, cluster.digest, health)
-    for one in (one for one in cluster.groups if one.label == COUNTED):
-        return StatusSample(*found[:3], one.migration_threshold, one.failure_timeout)
+    for group in (group for group in cluster.groups if group.label == COUNTED):
+        return StatusSample(*found[:3], group.migration_threshold, group.failure_timeout)
     return found
 
 

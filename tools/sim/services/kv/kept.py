@@ -20,19 +20,19 @@ def check(history: History) -> None:
 
 def removable_keys(seen: Observed, keys: Iterable[bytes]) -> set[bytes]:
     """Return the keys that have had a lease, and those of `keys` that a client has asked to delete."""
-    asked = {one for call in seen.calls for one in operations(call.request)}
-    deletions = [one for one in asked if isinstance(one, kv.Delete)]
-    leased = {one.key for one in asked if isinstance(one, kv.Put) and one.lease}
-    return leased | {key for key in keys if any(covers(one, key) for one in deletions)}
+    asked = {operation for call in seen.calls for operation in operations(call.request)}
+    deletions = [operation for operation in asked if isinstance(operation, kv.Delete)]
+    leased = {operation.key for operation in asked if isinstance(operation, kv.Put) and operation.lease}
+    return leased | {key for key in keys if any(covers(deletion, key) for deletion in deletions)}
 
 
 def judge(seen: Observed) -> None:
     """Raise Violation if an acknowledged put is lost."""
     puts: dict[bytes, list[tuple[float, int, Call]]] = defaultdict(list)
     for call in seen.served:
-        for one, _ in carried_out(call.request, call.result):
-            if isinstance(one, kv.Put):
-                puts[one.key].append((call.ended, call.header.revision, call))
+        for operation, _ in carried_out(call.request, call.result):
+            if isinstance(operation, kv.Put):
+                puts[operation.key].append((call.ended, call.header.revision, call))
     newest = {key: Highest(found) for key, found in puts.items()}
     removable = removable_keys(seen, puts)
     for call in seen.served:

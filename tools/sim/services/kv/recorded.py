@@ -23,8 +23,8 @@ def observed(history: History) -> Observed:
     for program in using:
         node, end = program.incarnation[0], history.ended_at if program.ended is None else program.ended.at
         own = {
-            number: Call(node, str(program), number, one.about[0], one.called.at, [], end, (one.called,))
-            for number, one in program.calls.items()
+            number: Call(node, str(program), number, call.about[0], call.called.at, [], end, (call.called,))
+            for number, call in program.calls.items()
         }
         for number, call in own.items():
             call.is_local = program.calls[number].about[1]

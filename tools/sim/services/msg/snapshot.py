@@ -54,7 +54,9 @@ class QueuesSnapshot(NamedTuple):
 def hold(engine: Msg, pids: Mapping[int, int]) -> QueuesSnapshot:
     """Take a snapshot of a node's message service."""
     programs = engine.calls.connections.values()
-    readers = [engine.calls.reading.get(opened.serial) for one in programs for opened in one.opens.values()]
+    readers = [
+        engine.calls.reading.get(opened.serial) for program in programs for opened in program.opens.values()
+    ]
     return QueuesSnapshot(
         {key: _queue(queue) for key, queue in engine.table.queues.items()},
         {
@@ -76,7 +78,7 @@ def hold(engine: Msg, pids: Mapping[int, int]) -> QueuesSnapshot:
             worker.key
             for name, line in engine.work.holds.lines.items()
             if engine.work.is_available and not engine.work.is_blocked(name)
-            for worker in {*line.wants, *(one.worker for one in line.held.values())}
+            for worker in {*line.wants, *(held.worker for held in line.held.values())}
         ),
         tuple(
             queue.name.decode()

@@ -395,7 +395,11 @@ class Workers:
         The node with the lowest id does so for the nodes that have left.
         """
         here, present = self._context.nodeid, self._context.members_with(SERVICE)
-        known = {(one.settle.worker, job[0]) for one in self._unsettled.values() for job in one.settle.jobs}
+        known = {
+            (pending.settle.worker, job[0])
+            for pending in self._unsettled.values()
+            for job in pending.settle.jobs
+        }
         for session in self.sessions.values():
             known.update((session.worker, job.ident) for job in session.jobs.values())
         for worker, idents in self._replica.holds.by_worker().items():

@@ -168,13 +168,16 @@ class Commands:
         unsure = map(self._ledger.fences.name_of, sorted(self._status.awaited))
         waits = [
             Obstacle(
-                f"{one} to stop or report the services that it may still run",
-                Advice.of(act(Act.READ_LOG, one)),
+                f"{name} to stop or report the services that it may still run",
+                Advice.of(act(Act.READ_LOG, name)),
             )
-            for one in unsure
+            for name in unsure
         ]
         waits += self._ledger.explain.obstacles(Use.SERVICES)
-        lines += [f"Waiting for {one.what}." + f" {one.advice.text}" * (one.advice != WAIT) for one in waits]
+        lines += [
+            f"Waiting for {obstacle.what}." + f" {obstacle.advice.text}" * (obstacle.advice != WAIT)
+            for obstacle in waits
+        ]
         return lines
 
     def _what_if(self, client: Client, message: bytes) -> None:

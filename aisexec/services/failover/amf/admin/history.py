@@ -94,11 +94,11 @@ class Listing:
 
     def rows(self) -> list[Row]:
         """Return the latest changes of state and the fence actions, newest first, for `Handle.history`."""
-        states = (one for one in reversed(self._entries) if one.kind is EventKind.STATE)
+        states = (entry for entry in reversed(self._entries) if entry.kind is EventKind.STATE)
         fenced = (
-            Row(Entity.NODE, one.node, "", one.node, one.text, one.nodeid, since=one.time)
-            for one in reversed(self._fence_actions)
-            if self._target in (None, (Entity.NODE, one.nodeid))
+            Row(Entity.NODE, action.node, "", action.node, action.text, action.nodeid, since=action.time)
+            for action in reversed(self._fence_actions)
+            if self._target in (None, (Entity.NODE, action.nodeid))
         )
         rows = map(self._row, islice(filter(self._concerns, states), STATE_ROWS_MAX))
         return list(heapq.merge(rows, fenced, key=lambda row: -row.since))

@@ -96,7 +96,7 @@ def _validate_operation(table: Table, command: AdminCommand) -> Verdict:
         return _validate_promotion(table, command)
     elif operation is Operation.REPAIRED:
         states = {unit: table.units[unit] for unit in units_of(table.cluster, target)}
-        faults = [one.fault or one.has_failed or unit in table.failures for unit, one in states.items()]
+        faults = [state.fault or state.has_failed or unit in table.failures for unit, state in states.items()]
         if target.entity is Entity.NODE:
             faults.append(table.nodes[target.number].fault)
         return _OK if any(faults) else Verdict(NO_OP, "there is no failure to clear")
@@ -130,7 +130,9 @@ def _validate_swap(table: Table, command: AdminCommand) -> Verdict:
     if destination == source:
         return Verdict(NO_OP, "it already runs there")
     units = table.cluster.units
-    pending = [unit for unit, one in table.assignments[command.target.number].items() if not one.done]
+    pending = [
+        unit for unit, assignment in table.assignments[command.target.number].items() if not assignment.done
+    ]
     if any(table.is_in_maintenance(units[unit].nodeid) for unit in (source, destination, *pending)):
         return Verdict(CsError.BAD_OPERATION, "a node involved is in maintenance")
     if pending:

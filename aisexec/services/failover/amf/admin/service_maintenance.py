@@ -22,12 +22,14 @@ def obstacle_to_maintenance(table: Table, group: Group) -> str:
     units = [table.cluster.units[number] for number in group.units]
     if any(unit.is_sa_aware or not unit.nodeid for unit in units):
         return "it has AMF-aware components; put its node into maintenance instead"
-    active = (table.cluster.units[unit] for one in group.instances for unit in table.actives(one))
+    active = (table.cluster.units[unit] for instance in group.instances for unit in table.actives(instance))
     if not any(unit.nodeid in table.present for unit in active):
         return "it is not running; to work on it while it is down, run `aisctl service stop`"
     is_restarting = any(table.units[unit.number].presence is Presence.RESTARTING for unit in units)
-    assignments = (one for number in group.instances for one in table.assignments[number].values())
-    if is_restarting or not all(one.done for one in assignments):
+    assignments = (
+        assignment for number in group.instances for assignment in table.assignments[number].values()
+    )
+    if is_restarting or not all(assignment.done for assignment in assignments):
         return "a start or stop is in progress; repeat the command when it has finished"
     return ""
 

@@ -37,7 +37,10 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
     view = health.view()
     if not (view.quorate and view.participates):
         note = "unknown: this node " + ("has another amf.conf" if view.quorate else "has no quorum")
-        yield from (Row(Entity.INSTANCE, one.name, one.label, "unknown", note) for one in cluster.instances)
+        yield from (
+            Row(Entity.INSTANCE, instance.name, instance.label, "unknown", note)
+            for instance in cluster.instances
+        )
         return
     groups = sorted(cluster.groups, key=lambda group: table.ties.order[group.number])
     then = plan_without(table, groups, lost if may_act else table.present)
@@ -45,8 +48,11 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
     if not may_act:
         note = "nobody: there is no quorum"
         # The term that follows the return of quorum needs new proof about the nodes that are absent now.
-        later = {nodeid: _in_effect(view, nodeid, one.later_release) for nodeid, one in view.absences.items()}
-        if manual := view.named(one for one in later if later[one] is Release.OPERATOR):
+        later = {
+            nodeid: _in_effect(view, nodeid, absence.later_release)
+            for nodeid, absence in view.absences.items()
+        }
+        if manual := view.named(nodeid for nodeid in later if later[nodeid] is Release.OPERATOR):
             note += f"; afterwards nobody until {manual} returns or is confirmed off"
         yield from (move.row._replace(note=note) for move in moves)
         return
@@ -56,9 +62,13 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
     releases = {nodeid: health.release_of(nodeid) for nodeid in awaited}
     seconds = _seconds(table, takeover, moves, lost, awaited)
     for row, source, target in moves:
-        waits = [(release, one == source.nodeid, one) for one, release in releases.items()]
-        waits += ((release, True, one) for one, release in _disk_waits(table, health, takeover, source, lost))
-        ranked = ((_in_effect(view, one, release), is_own, one, release) for release, is_own, one in waits)
+        waits = [(release, nodeid == source.nodeid, nodeid) for nodeid, release in releases.items()]
+        waits += (
+            (release, True, nodeid) for nodeid, release in _disk_waits(table, health, takeover, source, lost)
+        )
+        ranked = (
+            (_in_effect(view, nodeid, release), is_own, nodeid, release) for release, is_own, nodeid in waits
+        )
         release, _, nodeid, by_design = max(ranked, default=(Release.TIME, True, source.nodeid, Release.TIME))
         if target is None:
             yield row._replace(note=_without_target(view, cluster.groups[source.group], lost, then))
@@ -156,6 +166,6 @@ def _actives(table: Table, plan: Plan, instance: Instance) -> list[Unit]:
     """
     groups = table.cluster.groups
     for needed in groups[instance.group].needs:
-        if not any(ACTIVE in plan[one].values() for one in groups[needed].instances):
+        if not any(ACTIVE in plan[number].values() for number in groups[needed].instances):
             return []
     return [table.cluster.units[unit] for unit, role in plan[instance.number].items() if role is ACTIVE]

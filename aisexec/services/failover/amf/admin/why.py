@@ -34,8 +34,8 @@ def why(table: Table, target: EntityRef, now: int, *, awaits_members: bool = Fal
     elif target.entity is Entity.NODE and table.nodes[target.number].fault:
         yield f"The node has failed and gets no services: {table.nodes[target.number].fault}"
     for unit in units_of(cluster, target):
-        one = cluster.units[unit]
-        yield f"{cluster.groups[one.group].label} on {one.label}: {_describe_unit(table, one, now)}"
+        config = cluster.units[unit]
+        yield f"{cluster.groups[config.group].label} on {config.label}: {_describe_unit(table, config, now)}"
 
 
 def _why_nothing_moves(table: Table, *, awaits_members: bool) -> Iterator[str]:
@@ -125,7 +125,7 @@ def _describe_unit(table: Table, unit: Unit, now: int, instance: Instance | None
             text = "unknown" if trouble.is_unknown else f"should be {words}"
     else:
         text = "; ".join(obstacles) or "could take over"
-    if not any(one.may_be_active for one in roles):
+    if not any(assignment.may_be_active for assignment in roles):
         doubt = takeover_doubt(table, unit) if unit.nodeid in table.present else ""
         for note in filter(None, (data_note(table, unit), doubt)):
             text = note if text == "could take over" else f"{text}; {note}"

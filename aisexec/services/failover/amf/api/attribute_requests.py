@@ -125,9 +125,9 @@ class AttributeRequests:
     def persist(self, *, again: bool = False) -> None:
         """Write the attribute file if the table has newer persistent attributes, or if `again` is set."""
         before = dict(self._own.persistent())
-        for key, one in self._status.table.attributes.persistent():
-            if key not in before or before[key].time < one.time:
-                self._own[key] = one
+        for key, attribute in self._status.table.attributes.persistent():
+            if key not in before or before[key].time < attribute.time:
+                self._own[key] = attribute
         if dict(self._own.persistent()) == before and not again:
             return
         if problem := self._context.machine.store(ATTRIBUTES_FILE, pack_persistent(self._own)):
@@ -136,11 +136,11 @@ class AttributeRequests:
 
     def resend(self) -> None:
         """Multicast the attributes for which this node has a newer value than the table."""
-        for key, one in list(self._own.items()):
+        for key, attribute in list(self._own.items()):
             known = self._status.table.attributes.get(key)
-            is_missing = known is None and (one.value is not None or key.persistent)
-            if is_missing or (known is not None and known.time < one.time):
-                self._send(RestoreAttribute(*key, one.value, one.time))
+            is_missing = known is None and (attribute.value is not None or key.persistent)
+            if is_missing or (known is not None and known.time < attribute.time):
+                self._send(RestoreAttribute(*key, attribute.value, attribute.time))
         self.persist()
 
     def fail_pending_writes(self) -> None:

@@ -72,7 +72,9 @@ class Holdings:
         covered = retained.union(sent.instances if isinstance(sent, Keep) else ())
         units = self._local.neighbours.units.values()
         self._uncovered = {unit.records for unit in units if not covered.issuperset(unit.group.instances)}
-        assigned = (one.number for one in table.cluster.instances if one.name in self._assigned)
+        assigned = (
+            instance.number for instance in table.cluster.instances if instance.name in self._assigned
+        )
         held = {*assigned, *(() if is_void else self._active(unit.records for unit in units))}
         self._report_inputs = inputs if held <= covered else ()
         if not held <= covered:

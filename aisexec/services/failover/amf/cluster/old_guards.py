@@ -43,7 +43,7 @@ class OldGuards:
             groups = tuple(
                 unit.config.group
                 for unit in self._local.neighbours.units.values()
-                if any(one.kind is Kind.MOUNT and one.name in unit.running for one in unit.components)
+                if any(step.kind is Kind.MOUNT and step.name in unit.running for step in unit.components)
             )
         if (groups or self._reports.sent(OldGuardMounts)) and status.synchronised and status.participates:
             self._reports.send(OldGuardMounts, OldGuardMounts(status.ring_seq, groups))

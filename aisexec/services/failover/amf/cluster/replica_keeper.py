@@ -184,7 +184,7 @@ class ReplicaKeeper:
         if table.is_record_certain(group) and not self._may_peer_continue(group):
             return True
         record = table.replica_record(group)
-        intact = {nodeid for nodeid, one in statuses.items() if one.remembers or not record.version}
+        intact = {nodeid for nodeid, status in statuses.items() if status.remembers or not record.version}
         # A contender that an edit has taken out of the service can still have the newest record.
         is_complete = table.nodes_of(group) | record.contenders <= table.present
         return is_complete or record.contenders <= intact or current_voters(self._context).covers(intact)
@@ -258,7 +258,9 @@ class ReplicaKeeper:
         table, host = self._status.table, self._local.host
         is_recorded = table.guards_replicas(group) and self._advance(group)
         (host.recorded_primaries.add if is_recorded else host.recorded_primaries.discard)(group.number)
-        primaries = [n for n, one in table.assignments[group.instances[0]].items() if one.role is ACTIVE]
+        primaries = [
+            n for n, assignment in table.assignments[group.instances[0]].items() if assignment.role is ACTIVE
+        ]
         seen = is_recorded, table.data_state(group, self._status.nodeid), table.has_primary(group), primaries
         if seen != self._seen.get(group.label):
             self._seen[group.label] = seen

@@ -113,7 +113,9 @@ class TableSync:
         candidates = self._candidates(versions, digests)
         winner = min(candidates, key=lambda version: _precedence(version, digests), default=None)
         agreed = digests[min(winner.members)] if winner is not None else self._digest
-        present = frozenset(one for one in self._context.members_with(SERVICE) if digests.get(one) == agreed)
+        present = frozenset(
+            nodeid for nodeid in self._context.members_with(SERVICE) if digests.get(nodeid) == agreed
+        )
         mismatched = frozenset(nodeid for nodeid, digest in digests.items() if digest != agreed)
         self._log_mismatches(digests, mismatched)
         return Agreement(winner, len(versions) > 1, present, mismatched, self._digest == agreed)

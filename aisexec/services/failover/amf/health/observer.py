@@ -135,7 +135,8 @@ class Observer:
             stuck=stuck_members(status, ledger),
             way_out=ledger.explain.way_out,
             unadmitted={
-                one: ledger.explain.describe_admission(one).advice for one in ledger.explain.unadmitted()
+                nodeid: ledger.explain.describe_admission(nodeid).advice
+                for nodeid in ledger.explain.unadmitted()
             },
         )
 
@@ -230,7 +231,7 @@ class Observer:
             quorate=self._context.quorate,
             is_open=is_open,
             lost=lost,
-            others=[view.names[one] for one in sorted(self._context.members) if one != view.nodeid],
+            others=[view.names[nodeid] for nodeid in sorted(self._context.members) if nodeid != view.nodeid],
             describe=self._ledger.explain.describe_durable_wait,
         )
 
@@ -245,12 +246,16 @@ class Observer:
             yield f"The quorum device does not vote for {view.named(view.votes.without_device)}."
         if not (view.quorate and view.is_synchronised and table.cluster.units):
             return
-        hosts = (one for one in table.nodes if one in table.present and not table.runs_without_lease(one))
+        hosts = (
+            nodeid
+            for nodeid in table.nodes
+            if nodeid in table.present and not table.runs_without_lease(nodeid)
+        )
         survivable = filter(view.survives, hosts)
-        manual = [one for one in survivable if ledger.explain.release_of(one) is Release.OPERATOR]
+        manual = [nodeid for nodeid in survivable if ledger.explain.release_of(nodeid) is Release.OPERATOR]
         if manual and len(table.present) > 1:
             yield (
-                f"If {' or '.join(view.names[one] for one in manual)} crashes, its services fail over only"
+                f"If {' or '.join(view.names[host] for host in manual)} crashes, its services fail over only"
                 " after `aisctl node confirm-off`. Configure fencing to make that automatic."
             )
         if not table.all_have_ledger and ledger.has_provider:

@@ -46,7 +46,7 @@ def stuck_members(status: NodeStatus, ledger: Ledger) -> dict[int, Obstacle]:
     found = {nodeid: fences.describe_failed_stop(nodeid) for nodeid in sorted(fences.failed_stops)}
     causes = (number for number, trouble in table.troubles.items() if trouble.reason != HELD_BY_FAILED_STOP)
     troubled = (table.cluster.units[number] for number in sorted(causes))
-    for nodeid, unit in {one.nodeid: one for one in troubled if one.nodeid in status.awaited}.items():
+    for nodeid, unit in {unit.nodeid: unit for unit in troubled if unit.nodeid in status.awaited}.items():
         name = fences.name_of(nodeid)
         unreported = Obstacle(f"{name} to stop its services", Advice.of(act(Act.REMOVE_CAUSE, name)))
         what, advice = found.get(nodeid, unreported)

@@ -34,10 +34,10 @@ def with_progress(view: View, instance: Instance, health: ServiceHealth) -> Serv
         waits = [text for text in dict.fromkeys(_waits(view, group)) if text not in reason]
         reason = " ".join(filter(None, (reason, *waits[:NAMED_MAX], failure)))
     actions = tuple(
-        RunningAction(unit.label, one.step, one.action, one.since / 1e9)
+        RunningAction(unit.label, operation.step, operation.action, operation.since / 1e9)
         for unit in units
-        for one in view.history.running.get(unit.nodeid, ())
-        if one.unit == unit.name
+        for operation in view.history.running.get(unit.nodeid, ())
+        if operation.unit == unit.name
     )
     return replace(health, reason=reason, since=since, actions=actions[:NAMED_MAX], last_failure=last_failure)
 
@@ -46,7 +46,7 @@ def _waits(view: View, group: Group) -> Iterator[str]:
     """Yield a sentence for each thing that keeps a node from starting what it has been assigned."""
     table = view.table
     needed = (table.cluster.groups[number] for number in group.needs)
-    down = [one.label for one in needed if _is_down(view, one)]
+    down = [dependency.label for dependency in needed if _is_down(view, dependency)]
     if down and not table.missing_dependencies(group):  # the reason already names those
         yield f"It waits for {abbreviate(down)}."
     yield from (text for _, text in waits_of(view, group))

@@ -188,7 +188,11 @@ class _Service:
         )
         if since is None and state in (Health.HEALTHY, Health.DEGRADED):
             since = _seconds(self.assignments[unit.number].since for unit in self.active)
-        ready = {number for number, one in self.assignments.items() if one.role is STANDBY and one.done}
+        ready = {
+            number
+            for number, assignment in self.assignments.items()
+            if assignment.role is STANDBY and assignment.done
+        }
         if self.group.leader_check and self.active:  # a node that does not lead has no assignment
             ready = set(self.group.units)
         standby = (unit for unit in spares if unit.number in ready and not problems[unit.number])
@@ -223,14 +227,18 @@ class _Service:
             return Verdict(Health.UNKNOWN, reason, WAIT, in_transition=True)
         if not view.participates:
             reason = "This node's amf.conf differs from the cluster's, so it does not know what runs."
-            elsewhere = look("status", on=[view.names[one] for one in sorted(table.present)[:ADVISED_MAX]])
+            elsewhere = look(
+                "status", on=[view.names[nodeid] for nodeid in sorted(table.present)[:ADVISED_MAX]]
+            )
             return Verdict(Health.UNKNOWN, reason, NOT_BY_HAND | SAME_DEFINITIONS | elsewhere)
         if not view.quorate:
             others = view.named(view.absences) or "the other nodes"
             here = view.here(self.group.number).words
             reason = f"This node has no quorum. The service {here}; its state on {others} is unknown."
-            absent = [nodeid for nodeid, one in view.absences.items() if not one.is_removed][:ADVISED_MAX]
-            elsewhere = look("status", on=[view.names[one] for one in absent]) if absent else NO_ADVICE
+            absent = [nodeid for nodeid, absence in view.absences.items() if not absence.is_removed][
+                :ADVISED_MAX
+            ]
+            elsewhere = look("status", on=[view.names[nodeid] for nodeid in absent]) if absent else NO_ADVICE
             step = NOT_BY_HAND | view.bring_back(absent) | elsewhere
             if view.nodeid in view.votes.without_device:
                 reason += " The quorum device does not vote for this node."
@@ -347,10 +355,10 @@ class _Service:
 
     def _has_copy(self) -> Verdict | None:
         view, group = self.view, self.group
-        nodes = sorted(nodeid for nodeid, one in view.copies.items() if group.number in one.found)
+        nodes = sorted(nodeid for nodeid, copies in view.copies.items() if group.number in copies.found)
         if not nodes:
             return None
-        names, where = [view.names[one] for one in nodes], view.named(nodes)
+        names, where = [view.names[nodeid] for nodeid in nodes], view.named(nodes)
         advice = Advice.of(act(Act.STOP_BY_HAND, *names, subject=self.instance.label))
         members = "".join(
             f" On {unit.label}, {trouble.reason}."
@@ -361,7 +369,7 @@ class _Service:
             reason = f"It should be stopped, but runs on {where} outside cluster control.{members}"
             return Verdict(Health.DEGRADED, reason, advice)
         reason = f"A second copy runs on {where} outside cluster control, which can corrupt its data."
-        if unchecked := [one for one in nodes if group.number in view.copies[one].unchecked]:
+        if unchecked := [nodeid for nodeid in nodes if group.number in view.copies[nodeid].unchecked]:
             reason = f"A copy may be running on {where} outside cluster control, and"
             is_paused = self.table.is_in_maintenance(unchecked[0])
             if is_paused or group.number in self.table.maintained:
@@ -601,7 +609,7 @@ class _Service:
     def _impaired(self) -> Verdict | None:
         view, table = self.view, self.table
         if view.may_run_twice and (absent := table.nodes_of(self.group) & view.absences.keys()):
-            cut_off = [one for one in absent if not view.absences[one].is_off]
+            cut_off = [nodeid for nodeid in absent if not view.absences[nodeid].is_off]
             if cut_off and has_single_active(self.group):
                 reason = (
                     f"If {view.named(cut_off)} is only cut off, the service runs there too (split brain)."
@@ -615,10 +623,10 @@ class _Service:
             if trouble := table.troubles.get(unit.number):
                 step = repair_replica(table, unit) or self.why
                 return Verdict(Health.DEGRADED, f"On {unit.label}, {trouble.reason}.", step)
-        for unit in (one for one in self.present if is_exhausted(table, one.number)):
+        for unit in (unit for unit in self.present if is_exhausted(table, unit.number)):
             reason = f"It has reached its migration_threshold on {unit.label}, which is now its last choice."
             return Verdict(Health.DEGRADED, reason, clear_unit(table, unit))
-        if pending := [one for one in self.present if not self._is_settled(one)]:
+        if pending := [unit for unit in self.present if not self._is_settled(unit)]:
             reason = f"Its role on {self._where(pending)} is changing."
             return Verdict(Health.DEGRADED, reason, self.why, in_transition=True)
         return None

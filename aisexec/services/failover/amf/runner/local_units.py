@@ -119,7 +119,11 @@ class LocalUnits:
         # only in that table.
         detached = replace(host, mode=Mode.HOLD, is_supervising=False, is_detached=True)
         host.table, self.runners, self.neighbours.units = table, {}, {}
-        self.components = {one.name: Located(unit, one) for unit in cluster.units for one in unit.components}
+        self.components = {
+            component.name: Located(unit, component)
+            for unit in cluster.units
+            for component in unit.components
+        }
         for unit in cluster.units:
             if unit.nodeid not in (0, self._nodeid):
                 continue
@@ -128,7 +132,7 @@ class LocalUnits:
                 runner = UnitRunner(unit, host, self.neighbours, self._on_availability)
             else:
                 is_known_to_guard = runner.unit.is_busy or runner.unit.records.has_unowned_work
-                names = [one.name for one in runner.unit.config.components if is_known_to_guard]
+                names = [step.name for step in runner.unit.config.components if is_known_to_guard]
                 self._configure(runner, unit, names, runner.unit.components if runner.unit.is_busy else ())
             records = runner.unit.records
             self.runners[unit.number] = self._runner_of[records] = runner
@@ -162,8 +166,8 @@ class LocalUnits:
         local = with_names(unit, names)
         local = replace(local, components=with_running_names(local.components, running))
         runner.reconfigure(local)
-        for configured, one in zip(unit.components, local.components, strict=True):
-            self.components[configured.name] = Located(local, one)
+        for configured, component in zip(unit.components, local.components, strict=True):
+            self.components[configured.name] = Located(local, component)
         # The name that an address keeps can be that of another one in amf.conf.
         self.components.update((step.name, Located(local, step)) for step in local.components)
 
@@ -175,7 +179,10 @@ class LocalUnits:
         if located is not None and located.unit.number in self.runners and located.component.name == name:
             return self.runners[located.unit.number].unit, located.component
         units = self.neighbours.owners.values() if "safComp=" in name else ()
-        return next(((unit, one) for unit in units for one in unit.components if one.name == name), None)
+        return next(
+            ((unit, component) for unit in units for component in unit.components if component.name == name),
+            None,
+        )
 
     @property
     def is_known(self) -> bool:
@@ -357,14 +364,14 @@ class LocalUnits:
         Components that amf.conf no longer has on this node (orphans) are stopped.
         """
         self.host.has_guard_report = True
-        names = {without_node(one.component): one.component for one in held}
-        unknown = [one for one in held if one.component not in self.components]
+        names = {without_node(resource.component): resource.component for resource in held}
+        unknown = [resource for resource in held if resource.component not in self.components]
         of_service: dict[str, list[Held]] = {}
         for step in held:
             of_service.setdefault(service_of(step.component), []).append(step)
         for runner in self.runners.values():
             config = runner.unit.config
-            known = [names[key] for one in config.components if (key := without_node(one.name)) in names]
+            known = [names[key] for step in config.components if (key := without_node(step.name)) in names]
             renamed = under_held_names(config, unknown)
             for first in config.components[:1]:
                 renamed += held_addresses(config, of_service.get(service_of(first.name), ()))
@@ -375,16 +382,20 @@ class LocalUnits:
         by_unit: dict[int, dict[str, Held]] = {}
         units = [runner.unit.records for runner in self.runners.values()]
         by_service = {service_of(name): unit for unit in units for name in unit.configured}
-        for one in held:
-            located = self.components.get(one.component)
-            if located and located.unit.number in self.runners and located.component.name == one.component:
-                if one.key == STRAY_KEY:
+        for resource in held:
+            located = self.components.get(resource.component)
+            if (
+                located
+                and located.unit.number in self.runners
+                and located.component.name == resource.component
+            ):
+                if resource.key == STRAY_KEY:
                     records = self.runners[located.unit.number].unit.records
-                    self.sweeper.on_stray_remembered(records.configured[one.component])
+                    self.sweeper.on_stray_remembered(records.configured[resource.component])
                 else:
-                    by_unit.setdefault(located.unit.number, {})[one.component] = one
+                    by_unit.setdefault(located.unit.number, {})[resource.component] = resource
             else:
-                self.inventory.add_orphan(one.component, by_service.get(service_of(one.component)))
+                self.inventory.add_orphan(resource.component, by_service.get(service_of(resource.component)))
         for unit, components in by_unit.items():
             self.runners[unit].on_guard_resumed(components)
         self._check(self.inventory.probed)  # an earlier daemon may not have finished its first probes
@@ -435,7 +446,7 @@ class LocalUnits:
             self._on_changed()
             return
         for runner in self._removed_runners:
-            for component in (one for one in runner.unit.config.components if one.name == name):
+            for component in (step for step in runner.unit.config.components if step.name == name):
                 runner.on_unregistered(component, reason)
         self._on_progress()
 

@@ -34,7 +34,7 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
         reason = f"{short_name(unit.subject.name)}{IS_BUSY}{unit.stop_obstacle}"
         return TroubleReport(number, reason, has_failed=bool(failure_of(unit) or _served(unit)))
     problem = host.guard_stop_failure or ""
-    for name in (one.name for one in unit.components if one.name in problem):
+    for name in (component.name for component in unit.components if component.name in problem):
         return TroubleReport(number, problem.replace(name, short_name(name)), has_failed=True)
     if unit.stop_failure and host.table.units[number].presence is not Presence.TERMINATION_FAILED:
         # The stop has failed in another partition, whose table a merge has replaced.
@@ -56,9 +56,9 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
     loop = unit.escalation.loop
     if loop.seconds_left(host.context.now):
         return TroubleReport(number, f"it has failed repeatedly (last: {loop.reason})")
-    for one in unit.components if unit.neighbours.parts else ():
-        if one.name in unit.running and (parts := unit.neighbours.parts.get(one.systemd_unit)):
-            return TroubleReport(number, f"{one.systemd_unit}{ONLY_GROUPS}{abbreviate(parts)}")
+    for component in unit.components if unit.neighbours.parts else ():
+        if component.name in unit.running and (parts := unit.neighbours.parts.get(component.systemd_unit)):
+            return TroubleReport(number, f"{component.systemd_unit}{ONLY_GROUPS}{abbreviate(parts)}")
     for record in unit.records.configured.values() if host.active_members else ():
         is_copy = record.state in (State.RUNNING, State.STUCK) and not record.policy.is_owned
         if is_copy and (active := host.active_members.get(record.component.systemd_unit)):

@@ -146,9 +146,9 @@ class UnitRunner:
         if (change := self._changes.next_step()) is not None:
             return change
         if faults:
-            return steps.recover(next(faults[one.name] for one in unit.components if one.name in faults))
+            return steps.recover(next(faults[step.name] for step in unit.components if step.name in faults))
         if unit.outdated:
-            return steps.stop_from(next(one for one in unit.components if one.name in unit.outdated))
+            return steps.stop_from(next(step for step in unit.components if step.name in unit.outdated))
         if unit.to_readopt:
             return steps.readopt(unit.to_readopt.pop())
         if wait := waits.may_withdraw(unit):
@@ -248,7 +248,7 @@ class UnitRunner:
     def on_guard_stopped_all(self) -> None:
         """Reset the unit after the guard has stopped everything. External components keep running."""
         unit = self.unit
-        external = {one.name for one in unit.components if one.kind is Kind.EXTERNAL} & unit.running
+        external = {step.name for step in unit.components if step.kind is Kind.EXTERNAL} & unit.running
         self._loop.close()
         for name in unit.running - external:
             unit.csis.forget(name)

@@ -74,7 +74,7 @@ class UnitChanges:
         # Only now does `runs_outdated` end, so that this node announces no shorter time than its guard has.
         if new.name in unit.running:
             unit.neighbours.inventory.redefine(unit.records.running[new.name], new)
-        unit.components = tuple(new if one.name == new.name else one for one in unit.components)
+        unit.components = tuple(new if step.name == new.name else step for step in unit.components)
         unit.plan_stops()
         if old.setup != new.setup:
             self._steps.keep_across_restart(new)

@@ -177,7 +177,7 @@ class UnitReporter:
         unit = self._unit
         if not unit.failure or unit.records.has_unowned_work:  # the report says that all has stopped
             return None
-        serial = max((one.serial for one in unit.assignments.values()), default=0)
+        serial = max((assignment.serial for assignment in unit.assignments.values()), default=0)
         reason = without_secrets(unit, unit.failure)
         return UnitFailed(unit.config.number, serial, reason, unit.auto_repair, node_failed)
 
@@ -207,10 +207,12 @@ class UnitReporter:
         for that instance has stopped. Such stops are confirmed early, because other nodes wait for them.
         """
         unit = self._unit
-        for instance, one in unit.assignments.items():
-            has_stopped = one.role not in (ACTIVE, STANDBY) and not unit.may_serve(instance)
-            if not one.done and (has_stopped or not only_stops):
-                self._reports.send((self, instance), AssignmentDone(unit.config.number, instance, one.serial))
+        for instance, assignment in unit.assignments.items():
+            has_stopped = assignment.role not in (ACTIVE, STANDBY) and not unit.may_serve(instance)
+            if not assignment.done and (has_stopped or not only_stops):
+                self._reports.send(
+                    (self, instance), AssignmentDone(unit.config.number, instance, assignment.serial)
+                )
 
     def start_slow_step_timer(self) -> None:
         """Start the timer that reports a slow start or stop. Units with one component do not report this."""

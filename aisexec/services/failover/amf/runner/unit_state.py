@@ -257,8 +257,8 @@ class LocalUnit:
         """True if the unit has confirmed its assignments, and runs exactly the components that they need."""
         is_promoted = bool(self.agent.promoted) or self.outdated_primary in self.outdated
         return (
-            all(one.done for one in self.assignments.values())
-            and self.running == {one.name for one in self.components if self._is_assigned(one)}
+            all(assignment.done for assignment in self.assignments.values())
+            and self.running == {step.name for step in self.components if self._is_assigned(step)}
             and (self.replica is None or is_promoted == self.is_assigned_active)
         )
 
@@ -508,7 +508,7 @@ class LocalUnit:
                 return False
         first = (consecutive_addresses(self.components, component) or [component])[0]
         earlier = self.components[: self.components.index(first)] if self.config.in_order else ()
-        return self.should_run(component) and not any(one.name in self.env.faults for one in earlier)
+        return self.should_run(component) and not any(step.name in self.env.faults for step in earlier)
 
     @property
     def data_state(self) -> DataState:

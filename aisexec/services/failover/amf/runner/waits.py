@@ -43,29 +43,29 @@ def may_confirm(unit: LocalUnit) -> Wait | None:
 
 def _has_conflict(unit: LocalUnit) -> bool:
     table, number = unit.env.host.table, unit.config.number
-    for instance, one in unit.assignments.items():
-        if one.role is ACTIVE and table.retained is not None and instance not in table.retained:
+    for instance, assignment in unit.assignments.items():
+        if assignment.role is ACTIVE and table.retained is not None and instance not in table.retained:
             # While nodes are absent, this partition may run only the instances in `retained`. This
             # instance is not among them, so an absent node might be running it. The ACTIVE assignment
             # does not rule that out, because the table may be outdated.
             return True
-        if one.done and one.may_be_active and table.conflicts(instance, number):
+        if assignment.done and assignment.may_be_active and table.conflicts(instance, number):
             # The scheduler never activates a unit while another may be active for the same instance. Yet
             # this unit has confirmed its role, and the table shows such a conflict. The unit's assignment
             # must therefore be out of date.
             return True
-        if one.done or not one.may_be_active:
+        if assignment.done or not assignment.may_be_active:
             continue
-        if one.role is ACTIVE and unit.is_unproven and table.retained is not None:
+        if assignment.role is ACTIVE and unit.is_unproven and table.retained is not None:
             # The unit has this assignment only because its node reported it as active as a precaution
             # (see `is_unproven`). The cluster may never have chosen it, so the instance might really be
             # active on an absent node.
             return True
         if unit.config.is_sa_aware:
-            if one.role is ACTIVE and table.conflicts(instance, number):
+            if assignment.role is ACTIVE and table.conflicts(instance, number):
                 return True
             continue
-        if one.role is not ACTIVE:
+        if assignment.role is not ACTIVE:
             return unit.has_stuck_stray
         if table.is_contested(instance, number):
             return True

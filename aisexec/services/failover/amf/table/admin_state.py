@@ -76,8 +76,8 @@ def pack_admin_state(table: Table, stored: bytes = b"") -> bytes:
     if state.unleased:
         saved["unleased"] = [names.get(_node(nodeid), "") for nodeid in sorted(state.unleased)]
     recent = [
-        [names.get(EntityRef(one.entity, one.number), ""), one.is_maintenance, time]
-        for one, time in sorted(state.stamps.recent.items())
+        [names.get(EntityRef(setting.entity, setting.number), ""), setting.is_maintenance, time]
+        for setting, time in sorted(state.stamps.recent.items())
     ]
     content = json.dumps({**saved, "stamps": {"floor": state.stamps.floor, "recent": recent}}).encode()
     # A file without stamps looks newer than the table until it is restored, so they go only if that helps.
@@ -172,14 +172,20 @@ def _parse(table: Table, saved: Any) -> _State:
 
     time = _time(saved["time"], TIME_MAX)
     states = [(find(name), Admin[state]) for name, state in saved["states"]]
-    values = {Setting(False, *one): state for one, state in states if one}
-    nodes = [one for one in map(find, saved["maintenance"]) if one and one == _node(one.number)]
-    groups = [one for one in map(find, saved.get("maintained", [])) if one and one.entity is Entity.GROUP]
-    values |= {Setting(True, *one): Admin.LOCKED for one in (*nodes, *groups)}
+    values = {Setting(False, *target): state for target, state in states if target}
+    nodes = [
+        target for target in map(find, saved["maintenance"]) if target and target == _node(target.number)
+    ]
+    groups = [
+        target
+        for target in map(find, saved.get("maintained", []))
+        if target and target.entity is Entity.GROUP
+    ]
+    values |= {Setting(True, *target): Admin.LOCKED for target in (*nodes, *groups)}
     stamps = saved.get("stamps", {"floor": time, "recent": []})
     changes = [(find(name), bool(kind), _time(at, time)) for name, kind, at in stamps["recent"]]
-    recent = {Setting(kind, *one): at for one, kind, at in changes if one}
-    unleased = {one.number for one in map(find, saved.get("unleased", [])) if one}
+    recent = {Setting(kind, *target): at for target, kind, at in changes if target}
+    unleased = {target.number for target in map(find, saved.get("unleased", [])) if target}
     return _State(time, Stamps(_time(stamps["floor"], time)).join(Stamps(0, recent)), values, unleased)
 
 

@@ -52,6 +52,6 @@ def waits_for_dependents(
     group: Group, dependents: Iterable[Group], plan: Plan, assignments: Assignments
 ) -> bool:
     """Return True if the group is due to stop but must wait for a group that runs `after` it."""
-    instances = (one for other in dependents for one in other.instances)
-    in_use = any(has.may_be_active for one in instances for has in assignments[one].values())
+    instances = (instance for other in dependents for instance in other.instances)
+    in_use = any(has.may_be_active for instance in instances for has in assignments[instance].values())
     return in_use and not stays_active(group, plan, assignments)

@@ -60,6 +60,8 @@ def _could_take_over(table: Table, unit: Unit) -> bool:
         own = table.ties.units.get((leader.number, unit.nodeid))
         if own is None or not table.all_have_ledger or unit.group not in table.ties.followers[leader.number]:
             return False
-        if any(table.units[one.number].has_failed for one in (unit, own)) or not _could_take_over(table, own):
+        if any(table.units[compared.number].has_failed for compared in (unit, own)) or not _could_take_over(
+            table, own
+        ):
             return False
     return True

@@ -38,8 +38,8 @@ def apply_fitness(table: Table, report: FitnessReport, sender: int, time: int) -
     table.fitness[unit.number] = fitness
     table.rechecking.discard(unit.number)
     if fitness.rank != before.rank:
-        others = (table.cluster.units[one] for one in table.cluster.groups[unit.group].units)
-        table.rechecking.update(one.number for one in others if one is not unit)
+        others = (table.cluster.units[number] for number in table.cluster.groups[unit.group].units)
+        table.rechecking.update(other.number for other in others if other is not unit)
         text = fitness.reason or "the node is fit again"
         table.record(HistoryEvent(time, Entity.UNIT, unit.number, unit.number, text))
     if text := takeover_change(table.cluster.groups[unit.group], before.not_ready, fitness.not_ready):
@@ -183,5 +183,7 @@ def _followers(table: Table, unit: Unit) -> Iterator[Group]:
     """
     movable = (number for number in table.ties.followers[unit.group] if number not in table.ties.elected)
     for group in (table.cluster.groups[number] for number in movable):
-        if group.enabled and any((Entity.INSTANCE, one) not in table.admin for one in group.instances):
+        if group.enabled and any(
+            (Entity.INSTANCE, instance) not in table.admin for instance in group.instances
+        ):
             yield group

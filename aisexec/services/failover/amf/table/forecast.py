@@ -22,8 +22,12 @@ def plan_without(table: Table, groups: list[Group], lost: Set[int]) -> Plan:
     """Return the plan that the scheduler would reach once the `lost` and the absent nodes are released."""
     trial = copy(table)
     trial.present, trial.plan = table.present.difference(lost), dict(table.plan)
-    trial.nodes = {one: node if one in trial.present else NodeState() for one, node in table.nodes.items()}
-    trial.replica_reports = {one: has for one, has in table.replica_reports.items() if one in trial.present}
+    trial.nodes = {
+        nodeid: node if nodeid in trial.present else NodeState() for nodeid, node in table.nodes.items()
+    }
+    trial.replica_reports = {
+        nodeid: has for nodeid, has in table.replica_reports.items() if nodeid in trial.present
+    }
     trial.retained, trial.fitness = None, dict(table.fitness)
     for _ in range(ROUNDS_MAX):
         earlier = dict(trial.plan)
@@ -33,8 +37,10 @@ def plan_without(table: Table, groups: list[Group], lost: Set[int]) -> Plan:
                 # Assume that the election is won by a node whose takeover check passes.
                 elected = min(units, key=lambda unit: bool(takeover_doubt(table, table.cluster.units[unit])))
                 trial.fitness[elected] = trial.fitness.get(elected, FIT)._replace(not_leading="")
-            plan = decide(trial, group, units, {one: trial.plan[one] for one in group.instances}).plan
-            trial.plan |= {one: plan.get(one, {}) for one in group.instances}
+            plan = decide(
+                trial, group, units, {instance: trial.plan[instance] for instance in group.instances}
+            ).plan
+            trial.plan |= {instance: plan.get(instance, {}) for instance in group.instances}
         if trial.plan == earlier:
             break
     return trial.plan

@@ -134,16 +134,23 @@ def _decide_among(table: Table, group: Group, units: Sequence[int], before: Plan
     targets = [unit for unit in ranked if roles.get(unit) is not ACTIVE and _may_receive(table, unit)]
     if scores is not None:
         targets = [unit for unit in targets if unit in scores]
-    moves = [move for one in sources for other in targets if (move := _compare(table, one, other, merits))]
+    moves = [
+        move for source in sources for other in targets if (move := _compare(table, source, other, merits))
+    ]
     due = (move for move in moves if _is_due(table, group, move))
-    move = min(due, key=lambda one: _urgency(one, group), default=None)
+    move = min(due, key=lambda candidate: _urgency(candidate, group), default=None)
     if move is not None:
         swapped = {move.source: move.target, move.target: move.source}
-        before = {one: {swapped.get(u, u): role for u, role in has.items()} for one, has in before.items()}
+        before = {
+            instance: {swapped.get(u, u): role for u, role in has.items()} for instance, has in before.items()
+        }
     if scores is None:
         # A standby without a replica runs nothing, so it can be replaced by a better-ranked unit at no cost.
-        before = {one: {u: role for u, role in has.items() if role is ACTIVE} for one, has in before.items()}
-    waiting = frozenset(one.target for one in moves if one.reason is Reason.FAILBACK)
+        before = {
+            instance: {u: role for u, role in has.items() if role is ACTIVE}
+            for instance, has in before.items()
+        }
+    waiting = frozenset(move.target for move in moves if move.reason is Reason.FAILBACK)
     return Decision(place(group, instances, ranked, before, scores), move, waiting)
 
 
@@ -187,8 +194,8 @@ def _is_due(table: Table, group: Group, move: Move) -> bool:
     has_delay = move.reason is Reason.FAILBACK and group.failback
     if has_delay and table.units[move.target].failback is not Failback.DUE:
         return False
-    current = (one for number in group.instances for one in table.assignments[number].values())
-    return _is_reachable(table, move.source) and all(one.done for one in current)
+    current = (assignment for number in group.instances for assignment in table.assignments[number].values())
+    return _is_reachable(table, move.source) and all(assignment.done for assignment in current)
 
 
 def _urgency(move: Move, group: Group) -> tuple[int, int]:

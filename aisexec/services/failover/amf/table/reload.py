@@ -85,14 +85,16 @@ def _hosts_of_removed_steps(old: Table, new: Table) -> set[int]:
     """
     nodes, units = set(), match_units(old.cluster.units, new.cluster.units, by_nodeid=True)
     for was in old.cluster.units:
-        if was.nodeid and any(one.may_be_active for one in old.unit_assignments[was.number].values()):
+        if was.nodeid and any(
+            assignment.may_be_active for assignment in old.unit_assignments[was.number].values()
+        ):
             kept = []
             if was.number in units:
                 now = with_component_names(new.cluster.units[units[was.number]], was.components)
                 if now.components == was.components:
                     continue
-                kept = [one.setup for one in now.components]
-            if any(one.setup not in kept for one in was.components):
+                kept = [step.setup for step in now.components]
+            if any(step.setup not in kept for step in was.components):
                 nodes.add(was.nodeid)
     return nodes
 

@@ -73,10 +73,10 @@ def under_held_names(unit: Unit, held: Iterable[Held]) -> list[Component]:
     return [
         renamed
         for name, key, _ in held
-        for one in unit.components
-        if one.kind is not Kind.ADDRESS
-        and without_node(name).partition(",")[2] == without_node(one.name).partition(",")[2]
-        and key_of(renamed := replace(one, name=name)) == key
+        for component in unit.components
+        if component.kind is not Kind.ADDRESS
+        and without_node(name).partition(",")[2] == without_node(component.name).partition(",")[2]
+        and key_of(renamed := replace(component, name=name)) == key
     ]
 
 

@@ -116,10 +116,10 @@ def _issue_next(table: Table, group: Group, instance: int) -> None:
     current = table.assignments[instance]
     dependents = (table.cluster.groups[number] for number in table.ties.dependents.get(group.number, ()))
     has_to_wait = waits_for_dependents(group, dependents, table.plan, table.assignments)
-    for unit, one in list(current.items()):
-        stays = _is_in_maintenance(table, unit) or (has_to_wait and one.role is ACTIVE)
+    for unit, assignment in list(current.items()):
+        stays = _is_in_maintenance(table, unit) or (has_to_wait and assignment.role is ACTIVE)
         if table.hosts(table.cluster.units[unit]) <= table.present and not stays:
-            _withdraw(table, instance, unit, one, plan.get(unit, NONE))
+            _withdraw(table, instance, unit, assignment, plan.get(unit, NONE))
     plan = {unit: role for unit, role in plan.items() if not _is_in_maintenance(table, unit)}
     for unit, role in plan.items():
         is_assigned = unit in current and current[unit].role is ACTIVE
@@ -193,9 +193,9 @@ def _complete_shutdowns(table: Table) -> None:
     for key in [key for key, state in table.admin.items() if state is Admin.SHUTTING_DOWN]:
         target = EntityRef(*key)
         if all(
-            one.role is STANDBY
+            assignment.role is STANDBY
             for unit in reversed(units_of(table.cluster, target))  # the last units usually stop last
-            for instance, one in table.unit_assignments[unit].items()
+            for instance, assignment in table.unit_assignments[unit].items()
             if target.entity is not Entity.INSTANCE or instance == target.number
         ):
             table.admin[key] = Admin.LOCKED

@@ -60,9 +60,11 @@ def snapshot(table: Table) -> Iterator[SnapshotEntry]:
         for component, nodeid in unit.registered_on.items():
             yield entry(kind.REGISTRATION, number, component, number=nodeid)
     for instance, units in enumerate(table.assignments):
-        for number, one in units.items():
-            flags = _DONE * one.done | _MAY_BE_ACTIVE * one.may_be_active
-            yield entry(kind.ASSIGNMENT, number, instance, one.role, flags, one.serial, one.since)
+        for number, assignment in units.items():
+            flags = _DONE * assignment.done | _MAY_BE_ACTIVE * assignment.may_be_active
+            yield entry(
+                kind.ASSIGNMENT, number, instance, assignment.role, flags, assignment.serial, assignment.since
+            )
     for instance, planned in table.plan.items():
         for number, role in planned.items():
             yield entry(kind.PLANNED, number, instance, role)

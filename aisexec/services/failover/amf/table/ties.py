@@ -41,15 +41,19 @@ class Ties(NamedTuple):
 def index_ties(cluster: Cluster) -> Ties:
     """Return the relations between the groups of a configuration."""
     groups = cluster.groups
-    leaders = {one.number: _reachable([one.number], lambda number: groups[number].beside) for one in groups}
+    leaders = {
+        group.number: _reachable([group.number], lambda number: groups[number].beside) for group in groups
+    }
     # A group's leaders are the groups that it runs `with`, directly or indirectly. If A runs with B, then A's
     # leaders include B and all of B's leaders. Sorting by the count of leaders therefore puts B before A.
-    ordered = sorted(groups, key=lambda one: len(leaders[one.number]))
-    followers: dict[int, list[int]] = {one.number: [] for one in groups}
-    excluded: dict[int, list[int]] = {one.number: [] for one in groups}
-    yielding: dict[int, list[int]] = {one.number: [] for one in groups}
+    ordered = sorted(groups, key=lambda group: len(leaders[group.number]))
+    followers: dict[int, list[int]] = {group.number: [] for group in groups}
+    excluded: dict[int, list[int]] = {group.number: [] for group in groups}
+    yielding: dict[int, list[int]] = {group.number: [] for group in groups}
     for group in ordered:
-        pulled = _reachable([group.number], lambda one: () if groups[one].optional else groups[one].beside)
+        pulled = _reachable(
+            [group.number], lambda number: () if groups[number].optional else groups[number].beside
+        )
         for other in pulled:
             if groups[other].is_single_copy:
                 followers[other].append(group.number)
@@ -65,7 +69,7 @@ def index_ties(cluster: Cluster) -> Ties:
             dependents.setdefault(other, []).append(group.number)
         partners = {*group.avoided, *yielding[group.number]}
         near = {group.number, *partners, *followers[group.number]}
-        found = partners.union(*(leaders[one] for one in near)) - {group.number}
+        found = partners.union(*(leaders[number] for number in near)) - {group.number}
         affected[group.number] = sorted(found)
     checked = {group.number for group in groups if group.leader_check}
     return Ties(
