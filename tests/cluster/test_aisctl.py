@@ -130,3 +130,6 @@ def test_second_move_waits_like_the_first(tmp_path: Path) -> None:
         assert "not complete after" in ask(node, "service move db node2 --timeout 0.2", 1)["error"]
         gate.touch()
         assert aisctl(node, "service move db node2") == "db runs on node2.\n"
+        assert "error" not in ask(node, "status --wait", None)
+        aisctl(node, "service move db node1 --no-wait")
+        assert ask(node, "status --wait", None)["services"][0]["active"] == ["node1"]

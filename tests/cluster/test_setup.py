@@ -165,6 +165,7 @@ def test_six_commands_give_a_web_server_and_a_change_reaches_both_nodes(
     draft = tmp_path / "draft.conf"
     quick_start([alpha, beta], observer, draft)
     assert beta.file("amf.conf") == SERVICE
+    assert beta.aisctl("config", "apply", draft, "--yes")["changed"] is False
 
     changed = SERVICE + "service job {\n    run = job\n}\n"
     draft.write_text(changed)
@@ -175,6 +176,7 @@ def test_six_commands_give_a_web_server_and_a_change_reaches_both_nodes(
     assert alpha.file("amf.conf") == SERVICE
     (alpha.node.directory / "amf.conf").write_text("# unfinished work\n")
     applied = beta.aisctl("config", "apply", draft, "--yes", "--allow-missing")
+    assert applied["changed"] is True
     assert "edits that were never loaded" in applied["nodes"][0]["warnings"][-1]
     assert [path.read_text() for path in alpha.node.directory.glob("*.saved-*")] == ["# unfinished work\n"]
     assert [one.file("amf.conf") for one in (alpha, beta)] == [changed] * 2

@@ -92,7 +92,9 @@ def test_change_is_previewed_installed_everywhere_and_can_be_rolled_back():
     base = service(cluster.node("beta")).state().base
     assert (apply(cluster, PG).result, files(cluster)) == (Result.APPLIED, [PG] * 3)
     assert cluster.runs("pg", "alpha")
-    assert "has changed since" in apply(cluster, OTHER, "beta", base=base).reasons[0]
+    outdated = apply(cluster, OTHER, "beta", base=base)
+    assert outdated.result is Result.BUSY
+    assert "has changed since" in outdated.reasons[0]
     assert apply(cluster, PG).result is Result.APPLIED
     assert [one.previous for one in service(cluster.node("gamma")).state().revisions] == [DB]
     assert (apply(cluster, None).result, files(cluster)) == (Result.APPLIED, [None] * 3)
@@ -116,11 +118,12 @@ def test_one_node_that_objects_or_cannot_write_stops_the_change_everywhere():
     assert is_undisturbed(cluster)
 
 
-def test_of_two_simultaneous_changes_one_wins():
+@pytest.mark.parametrize("other", ["alpha", "beta"])
+def test_of_two_simultaneous_changes_one_wins(other):
     cluster = started()
-    first, second = request(cluster.node("alpha"), PG), request(cluster.node("beta"), OTHER)
+    first, second = request(cluster.node("alpha"), PG), request(cluster.node(other), OTHER)
     assert cluster.wait(lambda: first and second, 10.0)
-    assert {first[0].result, second[0].result} == {Result.APPLIED, Result.REFUSED}
+    assert {first[0].result, second[0].result} == {Result.APPLIED, Result.BUSY}
     assert files(cluster) == [PG if first[0].result is Result.APPLIED else OTHER] * 3
 
 

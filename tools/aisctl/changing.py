@@ -59,10 +59,20 @@ class Proposal:
         found = re.match(r"(?:\S*/)?([^/\s:]+)(?=:\d)", line)
         return self.sources[found[1]] + line[found.end() :] if found and found[1] in self.sources else line
 
+    def has_changed(self, outcome: Outcome) -> bool:
+        """Return True if the request has changed the configuration in use, or may yet do so."""
+        if outcome.result not in (Result.APPLIED, Result.UNFINISHED):
+            return False
+        in_use = dict(self.state.files)
+        is_new_text = any(in_use[name] != text for name, text in self.texts.items())
+        return is_new_text or bool(outcome.services) or any(report.changes for report in outcome.nodes)
+
     def document(self, outcome: Outcome) -> dict[str, Any]:
         """Return the result for --json."""
         return {
-            "result": outcome.result,
+            # Scripts know every refusal as "refused". The exit status shows whether to try again.
+            "result": Result.REFUSED if outcome.result is Result.BUSY else outcome.result,
+            **({} if outcome.result is Result.VALID else {"changed": self.has_changed(outcome)}),
             "files": list(self.texts),
             "diff": self.diff(),
             "services": [one._asdict() for one in outcome.services],
@@ -106,12 +116,12 @@ def submit(files: Files, proposal: Proposal, *, is_check: bool) -> Outcome:
             output.warn(line)
     if outcome.result in (Result.VALID, Result.APPLIED):
         return outcome
-    is_refused = outcome.result is Result.REFUSED
+    is_refused = outcome.result in (Result.REFUSED, Result.BUSY)
     lines = ["nothing was changed" if is_refused else "the change is not finished", *outcome.reasons]
     lines += proposal.findings(outcome, "errors")
     if proposal.sources and re.search("there is no (program|unit|network device)", "\n".join(lines)):
         lines.append("If it appears only when the service runs, as on a shared disk, add --allow-missing.")
-    status = output.FAILED if is_refused else output.TEMPORARY
+    status = output.FAILED if outcome.result is Result.REFUSED else output.TEMPORARY
     raise CommandError("\n".join(lines), status, proposal.document(outcome))
 
 
@@ -168,7 +178,7 @@ def checked_here(
 def _refuse_shared_plugs(loaded: Loaded) -> None:
     """Refuse fences that hit the wrong machine even with --allow-missing, which waives all objections."""
     for shared in shared_plugs(loaded.values):
-        raise CommandError(f"{shared.text}; {REMEDY}", details={"result": "refused"})
+        raise CommandError(f"{shared.text}; {REMEDY}", details={"result": "refused", "changed": False})
 
 
 def _findings(loaded: Loaded, main_file: str, sources: Mapping[str, str]) -> list[list[str]]:

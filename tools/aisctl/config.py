@@ -162,7 +162,11 @@ def apply(paths: tuple[str, ...], allow_missing: bool) -> int:
     Instead of `run`, write `unit = NAME.service` for a systemd unit, or `agent = ocf:heartbeat:NAME
     KEY=VALUE...` for an OCF resource agent. For alerts, see `aisctl alert test --help`.
 
-    Exit status 75 means that the change may have been committed, but has not been confirmed by all nodes.
+    With --json, `changed` is false if FILE was already in use.
+
+    Exit status 75 means that another change or a membership change has come first, and nothing was changed;
+    or that the change may have been committed, but has not been confirmed by all nodes. With --json, `result`
+    is then "refused" or "unfinished".
     """
     texts, sources = read_files(paths)
     with Files() as files:

@@ -148,6 +148,7 @@ class Request:
         self._subject = subject
         self._timeout = timeout
         self._until = time.monotonic() + timeout
+        self._is_move = False
         self.waits = not no_wait
         self.changed = False
         """True once the daemon has accepted an operation that changes something."""
@@ -162,13 +163,20 @@ class Request:
         except (RefusedError, NotExistError) as error:
             status = output.TEMPORARY if error.code == CsError.TRY_AGAIN else output.FAILED
             raise CommandError(f"{self._subject}: {error.what}", status) from None
+        except KeyboardInterrupt:
+            raise CommandError(
+                f"{self._subject}: interrupted. If the cluster has received the command, it continues with"
+                " it; see `aisctl status`",
+                output.INTERRUPTED,
+            ) from None
         self.changed |= is_change
+        self._is_move = operation is Operation.SI_SWAP
         if is_change or operation in AWAITED_IF_REPEATED:
             self.wait(is_complete or (lambda rows: is_done(operation, before, rows, entity, node)))
 
     def wait(self, is_reached: Condition) -> None:
         """Wait until the status satisfies a condition, unless --no-wait was given."""
-        if self.waits and not wait_for(self._amf, is_reached, self._until):
+        if self.waits and not self._poll(is_reached):
             raise CommandError(
                 f"{self._subject}: the command was accepted, but is not complete after {self._timeout:g} s"
                 " (--timeout). The cluster continues with it; see `aisctl status`",
@@ -185,8 +193,21 @@ class Request:
             down = {label for label, nodes in active_nodes(rows, services).items() if not nodes}
             return not down or (is_settled(rows) and not self._is_in_transition(down))
 
-        if self.waits and not wait_for(self._amf, is_over, self._until):
+        if self.waits and not self._poll(is_over):
             self.wait(is_settled)  # The caller explains a service for which nothing happens.
+
+    def _poll(self, is_reached: Condition) -> bool:
+        """Wait for a condition, and return False at the timeout. Ctrl-C ends only the wait, and says so."""
+        try:
+            return wait_for(self._amf, is_reached, self._until)
+        except KeyboardInterrupt:
+            # Other commands can consist of several operations, of which some have not been sent yet.
+            work = "the move" if self._is_move else "what it has accepted so far"
+            raise CommandError(
+                f"{self._subject}: interrupted. The cluster continues with {work}; see `aisctl status`",
+                output.INTERRUPTED,
+                {"changed": self.changed},
+            ) from None
 
     def _is_in_transition(self, labels: Container[str]) -> bool:
         try:

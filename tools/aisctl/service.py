@@ -273,6 +273,8 @@ def move(service: str, node: str | None, no_wait: bool, timeout: float) -> int:
 
     This leaves no constraint behind: if that node fails, the service fails over as usual. Until then the move
     overrules failback and prefer_apart. It is refused if a service that must run with this one cannot follow.
+
+    Ctrl-C ends only the wait: the cluster continues with the move.
     """
     with connect() as amf:
         rows = amf.entities()

@@ -12,6 +12,9 @@ import click
 
 from aisexec_ipc.health import Problem
 from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.entities import Seconds
+from aisexec_tools.aisctl.settling import wait_until_settled
+from aisexec_tools.amf.admin_commands import COMMAND_TIMEOUT
 from aisexec_tools.amf.status import ago
 from aisexec_tools.common.health import (
     ClusterHealth,
@@ -47,8 +50,19 @@ class Line(NamedTuple):
 @click.option(
     "--watch", is_flag=True, help="Refresh every second. With --json, print a line for each change."
 )
+@click.option(
+    "--wait",
+    is_flag=True,
+    help="First wait until all nodes have joined and caught up, and no service is changing.",
+)
+@click.option(
+    "--timeout",
+    type=Seconds(),
+    metavar="S",
+    help=f"Seconds to wait with --wait (default: {COMMAND_TIMEOUT:g}).",
+)
 @output.json_option
-def status(watch: bool) -> int:
+def status(watch: bool, wait: bool, timeout: float | None) -> int:
     """Show the health of the cluster, its nodes and its services, as this node knows it.
 
     A service is healthy, degraded, failed, stopped (on purpose) or unknown (from this node). One that is not
@@ -62,14 +76,26 @@ def status(watch: bool) -> int:
       2   a service has failed
       3   unknown: this node has no quorum, or cannot tell the state of a service
       69  the daemon is not running on this node
+      75  the daemon is busy, or --wait has timed out
     """
+    if wait and watch:
+        raise click.UsageError("Use either --wait or --watch.", click.get_current_context())
+    if timeout is not None and not wait:
+        raise click.UsageError("--timeout needs --wait.", click.get_current_context())
     if watch:
         return _watch()
-    health = read_health()
-    if output.wants_json():
-        output.result(health.as_json())
+    seconds = COMMAND_TIMEOUT if timeout is None else timeout
+    awaited: list[str] = []
+    if wait:
+        health, awaited = wait_until_settled(seconds)
     else:
+        health = read_health()
+    if not output.wants_json():
         print_lines(status_lines(health, time.time()))
+    if awaited:
+        text = f"after {seconds:g} s (--timeout), still waiting for {', and for '.join(awaited)}"
+        raise output.CommandError(text, output.TEMPORARY, health.as_json())
+    output.result(health.as_json())
     return health.exit_status
 
 

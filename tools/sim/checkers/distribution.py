@@ -24,7 +24,8 @@ def violations(
     on_disk = {nodeid: node.config_files.texts.get(name) for nodeid, node in nodes.items()}
     if len(set(on_disk.values())) > 1:
         yield f"all or nothing: the nodes have different files: {on_disk}"
-    possible = {first, *(one.text for one in attempts if one.result is not Result.REFUSED)}
+    refusals = Result.REFUSED, Result.BUSY
+    possible = {first, *(attempt.text for attempt in attempts if attempt.result not in refusals)}
     applied = [place for place, one in enumerate(attempts) if one.result is Result.APPLIED]
     final = {one.text for one in attempts[applied[-1] :]} if applied else possible
     for nodeid, node in nodes.items():

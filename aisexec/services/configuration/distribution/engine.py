@@ -177,6 +177,9 @@ class Distribution(Service):
         if refusal := self._refusal(change):
             answer(Outcome(Result.REFUSED, (refusal,)))
             return
+        if conflict := self._conflict(change):
+            answer(Outcome(Result.BUSY, (conflict,)))
+            return
 
         def on_end(outcome: Outcome) -> None:
             self._round = None
@@ -203,16 +206,20 @@ class Distribution(Service):
             frozenset(table.maintenance.intersection(self.context.members)),
         )
 
+    def _conflict(self, change: Change) -> str:
+        """Return why a change has to be requested again, or an empty string."""
+        if self._round is not None or not self._outbox.idle:
+            return "Another change or a membership change is in progress. Try again."
+        if change.base not in ("", base_of(self.context.options)):
+            return "The configuration has changed since this change was prepared. Run the command again."
+        return ""
+
     def _refusal(self, change: Change) -> str:
         options = self.context.options
         if obstacle := self._obstacle():
             return obstacle
         if not _are_distinct_files(change.files):
             return f"Only {' and '.join(FILE_NAMES)} can be applied, one of each."
-        if self._round is not None or not self._outbox.idle:
-            return "Another change or a membership change is in progress. Try again."
-        if change.base not in ("", base_of(options)):
-            return "The configuration has changed since this change was prepared. Run the command again."
         revisions = self.catalogue.revisions | {
             name: Revision(name, 0, text, options.files.get(name)) for name, text in change.files
         }

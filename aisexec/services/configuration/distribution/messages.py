@@ -176,6 +176,8 @@ class Result(StrEnum):
     APPLIED = "applied"
     REFUSED = "refused"
     """Nothing has changed on any node."""
+    BUSY = "busy"
+    """Like REFUSED, but the cause is another change or a membership change, so a retry may succeed."""
     UNFINISHED = "unfinished"
     """The change may have been committed. If so, the nodes complete it by themselves."""
 

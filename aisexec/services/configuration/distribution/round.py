@@ -152,7 +152,7 @@ class Round:
             self._phase = Phase.INSTALLATION
         elif self._phase in (Phase.VERDICTS, Phase.COMMIT):
             name = node_names(self._context, [sender])[0]
-            self._end(Result.REFUSED, f"A change from {name} has come first. Run the command again.")
+            self._end(Result.BUSY, f"A change from {name} has come first. Run the command again.")
 
     def on_installed(self, sender: int, message: Installed) -> None:
         """Record a member's attempt to write the files."""
@@ -179,7 +179,7 @@ class Round:
     def on_membership_changed(self) -> None:
         """End the round, because its members are no longer those of the ring."""
         if self._phase is Phase.VERDICTS:
-            self._end(Result.REFUSED, "The membership has changed during the check. Run the command again.")
+            self._end(Result.BUSY, "The membership has changed during the check. Run the command again.")
         elif self._phase is Phase.COMMIT:
             doubt = "The membership has changed during the commit, so all nodes get the change or none does."
             self._end(Result.UNFINISHED, doubt, "`aisctl config diff` shows what is in use.")

@@ -1,0 +1,111 @@
+"""What scripts rely on: `changed`, `status --wait`, and the exit statuses of a lost race and of Ctrl-C."""
+
+import json
+from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from aisexec.services.configuration.distribution.messages import NodeReport, Outcome, Result
+from aisexec_ipc.health import (
+    ClusterHealth,
+    DurableHealth,
+    Health,
+    NodeHealth,
+    NodeState,
+    Notice,
+    NoticeKind,
+    ServiceHealth,
+)
+from aisexec_tools.aisctl import settling
+from aisexec_tools.aisctl.changing import Proposal, submit
+from aisexec_tools.aisctl.entities import Request
+from aisexec_tools.aisctl.main import main
+from aisexec_tools.aisctl.output import CommandError
+from aisexec_tools.common.health import DaemonTooOld, HealthUnavailable
+from libais.amf_admin import Entity, Operation, Presence, Row
+from libais.errors import TimedOutError
+
+STATE = SimpleNamespace(files={"amf.conf": "old\n"}, base="")
+SETTLED = ClusterHealth("shop", "alpha", True, (NodeHealth("alpha", 1, NodeState.STANDBY),))
+STARTING = (
+    Row(Entity.INSTANCE, "safSi=db", "db", "safSg=db"),
+    Row(Entity.UNIT, "safSu=beta", "beta", "safSg=db", presence=Presence.INSTANTIATING),
+)
+UNSETTLED = [
+    ("beta to join", {"nodes": (NodeHealth("beta", 2, NodeState.OFF),)}, ()),
+    ("beta to catch up", {"notices": (Notice(NoticeKind.CATCHING_UP, "beta", ""),)}, ()),
+    ("db to finish changing", {"services": (ServiceHealth("db", Health.FAILED, in_transition=True),)}, ()),
+    ("db to finish changing", {}, STARTING),
+    ("quorum", {"quorate": False}, ()),
+    ("durable state", {"durable": DurableHealth(Health.FAILED)}, ()),
+]
+
+
+@pytest.mark.parametrize(
+    ("text", "changes", "expected"),
+    [("old\n", (), False), ("old", (), True), (None, (), True), ("old\n", ("totem.token",), True)],
+)
+def test_apply_says_whether_anything_has_changed(text, changes, expected):
+    outcome = Outcome(Result.APPLIED, nodes=(NodeReport("beta", (), (), changes),))
+    assert Proposal(STATE, {"amf.conf": text}).document(outcome)["changed"] is expected
+
+
+@pytest.mark.parametrize(
+    ("result", "expected"),
+    [
+        (Result.REFUSED, (1, "refused", False)),
+        (Result.BUSY, (75, "refused", False)),
+        (Result.UNFINISHED, (75, "unfinished", True)),
+    ],
+)
+def test_apply_says_whether_to_try_again(result, expected):
+    daemon = SimpleNamespace(change=lambda request: Outcome(result))
+    with pytest.raises(CommandError) as caught:
+        submit(daemon, Proposal(STATE, {"amf.conf": "new\n"}), is_check=False)
+    assert (caught.value.status, caught.value.details["result"], caught.value.details["changed"]) == expected
+
+
+def wait(monkeypatch, readings, *options):
+    """Run `status --wait`, which must use exactly these readings, and return its exit status."""
+    read = Mock(side_effect=readings)
+    monkeypatch.setattr(settling, "_read", read)
+    monkeypatch.setattr(settling, "POLL_INTERVAL", 0)
+    status = main(["status", "--wait", "--json", *options])
+    assert read.call_count == len(readings)
+    return status
+
+
+@pytest.mark.parametrize(("phrase", "fields", "rows"), UNSETTLED)
+def test_status_waits_and_names_what_is_outstanding(monkeypatch, capsys, phrase, fields, rows):
+    unsettled, settled = (replace(SETTLED, **fields), rows), (SETTLED, ())
+    assert wait(monkeypatch, [unsettled], "--timeout", "0") == 75
+    document = json.loads(capsys.readouterr().out)
+    assert (document["name"], document["exit_status"]) == ("shop", 75)
+    assert document["error"].endswith(f"waiting for {phrase}")
+    assert wait(monkeypatch, [HealthUnavailable("down"), settled, unsettled, settled, settled]) == 0
+
+
+def test_status_does_not_wait_in_vain(monkeypatch):
+    failed = replace(SETTLED, services=(ServiceHealth("db", Health.FAILED),))
+    assert wait(monkeypatch, [(failed, ())] * 2) == 2
+    assert wait(monkeypatch, [DaemonTooOld("old")]) == 69
+    assert wait(monkeypatch, [TimedOutError("hung")]) == 69
+    assert wait(monkeypatch, [HealthUnavailable("down")], "--timeout", "0") == 69
+    assert wait(monkeypatch, [], "--watch") == main(["status", "--timeout", "1"]) == 64
+
+
+@pytest.mark.parametrize(
+    ("operation", "answer", "text"),
+    [
+        (Operation.SI_SWAP, True, "continues with the move"),
+        (Operation.LOCK, True, "continues with what it has accepted"),
+        (Operation.SI_SWAP, KeyboardInterrupt, "If the cluster has received"),
+    ],
+)
+def test_ctrl_c_says_that_the_cluster_continues(operation, answer, text):
+    daemon = Mock(entities=Mock(side_effect=[[], KeyboardInterrupt]), order=Mock(side_effect=[answer]))
+    with pytest.raises(CommandError, match=text) as caught:
+        Request(daemon, "db", no_wait=False, timeout=60).send(operation, "safSi=db")
+    assert caught.value.status == 130

@@ -1,0 +1,79 @@
+"""What `aisctl status --wait` waits for."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from typing import Final
+
+import libais
+from aisexec_tools.amf.admin_commands import CONNECT_TIMEOUT, IN_TRANSITION, POLLED_ROWS_PER_SECOND
+from aisexec_tools.common.health import (
+    ClusterHealth,
+    DaemonTooOld,
+    Health,
+    HealthUnavailable,
+    NoticeKind,
+    abbreviate,
+    read_health,
+)
+from libais import amf_admin
+from libais.amf_admin import Entity, Row
+from libais.errors import AccessError, LibraryError, TimedOutError, TryAgainError
+
+POLL_INTERVAL: Final = 0.25
+"""The least number of seconds between two readings."""
+
+
+def outstanding(health: ClusterHealth, rows: Sequence[Row]) -> list[str]:
+    """Return what the cluster is still waiting for, as phrases that follow "waiting for"."""
+    absent = [node.name for node in health.nodes if not node.is_member]
+    behind = [notice.node for notice in health.notices if notice.kind is NoticeKind.CATCHING_UP]
+    # The health reports only a service's worst problem, which can hide that its standby is starting.
+    groups = {row.of for row in rows if row.entity is Entity.UNIT and row.presence in IN_TRANSITION}
+    changing = {row.label for row in rows if row.entity is Entity.INSTANCE and row.of in groups}
+    changing |= {service.name for service in health.services if service.in_transition}
+    goals = (absent, "join"), (behind, "catch up"), (sorted(changing), "finish changing")
+    phrases = [f"{abbreviate(names)} to {goal}" for names, goal in goals if names]
+    if not health.quorate:
+        phrases.append("quorum")
+    elif health.durable.state is Health.FAILED:
+        phrases.append("durable state")
+    return phrases
+
+
+def wait_until_settled(timeout: float) -> tuple[ClusterHealth, list[str]]:
+    """Return the last health, and what is outstanding after `timeout` seconds, if anything.
+
+    A daemon that is down or busy is waited for, and its error is raised only at the timeout.
+    """
+    deadline = time.monotonic() + timeout
+    was_settled = False
+    while True:
+        is_last = time.monotonic() >= deadline
+        rows: Sequence[Row] = ()
+        try:
+            # A daemon that hangs must not outlast the timeout, but the last reading needs some time, too.
+            with libais.timeout(max(deadline - time.monotonic(), CONNECT_TIMEOUT)):
+                health, rows = _read()
+        except TimedOutError:
+            raise HealthUnavailable("the daemon does not answer. See `systemctl status corosync`") from None
+        except (HealthUnavailable, LibraryError, TryAgainError) as error:
+            if is_last or isinstance(error, DaemonTooOld) or isinstance(error.__context__, AccessError):
+                raise
+            was_settled = False
+        else:
+            phrases = outstanding(health, rows)
+            # Two readings must agree, because a node reports that it is catching up only after it has joined.
+            if is_last or (was_settled and not phrases):
+                return health, phrases
+            was_settled = not phrases
+        time.sleep(max(POLL_INTERVAL, len(rows) / POLLED_ROWS_PER_SECOND))
+
+
+def _read() -> tuple[ClusterHealth, Sequence[Row]]:
+    health = read_health()
+    if not health.services:
+        return health, ()
+    with amf_admin.Handle() as amf:
+        return health, amf.entities()
