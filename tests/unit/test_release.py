@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import re
 import runpy
+import shutil
 import subprocess
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -25,8 +27,8 @@ def test_the_newest_release_is_this_version() -> None:
 
 def test_debian_reads_the_same_changes(tmp_path: Path) -> None:
     make = runpy.run_path(str(ROOT / "debian" / "make-changelog"))
-    text = make["entries"](CHANGES, "Somebody <somebody@example.org>")
-    assert text.startswith(f"aisexec ({VERSION}) unstable; urgency=medium\n\n  * ")
+    text = make["entries"](CHANGES, "Somebody <somebody@example.org>", "+deb12")
+    assert text.startswith(f"aisexec ({VERSION}+deb12) unstable; urgency=medium\n\n  * ")
     assert text.count("\n -- Somebody <somebody@example.org>  ") == CHANGES.count("\n## ")
     assert [*make["points_of"]("* a\n\n### Fixed\n\n* b\n  c\n* d\n")] == ["a", "Fixed: b c", "Fixed: d"]
     file = tmp_path / "changelog"
@@ -36,7 +38,23 @@ def test_debian_reads_the_same_changes(tmp_path: Path) -> None:
         parsed = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
     except FileNotFoundError:
         pytest.skip("needs package: dpkg-dev")
-    assert (parsed.stdout.strip(), parsed.stderr) == (VERSION, "")
+    assert (parsed.stdout.strip(), parsed.stderr) == (f"{VERSION}+deb12", "")
+
+
+def test_package_versions_sort_by_release_and_then_by_distribution() -> None:
+    suffix_of = runpy.run_path(str(ROOT / "debian" / "make-changelog"))["suffix_of"]
+    assert suffix_of({"ID": "ubuntu", "VERSION_ID": "24.04"}) == "+ubuntu24.04"
+    suffixes = [
+        suffix_of({"ID": "debian", "VERSION_ID": "12", "VERSION_CODENAME": "bookworm"}),
+        suffix_of({"ID": "debian", "VERSION_ID": "13", "VERSION_CODENAME": "trixie"}),
+        suffix_of({"ID": "debian", "VERSION_CODENAME": "forky"}),
+    ]
+    assert suffixes == ["+deb12", "+deb13", "+debforky"]
+    if shutil.which("dpkg") is None:
+        pytest.skip("needs package: dpkg")
+    versions = [release + suffix for release in ("1.7.0", "1.7.1") for suffix in suffixes]
+    for older, newer in pairwise(["1.6.0", *versions]):
+        subprocess.run(["dpkg", "--compare-versions", older, "lt", newer], check=True)
 
 
 def test_a_change_that_users_see_raises_the_version() -> None:
