@@ -163,11 +163,16 @@ deb: bootstrap-deb
 	@cd build/deb/source && dpkg-buildpackage --build=binary --no-sign
 	@ls build/deb/*.deb
 
+# The nodes need the same interpreter, so the default is the system's, whichever one is first in PATH.
+ifeq ($(origin PYTHON),file)
+rpm: PYTHON = /usr/bin/python3
+endif
 rpm: bootstrap-rpm
 	@rm -rf build/rpm && mkdir -p build/rpm/source
 	@$(copy_sources) | tar -x -C build/rpm/source
 	@rpmbuild -bb --nodeps --define "_topdir $(CURDIR)/build/rpm" --define "sources $(CURDIR)/build/rpm/source" \
 		--define "version_of_sources $$(sed -n 's/^VERSION.*"\(.*\)"$$/\1/p' aisexec/version.py)" \
+		--define "__python3 $$(command -v $(PYTHON))" \
 		--define "_builddir $(CURDIR)/build/rpm/source" rpm/aisexec.spec
 	@find build/rpm/RPMS -name '*.rpm'
 

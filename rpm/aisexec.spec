@@ -1,5 +1,5 @@
-# `make rpm` supplies the version. This package was built and inspected on Debian 12 with rpm 4.18. It has not
-# been installed on Fedora, RHEL or SUSE.
+# `make rpm` supplies the version and the interpreter. This package has not been built or installed
+# on Fedora, RHEL or SUSE.
 %{!?version_of_sources: %{error: build it with make rpm}}
 %{!?__python3: %global __python3 /usr/bin/python3}
 # The compiled modules are for one minor version.
@@ -39,7 +39,9 @@ linked to corosync's libraries, such as Pacemaker.
 %install
 cd %{sources}
 export PREFIX=%{_prefix} LIBDIR=%{_libdir} UNITDIR=%{_prefix}/lib/systemd/system PYTHON=%{__python3}
-DESTDIR=%{buildroot} tools/install
+LIBRARIES=etc/libraries.txt DESTDIR=%{buildroot} tools/install
+# The SELinux policy labels this path as a cluster daemon only if it is a regular file, so replace the link.
+cp --remove-destination %{buildroot}%{home}/bin/aisexec %{buildroot}%{_sbindir}/aisexec
 ln -s aisexec %{buildroot}%{_sbindir}/corosync
 
 %pre
@@ -61,7 +63,7 @@ fi
 systemd-sysusers aisexec.conf || :
 # The unit does not start without /etc/corosync/corosync.conf, which this node may not use.
 if grep -qsE '^[^#]*(MAIN_CONFIG_FILE=|(COROSYNC|AISEXEC)_OPTIONS=.*-[a-z]*c)' \
-    /etc/default/corosync /etc/default/aisexec; then
+    /etc/sysconfig/corosync /etc/default/corosync /etc/default/aisexec; then
     mkdir -p /etc/systemd/system/corosync.service.d
     printf '[Unit]\nConditionPathExists=\n' >/etc/systemd/system/corosync.service.d/00-other-configuration.conf
 fi

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import configparser
 import os
+import re
 import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
 
+from aisexec.version import VERSION
 from tests.drop_in import package_root
 from tests.drop_in.deb import package_for, this_release
 from tests.harness import needs
@@ -61,6 +63,17 @@ for check in sys.argv[2:]:
 daemon.terminate()
 assert daemon.wait(20) == 0
 print("ended")
+"""
+
+# This program has a guard's name. It blocks SIGTERM, so that it can report at the end whether it got one.
+OTHER_GUARD = """\
+import pathlib, signal, sys, time
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+pathlib.Path("/proc/self/comm").write_text("aisexec-guard")
+pathlib.Path("/run/ready-" + sys.argv[1]).touch()
+while not pathlib.Path("/run/removed").exists():
+    time.sleep(0.1)
+sys.stdout.write(sys.argv[1] + (" was signalled\\n" if signal.sigpending() else " was left alone\\n"))
 """
 
 
@@ -120,6 +133,7 @@ def test_content(package: Path) -> None:
         "/usr/share/aisexec/aisexec.rules.yml",
         "/usr/share/aisexec/logrotate",
         "/usr/include/ais/openais/saCkpt.h",
+        "/usr/lib/aisexec/libraries.txt",
         "/usr/lib/libais.so.1",
         "/usr/lib/python3/dist-packages/libais",
         "/usr/lib/pkgconfig/libSaCkpt.pc",
@@ -144,6 +158,16 @@ def test_content(package: Path) -> None:
     folder, name = modules[0].rsplit("/", 1)
     assert any(other.startswith(f"{folder}/__pycache__/{name[:-3]}.cpython-") for other in files)
     assert sum(name.endswith(".pyc") for name in files) >= len(modules)
+
+
+def test_version_names_the_distribution(package: Path) -> None:
+    assert show(package, "--show").split() == ["aisexec", f"{VERSION}+deb{this_release()}"]
+
+
+def test_package_contains_exactly_the_pinned_libraries(package: Path) -> None:
+    pinned = re.findall(r"^(\w+)==(.*)$", (ROOT / "etc" / "libraries.txt").read_text(), re.M)
+    shipped = re.findall(r"/site-packages/([^/]+)-([^/]+)\.dist-info/$", show(package, "--contents"), re.M)
+    assert set(shipped) == {("aisexec", VERSION), *pinned}
 
 
 def test_package_contains_no_build_paths(package: Path, tmp_path: Path) -> None:
@@ -190,3 +214,43 @@ exec /usr/bin/python3 /run/shared/service.py /lib/systemd/system/corosync.servic
     assert "totem.cluster_name (str) = single" in lines
     assert any(line.startswith("Quorate:") and line.endswith("Yes") for line in lines), output
     assert lines[-1] == "ended"
+
+
+def test_removal_ends_only_its_own_guards(package: Path, work: Path, tmp_path: Path) -> None:
+    shared = tmp_path / "shared"
+    shared.mkdir()
+    shutil.copy(package, shared / "aisexec.deb")
+    (shared / "other.py").write_text(OTHER_GUARD)
+    (shared / "corosync.conf").write_text(CONFIGURATION)
+    (shared / "amf.conf").write_text("service idle {\n    run = /bin/sleep 1000\n}\n")
+    script = """
+dpkg --install --auto-deconfigure /run/shared/aisexec.deb
+hostname node1
+cp /run/shared/*.conf /etc/corosync/
+aisexec -f &
+until pgrep -fx '/bin/sleep 1000'; do sleep 0.1; done
+aisctl maintenance on
+kill $!
+wait
+guards=$(pgrep -d , -x aisexec-guard)
+
+mkdir /other
+for name in bin lib lib64 usr proc run; do
+    [ ! -e /$name ] || mount --rbind --mkdir /$name /other/$name
+done
+unshare --pid --fork /usr/lib/aisexec/bin/python /run/shared/other.py container &
+chroot /other /usr/lib/aisexec/bin/python /run/shared/other.py chroot &
+/usr/bin/python3 /run/shared/other.py installation &
+for name in container chroot installation; do
+    until [ -e /run/ready-$name ]; do sleep 0.1; done
+done
+
+service=$(pgrep -fx '/bin/sleep 1000')
+dpkg --remove --force-depends aisexec
+while ps -p "$guards,$service" >/dev/null; do sleep 0.1; done
+touch /run/removed
+wait
+"""
+    lines = package_root.run(script, shared, work).splitlines()
+    for name in ("container", "chroot", "installation"):
+        assert f"{name} was left alone" in lines

@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from packaging.requirements import Requirement
 
 from libais import linking
 
@@ -27,6 +28,14 @@ def setup() -> configparser.ConfigParser:
     parser = configparser.ConfigParser()
     parser.read(ROOT / "setup.cfg")
     return parser
+
+
+def test_pinned_libraries_meet_the_requirements(setup: configparser.ConfigParser) -> None:
+    lines = (ROOT / "etc" / "libraries.txt").read_text().splitlines()
+    pinned = dict(line.split("==") for line in lines if not line.startswith("#"))
+    required = setup["options"]["install_requires"] + setup["options.extras_require"]["gateway"]
+    for requirement in map(Requirement, required.strip().splitlines()):
+        assert pinned[requirement.name] in requirement.specifier
 
 
 def test_tools_find_each_other_when_installed() -> None:

@@ -18,6 +18,7 @@ from tests.vm.cache import cached, call, digest
 COMPILED = (".pyx", ".pxd", ".c", ".h", ".map")
 PACKAGING = (
     "debian/",
+    "etc/libraries.txt",
     "ipc/layouts/",
     "libais/ocf/bin/",
     "tools/corosync/scripts/",
