@@ -110,6 +110,9 @@ def _without_target(view: View, own: Group, lost: Set[int], then: Plan) -> str:
         for unit in (table.cluster.units[number] for number in group.units):
             if unit.nodeid not in lost and takeover_problem(view, unit) == UNSCORED:
                 return f"unknown: the agent has not scored the replica of {group.label} on {unit.label}"
+    for unit in (table.cluster.units[number] for number in own.units):
+        if unit.nodeid not in lost and unit.nodeid in table.maintenance:
+            return f"nobody: {unit.label} is in maintenance"
     return "nobody"
 
 
