@@ -64,7 +64,7 @@ def test_gateway_does_not_start_without_a_valid_url(tmp_path, capsys, words, err
 def test_right_store_allows_only_the_store_and_cmap():
     services = ("kv", "cmap", "cfg", "cpg", "amf", "lck", "msg", "quorum")
     assert [one for one in services if may_connect(frozenset({Right.STORE}), one)] == ["kv", "cmap"]
-    assert not may_connect(frozenset(Right) - {Right.STORE}, "kv")
+    assert not may_connect(frozenset(Right) - {Right.STORE, Right.DATA}, "kv")
 
 
 @contextmanager

@@ -342,9 +342,14 @@ def test_processes_end_when_guard_and_parent_are_killed_together(guard):
 
 
 def shim_of(pid):
-    while Path(f"/proc/{pid}/comm").read_text() != "aisexec-shim\n":
-        pid = parent_of(pid)
-    return pid
+    """Return the program's shim, which gets its name only after it has forked the program."""
+
+    def search(ancestor=pid):
+        while ancestor and Path(f"/proc/{ancestor}/comm").read_text() != "aisexec-shim\n":
+            ancestor = parent_of(ancestor)
+        return ancestor
+
+    return wait_until(search, TIMEOUT, "the shim runs")
 
 
 @pytest.mark.tier("ci", after=1)

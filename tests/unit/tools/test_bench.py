@@ -110,7 +110,8 @@ class TestWire:
         assert f"BENCH_SIZE_MAX {wire.SIZE_MAX}u" in (SOURCES / "wire.h").read_text()
 
 
-NO_RUNS = (*plan.PYTHON_PARTS, Part.FAILOVER, Part.IDLE, Part.MEMORY, Part.SERVICES)
+AMF_PARTS = (Part.SERVICES, Part.UNITS, Part.ADDRESSES)
+NO_RUNS = (*plan.PYTHON_PARTS, *AMF_PARTS, Part.FAILOVER, Part.IDLE, Part.MEMORY)
 
 
 @pytest.fixture(autouse=True, scope="module")
