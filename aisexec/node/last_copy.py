@@ -49,7 +49,10 @@ class LastCopy:
         self._leaving.intersection_update(executive.totem.members)  # a node that returns is staying
         services = [service for service in executive.services.values() if not service.is_absent]
         data = [replicas for service in services for replicas in service.replicas()]
-        if not data or len(executive.totem.members) < 2:
+        # Even without data, a restart has to await the members' hellos. Otherwise it would stop the services.
+        is_settling = any(service.is_settling for service in services)
+        awaits_hellos = is_settling and executive.machine.is_restarting
+        if not (data or awaits_hellos) or len(executive.totem.members) < 2:
             self._note("")
             return False
         if executive.sync.running:
@@ -60,7 +63,7 @@ class LastCopy:
             self._sync_deadline = self._settle_deadline = inf
             return True
         self._settle_deadline = min(self._settle_deadline, now + SETTLE_TIMEOUT)
-        return now < self._settle_deadline and any(service.is_settling for service in services)
+        return now < self._settle_deadline and is_settling
 
     def _describe_transfers(self, data: list[Replicas]) -> str:
         """Name the data that no staying member has yet, and its receivers. Return "" if there is none."""
