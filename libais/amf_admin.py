@@ -43,7 +43,7 @@ from libais._common.sa_types import packed_name
 from libais.errors import BadOperationError, CsError, NotExistError, from_code
 
 if TYPE_CHECKING:
-    from aisexec_ipc.health import ClusterHealth
+    from aisexec_ipc.status.health import ClusterHealth
 
 __all__ = [
     "Admin",
@@ -94,7 +94,7 @@ class Handle(ServiceHandle[Never]):
         Raises InvalidParamError if the daemon is too old for this call, and TryAgainError if the
         membership or the configuration keeps changing during the call.
         """
-        from aisexec_ipc.health import read_pages  # imported late, because it slows down other commands
+        from aisexec_ipc.status.health import read_pages  # imported late, to keep other commands fast
 
         def page(skip: int) -> bytes:
             answer = self._request("health", self._list_request(AmfRequest.HEALTH, skip, ""))

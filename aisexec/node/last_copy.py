@@ -10,7 +10,7 @@ from aisexec.services.base.replicas import Replicas
 from aisexec.services.durable.engine import Durable
 from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING, Log
-from aisexec_ipc.state_keys import format_nodes
+from aisexec_ipc.status.durable import format_nodes
 
 TRANSFER_TIMEOUT: Final = 300.0
 """The seconds after the request to stop at which a node stops waiting for transfers."""

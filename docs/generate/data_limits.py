@@ -13,7 +13,7 @@ from aisexec.services.data.evt import limits as evt
 from aisexec.services.data.kv import answers, clients, long_requests
 from aisexec.services.data.lck import limits as lck
 from aisexec.services.data.msg import limits as msg
-from aisexec_ipc import jobs, kv
+from aisexec_ipc import kv
 from aisexec_ipc.layouts import ckpt as ckpt_layout
 from aisexec_ipc.layouts import cpg as cpg_layout
 from aisexec_ipc.layouts import evs as evs_layout
@@ -23,6 +23,7 @@ from aisexec_tools.common import lck_job
 from aisexec_tools.gateway import limits as gateway
 from docs.generate.cells import Limit, count, returns, seconds, setting, size
 from libais import limits as library
+from libais.lck import _cron
 
 DISCONNECTED: Final = "The client is disconnected."
 CLOSED: Final = "The connection is closed."
@@ -178,7 +179,7 @@ LOCKS: Final = (
     ),
     Limit(
         "Recent jobs of `aisctl lock run --no-wait` that the cluster records, so that each runs only once",
-        f"{count(lck_job.JOBS_MAX)}, for {seconds(jobs.KEPT)} each",
+        f"{count(lck_job.JOBS_MAX)}, for {seconds(_cron.KEPT)} each",
         "Further jobs are not recorded. A node whose clock is behind may then run such a job again.",
     ),
 )

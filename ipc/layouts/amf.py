@@ -447,7 +447,7 @@ class AmfListRequest(NamedTuple):
     EVENTS returns an AmfTextResponse with a JSON array of the next events, newest first (see
     aisexec_ipc.history).  The array is empty after the last one.
     HEALTH returns an AmfTextResponse with a JSON object: `health` has the services after the first `skip`
-    (see aisexec_ipc.health), and `left` more remain.  Pages belong together if their `version` is equal.
+    (aisexec_ipc.status.health), and `left` more remain.  Pages belong together if their `version` is equal.
     """
 
     id: WideI32

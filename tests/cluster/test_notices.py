@@ -10,8 +10,8 @@ import pytest
 from aisexec.services.notices.latches import Finding
 from aisexec.services.notices.wording import describe
 from aisexec_ipc import kv as wire
-from aisexec_ipc.health import NoticeKind
 from aisexec_ipc.state_keys import COPYING
+from aisexec_ipc.status.health import NoticeKind
 from aisexec_tools.aisctl.main import main
 from aisexec_tools.common.health import read_health
 from aisexec_tools.testing import dev_node

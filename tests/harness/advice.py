@@ -54,7 +54,8 @@ def strings_of(source: str) -> Iterator[tuple[int, str]]:
                 texts = (str(one.value) if isinstance(one, ast.Constant) else FIELD for one in parts)
                 yield node.lineno, "".join(texts)
                 left += [one for one in parts if not isinstance(one, ast.Constant)]
-            case ast.Call(ast.Name("aisctl" | "look"), [ast.Constant(str()), *_] as words):  # ipc/steps.py
+            case ast.Call(ast.Name("aisctl" | "look"), [ast.Constant(str()), *_] as words):
+                # These functions are in ipc/status/advice.py.
                 yield node.lineno, f"`aisctl {_command_line(words)}`"
                 left += node.keywords
             case ast.keyword("argv", ast.Tuple([ast.Constant(str()), *_] as words)):

@@ -13,12 +13,12 @@ from aisexec.icmap import u32
 from aisexec.node.executive import ExecutiveOptions
 from aisexec.services.failover.amf.engine import Amf
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.health import read_pages
 from aisexec_ipc.history import read_events
 from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import AmfNotice, AmfRequest, Callbacks, GroupChange, HaState, Readiness
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.sa import pack_name
+from aisexec_ipc.status.health import read_pages
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.programs.program import Pending
 from tests.harness.simulated import FAST, Client, Cluster

@@ -6,8 +6,8 @@ import pytest
 
 from aisexec.services.failover.amf.cluster.checksums import Checksums
 from aisexec.services.failover.amf.table import scheduler
-from aisexec_ipc.health import Health
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_ipc.status.health import Health
 from tests.harness.failover import Failover
 
 pytestmark = pytest.mark.tier("ci")

@@ -7,9 +7,9 @@ import pytest
 from aisexec.services.base.programs import Clean
 from aisexec.services.failover.amf.drivers.systemd import SHOW_ACTIVE_STATE
 from aisexec.services.failover.amf.limits import PROBE_INTERVAL, PROBES_AT_ONCE_MAX
-from aisexec_ipc.health import Health
 from aisexec_ipc.layouts.amf import Operation
-from aisexec_ipc.steps import Act
+from aisexec_ipc.status.advice import Act
+from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.notifier import BEGINS
 from tests.harness.failover import Failover

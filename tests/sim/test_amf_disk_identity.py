@@ -8,8 +8,8 @@ import pytest
 
 from aisexec.services.configuration.distribution.messages import Result
 from aisexec.services.failover.amf.cluster.disk_claims import SharedDisks
-from aisexec_ipc.health import Health
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_ipc.status.health import Health
 from tests.harness.failover import NAMES, Failover
 from tests.sim.test_amf_disks import FENCE, confirm_off, health, waits
 from tests.sim.test_distribution import apply, make, started, write

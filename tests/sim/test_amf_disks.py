@@ -6,8 +6,8 @@ import pytest
 
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
-from aisexec_ipc.health import Health, Release
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_ipc.status.health import Health, Release
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import NAMES, Failover
 

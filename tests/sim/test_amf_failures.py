@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from aisexec_ipc.health import Health
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_ipc.status.health import Health
 from aisexec_tools.aisctl.status import service_lines
 from tests.harness.failover import Failover
 from tests.harness.simulated import FAST

@@ -9,7 +9,7 @@ import pytest
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text, u32
 from aisexec_ipc.layouts.amf import Operation
-from aisexec_ipc.steps import confirm_off
+from aisexec_ipc.status.advice import confirm_off
 from aisexec_tools.sim.cluster.history import Ended
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse

@@ -5,9 +5,9 @@ import pytest
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import u8
 from aisexec.services.failover.amf.limits import PROBE_INTERVAL
-from aisexec_ipc.health import Health
 from aisexec_ipc.layouts.amf import Operation
-from aisexec_ipc.steps import Act
+from aisexec_ipc.status.advice import Act
+from aisexec_ipc.status.health import Health
 from tests.harness.failover import NAMES, Failover
 
 pytestmark = pytest.mark.tier("ci")

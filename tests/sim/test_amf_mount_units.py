@@ -4,7 +4,7 @@ import pytest
 
 from aisexec.services.failover.amf.cluster.disk_record import DISKS_FILE
 from aisexec.services.failover.amf.limits import PROBE_INTERVAL
-from aisexec_ipc.health import Health
+from aisexec_ipc.status.health import Health
 from tests.harness.failover import NAMES, Failover
 from tests.sim.test_amf_disks import FENCE, WEB, confirm_off, health, power_cycle
 

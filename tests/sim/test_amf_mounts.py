@@ -9,8 +9,8 @@ from aisexec.services.base.programs import Busy, Ended, Mounted, Resumed, Stoppe
 from aisexec.services.failover.amf.drivers.serial_actions import SerialActions
 from aisexec.services.failover.amf.engine import Amf
 from aisexec_guard.protocol import UNKNOWN_STATUS
-from aisexec_ipc.health import Health
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_ipc.status.health import Health
 from tests.harness.failover import Failover
 
 DB = "service db {\nmount = /dev/sdb /srv\nrun = /bin/db\n}\n"

@@ -6,8 +6,8 @@ import pytest
 
 from aisexec.services.failover.amf.limits import FOLLOW_TIME, LOGGED_LINES_MAX
 from aisexec.services.failover.amf.table.attributes import AttributeKey
-from aisexec_ipc.health import Health
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.agents import PROMOTED
 from aisexec_tools.sim.cluster.software import Software
 from tests.harness.failover import NAMES

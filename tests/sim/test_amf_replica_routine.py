@@ -7,7 +7,7 @@ import pytest
 from aisexec.services.failover.amf.table.attributes import ATTRIBUTES_FILE
 from aisexec.services.failover.amf.table.restored import restored_attributes
 from aisexec_ipc.layouts.amf import Operation
-from aisexec_ipc.steps import Fact
+from aisexec_ipc.status.advice import Fact
 from aisexec_tools.sim.cluster.software import Software
 from tests.sim.test_amf_promotion import DB
 from tests.sim.test_amf_stale_replicas import SETTLING, Database, RowsLostError

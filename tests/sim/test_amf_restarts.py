@@ -17,7 +17,7 @@ from aisexec.services.failover.amf.names import find_entity
 from aisexec_guard.core.events import Tick
 from aisexec_guard.protocol import Lease
 from aisexec_ipc.layouts.amf import HaState, Operation
-from aisexec_ipc.steps import bring_back, confirm_off
+from aisexec_ipc.status.advice import bring_back, confirm_off
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import NAMES, Failover
 

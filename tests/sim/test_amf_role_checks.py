@@ -6,8 +6,8 @@ from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
 from aisexec.services.configuration.definitions.document import document_of, unpack_document
 from aisexec.services.failover.amf.health.role_checks import ELECTION_TIME
-from aisexec_ipc.health import Health
 from aisexec_ipc.layouts.amf import HaState, Operation
+from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.software import Software
 from tests.harness.failover import Failover, described
 from tests.sim.test_alerts import sent

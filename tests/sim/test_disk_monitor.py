@@ -8,8 +8,8 @@ from aisexec.services.disk import messages
 from aisexec.services.disk.faults import HANG_CHECKS, Fault, FaultDetector, Kind
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.ledger.storage import LEDGER_FILE
-from aisexec_ipc.health import Health
-from aisexec_ipc.steps import Act, Advice, Step
+from aisexec_ipc.status.advice import Act, Advice, Step
+from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.machine import SimulatedMachine
 from aisexec_tools.sim.cluster.run import Simulation
 from aisexec_tools.sim.plans.plan import parse

@@ -14,8 +14,8 @@ from aisexec.services.fencing.device_tests import RETEST_INTERVAL, TEST_COMPONEN
 from aisexec.services.fencing.fence_topology import TEST_REQUEST_KEY
 from aisexec.services.fencing.history import FenceHistory
 from aisexec.services.fencing.messages import FENCE_HISTORY_MAX, Action, Failure, Report
-from aisexec_ipc.health import Health, NodeState
 from aisexec_ipc.layouts.amf import AmfRequest, Entity, Operation
+from aisexec_ipc.status.health import Health, NodeState
 from aisexec_tools.sim.cluster import fence_devices
 from aisexec_tools.sim.cluster.fence_devices import FENCE_COMPONENTS, HANGS
 from tests.harness.failover import NAMES, Failover

@@ -10,8 +10,8 @@ from aisexec.config.types.cluster import Kind
 from aisexec.config.types.quorum import DeviceOptions, QuorumOptions
 from aisexec.icmap import text
 from aisexec.services.failover.amf.limits import HEALTH_UNITS_MAX, QUIET_TIME
-from aisexec_ipc.health import ClusterHealth, Health, NodeState, Release
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_ipc.status.health import ClusterHealth, Health, NodeState, Release
 from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.amf import command
 from aisexec_tools.common.health import takeover_delay

@@ -10,11 +10,10 @@ from aisexec.config.types.options import ExecutiveOptions
 from aisexec.icmap import text
 from aisexec.services.fencing.device_tests import RETEST_INTERVAL, TEST_INTERVAL
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.health import LOCKS_WAIT, Health, NodeState, Release
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.layouts.calls import RESPONSE_HEADER
 from aisexec_ipc.layouts.votequorum import SERVICE_NAME, SETEXPECTED_REQUEST, VotequorumRequest
-from aisexec_ipc.steps import (
+from aisexec_ipc.status.advice import (
     WAIT,
     Act,
     Advice,
@@ -26,6 +25,7 @@ from aisexec_ipc.steps import (
     power_off,
     repair_fence,
 )
+from aisexec_ipc.status.health import LOCKS_WAIT, Health, NodeState, Release
 from aisexec_tools.common.health import takeover_delay
 from tests.harness.failover import NAMES, Failover, described
 from tests.harness.simulated import Client

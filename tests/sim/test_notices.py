@@ -16,10 +16,10 @@ from aisexec.services.notices.gauges import MIB, DiskGauge, QueueGauge
 from aisexec.services.notices.latches import CLEAR_CHECKS, Finding
 from aisexec.services.notices.wording import describe
 from aisexec_ipc import kv
-from aisexec_ipc.health import Health, NoticeKind
 from aisexec_ipc.layouts.msg import MsgAttributes
 from aisexec_ipc.state_keys import CATCHING_UP_KEY, COPYING, LOADING
-from aisexec_ipc.steps import Act
+from aisexec_ipc.status.advice import Act
+from aisexec_ipc.status.health import Health, NoticeKind
 from tests.harness.failover import NAMES
 from tests.sim.test_alerts import sent, started
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from aisexec.services.failover.alerts.limits import TRANSITION_TIME
-from aisexec_ipc.health import Health
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_ipc.status.health import Health
 from aisexec_tools.aisctl.status import service_lines
 from tests.harness.failover import Failover
 from tests.sim.test_alerts import PAGER, sent

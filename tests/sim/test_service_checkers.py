@@ -13,11 +13,11 @@ from aisexec.services.history.entries import Entry
 from aisexec.services.ledger.charter import Use, Voters
 from aisexec.totem.types import RingId
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.health import Health, ServiceHealth
 from aisexec_ipc.history import EventKind
 from aisexec_ipc.layouts.ckpt import CkptAttributes
 from aisexec_ipc.layouts.clm import NO_NODE, ClmChange
 from aisexec_ipc.layouts.sa import TIME_END, pack_name
+from aisexec_ipc.status.health import Health, ServiceHealth
 from aisexec_tools.sim.checkers import (
     answers,
     ledger_progress,

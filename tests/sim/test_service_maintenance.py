@@ -8,8 +8,8 @@ from aisexec.services.failover.amf.admin import commands
 from aisexec.services.failover.amf.admin.operations import Verdict
 from aisexec.services.failover.amf.table.admin_state import pack_admin_state
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.health import Health
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import Failover
 

@@ -15,8 +15,8 @@ from aisexec.services.ledger import decision
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.storage import LEDGER_FILE
-from aisexec_ipc.health import Release
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_ipc.status.health import Release
 from aisexec_tools.sim.cluster import agents
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.run import Simulation, run

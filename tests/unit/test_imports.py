@@ -8,6 +8,7 @@ import sys
 from collections.abc import Callable, Iterable, Iterator
 from functools import cache
 from graphlib import TopologicalSorter
+from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -18,8 +19,8 @@ PACKAGES = ("aisexec", "aisexec_guard", "aisexec_ipc", "libais", "aisexec_tools"
 BORDER = {
     f"aisexec_ipc.{name}"
     for name in (
-        "_event_batch", "errors", "health", "history", "kv", "kv_codec", "layout", "layouts", "limits",
-        "state_keys", "steps", "votes",
+        "_event_batch", "errors", "history", "kv", "kv_codec", "layout", "layouts", "limits",
+        "state_keys", "status", "votes",
     )
 }
 """The IPC modules that both the daemon's services and their clients need."""
@@ -36,6 +37,8 @@ BELOW_SERVICES = {
 MAY_IMPORT: dict[str, set[str]] = {
     "aisexec_guard": set(),
     "aisexec_ipc": set(),
+    "aisexec_ipc.status": {"aisexec_ipc.state_keys"},
+    "aisexec_ipc.jobs": {"libais.lck._cron"},  # This is an alias, which the product does not import.
     "libais": {"aisexec_ipc"},
     "aisexec_tools": {
         "libais",
@@ -43,11 +46,9 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.version",
         "aisexec_guard",
         "aisexec_ipc.blackbox",
-        "aisexec_ipc.health",
-        "aisexec_ipc.jobs",
         "aisexec_ipc.kv",
         "aisexec_ipc.state_keys",
-        "aisexec_ipc.steps",
+        "aisexec_ipc.status",
         "aisexec_ipc.structure",
         "aisexec_ipc.votes",
     },
@@ -153,7 +154,6 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec_guard.core",
         "aisexec_guard.protocol",
         "aisexec.config.types",
-        "aisexec_ipc.jobs",
         "aisexec.diagnostics._timing",
         "aisexec.journal",
         "aisexec.net._transport",
@@ -169,6 +169,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.turn",
         "aisexec_ipc.ringset",
         "aisexec_ipc.server",
+        "libais.lck._cron",
         *SHARED,
         *BORDER,
     },
@@ -185,7 +186,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     # The simulated operator runs the real commands, on clusters with real configuration files.
     "aisexec_tools.sim.operations": {
         "aisexec.config", "aisexec.journal", "aisexec.loop.compared", "aisexec.services",
-        "aisexec_ipc.steps", "aisexec_ipc.waiting", "aisexec_tools.aisctl", "aisexec_tools.common.stored",
+        "aisexec_ipc.waiting", "aisexec_tools.aisctl", "aisexec_tools.common.stored",
         "aisexec_ipc.connection", "aisexec_tools.corosync.quorumtool", "aisexec_tools.sim", *SHARED, *BORDER,
     },
     "aisexec.diagnostics": {
@@ -440,6 +441,34 @@ def test_client_library_needs_only_the_standard_library() -> None:
     allowed = {"aisexec_ipc", "libais", *compiled, *when_it_is_used, *sys.stdlib_module_names}
     found = offenders(modules_in("aisexec_ipc", "libais"), lambda name: name not in allowed)
     assert not found, found
+
+
+ALIASES = {
+    "aisexec_ipc.health": "aisexec_ipc.status.health",
+    "aisexec_ipc.jobs": "libais.lck._cron",
+    "aisexec_ipc.steps": "aisexec_ipc.status.advice",
+}
+"""The released import paths of modules that have moved."""
+
+
+@pytest.mark.parametrize(("released", "current"), ALIASES.items())
+def test_released_import_paths_keep_working(released: str, current: str) -> None:
+    public = {name: value for name, value in vars(import_module(current)).items() if name[0] != "_"}
+    assert public
+    assert {name: getattr(import_module(released), name) for name in public} == public
+
+
+def test_state_keys_keeps_its_released_functions() -> None:
+    keys, wording = import_module("aisexec_ipc.state_keys"), import_module("aisexec_ipc.status.durable")
+    for name in ("describe_wait", "format_given_up", "format_nodes"):
+        assert getattr(keys, name) is getattr(wording, name)
+    assert not hasattr(keys, "misspelt")
+
+
+@pytest.mark.parametrize("kept", [*ALIASES, "aisexec_tools.compat"])
+def test_the_product_does_not_import_what_is_kept_for_compatibility(kept: str) -> None:
+    others = SOURCES.keys() - modules_in(kept)
+    assert not [module for module in others if any(within(name, {kept}) for name in imported(module))]
 
 
 def test_every_offender_is_reported() -> None:

@@ -13,7 +13,7 @@ from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.aisctl.status import advice_lines
 from aisexec_tools.common.health import HealthUnavailable, Problem, read_health
 from aisexec_tools.common.lck_exec import CONNECT_TIMEOUT, Job, JobError, run_job
-from aisexec_tools.compat.lck import print_locks, state_of
+from aisexec_tools.common.lck_list import print_locks, state_of
 from libais import lck
 from libais._common.sa_types import decode
 from libais.errors import NotExistError

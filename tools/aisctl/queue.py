@@ -10,7 +10,7 @@ from typing import Any
 import click
 
 from aisexec_tools.aisctl import output
-from aisexec_tools.compat import msg as tables
+from aisexec_tools.common import queues
 from libais import msg
 from libais._common.sa_types import decode
 from libais.errors import NoQuorumError, NotExistError, TryAgainError
@@ -20,7 +20,7 @@ from libais.errors import NoQuorumError, NotExistError, TryAgainError
 def _connect(name: str = "") -> Iterator[msg.Handle]:
     """Connect to the daemon for a command about the queue `name`."""
     try:
-        with msg.Handle(retry_for=tables.CONNECT_TIMEOUT) as messages:
+        with msg.Handle(retry_for=queues.CONNECT_TIMEOUT) as messages:
             yield messages
     except NotExistError:
         raise output.CommandError(
@@ -39,8 +39,8 @@ def list_() -> None:
     """List the queues with their readers and the number of messages of each priority, and the groups."""
     with _connect() as messages:
         if not output.wants_json():
-            tables.list_queues(messages)
-            tables.list_groups(messages)
+            queues.list_queues(messages)
+            queues.list_groups(messages)
             return
         groups = [
             {
@@ -69,7 +69,7 @@ def show(name: str) -> None:
     """List a queue's messages in reading order, with the start of their data. Nothing is removed."""
     with _connect(name) as messages:
         if not output.wants_json():
-            tables.show(messages, name)
+            queues.show(messages, name)
             return
         found = [
             {
@@ -77,7 +77,7 @@ def show(name: str) -> None:
                 "sender": decode(one.sender), "bytes": one.size,
                 "start_base64": b64encode(one.data).decode(),
             }
-            for one in messages.browse(name, tables.SHOWN_BYTES)
+            for one in messages.browse(name, queues.SHOWN_BYTES)
         ]  # fmt: skip
     output.result({"name": name, "messages": found})
 

@@ -13,8 +13,17 @@ import click
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.status import advice_lines
 from aisexec_tools.common import stored
+from aisexec_tools.common.durable import (
+    CONNECT_TIMEOUT,
+    PATRONI_WARNING,
+    awaited_nodes,
+    given_up,
+    has_leader_key,
+    kept_state,
+    query_daemon,
+    resume_without,
+)
 from aisexec_tools.common.health import read_health
-from aisexec_tools.compat import state
 from libais import cmap
 from libais._common.sa_types import decode
 
@@ -52,23 +61,23 @@ def go_on() -> None:
     Data that only those nodes have is lost, even if it was acknowledged. Use it only if they will never
     return. It needs quorum.
     """
-    with _reporting_failures(), cmap.Handle(retry_for=state.CONNECT_TIMEOUT) as keys:
-        kept, nodes = state.kept_state(keys), state.awaited_nodes(keys)
+    with _reporting_failures(), cmap.Handle(retry_for=CONNECT_TIMEOUT) as keys:
+        kept, nodes = kept_state(keys), awaited_nodes(keys)
         if not nodes:
             output.result(
                 {"changed": False}, "Durable state is not waiting for any node. Nothing was changed."
             )
             return
-        what = state.given_up(keys, nodes)
+        what = given_up(keys, nodes)
         if kept is not None:
             output.note(kept.describe())
-        if state.has_leader_key(keys):
-            output.note(state.PATRONI_WARNING)
+        if has_leader_key(keys):
+            output.note(PATRONI_WARNING)
         output.confirm(f"Data that no member has will be lost permanently. Resume without {what}?")
-        if state.kept_state(keys) != kept:
+        if kept_state(keys) != kept:
             raise stored.Failure("The members have changed, so nothing was done. Run the command again.")
         shown = kept and {name: getattr(kept, name) for name in ("node", "keys", "checkpoints", "messages")}
-        output.result({"changed": True, "kept": shown}, state.resume_without(keys, nodes))
+        output.result({"changed": True, "kept": shown}, resume_without(keys, nodes))
 
 
 def _summaries(items: Sequence[stored.Item]) -> list[dict[str, Any]]:
@@ -140,7 +149,7 @@ def backup(file: str) -> None:
     if os.path.lexists(file):
         output.confirm(f"{file} exists. Replace it?")
     with _reporting_failures():
-        items = stored.backup(file, state.query_daemon, output.warn)
+        items = stored.backup(file, query_daemon, output.warn)
     output.result({"file": file, "items": _summaries(items)}, stored.backup_summary(file, items))
 
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import click
 
-from aisexec_ipc.health import Problem
+from aisexec_ipc.status.health import Problem
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.entities import Seconds
 from aisexec_tools.aisctl.settling import wait_until_settled

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from aisexec.version import VERSION
-from aisexec_ipc.health import ClusterHealth as ClusterHealth
-from aisexec_ipc.health import DurableHealth as DurableHealth
-from aisexec_ipc.health import Health as Health
-from aisexec_ipc.health import NodeHealth as NodeHealth
-from aisexec_ipc.health import NodeState as NodeState
-from aisexec_ipc.health import NoticeKind as NoticeKind
-from aisexec_ipc.health import Problem as Problem
-from aisexec_ipc.health import Release as Release
-from aisexec_ipc.health import ServiceHealth as ServiceHealth
-from aisexec_ipc.health import abbreviate as abbreviate
+from aisexec_ipc.status.health import ClusterHealth as ClusterHealth
+from aisexec_ipc.status.health import DurableHealth as DurableHealth
+from aisexec_ipc.status.health import Health as Health
+from aisexec_ipc.status.health import NodeHealth as NodeHealth
+from aisexec_ipc.status.health import NodeState as NodeState
+from aisexec_ipc.status.health import NoticeKind as NoticeKind
+from aisexec_ipc.status.health import Problem as Problem
+from aisexec_ipc.status.health import Release as Release
+from aisexec_ipc.status.health import ServiceHealth as ServiceHealth
+from aisexec_ipc.status.health import abbreviate as abbreviate
 from libais import amf_admin
 from libais.errors import AccessError, CsException, InvalidParamError, LibraryError, TryAgainError
 

@@ -1,4 +1,4 @@
-"""Records recent runs of a cron job in a checkpoint, so that other nodes skip it; see aisexec_ipc.jobs."""
+"""Records recent runs of a cron job in a checkpoint, so that other nodes skip it; see libais.lck._cron."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ import time
 from collections.abc import Iterator
 from typing import Final
 
-from aisexec_ipc.jobs import KEPT, Job
 from libais import ckpt, cpg
 from libais.errors import CsException, ExistError, NotExistError
+from libais.lck._cron import KEPT, Job
 
 NAME: Final = "aisexec-lck"
 """The name of the checkpoint that holds the records."""

@@ -9,13 +9,12 @@ from __future__ import annotations
 import argparse
 import os
 import sys
-import time
 from collections.abc import Sequence
 
 from aisexec.version import VERSION
 from aisexec_tools.common.lck_exec import CONNECT_TIMEOUT, FAILED, Job, JobError, run_job
+from aisexec_tools.common.lck_list import print_locks
 from aisexec_tools.common.running import advice
-from aisexec_tools.common.tables import print_table, shown
 from libais import lck
 from libais.errors import CsException, NotExistError
 
@@ -82,21 +81,6 @@ def _run(locks: lck.Handle, parsed: argparse.Namespace) -> int:
         return run_job(locks, job, _fail)
     except JobError as error:
         return error.status if error.is_silent else _fail(str(error), error.status)
-
-
-def state_of(taken: lck.Taken) -> str:
-    """Return "held", "waiting" or "orphan"."""
-    return "waiting" if taken.waits else "orphan" if taken.left_behind else "held"
-
-
-def print_locks(locks: lck.Handle) -> None:
-    """Print a table of the holders and waiters of all locks."""
-    rows = []
-    for taken in locks.taken():
-        since = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(taken.since))
-        mode = taken.mode.name.lower()
-        rows.append((shown(taken.name), mode, str(taken.node), str(taken.pid), state_of(taken), since))
-    print_table(("lock", "mode", "node", "pid", "state", "since"), rows)
 
 
 def _release(locks: lck.Handle, parsed: argparse.Namespace) -> int:

@@ -8,7 +8,7 @@ from enum import IntEnum
 from typing import Final, NamedTuple
 
 from aisexec.services.base.machine import Writes
-from aisexec_ipc.steps import Act, Advice, Step
+from aisexec_ipc.status.advice import Act, Advice, Step
 
 CHECK_INTERVAL: Final = 1.0
 """The seconds between two checks of the writers, and so between two attempts at a write that has failed."""

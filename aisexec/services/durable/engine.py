@@ -49,11 +49,8 @@ from aisexec_ipc.state_keys import (
     LOADING,
     LOST_KEY,
     OTHERS,
-    SECOND_DISK,
-    KeptState,
-    format_given_up,
-    format_nodes,
 )
+from aisexec_ipc.status.durable import SECOND_DISK, KeptState, format_given_up, format_nodes
 
 
 class Durable(Service):

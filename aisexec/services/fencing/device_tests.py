@@ -27,7 +27,7 @@ from aisexec.services.fencing.tasks import (
     problem_of,
 )
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
-from aisexec_ipc.steps import repair_fence
+from aisexec_ipc.status.advice import repair_fence
 
 TEST_COMPONENT: Final = "fence-test="
 """The prefix of the name under which the guard runs a test."""

@@ -33,7 +33,7 @@ from aisexec.services.fencing.tasks import (
     problem_of,
 )
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
-from aisexec_ipc.steps import confirm_off
+from aisexec_ipc.status.advice import confirm_off
 
 STATUS_TIMEOUT: Final = 5.0
 """Seconds for the device to report "off" after a fence agent's off action has succeeded."""

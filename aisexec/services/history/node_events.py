@@ -8,7 +8,7 @@ from aisexec.services.base.service import Context
 from aisexec.services.history.entries import Entry
 from aisexec.totem.types import Configuration
 from aisexec_ipc.history import EventKind
-from aisexec_ipc.steps import abbreviate
+from aisexec_ipc.status.advice import abbreviate
 
 
 class NodeEvents:

@@ -25,9 +25,7 @@ from aisexec.services.ledger.facts import UNLISTED, Facts, StopTimes, Wait
 from aisexec.services.ledger.fences import Fences
 from aisexec.services.ledger.terms import has_majority, removed, stays_witness, wait_for_member
 from aisexec.totem.types import LOG_NOTICE
-from aisexec_ipc.health import Release
-from aisexec_ipc.state_keys import describe_wait
-from aisexec_ipc.steps import (
+from aisexec_ipc.status.advice import (
     NAMED_MAX,
     NO_ADVICE,
     WAIT,
@@ -44,6 +42,8 @@ from aisexec_ipc.steps import (
     confirm_off,
     power_off,
 )
+from aisexec_ipc.status.durable import describe_wait
+from aisexec_ipc.status.health import Release
 
 EXAMINED_MAX: Final = 8
 """How many other absent nodes the advice about one node considers. The status gives advice about each."""

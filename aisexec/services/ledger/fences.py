@@ -20,7 +20,7 @@ from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.decision import Decision
 from aisexec.services.ledger.facts import NO_TERM, UNLISTED, ConfirmOff, Facts
 from aisexec.totem.types import LOG_WARNING, Configuration
-from aisexec_ipc.steps import Act, Advice, Obstacle, act, power_off
+from aisexec_ipc.status.advice import Act, Advice, Obstacle, act, power_off
 
 
 class FailedTests(NamedTuple):

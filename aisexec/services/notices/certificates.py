@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from aisexec.services.base.service import Context
 from aisexec.services.disk.faults import printable
 from aisexec.services.notices.latches import Finding, Reading
-from aisexec_ipc.health import NoticeKind
+from aisexec_ipc.status.health import NoticeKind
 
 
 def certificate_readings(context: Context) -> Iterator[Reading]:

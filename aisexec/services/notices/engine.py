@@ -23,8 +23,8 @@ from aisexec.services.notices.latches import Finding, Latches, Reading
 from aisexec.services.notices.links import LinkGauge
 from aisexec.services.notices.wording import CLEARED, describe
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING, Configuration
-from aisexec_ipc.health import Notice, NoticeKind
 from aisexec_ipc.state_keys import CATCHING_UP_KEY
+from aisexec_ipc.status.health import Notice, NoticeKind
 
 
 class Notices(Service):

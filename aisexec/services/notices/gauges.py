@@ -14,7 +14,7 @@ from aisexec.services.data.msg.table import Table
 from aisexec.services.disk.faults import printable
 from aisexec.services.notices.latches import CLEAR_PERCENT, RAISE_PERCENT, Finding, Reading
 from aisexec_ipc import kv
-from aisexec_ipc.health import NoticeKind
+from aisexec_ipc.status.health import NoticeKind
 
 MIB: Final = 1024 * 1024
 

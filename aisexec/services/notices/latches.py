@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from aisexec_ipc.health import NoticeKind
+from aisexec_ipc.status.health import NoticeKind
 
 RAISE_PERCENT: Final = 80
 """A notice is raised at this share of a limit."""

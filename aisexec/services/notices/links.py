@@ -9,7 +9,7 @@ from aisexec.services.base.service import Context
 from aisexec.services.disk.faults import printable
 from aisexec.services.history.node_events import node_name
 from aisexec.services.notices.latches import Finding, Reading
-from aisexec_ipc.health import NoticeKind, abbreviate
+from aisexec_ipc.status.health import NoticeKind, abbreviate
 
 DOWN_CHECKS: Final = 10
 """A link is reported after this many checks in a row, because a new link needs some pings to come up."""

@@ -10,7 +10,7 @@ from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.base.service import AnomalyError
 from aisexec.services.disk.faults import printable
 from aisexec.services.notices.latches import Finding
-from aisexec_ipc.health import NoticeKind
+from aisexec_ipc.status.health import NoticeKind
 
 SERVICE: Final = 29
 REPORT: Final = 0

@@ -6,9 +6,9 @@ from typing import Final
 
 from aisexec.config.types.expiry import renewal
 from aisexec.services.notices.latches import Finding
-from aisexec_ipc.health import Notice, NoticeKind
 from aisexec_ipc.state_keys import LOADING
-from aisexec_ipc.steps import Act, Advice, Step, act, aisctl
+from aisexec_ipc.status.advice import Act, Advice, Step, act, aisctl
+from aisexec_ipc.status.health import Notice, NoticeKind
 
 CLEARED: Final = {
     NoticeKind.STORE_FULL: "The key-value store is no longer full",

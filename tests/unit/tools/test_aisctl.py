@@ -12,7 +12,7 @@ from pathlib import Path
 import click
 import pytest
 
-from aisexec_ipc.health import ClusterHealth, Health, NodeHealth, NodeState, ServiceHealth
+from aisexec_ipc.status.health import ClusterHealth, Health, NodeHealth, NodeState, ServiceHealth
 from aisexec_tools.aisctl import entities, manual, output, status
 from aisexec_tools.aisctl.main import COMMANDS, main
 from aisexec_tools.common.health import HealthUnavailable

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from aisexec.services.configuration.distribution.messages import NodeReport, Outcome, Result
-from aisexec_ipc.health import (
+from aisexec_ipc.status.health import (
     ClusterHealth,
     DurableHealth,
     Health,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from aisexec_ipc.health import ClusterHealth, Health, ServiceHealth
+from aisexec_ipc.status.health import ClusterHealth, Health, ServiceHealth
 from aisexec_tools.aisctl.entities import Request, active_nodes
 from libais.amf_admin import Entity, HaState, Row
 

@@ -25,7 +25,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from aisexec.services.corosync.cmap.stats_map import SERVICE_IDS
 from aisexec.services.registry import SERVICES
-from aisexec_ipc.health import Notice, NoticeKind
+from aisexec_ipc.status.health import Notice, NoticeKind
 from aisexec_tools.common.health import ClusterHealth, Health, NodeHealth, NodeState, ServiceHealth
 from aisexec_tools.monitoring.exporter import command as exporter
 from aisexec_tools.monitoring.exporter import document

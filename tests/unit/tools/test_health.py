@@ -5,7 +5,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from aisexec_ipc.health import ClusterHealth, Health, ServiceHealth, durable_health, pack_page, read_pages
+from aisexec_ipc.status.health import (
+    ClusterHealth,
+    Health,
+    ServiceHealth,
+    durable_health,
+    pack_page,
+    read_pages,
+)
 from aisexec_tools.common.health import HealthUnavailable, read_health
 from aisexec_tools.compat import state
 from libais.errors import AccessError, InvalidParamError, LibraryError

@@ -5,7 +5,18 @@ import shlex
 
 import pytest
 
-from aisexec_ipc.health import (
+from aisexec_ipc.status.advice import (
+    Act,
+    Advice,
+    Condition,
+    Fact,
+    act,
+    aisctl,
+    bring_back,
+    confirm_off,
+    repair_fence,
+)
+from aisexec_ipc.status.health import (
     ClusterHealth,
     DurableHealth,
     Health,
@@ -14,7 +25,6 @@ from aisexec_ipc.health import (
     Problem,
     ServiceHealth,
 )
-from aisexec_ipc.steps import Act, Advice, Condition, Fact, act, aisctl, bring_back, confirm_off, repair_fence
 
 LOST = bring_back("n2") | confirm_off("n2")
 RISK = " (if n2 is in fact running, services run twice and data can be lost)"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from aisexec_ipc.steps import bring_back
+from aisexec_ipc.status.advice import bring_back
 from aisexec_tools.common.health import Health, NodeHealth, NodeState, ServiceHealth
 
 COROSYNC: Final = (

@@ -9,8 +9,8 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from typing import Final, Generic, TypeVar
 
-from aisexec_ipc.health import durable_health
 from aisexec_ipc.state_keys import AWAITED_KEY, DISK_KEY
+from aisexec_ipc.status.health import durable_health
 from aisexec_tools.common.health import ClusterHealth, DurableHealth, Health, HealthUnavailable
 from aisexec_tools.corosync.connections import Connections
 from aisexec_tools.monitoring.top import fallback

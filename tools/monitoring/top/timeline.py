@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from aisexec_ipc.state_keys import format_nodes
+from aisexec_ipc.status.durable import format_nodes
 from aisexec_tools.common import repeated
 from aisexec_tools.monitoring.top.kinds import Kind
 from aisexec_tools.monitoring.top.state import Client, Link, Node, Reading

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from aisexec_ipc.health import Health
+from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.history import History, Notified, Violation
 from aisexec_tools.sim.operations.logbook import Move, Outage, Trial
 from aisexec_tools.sim.services.amf.predicted import STARTING

@@ -11,7 +11,7 @@ from aisexec.services.data.msg.engine import Msg
 from aisexec.services.data.msg.limits import MSG_JOBS_MAX
 from aisexec.services.notices.engine import Notices
 from aisexec_ipc import kv
-from aisexec_ipc.health import NoticeKind
+from aisexec_ipc.status.health import NoticeKind
 
 NOTICES: Final = "notices"
 """The name under which the history has these samples."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from aisexec_ipc.health import ClusterHealth
+from aisexec_ipc.status.health import ClusterHealth
 
 STEPS_MAX: Final = 5
 """The number of next steps after which a cluster must serve."""

@@ -12,7 +12,7 @@ from aisexec.services.ledger import changes, decision, terms
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.explanations import Explanations
 from aisexec.services.ledger.facts import Facts, Wait
-from aisexec_ipc.steps import Advice
+from aisexec_ipc.status.advice import Advice
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
 
 MUTATIONS = Mutations("operator")

@@ -14,8 +14,8 @@ from typing import Final, NamedTuple
 
 from aisexec.config.types.options import AMF_CONF
 from aisexec.journal.recovery import recover
-from aisexec_ipc.health import ClusterHealth, Health
-from aisexec_ipc.steps import Act, Advice, Condition, Fact, Step
+from aisexec_ipc.status.advice import Act, Advice, Condition, Fact, Step
+from aisexec_ipc.status.health import ClusterHealth, Health
 from aisexec_tools.sim.operations.chores import Chores
 from aisexec_tools.sim.operations.logbook import STEPS_MAX, Recovery, Refusal, Risk
 from aisexec_tools.sim.operations.machines import ConfiguredNode, Site

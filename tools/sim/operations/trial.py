@@ -6,7 +6,7 @@ import json
 from typing import Final
 
 from aisexec.services.fencing.device_tests import TEST_DELAY, TEST_INTERVAL
-from aisexec_ipc.health import Health
+from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.operations.logbook import Move, Outage, Trial
 from aisexec_tools.sim.operations.machines import ConfiguredNode, Site
 from aisexec_tools.sim.operations.operator import WATCH_TIMEOUT, Operator, Reading

@@ -15,8 +15,8 @@ from aisexec.services.fencing.fence_agents import UNFENCING
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.core import State
-from aisexec_ipc.health import Release
 from aisexec_ipc.layouts.amf import Entity
+from aisexec_ipc.status.health import Release
 from aisexec_tools.sim.cluster.history import Delivered, Notified, Record
 from aisexec_tools.sim.cluster.network import Network
 from aisexec_tools.sim.cluster.node import Node

@@ -13,7 +13,7 @@ from aisexec.services.failover.alerts.limits import ALERTS_QUEUED_MAX
 from aisexec.services.failover.alerts.messages import Event, Finished, Pending
 from aisexec.services.failover.alerts.runner import Runner
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE
-from aisexec_ipc.steps import Advice, aisctl
+from aisexec_ipc.status.advice import Advice, aisctl
 
 
 class Deliveries:

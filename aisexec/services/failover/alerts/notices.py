@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import EventKind
-from aisexec_ipc.health import Notice, NoticeKind
+from aisexec_ipc.status.health import Notice, NoticeKind
 
 STORE, QUEUES, DISK, CERTIFICATES = "store", "queues", "disk ", "certificates "
 """The subjects. A node's id follows DISK and CERTIFICATES."""

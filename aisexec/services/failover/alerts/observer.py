@@ -33,8 +33,8 @@ from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec.services.failover.amf.table.state import has_single_active
 from aisexec.services.history.engine import History
 from aisexec.services.ledger.engine import Ledger
-from aisexec_ipc.health import Health, ServiceHealth
-from aisexec_ipc.steps import look
+from aisexec_ipc.status.advice import look
+from aisexec_ipc.status.health import Health, ServiceHealth
 
 QUORUM: Final = "quorum"
 NODE, FENCING, HEALTH, PLACE = "node ", "fencing ", "health ", "place "

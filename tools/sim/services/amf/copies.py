@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import inf
 from typing import Final
 
-from aisexec_ipc.health import Health
+from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.checkers.calls import snapshots_of
 from aisexec_tools.sim.cluster.history import Ended, History, Notified, Regular, Violation
 from aisexec_tools.sim.services.amf.cluster import WITH_UNIT

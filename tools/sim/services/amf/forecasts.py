@@ -10,7 +10,7 @@ from aisexec.config.types.failover_time import QNETD_WAIT
 from aisexec.services.failover.amf.admin import what_if
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.totem.ticks import drop_time
-from aisexec_ipc.health import Release
+from aisexec_ipc.status.health import Release
 from aisexec_tools.sim.cluster.history import Forecast
 from aisexec_tools.sim.cluster.network import Network
 from aisexec_tools.sim.plans.plan import Plan, Step, parameters

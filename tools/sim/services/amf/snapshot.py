@@ -15,8 +15,8 @@ from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.failover.amf.table.snapshot import snapshot
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.history.entries import Entry
-from aisexec_ipc.health import ServiceHealth
 from aisexec_ipc.layouts.amf import Entity, HaState
+from aisexec_ipc.status.health import ServiceHealth
 from aisexec_tools.sim.services.amf.cluster import COUNTED
 from aisexec_tools.sim.services.amf.truthful import JUDGED
 

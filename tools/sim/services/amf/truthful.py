@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from math import inf
 from typing import Final
 
-from aisexec_ipc.health import Health, ServiceHealth
+from aisexec_ipc.status.health import Health, ServiceHealth
 from aisexec_tools.sim.checkers.calls import snapshots_of
 from aisexec_tools.sim.checkers.index import name
 from aisexec_tools.sim.cluster.history import (

@@ -6,11 +6,11 @@ from __future__ import annotations
 from collections.abc import Callable, Generator
 from typing import Any, Protocol, cast
 
-from aisexec_ipc.jobs import Job
 from aisexec_ipc.layouts.lck import LckStatus
 from aisexec_tools.sim.cluster.history import Incarnation
 from aisexec_tools.sim.programs.program import Program, Recorder
 from aisexec_tools.sim.services.ckpt.program import FOREVER, CkptProgram
+from libais.lck._cron import Job
 
 Result = tuple[Any, ...]
 Calls = Generator[None, Result, bool]

@@ -10,10 +10,10 @@ from aisexec.services.data.lck.requests import Requests
 from aisexec.services.data.lck.table import Table
 from aisexec.services.ledger.decision import Claim, Decision
 from aisexec.services.ledger.engine import Ledger
-from aisexec_ipc.jobs import Job
 from aisexec_tools.sim.plans.ledger_faults import keeps_nothing, never_waits, no_lease, trusts_the_table
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
 from aisexec_tools.sim.services.lck.program import LckProgram
+from libais.lck._cron import Job
 
 MUTATIONS = Mutations("lck")
 mutation = MUTATIONS.add

@@ -28,7 +28,6 @@ from aisexec.services.history.engine import History
 from aisexec.services.ledger.charter import Use
 from aisexec.totem.types import LOG_NOTICE
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.health import pack_page
 from aisexec_ipc.history import pack_events
 from aisexec_ipc.layouts.amf import (
     AMF_ENTITY_REQUEST,
@@ -44,7 +43,8 @@ from aisexec_ipc.layouts.amf import (
     pack_text,
 )
 from aisexec_ipc.layouts.calls import payload
-from aisexec_ipc.steps import WAIT, Act, Advice, Obstacle, act, configure
+from aisexec_ipc.status.advice import WAIT, Act, Advice, Obstacle, act, configure
+from aisexec_ipc.status.health import pack_page
 
 _ANSWERED_AT_ONCE: Final = (Operation.GONE, Operation.FENCE, Operation.ENSURE_OFF)
 

@@ -20,7 +20,7 @@ from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.ledger.charter import Use
 from aisexec.totem.types import LOG_NOTICE, Configuration
-from aisexec_ipc.steps import Advice, aisctl, power_off
+from aisexec_ipc.status.advice import Advice, aisctl, power_off
 
 MEMBER_GRACE: Final = 60.0
 """Seconds that a failed node has, after it rejoins, to restart dlm_controld before it is fenced.

@@ -33,7 +33,7 @@ from aisexec.services.failover.amf.table.role_checks import doubt_about_move
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import NO_OP, Entity, Operation
-from aisexec_ipc.steps import Advice, aisctl, confirm_off
+from aisexec_ipc.status.advice import Advice, aisctl, confirm_off
 
 
 class Verdict(NamedTuple):

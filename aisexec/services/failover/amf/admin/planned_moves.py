@@ -10,7 +10,7 @@ from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec.services.failover.amf.table.role_checks import takeover_doubt
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Entity
-from aisexec_ipc.steps import Advice, aisctl
+from aisexec_ipc.status.advice import Advice, aisctl
 
 
 def tie_to_leader(table: Table, own: Group) -> str:

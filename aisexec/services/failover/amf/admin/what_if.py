@@ -19,8 +19,8 @@ from aisexec.services.failover.amf.table.records import ACTIVE, Plan
 from aisexec.services.failover.amf.table.role_checks import takeover_doubt, with_needed
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.ledger.charter import Use
-from aisexec_ipc.health import Release
 from aisexec_ipc.layouts.amf import Entity, HaState, Row
+from aisexec_ipc.status.health import Release
 
 
 class Move(NamedTuple):

@@ -10,7 +10,7 @@ from aisexec.services.failover.amf.health.replicas import BARRED, is_barred
 from aisexec.services.failover.amf.table.records import ACTIVE, Phase
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
-from aisexec_ipc.steps import Act, Advice, act
+from aisexec_ipc.status.advice import Act, Advice, act
 
 DATA_NOTES: Final[Mapping[DataState, str]] = {
     DataState.STALE: "its data is out of date",

@@ -31,7 +31,7 @@ from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.facts import NO_TERM
 from aisexec.services.ledger.terms import device_overlap
 from aisexec.totem.types import LOG_WARNING
-from aisexec_ipc.steps import NO_ADVICE, Advice, abbreviate, configure
+from aisexec_ipc.status.advice import NO_ADVICE, Advice, abbreviate, configure
 
 MOUNT_ONCE: Final = configure("mount the disk in only one service of amf.conf, or join them by 'with'")
 """The advice for a disk that two services name."""

@@ -9,7 +9,7 @@ from aisexec.services.corosync.watchdog.engine import SELF_FENCE_KEY
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.version import VERSION
-from aisexec_ipc.steps import Act, Advice, Step, aisctl
+from aisexec_ipc.status.advice import Act, Advice, Step, aisctl
 
 INTERRUPTS: Final = "A restart of the daemon interrupts"
 """The beginning of the warning. The packages' scripts look for it in the status before an upgrade."""

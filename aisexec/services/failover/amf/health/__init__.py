@@ -1,4 +1,4 @@
-"""The health model: pure functions from what this node knows to the records in aisexec_ipc.health.
+"""The health model: pure functions from what this node knows to the records in aisexec_ipc.status.health.
 
 view                    what this node knows: the table, and the ledger's answers
 service, targets        the state of a service, and the nodes that could take it over

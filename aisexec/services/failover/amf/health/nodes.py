@@ -6,9 +6,19 @@ from typing import Final
 
 from aisexec.services.failover.amf.health.view import Absence, View
 from aisexec.services.fencing.messages import Departure
-from aisexec_ipc.health import NodeHealth, NodeState, Release, abbreviate
 from aisexec_ipc.layouts.amf import Entity
-from aisexec_ipc.steps import NO_ADVICE, Act, Advice, Condition, Fact, act, aisctl, configure, repair_fence
+from aisexec_ipc.status.advice import (
+    NO_ADVICE,
+    Act,
+    Advice,
+    Condition,
+    Fact,
+    act,
+    aisctl,
+    configure,
+    repair_fence,
+)
+from aisexec_ipc.status.health import NodeHealth, NodeState, Release, abbreviate
 
 NOT_JOINED: Final = "It has not joined since this node's daemon started"
 REMOVED: Final = "It has been removed from the nodelist"

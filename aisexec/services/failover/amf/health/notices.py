@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from aisexec_ipc.health import Notice, Problem
+from aisexec_ipc.status.health import Notice, Problem
 
 
 def notice_problems(notices: Iterable[Notice]) -> Iterator[Problem]:

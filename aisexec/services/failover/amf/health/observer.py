@@ -31,9 +31,10 @@ from aisexec.services.fencing.policy_warning import POLICY_WARNING_KEY
 from aisexec.services.history.engine import History
 from aisexec.services.ledger.charter import Use
 from aisexec.services.notices.engine import Notices
-from aisexec_ipc.health import ClusterHealth, DurableHealth, Health, Release, durable_health
-from aisexec_ipc.state_keys import DISK_KEY, SECOND_DISK
-from aisexec_ipc.steps import WAIT, Act, Advice, act
+from aisexec_ipc.state_keys import DISK_KEY
+from aisexec_ipc.status.advice import WAIT, Act, Advice, act
+from aisexec_ipc.status.durable import SECOND_DISK
+from aisexec_ipc.status.health import ClusterHealth, DurableHealth, Health, Release, durable_health
 
 WARNING_KEYS: Final = (WARNING_KEY, POLICY_WARNING_KEY)
 

@@ -9,8 +9,8 @@ from aisexec.services.failover.amf.health.view import View
 from aisexec.services.failover.amf.table.records import HELD_BY_FAILED_STOP
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import Ledger
-from aisexec_ipc.health import LOCKS_WAIT, Problem
-from aisexec_ipc.steps import NAMED_MAX, Act, Advice, Obstacle, act
+from aisexec_ipc.status.advice import NAMED_MAX, Act, Advice, Obstacle, act
+from aisexec_ipc.status.health import LOCKS_WAIT, Problem
 
 
 def problems(view: View, ledger: Ledger) -> Iterator[Problem]:

@@ -12,9 +12,9 @@ from aisexec.services.failover.amf.health.waits import waits_of
 from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.history.entries import RUN, Entry, describe_action
-from aisexec_ipc.health import NAMED_MAX, Health, RunningAction, ServiceHealth, abbreviate
 from aisexec_ipc.history import EventKind
 from aisexec_ipc.layouts.amf import Presence
+from aisexec_ipc.status.health import NAMED_MAX, Health, RunningAction, ServiceHealth, abbreviate
 
 
 def with_progress(view: View, instance: Instance, health: ServiceHealth) -> ServiceHealth:

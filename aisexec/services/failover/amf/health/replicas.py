@@ -8,8 +8,8 @@ from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.table.records import NOT_FOLLOWING, PROMOTED_BY_HAND, STANDBY
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
-from aisexec_ipc.health import abbreviate
-from aisexec_ipc.steps import NO_ADVICE, Act, Advice, act, aisctl
+from aisexec_ipc.status.advice import NO_ADVICE, Act, Advice, act, aisctl
+from aisexec_ipc.status.health import abbreviate
 
 BARRED: Final = "the agent bars its replica with a negative score"
 UNSCORED: Final = "the agent has not scored its replica"

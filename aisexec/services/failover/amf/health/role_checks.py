@@ -14,8 +14,8 @@ from aisexec.services.failover.amf.table.role_checks import (
     takeover_doubt,
     with_needed,
 )
-from aisexec_ipc.health import NAMED_MAX, Health, abbreviate
-from aisexec_ipc.steps import Act, Advice, act, look
+from aisexec_ipc.status.advice import Act, Advice, act, look
+from aisexec_ipc.status.health import NAMED_MAX, Health, abbreviate
 
 ELECTION_TIME: Final = 15.0
 """The seconds for which an outage counts as a change of the leader, for which commands and alerts wait."""

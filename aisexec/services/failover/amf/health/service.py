@@ -40,9 +40,8 @@ from aisexec.services.failover.amf.table.records import (
     Phase,
 )
 from aisexec.services.failover.amf.table.state import Table, has_single_active
-from aisexec_ipc.health import NAMED_MAX, Health, Release, ServiceHealth, abbreviate
 from aisexec_ipc.layouts.amf import Entity, Presence
-from aisexec_ipc.steps import (
+from aisexec_ipc.status.advice import (
     NO_ADVICE,
     WAIT,
     Act,
@@ -56,6 +55,7 @@ from aisexec_ipc.steps import (
     look,
     repair_fence,
 )
+from aisexec_ipc.status.health import NAMED_MAX, Health, Release, ServiceHealth, abbreviate
 
 NOT_BY_HAND: Final = Advice(caution="Do not start it by hand.")
 NAME_THE_PARTS: Final = configure("replace that 'unit' line in amf.conf by one for each of those units")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from aisexec.services.disk.faults import Fault
-from aisexec_ipc.health import Problem
+from aisexec_ipc.status.health import Problem
 
 
 def disk_problems(faults: Mapping[int, Fault], names: Mapping[int, str]) -> Iterator[Problem]:

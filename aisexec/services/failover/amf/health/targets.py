@@ -13,7 +13,7 @@ from aisexec.services.failover.amf.messages import FIT, Shortfall
 from aisexec.services.failover.amf.table.role_checks import takeover_doubt
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Entity
-from aisexec_ipc.steps import NAMED_MAX, NO_ADVICE, Act, Advice, Condition, Fact, act, aisctl
+from aisexec_ipc.status.advice import NAMED_MAX, NO_ADVICE, Act, Advice, Condition, Fact, act, aisctl
 
 NO_VOTE: Final = "the node has no quorum, because the quorum device does not vote for it"
 NOT_ADMITTED: Final = "the cluster has not yet agreed to add the node"

@@ -13,8 +13,8 @@ from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.fencing.messages import Departure
 from aisexec.services.history.engine import History
 from aisexec.services.ledger.fences import FailedTests
-from aisexec_ipc.health import Health, Release, abbreviate
-from aisexec_ipc.steps import NO_ADVICE, WAIT, Act, Advice, Obstacle, act, bring_back
+from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Act, Advice, Obstacle, act, bring_back
+from aisexec_ipc.status.health import Health, Release, abbreviate
 
 
 class Absence(NamedTuple):

@@ -14,8 +14,8 @@ from aisexec.services.failover.amf.messages import Wait, WaitReason
 from aisexec.services.failover.amf.names import service_label
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
 from aisexec.services.failover.amf.table.records import ACTIVE
-from aisexec_ipc.health import abbreviate
-from aisexec_ipc.steps import WAIT, Act, Advice, act
+from aisexec_ipc.status.advice import WAIT, Act, Advice, act
+from aisexec_ipc.status.health import abbreviate
 
 _LEFTOVER: Final = "Its start waits for {node} to stop {detail}, which {service} had in an earlier amf.conf."
 

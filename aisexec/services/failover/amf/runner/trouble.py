@@ -19,7 +19,7 @@ from aisexec.services.failover.amf.table.records import (
     PROMOTED_BY_HAND,
 )
 from aisexec_ipc.layouts.amf import Presence
-from aisexec_ipc.steps import abbreviate
+from aisexec_ipc.status.advice import abbreviate
 
 NO_REPORT: Final = "the guard has not reported what runs"
 

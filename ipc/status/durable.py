@@ -1,0 +1,82 @@
+"""The wording of what durable state waits for, from the values of the keys in aisexec_ipc.state_keys."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from aisexec_ipc.state_keys import OTHERS
+from aisexec_ipc.status.advice import Act, Advice, Condition, Fact, act, aisctl, bring_back
+
+SECOND_DISK: Final = "Only one disk has current durable state. Clients wait until a second node has caught up"
+
+
+class KeptState(NamedTuple):
+    """The state with which `aisctl state go-on` would resume."""
+
+    node: str | None = None
+    """The member with the newest complete state, or None if no member has a complete one."""
+    keys: int | None = None
+    checkpoints: int | None = None
+    messages: int | None = None
+    """The numbers are None if that member runs release 1.6.0."""
+    loading: str | None = None
+    """A member that is loading its journal. The choice has to wait for it."""
+    outdated: str | None = None
+    """A member of release 1.6.0, beside which the choice cannot be made."""
+
+    def describe(self) -> str:
+        """Return sentences for an operator."""
+        if self.loading:
+            return f"{self.loading} is still loading its journal, which may have the newest state."
+        if self.outdated:
+            return (
+                f"No member has the current state, and {self.outdated} runs a release that cannot resume from"
+                " an older one. Upgrade that node first."
+            )
+        if self.node is None:
+            return "No member has a complete state, so the result may be empty or lack any part of the data."
+        if self.keys is None:
+            return f"The cluster keeps the state of {self.node}. `aisctl state list` on that node shows it."
+        counts = zip(self[1:4], ("key", "checkpoint", "message"), strict=True)
+        keys, checkpoints, messages = (f"{count} {noun}{'s' * (count != 1)}" for count, noun in counts)
+        return f"The cluster keeps the state of {self.node}: {keys}, {checkpoints} and {messages}."
+
+
+def format_nodes(nodes: str) -> str:
+    """Format the value of AWAITED_KEY for a message."""
+    if nodes == OTHERS:
+        return "other nodes"
+    return f"nodes {nodes}" if " " in nodes else f"node {nodes}"
+
+
+def format_given_up(awaited: str, lost: str) -> str:
+    """Return what a forced resume gives up, from the values of AWAITED_KEY and LOST_KEY."""
+    return f"the lost state of {format_nodes(lost)}" if awaited == lost else format_nodes(awaited)
+
+
+def describe_wait(
+    absent: str,
+    lost: str = "",
+    name_of: Callable[[int], str] = str,
+    is_removed: Callable[[int], bool] = lambda nodeid: False,
+) -> tuple[str, Advice]:
+    """Return why durable state waits, and what to do. `absent` and `lost` have the format of AWAITED_KEY.
+
+    `absent` are the nodes whose return may end the wait. `lost` are members that no longer have their state.
+    """
+    reasons = []
+    if absent:
+        reasons.append(f"Durable state is waiting for {format_nodes(absent)}, which may have newer data.")
+    if lost:
+        have = "have lost their" if " " in lost else "has lost its"
+        reasons.append(f"{format_nodes(lost).capitalize()} {have} durable state, which may have been newer.")
+    ids = [int(nodeid) for nodeid in absent.split() if nodeid.isdecimal()]
+    if not absent:
+        given = Condition(Fact.DATA_LOST, tuple(name_of(int(nodeid)) for nodeid in lost.split()))
+        reason = f"Durable state is unavailable. {reasons[0]} Waiting cannot help."
+        return reason, Advice.of(aisctl("state", "go-on", given=given, risky=True))
+    returns = bring_back(*(name_of(nodeid) for nodeid in ids if not is_removed(nodeid)))
+    given = Condition(Fact.DATA_LOST, tuple(map(name_of, ids)))
+    go_on = Advice.of(aisctl("state", "go-on", given=given, risky=True))
+    return " ".join(reasons), (returns if ids else Advice.of(act(Act.BRING_BACK))) | go_on

@@ -1,0 +1,399 @@
+"""The types of the health model, which the daemon computes and its clients display.
+
+aisexec.services.failover.amf.health holds the rules for services and nodes. The verdict on the whole cluster
+is derived here, because a client receives the services in several pages. Reasons are sentences, and
+next steps are data (aisexec_ipc.status.advice).
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import IntEnum, StrEnum
+from typing import Any, Final, Self
+
+from aisexec_ipc.status.advice import NAMED_MAX as NAMED_MAX
+from aisexec_ipc.status.advice import NO_ADVICE, Act, Advice, act
+from aisexec_ipc.status.advice import abbreviate as abbreviate
+from aisexec_ipc.status.durable import describe_wait
+
+READ_ATTEMPTS_MAX: Final = 5
+"""How often a client starts to read the pages before it gives up on a cluster that keeps changing."""
+
+LOCKS_WAIT: Final = "locks wait"
+"""The summary of a `Problem` that keeps free locks from being granted."""
+
+NO_SERVICES: Final = 0xFFFFFFFF
+"""The `skip` value of a request that wants no services."""
+
+
+class Health(StrEnum):
+    """The state of a service, of durable state or of the cluster."""
+
+    HEALTHY = "healthy"
+    DEGRADED = "degraded"
+    """It works, but it has a fault or would not survive the loss of its node."""
+    FAILED = "failed"
+    """It should work and does not, or it runs twice."""
+    STOPPED = "stopped"
+    """It is stopped on purpose."""
+    UNKNOWN = "unknown"
+    """This node cannot tell."""
+
+    @property
+    def severity(self) -> int:
+        """A sort key that is higher for states that need attention more urgently."""
+        return _SEVERITIES.index(self)
+
+    @property
+    def exit_status(self) -> int:
+        """The exit status of `aisctl status`, which follows the convention of monitoring plugins."""
+        return _EXIT_STATUSES.get(self, 0)
+
+
+_SEVERITIES: Final = (Health.STOPPED, Health.HEALTHY, Health.DEGRADED, Health.UNKNOWN, Health.FAILED)
+_EXIT_STATUSES: Final = {Health.DEGRADED: 1, Health.FAILED: 2, Health.UNKNOWN: 3}
+
+
+class NodeState(StrEnum):
+    """The state of a node."""
+
+    ONLINE = "online"
+    STANDBY = "standby"
+    """An operator has barred the node from running services."""
+    MAINTENANCE = "maintenance"
+    LOST = "lost"
+    """The node is absent from a partition that has quorum."""
+    OFF = "off"
+    """The node has left cleanly, has been fenced or has been confirmed off."""
+    UNKNOWN = "unknown"
+    """The node is absent, and this partition has no quorum."""
+
+
+class NoticeKind(StrEnum):
+    """What a notice is about, the most urgent first."""
+
+    STORE_FULL = "store_full"
+    CATCHING_UP = "catching_up"
+    CERTIFICATE_EXPIRED = "certificate_expired"
+    STORE_NEARLY_FULL = "store_nearly_full"
+    QUEUE_NEARLY_FULL = "queue_nearly_full"
+    DISK_NEARLY_FULL = "disk_nearly_full"
+    DISK_SLOW = "disk_slow"
+    LINK_DOWN = "link_down"
+    CERTIFICATE_EXPIRING = "certificate_expiring"
+
+    @property
+    def is_of_node(self) -> bool:
+        """True if such a notice is about one node, and not about the cluster."""
+        return self not in (NoticeKind.STORE_FULL, NoticeKind.STORE_NEARLY_FULL, NoticeKind.QUEUE_NEARLY_FULL)
+
+    @property
+    def degrades(self) -> bool:
+        """True if such a notice is a problem, and not only a warning."""
+        return self in (NoticeKind.STORE_FULL, NoticeKind.CATCHING_UP, NoticeKind.CERTIFICATE_EXPIRED)
+
+
+class Release(IntEnum):
+    """What a takeover from a lost node waits for. A row of WHAT_IF carries it in `presence`."""
+
+    TIME = 0
+    """The node's lease has to expire."""
+    FENCE = 1
+    OPERATOR = 2
+    """An operator has to confirm that the node is off."""
+
+
+@dataclass(frozen=True)
+class _Record:
+    """A record whose fields are the members of its JSON object."""
+
+    def as_json(self) -> dict[str, Any]:
+        """Return the record as plain JSON values."""
+        return {key: _plain(value) for key, value in vars(self).items()}
+
+
+@dataclass(frozen=True)
+class _Advised(_Record):
+    """A record whose fields `next_step` and `may_lose_data` follow from its `advice`, if it has any.
+
+    A daemon before release 1.6.0 sends only those two fields.
+    """
+
+    advice: Advice = field(default=NO_ADVICE, kw_only=True)
+    """What an operator should do."""
+
+    def __post_init__(self) -> None:
+        if self.advice:
+            vars(self).update(next_step=self.advice.text, may_lose_data=self.advice.may_lose_data)
+
+
+def _plain(value: object) -> object:
+    if isinstance(value, tuple):
+        return [_plain(one) for one in value]
+    if isinstance(value, _Record | Advice):
+        return value.as_json()
+    return value.value if isinstance(value, StrEnum) else value
+
+
+def _fields(kind: Any, data: Mapping[str, Any], /, **typed: Any) -> dict[str, Any]:
+    """Return the arguments for a record, without the members that a later release has added."""
+    known = {key: value for key, value in data.items() if key in kind.__dataclass_fields__}
+    return known | typed | {"advice": Advice.from_json(data.get("advice"))}
+
+
+@dataclass(frozen=True)
+class RunningAction(_Record):
+    """An action of a service's step, such as its start, that has been running for more than a second."""
+
+    node: str
+    step: str
+    action: str
+    since: float
+    """The Unix time when it began."""
+
+
+@dataclass(frozen=True)
+class ServiceHealth(_Advised):
+    """The health of one service."""
+
+    name: str
+    state: Health
+    reason: str = ""
+    next_step: str = ""
+    """The text of `advice`, or an empty string if there is nothing to do."""
+    may_lose_data: bool = False
+    """True if following `next_step` can lose data. Its text says so, too."""
+    since: float | None = None
+    """The Unix time when it became active, failed or was lost from sight, or None if that is unknown."""
+    active: tuple[str, ...] = ()
+    """The members on which it runs, as their guards report. Absent nodes are never listed."""
+    standby: tuple[str, ...] = ()
+    """The members that are ready to take over."""
+    in_transition: bool = False
+    """True while the cluster is starting, stopping or moving it, so that the state is about to change."""
+    failures: dict[str, int] = field(default_factory=dict, kw_only=True, hash=False)
+    """The failure count on each member that has one, by node name."""
+    actions: tuple[RunningAction, ...] = field(default=(), kw_only=True)
+    last_failure: str = field(default="", kw_only=True)
+    """The action that has failed in the last attempt to bring it up, while the cluster tries again."""
+    attributes: dict[str, dict[str, str]] = field(default_factory=dict, kw_only=True, hash=False)
+    """The node attributes that the agents of its replicas have set, by node name and attribute name."""
+
+    @classmethod
+    def from_json(cls, data: Mapping[str, Any]) -> Self:
+        """Return the record that `as_json` has described."""
+        active, standby = tuple(data["active"]), tuple(data["standby"])
+        keys = RunningAction.__dataclass_fields__
+        actions = tuple(RunningAction(*(one[key] for key in keys)) for one in data.get("actions", ()))
+        state = Health(data["state"])
+        return cls(**_fields(cls, data, state=state, active=active, standby=standby, actions=actions))
+
+
+@dataclass(frozen=True)
+class NodeHealth(_Advised):
+    """The health of one node, whether or not it hosts services."""
+
+    name: str
+    nodeid: int
+    state: NodeState
+    reason: str = ""
+    next_step: str = ""
+    may_lose_data: bool = False
+    since: float | None = None
+    """The Unix time when an absent node was last seen from here, or None."""
+    has_fault: bool = False
+    """True if the node is a member, but has failed or uses other definitions."""
+    lacks_fence: bool = False
+    """True if a takeover can depend on fencing this node, and its devices fail their test."""
+
+    @property
+    def is_member(self) -> bool:
+        """True if the node is in this node's partition."""
+        return self.state in (NodeState.ONLINE, NodeState.STANDBY, NodeState.MAINTENANCE)
+
+    @classmethod
+    def from_json(cls, data: Mapping[str, Any]) -> Self:
+        """Return the record that `as_json` has described."""
+        return cls(**_fields(cls, data, state=NodeState(data["state"])))
+
+
+@dataclass(frozen=True)
+class DurableHealth(_Advised):
+    """The health of durable state on this node. It is STOPPED without a quorum provider."""
+
+    state: Health
+    reason: str = ""
+    next_step: str = ""
+    may_lose_data: bool = False
+
+    @classmethod
+    def from_json(cls, data: Mapping[str, Any]) -> Self:
+        """Return the record that `as_json` has described."""
+        return cls(**_fields(cls, data, state=Health(data["state"])))
+
+
+@dataclass(frozen=True)
+class Problem(_Advised):
+    """Something that the cluster waits for, or that would hold up a failover. It degrades the cluster."""
+
+    summary: str
+    """A few words for the cluster's summary."""
+    reason: str
+    next_step: str = ""
+    may_lose_data: bool = False
+
+    @classmethod
+    def from_json(cls, data: Mapping[str, Any]) -> Self:
+        """Return the record that `as_json` has described."""
+        return cls(**_fields(cls, data))
+
+
+@dataclass(frozen=True)
+class Notice(_Advised):
+    """A store, a queue, a disk or a certificate that needs care, or a node that is catching up."""
+
+    kind: NoticeKind
+    node: str
+    """The node's name, or an empty string if the notice is about the cluster."""
+    reason: str
+    next_step: str = ""
+    may_lose_data: bool = False
+
+    @classmethod
+    def from_json(cls, data: Mapping[str, Any]) -> Self:
+        """Return the record that `as_json` has described."""
+        return cls(**_fields(cls, data, kind=NoticeKind(data["kind"])))
+
+
+@dataclass(frozen=True)
+class ClusterHealth(_Record):
+    """The health of the cluster, as one node sees it."""
+
+    name: str
+    here: str
+    """The name of the node that has answered."""
+    quorate: bool
+    """True if this partition may act. That is always so without a quorum provider."""
+    nodes: tuple[NodeHealth, ...] = ()
+    services: tuple[ServiceHealth, ...] = ()
+    durable: DurableHealth = DurableHealth(Health.HEALTHY)
+    warnings: tuple[str, ...] = ()
+    problems: tuple[Problem, ...] = ()
+    """The problems that belong to no single service or node, the most urgent first."""
+    notices: tuple[Notice, ...] = field(default=(), kw_only=True)
+    """The notices as data. Each is also among `problems` or `warnings`."""
+
+    @property
+    def state(self) -> Health:
+        """The worst state of any service. Any other problem, such as an absent node, degrades the cluster."""
+        states = {Health.HEALTHY if self.quorate else Health.UNKNOWN, *(one.state for one in self.services)}
+        if self._other_problems():
+            states.add(Health.DEGRADED)
+        return max(states, key=lambda state: state.severity)
+
+    @property
+    def exit_status(self) -> int:
+        """0 if the cluster is healthy, 1 if degraded, 2 if a service has failed, and 3 if unknown."""
+        return self.state.exit_status
+
+    @property
+    def summary(self) -> str:
+        """One line that names what needs attention, most urgent first, or else says "healthy"."""
+        if not self.quorate:
+            absent = abbreviate([one.name for one in self.nodes if not one.is_member])
+            return "no quorum on this node" + (f"; state on {absent} unknown" if absent else "")
+        parts = [*self._named(Health.FAILED, Health.UNKNOWN, Health.DEGRADED), *self._other_problems()]
+        return "; ".join(parts or ["healthy", *self._named(Health.STOPPED)])
+
+    @property
+    def lock_problems(self) -> tuple[Problem, ...]:
+        """The problems that keep a free lock from being granted."""
+        return tuple(one for one in self.problems if one.summary == LOCKS_WAIT or not self.quorate)
+
+    def _named(self, *states: Health) -> list[str]:
+        names = {state: [one.name for one in self.services if one.state is state] for state in states}
+        return [f"{abbreviate(found)}: {state}" for state, found in names.items() if found]
+
+    def _other_problems(self) -> list[str]:
+        groups: dict[str, list[str]] = {}
+        for node in self.nodes:
+            if node.has_fault or not node.is_member:
+                groups.setdefault("faulty" if node.has_fault else node.state, []).append(node.name)
+            if node.lacks_fence:
+                groups.setdefault("cannot be fenced", []).append(node.name)
+        problems = [f"{abbreviate(names)}: {word}" for word, names in groups.items()]
+        is_impaired = self.durable.state in (Health.DEGRADED, Health.FAILED)
+        problems += dict.fromkeys(one.summary for one in self.problems)
+        return problems + [f"durable state: {self.durable.state}"] * is_impaired
+
+    def as_json(self) -> dict[str, Any]:
+        """Return the record as plain JSON values, with `state`, `summary` and `exit_status`."""
+        verdict = {"state": self.state.value, "summary": self.summary, "exit_status": self.exit_status}
+        return {"name": self.name, **verdict, **super().as_json()}
+
+    @classmethod
+    def from_json(cls, data: Mapping[str, Any]) -> Self:
+        """Return the record that `as_json` has described."""
+        notices = (one for one in data.get("notices", ()) if one["kind"] in tuple(NoticeKind))
+        return cls(
+            data["name"],
+            data["here"],
+            data["quorate"],
+            tuple(map(NodeHealth.from_json, data["nodes"])),
+            tuple(map(ServiceHealth.from_json, data["services"])),
+            DurableHealth.from_json(data["durable"]),
+            tuple(data["warnings"]),
+            tuple(map(Problem.from_json, data.get("problems", ()))),
+            notices=tuple(map(Notice.from_json, notices)),
+        )
+
+
+def pack_page(health: ClusterHealth, version: str, left: int) -> bytes:
+    """Encode a response to HEALTH. `left` services follow those in `health`."""
+    return json.dumps({"version": version, "left": left, "health": health.as_json()}).encode()
+
+
+def read_pages(request: Callable[[int], bytes], *, services: bool = True) -> ClusterHealth | None:
+    """Join the pages that `request` returns for each `skip`. Return None if they never belong together."""
+    for _ in range(READ_ATTEMPTS_MAX):
+        first = page = json.loads(request(0 if services else NO_SERVICES))
+        listed = first["health"]["services"]
+        while page["left"] and page["version"] == first["version"]:
+            page = json.loads(request(len(listed)))
+            listed += page["health"]["services"]
+        if page["version"] == first["version"]:
+            return ClusterHealth.from_json(first["health"])
+    return None
+
+
+def durable_health(
+    awaited: str,
+    disk_error: str,
+    *,
+    quorate: bool,
+    is_open: bool = True,
+    lost: str = "",
+    others: Sequence[str] = (),
+    describe: Callable[[str, str], tuple[str, Advice]] = describe_wait,
+) -> DurableHealth:
+    """Judge durable state by the values of AWAITED_KEY and DISK_KEY, which release 1.3.4 publishes, too.
+
+    `is_open` is False if the daemon knows of any other reason why it accepts no changes. `others` are
+    the other members. For `lost` and `describe`, see `describe_wait`.
+    """
+    disk = f" Cannot write the journal on this node: {disk_error}" if disk_error else ""
+    if not quorate:
+        reason = "Durable state is unavailable on this node (no quorum): reads and writes block."
+        return DurableHealth(Health.FAILED, reason + disk, advice=Advice.of(act(Act.BRING_BACK)))
+    if awaited or lost:
+        reason, advice = describe(awaited, lost)
+        return DurableHealth(Health.FAILED, reason + disk, advice=advice)
+    if disk:
+        state = Health.DEGRADED if is_open else Health.FAILED
+        return DurableHealth(state, disk.lstrip(), advice=Advice.of(act(Act.REPAIR_DISK)))
+    if not is_open:
+        reason = "Durable state is unavailable: too few members can store it."
+        return DurableHealth(Health.FAILED, reason, advice=Advice.of(act(Act.REPAIR_DISK, *others)))
+    return DurableHealth(Health.HEALTHY, "Durable state is available.")

@@ -1,0 +1,57 @@
+"""List message queues, their groups and their messages."""
+
+from __future__ import annotations
+
+import time
+
+from aisexec_tools.common.tables import print_table, shown
+from libais import msg
+
+CONNECT_TIMEOUT = 10.0
+"""Seconds to wait for a daemon that is still starting."""
+
+SHOWN_BYTES = 60
+"""Bytes of each message's data that `show` prints."""
+
+
+def list_queues(messages: msg.Handle) -> None:
+    """Print each queue's reader, its message count for each priority, and the age of its oldest message."""
+    now = time.time()
+    rows = []
+    for queue in messages.queues():
+        reader = (str(queue.node), str(queue.pid)) if queue.node else ("-", "-")
+        counts = (str(area.messages) if area.size or area.messages else "-" for area in queue.status.areas)
+        age = "" if queue.oldest is None else f"{max(0.0, now - queue.oldest):.0f} s"
+        rows.append((shown(queue.name), *reader, *counts, age))
+    print_table(("queue", "node", "pid", *map(str, range(msg.PRIORITIES)), "oldest"), rows)
+
+
+def list_groups(messages: msg.Handle) -> None:
+    """Print the queue groups, if any, after an empty line."""
+    rows = [
+        (shown(group.name), group.policy.name.lower().replace("_", " "), " ".join(map(shown, group.queues)))
+        for group in messages.groups()
+    ]
+    if rows:
+        print()
+    print_table(("group", "policy", "queues"), rows)
+
+
+def show(messages: msg.Handle, name: str) -> None:
+    """Print one line for each message in a queue."""
+    rows = []
+    for message in messages.browse(name, SHOWN_BYTES):
+        sent = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(message.sent))
+        sender = shown(message.sender)
+        more = "..." if message.size > len(message.data) else ""
+        rows.append(
+            (
+                str(message.priority),
+                sent,
+                str(message.id.node),
+                sender,
+                str(message.size),
+                shown(message.data) + more,
+            )
+        )
+    print_table(("priority", "sent", "node", "sender", "bytes", "data"), rows)
