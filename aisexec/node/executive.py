@@ -738,7 +738,7 @@ class Executive(NodeState):
             self.emit(READY)
         explained = self.totem.explain_change()
         self._member_keys.publish_change(explained)
-        self.emit(Log("TOTEM", LOG_NOTICE, explained))
+        self.emit(Log("TOTEM", LOG_NOTICE, explained.text))
 
     def _has_arrived(self) -> bool:
         heard_since = self.core.connectivity.heard_since

@@ -1,7 +1,7 @@
 """Builds the log line that explains why the membership changed and how long the change took.
 
 The protocol records events here as they happen, and the line is written when the services have synchronised.
-Nothing here affects the protocol. tools/monitoring/top parses parts of the line.
+Nothing here affects the protocol.
 """
 
 from __future__ import annotations
@@ -47,6 +47,18 @@ class Departure(NamedTuple):
     reason: Reason
     detail: str
     """The reason as it is written in the log."""
+
+
+class CompletedChange(NamedTuple):
+    """A membership change after which the services have synchronised."""
+
+    text: str
+    """The log line."""
+    pause: float
+    """The seconds without service."""
+    cause: str
+    """The event with which the pause began, as it is written in the log."""
+    departures: dict[int, Departure]
 
 
 class MembershipReport:
@@ -155,8 +167,8 @@ class MembershipReport:
 
     # Formatting of the log line.
 
-    def finish(self, ring_id: RingId, now: float) -> str:
-        """Return the log line for the change, now that services have synchronised, and reset the record."""
+    def finish(self, ring_id: RingId, now: float) -> CompletedChange:
+        """Describe the change, now that services have synchronised, and reset the record."""
         before, members = set(self._before), set(self._members)
         left = sorted(before - members)
         joined = sorted(members - before)
@@ -171,10 +183,11 @@ class MembershipReport:
         if before and not (joined or left or returned):
             parts.append("members unchanged")
         parts.append(self._duration(now))
-        text = "; ".join(parts)
+        departures = {nodeid: self._departure(nodeid) for nodeid in left}
+        change = CompletedChange("; ".join(parts), now - self._last_token, self._cause(), departures)
         self._remember(left, now)
         self._reset()
-        return text
+        return change
 
     def _joined(self, nodes: list[int], now: float) -> str:
         back = [f"{n} (back after {now - self._gone[n]:.2f} s)" for n in nodes if n in self._gone]
@@ -199,11 +212,12 @@ class MembershipReport:
             return ", all at once: this node may be isolated"
         return ", at once: the network may be partitioned"
 
-    def _duration(self, now: float) -> str:
+    def _cause(self) -> str:
         if self._trigger is None:
-            why = "the start"
-        else:
-            why = self._trigger.value.format(node=self._trigger_node or "?")
+            return "the start"
+        return self._trigger.value.format(node=self._trigger_node or "?")
+
+    def _duration(self, now: float) -> str:
         phases = [
             ("token missing", self._began - self._last_token),
             ("agreement", self._agreed - self._began),
@@ -211,7 +225,7 @@ class MembershipReport:
             ("services", now - self._installed),
         ]
         breakdown = ", ".join(f"{name} {seconds:.3f} s" for name, seconds in phases if seconds >= 0.0005)
-        text = f"{now - self._last_token:.3f} s without service since {why}"
+        text = f"{now - self._last_token:.3f} s without service since {self._cause()}"
         if breakdown:
             text += f" ({breakdown})"
         if self._attempts:

@@ -17,6 +17,7 @@ from aisexec.totem.core import State
 from aisexec.totem.limits import EXECUTIVE_MESSAGE_MAX as EXECUTIVE_MESSAGE_MAX
 from aisexec.totem.limits import GROUP_ROOM as GROUP_ROOM
 from aisexec.totem.limits import GROUPS_MAX
+from aisexec.totem.membership_report import CompletedChange
 from aisexec.totem.packing import LENGTH_SIZE, Packer
 from aisexec.totem.ring import Ring
 from aisexec.totem.settings import Settings
@@ -128,8 +129,8 @@ class Totem:
         """Record, for the membership report, that `by` has told node `nodeid` to exit immediately."""
         self.core.change_report.on_kill_request(nodeid, by)
 
-    def explain_change(self) -> str:
-        """Return the log line about the membership change that has just completed with synchronisation."""
+    def explain_change(self) -> CompletedChange:
+        """Describe the membership change that has just completed with synchronisation."""
         return self.core.change_report.finish(self.core.ring_id, self.core.now)
 
     def is_member_or_candidate(self, nodeid: int) -> bool:

@@ -14,6 +14,7 @@ from aisexec.node.effects import CloseClient, Events, ExecutiveEffect, LoggingKe
 from aisexec.node.executive import Executive, ExecutiveOptions
 from aisexec.services.base.messages import CFG_KILL_NODE, CfgKillNode, ExecHeader, Name, exec_id
 from aisexec.services.corosync.cpg.engine import Cpg
+from aisexec.totem.membership_report import CompletedChange
 from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX
 from aisexec.totem.types import Configuration, Log, RingId, Unicast
 from aisexec_ipc.errors import CsError
@@ -173,9 +174,8 @@ def test_member_keys_follow_joins_and_leaves() -> None:
 def test_membership_report_is_truncated_to_fit_cmap(monkeypatch: pytest.MonkeyPatch) -> None:
     node = SingleNode()
     for received, kept in (("3 left", "3 left"), ("3 " * VALUE_MAX, ("3 " * VALUE_MAX)[:VALUE_MAX])):
-        monkeypatch.setattr(
-            type(node.executive.totem), "explain_change", lambda _, received=received: received
-        )
+        change = CompletedChange(received, 0.0, "the start", {})
+        monkeypatch.setattr(type(node.executive.totem), "explain_change", lambda _, change=change: change)
         node.executive.on_synchronised()
         assert node.executive.map.text("runtime.aisexec.membership_change") == kept
 

@@ -20,6 +20,7 @@ from aisexec.node.sync import Sync
 from aisexec.services.base import messages
 from aisexec.totem import wire
 from aisexec.totem.assembly import Assembly
+from aisexec.totem.membership_report import CompletedChange
 from aisexec.totem.types import Configuration, RingId
 from aisexec_ipc.layout import Layout
 from tests.harness.requests import Memory
@@ -132,8 +133,8 @@ class StageTotem:
 
     def start(self, now: float) -> None: ...
 
-    def explain_change(self) -> str:
-        return ""
+    def explain_change(self) -> CompletedChange:
+        return CompletedChange("", 0.0, "the start", {})
 
     def take_effects(self) -> list[object]:
         return []

@@ -11,21 +11,34 @@ import signal
 import sys
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
 from rich.console import Console
 
+from aisexec.icmap import Icmap
+from aisexec.services.corosync.cmap.runtime_keys import Members
+from aisexec.totem.membership_report import Trigger
 from aisexec_tools.common.health import ClusterHealth, DurableHealth, Health, ServiceHealth
 from aisexec_tools.monitoring.top import command as top
 from aisexec_tools.monitoring.top import text as top_text
 from aisexec_tools.monitoring.top.fallback import node_by_membership, unknown_services
 from aisexec_tools.monitoring.top.screen import picture
 from aisexec_tools.monitoring.top.services import ServiceSnapshot
-from aisexec_tools.monitoring.top.state import COUNTERS, Client, Link, Node, Paced, Reading
+from aisexec_tools.monitoring.top.state import (
+    COUNTERS,
+    Client,
+    Link,
+    Node,
+    Paced,
+    Reading,
+    _membership_change,
+)
 from aisexec_tools.monitoring.top.timeline import EVENTS_MAX, Timeline
 from libais import lck
 from libais.quorum import RingId
+from tests.unit.totem.test_membership_report import RING, running
 
 pytestmark = pytest.mark.tier("test")
 
@@ -334,22 +347,31 @@ def test_invalid_options_exit_with_2(wrong: list[str]) -> None:
 
 
 def test_reasons_and_pause_are_taken_from_the_membership_report() -> None:
-    change = (
-        "Membership change complete: ring 1.60 of nodes 1; left: 2 (left cleanly), 3 4 (no answer to our"
-        " JOINs within 1.20 s: killed, stopped or cut off), at once: perhaps the network is partitioned;"
-        " 2.213 s without service since the token was lost (token missing 1.000 s, agreement 1.201 s)"
-    )
+    """The report goes from Totem through cmap to the timeline."""
+    report, keys = running(1, 2, 3, 4), Icmap()
+    report.on_ring_lost(Trigger.TOKEN_LOST, 20.0, 0.5, 21.0)
+    report.on_leave(2)
+    report.on_kill_request(3, "node 1 (root; pid 7)")
+    report.on_consensus_timeout([4], (), 1.2)
+    report.on_installed((1,), (2, 3, 4), 22.2)
+    Members(keys, None).publish_change(report.finish(RING, 22.213))
+
+    def get(key):
+        return SimpleNamespace(plain=keys.number(key) if key.endswith("pause") else keys.text(key))
+
     three, four = Node(3, "three", "joined"), Node(4, "four", "joined")
     gone = [replace(node, status="left") for node in (TWO, three, four)]
+    change = _membership_change(SimpleNamespace(get=get), gone)
     timeline = timeline_of(reading(0, ONE, TWO, three, four), replace(reading(1, ONE, *gone), change=change))
-    lost = "lost: no answer to our JOINs within 1.20 s: killed, stopped or cut off"
     assert texts(timeline)[1:] == [
         "two left: clean shutdown",
-        f"three {lost}",
-        f"four {lost}",
+        "three left: killed by order of node 1 (root; pid 7)",
+        "four lost: no response within 1.20 s: crashed, stopped or unreachable",
         "message delivery paused for 2.2 s since the token was lost",
     ]
-    assert [each.critical for each in timeline.events] == [False, False, True, True, False]
+    assert [event.critical for event in timeline.events] == [False, False, False, True, False]
+    Members(keys, None).publish_change(report.finish(RING, 30.0))
+    assert not keys.keys("runtime.aisexec.membership_left.")
 
 
 def test_nodes_that_durable_state_waits_for_are_shown() -> None:

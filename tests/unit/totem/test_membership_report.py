@@ -23,7 +23,7 @@ def reform(report: MembershipReport, members: tuple[int, ...], left: tuple[int, 
     """Complete a change in 30 ms and return its log line."""
     report.on_commit(at)
     report.on_installed(members, left, at + 0.02)
-    return report.finish(RING, at + 0.03)
+    return report.finish(RING, at + 0.03).text
 
 
 def test_crashed_node_is_reported_with_the_outage_time() -> None:

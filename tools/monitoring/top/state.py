@@ -22,6 +22,7 @@ from libais.errors import CsException, LibraryError, NotExistError, NotSupported
 T = TypeVar("T")
 
 VERSION_KEY: Final = "runtime.aisexec.version"
+MEMBERSHIP_PREFIX: Final = "runtime.aisexec.membership_"
 NO_RING: Final = quorum.RingId(0, 0)
 CLIENTS_MAX: Final = 1000
 """Maximum number of client connections examined in one reading. Further ones are only counted."""
@@ -116,6 +117,19 @@ class Client:
 
 
 @dataclass(frozen=True)
+class MembershipChange:
+    """The latest membership change. What the daemon does not publish is empty."""
+
+    text: str = ""
+    """The log line, which identifies the change."""
+    pause: float = 0.0
+    """The seconds without message delivery."""
+    cause: str = ""
+    departures: Mapping[int, tuple[str, str]] = field(default_factory=dict)
+    """Why each node has left, as a word and in the wording of the log."""
+
+
+@dataclass(frozen=True)
 class Reading:
     """One sample of the daemon's state, taken at monotonic time `moment` and Unix time `clock`."""
 
@@ -136,8 +150,7 @@ class Reading:
     connections: int = 0
     closed_connections: int = 0
     send_queue_free: int = 0
-    change: str = ""
-    """The log's report of the latest membership change. Empty if the daemon does not publish it."""
+    change: MembershipChange = field(default_factory=MembershipChange)
     version: str = ""
     """The aisexec version. Empty if the daemon is corosync."""
     waiting: ServiceSnapshot = NOTHING
@@ -283,7 +296,7 @@ class Reader(Connections):
             connections=_number(self.statistics, "stats.ipcs.global.active"),
             closed_connections=_number(self.statistics, "stats.ipcs.global.closed"),
             send_queue_free=_number(self.statistics, "stats.pg.msg_queue_avail"),
-            change=str(value_of(self.map, "runtime.aisexec.membership_change", "")),
+            change=_membership_change(self.map, nodes),
             version=str(value_of(self.map, VERSION_KEY, "")),
             waiting=self._waiting.get(),
             awaited=str(value_of(self.map, AWAITED_KEY, "")),
@@ -407,6 +420,20 @@ class Reader(Connections):
         except NotExistError:
             # The client has disconnected meanwhile.
             return None
+
+
+def _membership_change(handle: cmap.Handle, nodes: Iterable[Node]) -> MembershipChange:
+    def read(name: str) -> str:
+        return str(value_of(handle, MEMBERSHIP_PREFIX + name, ""))
+
+    text = read("change")  # This is read first, so that the other keys are at least as new.
+    departures = {
+        node.nodeid: (reason, read(f"left.{node.nodeid}.text"))
+        for node in nodes
+        if node.status == "left" and (reason := read(f"left.{node.nodeid}.reason"))
+    }
+    pause = _number(handle, f"{MEMBERSHIP_PREFIX}pause") / 1000
+    return MembershipChange(text, pause, read("cause"), departures)
 
 
 def value_of(handle: cmap.Handle, key: str, default: int | str) -> object:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -27,11 +26,6 @@ RESENT = "messages retransmitted"
 CRITICAL: Final = frozenset(
     {Kind.LOST, Kind.LINK_DOWN, Kind.QUORUM_LOST, Kind.STATE_WAITS, Kind.DEVICE_SILENT, Kind.GONE}
 )
-ON_PURPOSE: Final = (CLEAN_SHUTDOWN, "killed by order")
-REASONS: Final = re.compile(r"(\d+(?: \d+)*) \(([^()]*)\)")
-"""Matches a group of departed nodes and their reason in the daemon's membership change report."""
-HELD_UP: Final = re.compile(r"; ([\d.]+) s without service (since [^(;]*\w)")
-"""Matches the length and the start of the delivery pause in the membership change report."""
 HELD_UP_MIN: Final = 0.1
 """Delivery pauses shorter than this many seconds are not reported."""
 
@@ -211,9 +205,8 @@ class Timeline:
         if old.votes and new.votes and old.votes.expected_votes != new.votes.expected_votes:
             text = f"expected votes {old.votes.expected_votes} -> {new.votes.expected_votes}"
             self.events.append(Event(new.clock, text, Kind.VOTES_CHANGED))
-        held_up = HELD_UP.search(new.change) if new.change != old.change else None
-        if held_up is not None and float(held_up[1]) >= HELD_UP_MIN:
-            text = f"message delivery paused for {float(held_up[1]):.1f} s {held_up[2]}"
+        if new.change.text != old.change.text and new.change.pause >= HELD_UP_MIN:
+            text = f"message delivery paused for {new.change.pause:.1f} s since {new.change.cause}"
             self.events.append(Event(new.clock, text, Kind.HELD_UP))
         self._compare_services(old.waiting.changes, new.waiting.changes)
         self._note_resent(self._delta("mcast_retx"), new.clock)
@@ -236,8 +229,7 @@ class Timeline:
     def _note_resent(self, number: int, clock: float) -> None:
         if not number:
             return
-        last = self.events[-1].text if self.events else ""
-        if last.endswith(RESENT):
+        if self.events and self.events[-1].kind is Kind.RESENT:
             # Merge consecutive retransmit events into one.
             self.events.pop()
         else:
@@ -255,26 +247,25 @@ class Timeline:
                 text = f"{node.label} {'left and rejoined' if again else 'joined'}"
                 self.events.append(Event(reading.clock, text, kind))
         elif there:
-            reason = self._reported_reason(node.nodeid) or self._inferred_reason()
+            kind, reason = self._reported_reason(node.nodeid) or self._inferred_reason()
             if len(self.departures) < DEPARTURES_MAX:
                 self.departures[node.nodeid] = Departure(reading.clock, reason)
-            kind = Kind.LEFT if reason.startswith(ON_PURPOSE) else Kind.LOST
             text = f"{node.label} {'left' if kind is Kind.LEFT else 'lost'}: {reason}"
             self.events.append(Event(reading.clock, text, kind))
 
-    def _reported_reason(self, nodeid: int) -> str:
-        """Return why a node left, according to the daemon's membership report, or "" if it does not say."""
+    def _reported_reason(self, nodeid: int) -> tuple[Kind, str] | None:
+        """Return why a node left according to the daemon, or None if the daemon does not say."""
         assert self.now is not None
         assert self.before is not None
-        if self.now.change == self.before.change:
-            return ""
-        left = self.now.change.partition("; left: ")[2].partition(";")[0]
-        for nodes, reason in REASONS.findall(left):
-            if str(nodeid) in nodes.split():
-                return CLEAN_SHUTDOWN if reason == "left cleanly" else str(reason)
-        return ""
+        change = self.now.change
+        if change.text == self.before.change.text or nodeid not in change.departures:
+            return None
+        reason, text = change.departures[nodeid]
+        if reason == "left":
+            return Kind.LEFT, CLEAN_SHUTDOWN
+        return Kind.LEFT if reason == "killed" else Kind.LOST, text
 
-    def _inferred_reason(self) -> str:
+    def _inferred_reason(self) -> tuple[Kind, str]:
         """Infer from Totem's counters why a node has left since the last reading."""
         # The counters change before the membership does, and a reading may fall in between.
         old, new = self._earlier or self.before, self.now
@@ -282,10 +273,10 @@ class Timeline:
         assert new is not None
         # A node that leaves cleanly is removed at once. A silent one causes a consensus timeout.
         if not _growth(old, new, "consensus_timeouts"):
-            return CLEAN_SHUTDOWN
+            return Kind.LEFT, CLEAN_SHUTDOWN
         if _growth(old, new, "operational_token_lost"):
-            return "token lost, no response"
-        return "no response"
+            return Kind.LOST, "token lost, no response"
+        return Kind.LOST, "no response"
 
 
 def _first_event_text(reading: Reading) -> str:

@@ -9,6 +9,7 @@ from aisexec.config.types.options import ExecutiveOptions
 from aisexec.icmap import Change, Icmap, Value, text, u8, u16, u32, u64
 from aisexec.services.base.messages import exec_id
 from aisexec.services.base.service import Service
+from aisexec.totem.membership_report import CompletedChange
 from aisexec.version import VERSION
 from aisexec_ipc.layouts.cmap import VALUE_MAX
 
@@ -127,7 +128,7 @@ class Traffic:
 
 
 class Members:
-    """Maintains the keys runtime.members.<nodeid>.* and runtime.aisexec.membership_change."""
+    """Maintains the keys runtime.members.<nodeid>.* and runtime.aisexec.membership_*."""
 
     def __init__(self, map: Icmap, options: Callable[[], ExecutiveOptions]) -> None:
         self._map = map
@@ -147,9 +148,16 @@ class Members:
                 self._map.set(f"{key}.join_count", u32(1))
             self._map.set(f"{key}.status", text("joined"))
 
-    def publish_change(self, change: str) -> None:
-        """Publish the log's explanation of a completed membership change."""
-        self._map.set(f"{OWN}membership_change", text(change[:VALUE_MAX]))
+    def publish_change(self, change: CompletedChange) -> None:
+        """Publish a completed membership change. The log line comes last, because clients track its key."""
+        for key in self._map.keys(f"{OWN}membership_left."):
+            self._map.delete(key)
+        for nodeid, departure in change.departures.items():
+            self._map.set(f"{OWN}membership_left.{nodeid}.reason", text(departure.reason.name.lower()))
+            self._map.set(f"{OWN}membership_left.{nodeid}.text", text(departure.detail[:VALUE_MAX]))
+        self._map.set(f"{OWN}membership_pause", u64(max(0, round(1000 * change.pause))))
+        self._map.set(f"{OWN}membership_cause", text(change.cause))
+        self._map.set(f"{OWN}membership_change", text(change.text[:VALUE_MAX]))
 
     def _address(self, nodeid: int) -> str:
         addresses = self._options().addresses_of(nodeid).items()
