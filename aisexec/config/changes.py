@@ -11,6 +11,7 @@ from aisexec.config.grammar import Item, Section
 from aisexec.config.problems import Where
 from aisexec.config.schema import OLD_SECTIONS, keys, open_sections, section_docs, transport_named
 from aisexec.config.secrets import NOT_SHOWN, SECRET, may_be_secret
+from aisexec.config.types.findings import Finding
 
 
 class Effect(Enum):
@@ -38,10 +39,14 @@ class Change(NamedTuple):
     new: str | None
     effect: Effect
 
-    def __str__(self) -> str:
+    def finding(self) -> Finding:
+        """Return the change as a node reports it."""
         old = "not set" if self.old is None else self.old
         new = "removed" if self.new is None else self.new
-        return f"{self.where}: {self.name}: {old} -> {new}: {self.effect.value}"
+        return Finding(*self.where, f"{self.name}: {old} -> {new}", effect=self.effect.value)
+
+    def __str__(self) -> str:
+        return str(self.finding())
 
 
 def changes(old: Section, new: Section) -> list[Change]:

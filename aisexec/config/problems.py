@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from aisexec.config.types.findings import Finding
 from aisexec.exit_codes import ExitCode
 
 
@@ -36,10 +37,16 @@ class Problem:
     """True for a warning that becomes an error in a change that can still be refused; see objections.py."""
     stops_corosync: bool = False
     """True for an objection that is an error in corosync, and therefore also for `aisexec -t`."""
+    is_missing: bool = False
+    """As in `Finding`."""
+
+    def finding(self) -> Finding:
+        """Return the problem as a node reports it."""
+        text = f"{self.what}; {self.write}" if self.write else self.what
+        return Finding(*self.where, text, self.warning, is_missing=self.is_missing)
 
     def __str__(self) -> str:
-        text = f"{self.where}: {'warning: ' if self.warning else ''}{self.what}"
-        return f"{text}; {self.write}" if self.write else text
+        return str(self.finding())
 
 
 class Problems:
@@ -62,9 +69,9 @@ class Problems:
     def warning(self, where: Where, what: str, write: str = "") -> None:
         self.found.append(Problem(where, what, write, warning=True))
 
-    def objection(self, where: Where, what: str, write: str) -> None:
+    def objection(self, where: Where, what: str, write: str, *, is_missing: bool = False) -> None:
         """Report a fact about this machine that keeps a service from working, but not the daemon."""
-        self.found.append(Problem(where, what, write, warning=True, is_objection=True))
+        self.found.append(Problem(where, what, write, warning=True, is_objection=True, is_missing=is_missing))
 
     def survivable(
         self, where: Where, what: str, write: str, exit_code: ExitCode = ExitCode.MAIN_CONFIG_READ

@@ -23,6 +23,7 @@ from aisexec.config.objections import searching_files, strictly_effective
 from aisexec.config.peer_names import known_addresses, usable_address, with_address
 from aisexec.config.resolver import IPAddress
 from aisexec.config.store_pause import pause_key
+from aisexec.config.types.findings import Finding
 from aisexec.config.types.options import AMF_CONF, ConfigResult, ExecutiveOptions, FileTask, Reconfiguration
 from aisexec.diagnostics.log import LogError, Logger
 from aisexec.exit_codes import ExitCode
@@ -159,8 +160,9 @@ class Reloader:
                 return ConfigResult((f"{paths[name]}: cannot write the file: {error.strerror}",), None)
         if task.installs or (new := result.reconfiguration) is None:
             return result._replace(is_installed=task.installs)
+        warning = "the file has edits that were never loaded; a copy of it will be kept"
         edited = [
-            f"{paths[name]}: warning: the file has edits that were never loaded; a copy of it will be kept"
+            Finding(paths[name], 0, warning, is_warning=True)
             for name, text in task.files.items()
             if config_files.is_other_than(
                 paths[name], map(as_bytes, (text, self._active.loaded.texts.get(name)))
@@ -195,7 +197,7 @@ class Reloader:
     def _check(self, loaded: Loaded, config: Effective | None) -> ConfigResult:
         before = self._active
         if config is None:
-            return ConfigResult(tuple(map(str, loaded.errors)), None)
+            return ConfigResult(tuple(error.finding() for error in loaded.errors), None)
         if config.network.knet is not None and config.network.knet.crypto is not None:
             with suppress(LibcryptoError):
                 # Load the library now, so that enabling encryption does not delay the token.
@@ -207,15 +209,17 @@ class Reloader:
         world = ActiveConfig(loaded, config, before.path, keys)
         options = replace(self._options(config), path=before.path, files=loaded.texts)
         found = self._changes(before.loaded, loaded)
-        warnings = [*loaded.warnings, *(change for change in found if change.effect.is_warning)]
-        at_once = tuple(str(change) for change in found if not change.effect.is_warning)
-        new = Reconfiguration(config.totem, options, keys, world, {}, tuple(map(str, warnings)), at_once)
+        warnings = [warning.finding() for warning in loaded.warnings]
+        warnings += [change.finding() for change in found if change.effect.is_warning]
+        at_once = tuple(change.finding() for change in found if not change.effect.is_warning)
+        new = Reconfiguration(config.totem, options, keys, world, {}, tuple(warnings), at_once)
         return ConfigResult((), replace(new, compared=compared_settings(loaded, config, new)))
 
     def _changes(self, before: Loaded, after: Loaded) -> list[Change]:
         """Return all changes since the start that wait for a restart, and the others since `before`."""
-        waiting = [one for one in changes(self._started_with, after.root) if one.effect is Effect.RESTART]
-        return waiting + [one for one in changes(before.root, after.root) if one.effect is not Effect.RESTART]
+        since_start, since_before = changes(self._started_with, after.root), changes(before.root, after.root)
+        waiting = [change for change in since_start if change.effect is Effect.RESTART]
+        return waiting + [change for change in since_before if change.effect is not Effect.RESTART]
 
     def take_effect(self, world: object) -> list[str]:
         """Reconfigure the transport and the log, and log each change. Return the transport's failures."""
@@ -323,27 +327,25 @@ def _keys(old: Mapping[str, Value], loaded: Loaded, config: Effective) -> dict[s
     return keys
 
 
-def _lost_log(before: ActiveConfig, loaded: Loaded, config: Effective) -> list[str]:
+def _lost_log(before: ActiveConfig, loaded: Loaded, config: Effective) -> list[Finding]:
     """Return an error for a log file without a directory if the logging section has changed."""
     if config.logging == before.config.logging:
         return []
-    lost = (one for one in loaded.warnings if one.exit_code is ExitCode.LOG_CONFIG_READ)
-    return [str(replace(one, warning=False)) for one in lost]
+    lost = (problem for problem in loaded.warnings if problem.exit_code is ExitCode.LOG_CONFIG_READ)
+    return [replace(problem, warning=False).finding() for problem in lost]
 
 
-def _moved(before: ActiveConfig, loaded: Loaded, config: Effective) -> list[str]:
+def _moved(before: ActiveConfig, loaded: Loaded, config: Effective) -> list[Finding]:
     """Return an error for each remaining node whose address has changed, and for a change of this nodeid."""
     old, new = before.config.network, config.network
     wrong = []
     where = loaded.values.one("nodelist").where
     if new.nodeid != old.nodeid:
-        wrong.append(
-            f"{where}: this node's nodeid has changed from {old.nodeid} to {new.nodeid};"
-            " restart the daemon to change it"
-        )
+        text = f"this node's nodeid has changed from {old.nodeid} to {new.nodeid}"
+        wrong.append(Finding(*where, f"{text}; restart the daemon to change it"))
     if bool(new.members) != bool(old.members):
         what = "added" if new.members else "removed"
-        wrong.append(f"{where}: the nodelist has been {what}; restart the daemon to change that")
+        wrong.append(Finding(*where, f"the nodelist has been {what}; restart the daemon to change that"))
     if old.knet is not None:
         return wrong if new.knet is None else wrong + _moved_links(old.knet, new.knet, loaded)
     sections = {node.value("nodeid"): node for node in loaded.values.one("nodelist").all("node")}
@@ -352,14 +354,15 @@ def _moved(before: ActiveConfig, loaded: Loaded, config: Effective) -> list[str]
         if known and address and known != address:
             node = sections.get(nodeid)
             line = where if node is None else node.where_of("ring0_addr")
-            wrong.append(
-                f"{line}: node {nodeid} has another address, {address} instead of {known}; remove the"
+            text = (
+                f"node {nodeid} has another address, {address} instead of {known}; remove the"
                 " node from the nodelist, reload, and add it with its new address"
             )
+            wrong.append(Finding(*line, text))
     return wrong
 
 
-def _moved_links(old: KnetSettings, new: KnetSettings, loaded: Loaded) -> list[str]:
+def _moved_links(old: KnetSettings, new: KnetSettings, loaded: Loaded) -> list[Finding]:
     """Return an error for each changed address on a remaining link, and if no link remains."""
     known = {(link.number, nodeid): at for link in old.links for nodeid, at in link.addresses.items()}
     nodelist = loaded.values.one("nodelist")
@@ -370,14 +373,13 @@ def _moved_links(old: KnetSettings, new: KnetSettings, loaded: Loaded) -> list[s
             before = known.get((link.number, nodeid), address)
             if before and address and before != address:
                 line = sections[nodeid].where_of(f"ring{link.number}_addr")
-                wrong.append(
-                    f"{line}: new config has different address for link {link.number} (addr changed from"
+                text = (
+                    f"new config has different address for link {link.number} (addr changed from"
                     f" {before} to {address}). Internal value was NOT changed; remove the link (or the node)"
                     " on all nodes, reload, add it with its new address, and reload again"
                 )
+                wrong.append(Finding(*line, text))
     if not {link.number for link in old.links} & {link.number for link in new.links}:
-        wrong.append(
-            f"{nodelist.where}: all links would be replaced; add the new links, reload, then remove the old"
-            " ones"
-        )
+        text = "all links would be replaced; add the new links, reload, then remove the old ones"
+        wrong.append(Finding(*nodelist.where, text))
     return wrong

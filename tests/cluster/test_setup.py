@@ -173,6 +173,7 @@ def test_six_commands_give_a_web_server_and_a_change_reaches_both_nodes(
     (alpha.bin / "job").chmod(0o755)
     refusal = alpha.refusal("config", "apply", draft, "--yes")
     assert f"node2: {draft}:6: run: there is no program job on this node" in refusal
+    assert "add --allow-missing" in refusal
     assert alpha.file("amf.conf") == SERVICE
     (alpha.node.directory / "amf.conf").write_text("# unfinished work\n")
     applied = beta.aisctl("config", "apply", draft, "--yes", "--allow-missing")

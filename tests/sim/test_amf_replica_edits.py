@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from aisexec.config.types.findings import Finding
+from aisexec.config.types.options import ConfigResult
+from aisexec.services.configuration.definitions.engine import Definitions
 from aisexec.services.configuration.distribution.messages import Result
 from aisexec.services.configuration.reload import Reload
 from aisexec.services.failover.amf.table.attributes import AttributeKey
@@ -47,7 +50,7 @@ def edit(cluster, text, at="alpha"):
     outcome = apply(cluster, text, at)
     assert outcome.result is Result.APPLIED, outcome
     cluster.pass_time(SETTLING)
-    return "".join(outcome.nodes[0].warnings)
+    return "".join(map(str, outcome.nodes[0].warnings))
 
 
 def leave_only_a_stale_replica(cluster, primary, replica):
@@ -261,3 +264,12 @@ def test_unreplicated_service_with_a_former_name_has_its_own_attributes(in_one_e
     write_as_db("new")
     edit(cluster, both + WEB)
     assert list(map(cluster.engine().table.attributes.value, keys)) == ["new", "old"]
+
+
+@pytest.mark.parametrize("previous", ["beta", None])
+def test_findings_travel_as_sentences_only_while_a_member_needs_that(previous):
+    cluster, _, _ = started(3, previous=previous)
+    error = Finding("amf.conf", 2, "run: no such program", is_missing=True)
+    definitions = cluster.node("alpha").executive.services[Definitions.id]
+    definitions.review = lambda result: ConfigResult((error,), None)
+    assert apply(cluster, DB).nodes[0].errors == (str(error) if previous else error,)

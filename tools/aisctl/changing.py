@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import difflib
 import os
-import re
-from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Container, Iterator, Mapping
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from aisexec.checking import read_configuration
 from aisexec.config.fence_plugs import REMEDY, shared_plugs
 from aisexec.config.load import Loaded, file_paths
 from aisexec.config.secrets import without_secrets
+from aisexec.config.types.findings import Finding, Findings
 from aisexec.config.types.options import COROSYNC_CONF, FILE_NAMES
 from aisexec.services.configuration.distribution.messages import Change, File, Outcome, Result, State
 from aisexec_tools.aisctl import output
@@ -33,7 +33,7 @@ class Proposal:
 
     def request(self, *, is_check: bool) -> Change:
         """Return the request for the daemon, which refuses it if its files have changed meanwhile."""
-        files = tuple(File(*one) for one in self.texts.items())
+        files = tuple(File(name, text) for name, text in self.texts.items())
         return Change(files, self.state.base, self.allows_missing, is_check)
 
     def diff(self) -> str:
@@ -46,18 +46,19 @@ class Proposal:
                 lines.append(line[0] + without_secrets(line[1:]) if name == COROSYNC_CONF else line)
         return "\n".join(lines)
 
-    def findings(self, outcome: Outcome, kind: str) -> list[str]:
-        """Return the nodes' "errors", "warnings" or "changes", each once, after the nodes that report it."""
+    def lines(self, by_node: Mapping[str, Findings]) -> list[str]:
+        """Return each of the nodes' findings once, after the nodes that report it."""
         nodes: dict[str, list[str]] = {}
-        for report in outcome.nodes:
-            for line in getattr(report, kind):
-                nodes.setdefault(self._with_source(line), []).append(report.node)
+        for node, findings in by_node.items():
+            for finding in findings:
+                nodes.setdefault(unlabelled(self._with_source(finding)), []).append(node)
         return [f"{', '.join(names)}: {line}" for line, names in nodes.items()]
 
-    def _with_source(self, line: str) -> str:
+    def _with_source(self, finding: Finding | str) -> Finding | str:
         """Name the operator's file in a finding about its content, instead of the path it is to have."""
-        found = re.match(r"(?:\S*/)?([^/\s:]+)(?=:\d)", line)
-        return self.sources[found[1]] + line[found.end() :] if found and found[1] in self.sources else line
+        if isinstance(finding, str) or not finding.line:
+            return finding
+        return replace(finding, file=self.sources.get(os.path.basename(finding.file), finding.file))
 
     def has_changed(self, outcome: Outcome) -> bool:
         """Return True if the request has changed the configuration in use, or may yet do so."""
@@ -75,8 +76,8 @@ class Proposal:
             **({} if outcome.result is Result.VALID else {"changed": self.has_changed(outcome)}),
             "files": list(self.texts),
             "diff": self.diff(),
-            "services": [one._asdict() for one in outcome.services],
-            "nodes": [one._asdict() for one in outcome.nodes],
+            "services": [change._asdict() for change in outcome.services],
+            "nodes": [_node_document(*report) for report in outcome.nodes],
             "absent": outcome.absent,
             "warnings": outcome.warnings,
             "reasons": outcome.reasons,
@@ -86,8 +87,8 @@ class Proposal:
         """Yield the paragraphs that describe the change."""
         yield self.diff() or "The files in use on this node have the same text."
         keys = {
-            one.node: [line.partition(": ")[2].removesuffix(": in force now") for line in one.changes]
-            for one in outcome.nodes
+            report.node: [change if isinstance(change, str) else change.text for change in report.changes]
+            for report in outcome.nodes
         }
         own = [
             f"{node}: {line}"
@@ -100,9 +101,19 @@ class Proposal:
         yield service_table(outcome) or "No service starts, stops or restarts."
 
 
+def unlabelled(finding: Finding | str) -> str:
+    """Return a finding's text without the label "warning", which `output.warn` puts in front of the line."""
+    return finding if isinstance(finding, str) else str(replace(finding, is_warning=False))
+
+
+def _node_document(node: str, errors: Findings, warnings: Findings, changes: Findings) -> dict[str, Any]:
+    by_kind = {"errors": errors, "warnings": warnings, "changes": changes}
+    return {"node": node, **{kind: list(map(str, findings)) for kind, findings in by_kind.items()}}
+
+
 def service_table(outcome: Outcome) -> str:
     """Return what the change does to each service, or "" if it affects none."""
-    rows = [(one.service, one.action.value, one.reason) for one in outcome.services]
+    rows = [(change.service, change.action.value, change.reason) for change in outcome.services]
     return output.table(("SERVICE", "ACTION", "REASON"), rows)
 
 
@@ -110,16 +121,17 @@ def submit(files: Files, proposal: Proposal, *, is_check: bool) -> Outcome:
     """Send a request. Print the warnings of a check, and raise CommandError unless the request succeeds."""
     outcome = files.change(proposal.request(is_check=is_check))
     if is_check:
-        for line in proposal.findings(outcome, "warnings"):
-            output.warn(line.replace(": warning: ", ": ", 1))
+        for line in proposal.lines({report.node: report.warnings for report in outcome.nodes}):
+            output.warn(line)
         for line in outcome.warnings:
             output.warn(line)
     if outcome.result in (Result.VALID, Result.APPLIED):
         return outcome
     is_refused = outcome.result in (Result.REFUSED, Result.BUSY)
     lines = ["nothing was changed" if is_refused else "the change is not finished", *outcome.reasons]
-    lines += proposal.findings(outcome, "errors")
-    if proposal.sources and re.search("there is no (program|unit|network device)", "\n".join(lines)):
+    lines += proposal.lines({report.node: report.errors for report in outcome.nodes})
+    errors = (error for report in outcome.nodes for error in report.errors)
+    if proposal.sources and any(isinstance(error, Finding) and error.is_missing for error in errors):
         lines.append("If it appears only when the service runs, as on a shared disk, add --allow-missing.")
     status = output.FAILED if outcome.result is Result.REFUSED else output.TEMPORARY
     raise CommandError("\n".join(lines), status, proposal.document(outcome))
@@ -136,18 +148,17 @@ def checked(files: Files, proposal: Proposal) -> Outcome:
         return outcome
     path, texts, sources = proposal.state.path, proposal.texts, proposal.sources
     # Only the difference counts: the daemons have made the quick checks, and in their own environment.
-    readings = [read_configuration(path, thoroughly=one, replaced=texts)[0] for one in (False, True)]
+    quick, slow = (read_configuration(path, thoroughly=flag, replaced=texts)[0] for flag in (False, True))
     if COROSYNC_CONF in texts:
-        _refuse_shared_plugs(readings[0])
-    quick, slow = (_findings(one, path, sources) for one in readings)
-    wrong, warnings = ([one for one in new if one not in old] for old, new in zip(quick, slow, strict=True))
-    shown = {line.partition(": ")[2] for line in proposal.findings(outcome, "warnings")}
-    warnings = [line for line in warnings if line not in shown]
-    for line in warnings:
-        output.warn(line.replace(": warning: ", ": ", 1))
-    outcome = outcome._replace(warnings=(*outcome.warnings, *warnings))
-    if wrong:
-        document = proposal.document(outcome._replace(result=Result.REFUSED, reasons=tuple(wrong)))
+        _refuse_shared_plugs(quick)
+    known = {str(warning) for report in outcome.nodes for warning in report.warnings}
+    known.update(map(str, quick.problems.found))
+    errors, warnings = _findings(slow, path, sources, known)
+    for warning in warnings:
+        output.warn(unlabelled(warning))
+    outcome = outcome._replace(warnings=(*outcome.warnings, *map(str, warnings)))
+    if wrong := tuple(map(str, errors)):
+        document = proposal.document(outcome._replace(result=Result.REFUSED, reasons=wrong))
         raise CommandError("\n".join(["the check has failed on this node", *wrong]), details=document)
     return outcome
 
@@ -159,17 +170,17 @@ def checked_here(
     paths = file_paths(main_file)
     strict = [] if allow_missing else [paths[name] for name in texts or FILE_NAMES]
     loaded, _, config = read_configuration(main_file, thoroughly=True, replaced=texts, strict=strict)
-    wrong, warnings = _findings(loaded, main_file, sources)
-    for line in warnings:
-        output.warn(line.replace(": warning: ", ": ", 1))
-    report = {"node": os.uname().nodename, "errors": wrong, "warnings": warnings, "changes": []}
+    errors, warnings = _findings(loaded, main_file, sources)
+    for warning in warnings:
+        output.warn(unlabelled(warning))
     document = {
         "result": "refused" if config is None else "valid",
         "files": list(loaded.texts),
-        "nodes": [report],
+        "nodes": [_node_document(os.uname().nodename, errors, warnings, ())],
     }
     if config is None:
-        raise CommandError("\n".join(["the check has failed on this node", *wrong]), details=document)
+        lines = ["the check has failed on this node", *map(str, errors)]
+        raise CommandError("\n".join(lines), details=document)
     if COROSYNC_CONF in (texts or FILE_NAMES):
         _refuse_shared_plugs(loaded)
     return document
@@ -181,12 +192,18 @@ def _refuse_shared_plugs(loaded: Loaded) -> None:
         raise CommandError(f"{shared.text}; {REMEDY}", details={"result": "refused", "changed": False})
 
 
-def _findings(loaded: Loaded, main_file: str, sources: Mapping[str, str]) -> list[list[str]]:
-    """Return the errors and the warnings, which name the operator's files instead of the installed ones."""
+def _findings(
+    loaded: Loaded, main_file: str, sources: Mapping[str, str], known: Container[str] = ()
+) -> list[Findings]:
+    """Return the errors and the warnings that are not `known`. They name the operator's files."""
     renamed = {file_paths(main_file)[name]: source for name, source in sources.items()}
     return [
-        [renamed.get(one.where.file, one.where.file) + str(one).removeprefix(one.where.file) for one in found]
-        for found in (loaded.errors, loaded.warnings)
+        tuple(
+            replace(problem.finding(), file=renamed.get(problem.where.file, problem.where.file))
+            for problem in problems
+            if str(problem) not in known
+        )
+        for problems in (loaded.errors, loaded.warnings)
     ]
 
 
@@ -198,7 +215,7 @@ def confirm_and_apply(
     output.confirm(question)
     on_confirmed()
     outcome = submit(files, proposal, is_check=False)
-    text = f"Applied {' and '.join(proposal.texts)} on {', '.join(one.node for one in outcome.nodes)}."
+    text = f"Applied {' and '.join(proposal.texts)} on {', '.join(report.node for report in outcome.nodes)}."
     if outcome.absent:
         text += f" Nodes that are down get the change when they return: {', '.join(outcome.absent)}."
     return proposal.document(outcome), text
@@ -219,4 +236,4 @@ def with_fence_test(proposal: Proposal, document: dict[str, Any], text: str) -> 
         output.warn(f"the change is applied, but {problem}; repair that, or run `aisctl config rollback`")
     table = output.table(fence_commands.TEST_HEAD, fence_commands.device_table(tests))
     text += f"\n\nTest of the changed fence devices, from this node:\n{table}" if tests else ""
-    return document | {"fence_tests": [one.as_json() for one in tests]}, text
+    return document | {"fence_tests": [test.as_json() for test in tests]}, text

@@ -21,6 +21,7 @@ from aisexec.host import config_files
 from aisexec.keygen import DEFAULT_SIZE
 from aisexec.net.interfaces import interface_addresses
 from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.changing import unlabelled
 from aisexec_tools.aisctl.new_nodes import (
     NAME,
     START,
@@ -225,5 +226,5 @@ def _validate(path: str, text: str, key: bytes | None) -> Effective:
         advice = "Run the command on one of the nodes, with addresses that all of them can reach."
         raise CommandError("\n".join(["nothing was written", *wrong, advice]))
     for warning in loaded.warnings:
-        output.warn(str(warning).replace(": warning: ", ": ", 1))
+        output.warn(unlabelled(warning.finding()))
     return config

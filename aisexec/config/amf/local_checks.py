@@ -22,7 +22,7 @@ def check_on_this_node(step: Step, component: Component, builder: Builder, *, fo
     )
     for item, command in commands:
         if item is not None and item.key != "unit" and command and not _is_shipped(item, component):
-            _object(item, machine.command_problem(command[0]), "install it", builder)
+            _object(item, machine.command_problem(command[0]), "install it", builder, is_missing=True)
     if component.is_dlm and any(not name.startswith(META) for name, _ in component.env):
         _warn(step.item, "dlm has no parameters", "put dlm_controld's options in /etc/dlm/dlm.conf", builder)
     if component.is_dlm and machine.started_at_boot("dlm.service"):
@@ -54,7 +54,7 @@ def check_on_this_node(step: Step, component: Component, builder: Builder, *, fo
 
 def _check_unit(item: Item, unit: str, builder: Builder) -> None:
     machine = builder.machine
-    _object(item, machine.unit_problem(unit), "install it", builder)
+    _object(item, machine.unit_problem(unit), "install it", builder, is_missing=True)
     members = machine.unit_members(unit) or [unit]
     for enabled in filter(None, dict.fromkeys(map(machine.started_at_boot, members))):
         is_other = enabled in members and enabled not in (unit, f"{unit}.service")
@@ -95,14 +95,16 @@ def check_node_list(item: Item, component: Component, nodes: Sequence[Node], bui
 
 def check_addresses(item: Item, components: Sequence[Component], builder: Builder) -> None:
     """Object to each virtual IP of an `address` line that no device of this node can take."""
-    for one in components:
-        if one.device and not builder.machine.has_network_device(one.device):
-            what = f"there is no network device {one.device} on this node"
-            _object(item, what, "name one that `ip link` shows on all nodes of the service", builder)
-        elif not one.device and not builder.machine.has_subnet(one.address):
-            what = f"there is no network device in the subnet of {one.address} on this node"
-            write = f"correct the address, or name the device, as in address = {one.address} eth0"
-            _object(item, what, write, builder)
+    for component in components:
+        device, address = component.device, component.address
+        if device and not builder.machine.has_network_device(device):
+            what = f"there is no network device {device} on this node"
+            write = "name one that `ip link` shows on all nodes of the service"
+            _object(item, what, write, builder, is_missing=True)
+        elif not device and not builder.machine.has_subnet(address):
+            what = f"there is no network device in the subnet of {address} on this node"
+            write = f"correct the address, or name the device, as in address = {address} eth0"
+            _object(item, what, write, builder, is_missing=True)
 
 
 def _check_own_unit(item: Item, component: Component, builder: Builder) -> None:
@@ -119,7 +121,7 @@ def _check_own_unit(item: Item, component: Component, builder: Builder) -> None:
 def check_command(item: Item, command: tuple[str, ...], builder: Builder) -> None:
     """Warn if the program of a service-level command, such as `cleanup`, is missing on this node."""
     if command:
-        _object(item, builder.machine.command_problem(command[0]), "install it", builder)
+        _object(item, builder.machine.command_problem(command[0]), "install it", builder, is_missing=True)
 
 
 def _check_parameters(item: Item, component: Component, builder: Builder) -> None:
@@ -157,6 +159,6 @@ def _warn(item: Item, problem: str, write: str, builder: Builder) -> None:
         builder.problems.warning(item.where, f"{item.key}: {problem}", write)
 
 
-def _object(item: Item, problem: str, write: str, builder: Builder) -> None:
+def _object(item: Item, problem: str, write: str, builder: Builder, *, is_missing: bool = False) -> None:
     if problem:
-        builder.problems.objection(item.where, f"{item.key}: {problem}", write)
+        builder.problems.objection(item.where, f"{item.key}: {problem}", write, is_missing=is_missing)

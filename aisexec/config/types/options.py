@@ -8,6 +8,7 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import NOTHING, Cluster
+from aisexec.config.types.findings import Findings
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import Value
 from aisexec.totem.settings import Settings
@@ -110,9 +111,9 @@ class Reconfiguration:
     """Settings for files, sockets and logging. They are opaque here and go back to the event loop."""
     compared: Mapping[str, Setting] = field(default_factory=dict)
     """The settings that must be equal on all nodes, by name."""
-    warnings: tuple[str, ...] = ()
+    warnings: Findings = ()
     """The warnings about the files, and the changed keys that need a restart or have no effect."""
-    changes: tuple[str, ...] = ()
+    changes: Findings = ()
     """The changed keys of corosync.conf that take effect at once."""
 
 
@@ -133,7 +134,7 @@ class FileTask:
 class ConfigResult(NamedTuple):
     """The result of reading the configuration file: either errors or a reconfiguration."""
 
-    errors: tuple[str, ...]
+    errors: Findings
     """One message for each error, with its file, line and suggested fix."""
     reconfiguration: Reconfiguration | None
     is_installed: bool = False

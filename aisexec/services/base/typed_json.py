@@ -26,10 +26,11 @@ def plain(value: Any) -> Any:
     if isinstance(value, Enum):
         return value.value
     if isinstance(value, tuple):
-        return [plain(one) for one in value]
+        return [plain(item) for item in value]
     if is_dataclass(value):
-        members = ((one, getattr(value, one.name)) for one in fields(value))
-        return {one.name: plain(item) for one, item in members if item != one.default or not one.metadata}
+        members = ((field, getattr(value, field.name)) for field in fields(value))
+        kept = ((field, item) for field, item in members if item != field.default or not field.metadata)
+        return {field.name: plain(item) for field, item in kept}
     return value
 
 
@@ -48,7 +49,8 @@ def _converter(kind: Any) -> Converter:
         return lambda value: value if type(value) in types and not isnan(value) else _refuse(kind)
     if isinstance(kind, UnionType):
         first = _converter(get_args(kind)[0])
-        return lambda value: None if value is None else first(value)
+        plain_types = get_args(kind)[1:]  # as in `X | None` and `X | str`
+        return lambda value: value if type(value) in plain_types else first(value)
     if get_origin(kind) is tuple and get_args(kind)[-1] is ...:
         item = _converter(get_args(kind)[0])
         return lambda value: tuple(map(item, value)) if isinstance(value, list) else _refuse(kind)
@@ -65,10 +67,10 @@ def _converter(kind: Any) -> Converter:
 
 
 def _tuple_converter(kind: Any, item_kinds: Collection[Any]) -> Converter:
-    items = [_converter(one) for one in item_kinds]
+    items = [_converter(item_kind) for item_kind in item_kinds]
 
     def build(*values: Any) -> Any:
-        return tuple.__new__(kind, [item(one) for item, one in zip(items, values, strict=True)])
+        return tuple.__new__(kind, [item(value) for item, value in zip(items, values, strict=True)])
 
     make = lru_cache(maxsize=CACHED_MAX, typed=True)(build) if set(item_kinds) == {int} else build
     return lambda value: make(*value) if isinstance(value, list) else _refuse(kind)

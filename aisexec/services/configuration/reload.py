@@ -282,7 +282,7 @@ class Reload(Service):
         good = ours.result.reconfiguration if ours.result is not None else None
         assert good is not None
         nodes: dict[str, list[str]] = {}
-        by_node = {**ours.warnings, context.nodeid: list(good.warnings)}
+        by_node = {**ours.warnings, context.nodeid: list(map(str, good.warnings))}
         for nodeid, lines in sorted(by_node.items()):
             for line in lines:
                 nodes.setdefault(line, []).append(context.options.names.get(nodeid, f"node {nodeid}"))
@@ -346,11 +346,11 @@ class Reload(Service):
             self._read_if_needed()
 
     def _send_verdict(self, requester: int, number: int, result: ConfigResult) -> None:
-        text = "\n".join(result.errors).encode("utf-8", "backslashreplace")[: RELOAD_TEXT_MAX - 1]
+        text = "\n".join(map(str, result.errors)).encode("utf-8", "backslashreplace")[: RELOAD_TEXT_MAX - 1]
         count = 0 if result.reconfiguration is not None else max(1, len(result.errors))
         good = result.reconfiguration
         if good is not None:
-            text = _fitting(good.warnings, RELOAD_TEXT_MAX - 1)
+            text = _fitting(list(map(str, good.warnings)), RELOAD_TEXT_MAX - 1)
         summary = pack_summary(summarise(good)) if good is not None and self._compares else b""
         header = self.header(VERDICT, RELOAD_VERDICT.size + len(summary))
         verdict = ReloadVerdict(header, requester, number, count, text)
@@ -450,11 +450,11 @@ class Reload(Service):
     def _log_broken(self, result: ConfigResult, *, limited: bool = False) -> None:
         """Log the errors in our file. `limited` rate-limits this, for checks that a peer can repeat."""
         self._counts["reload_files_broken"] += 1
-        publish_error(self.context.map, result.errors[:1])
+        publish_error(self.context.map, [str(error) for error in result.errors[:1]])
         if limited and self._broken.allow(hash(result.errors), self.context.now) is None:
             return
         for error in result.errors[:RELOAD_ERRORS_LOGGED_MAX]:
-            self.context.log(LOG_ERR, error)
+            self.context.log(LOG_ERR, str(error))
         self.context.log(
             LOG_ERR,
             f"Configuration not reloaded: {_errors(len(result.errors))} in this node's configuration file,"

@@ -7,6 +7,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from aisexec.config.types.findings import Finding
+from aisexec.services.configuration.distribution import codec
 from aisexec.services.configuration.distribution.messages import NodeReport, Outcome, Result
 from aisexec_ipc.status.health import (
     ClusterHealth,
@@ -65,6 +67,30 @@ def test_apply_says_whether_to_try_again(result, expected):
     with pytest.raises(CommandError) as caught:
         submit(daemon, Proposal(STATE, {"amf.conf": "new\n"}), is_check=False)
     assert (caught.value.status, caught.value.details["result"], caught.value.details["changed"]) == expected
+
+
+@pytest.mark.parametrize(
+    ("error", "expected"),
+    [
+        (Finding("/my: files/amf.conf", 3, "reworded", is_missing=True), "beta: draft:3: reworded\nIf it"),
+        (Finding("/etc/amf.conf", 3, "key 'there is no unit'"), "beta: draft:3: key 'there is no unit'$"),
+        ("/etc/amf.conf:3: from release 1.6.0", "beta: /etc/amf.conf:3: from release 1.6.0$"),
+    ],
+)
+def test_a_refusal_does_not_depend_on_the_wording_of_its_errors(error, expected):
+    answer = codec.pack(Outcome(Result.REFUSED, nodes=(NodeReport("beta", (error,), (), ()),)))
+    daemon = SimpleNamespace(change=lambda request: codec.unpack(Outcome, answer))
+    with pytest.raises(CommandError, match=expected) as caught:
+        submit(daemon, Proposal(STATE, {"amf.conf": "new\n"}, {"amf.conf": "draft"}), is_check=True)
+    assert caught.value.details["nodes"][0]["errors"] == [str(error)]
+
+
+def test_keys_that_change_on_some_nodes_are_listed():
+    token = Finding("/etc/corosync.conf", 3, "totem.token: 1000 -> removed", effect="in force now")
+    debug = replace(token, text="logging.debug: on -> off")
+    nodes = NodeReport("alpha", (), (), (token,)), NodeReport("beta", (), (), (replace(token, line=4), debug))
+    paragraphs = list(Proposal(STATE, {}).effects(Outcome(Result.VALID, nodes=nodes)))
+    assert paragraphs[1].splitlines()[1:] == ["beta: logging.debug: on -> off"]
 
 
 def wait(monkeypatch, readings, *options):

@@ -61,7 +61,7 @@ class EditedSimulation(OperatedSimulation):
         for node in site.machines.values():
             node.texts[AMF_CONF], node.on_installed = text, partial(self._note_edition, node)
         if errors := files.read(site.machines[1].texts, 1).errors:
-            raise PlanError(f"the first amf.conf is invalid: {'; '.join(errors)}")
+            raise PlanError(f"the first amf.conf is invalid: {'; '.join(map(str, errors))}")
         site.later(SAMPLE_INTERVAL, self._sample)
 
     def _prepare(self, step: Step) -> Callable[[], None]:

@@ -103,8 +103,9 @@ def read(texts: Mapping[str, str], nodeid: int) -> ConfigResult:
 def _read(texts: tuple[tuple[str, str], ...], nodeid: int) -> ConfigResult:
     loaded, _, config = evaluate(dict(texts), nodeid)
     if config is None:
-        return ConfigResult(tuple(map(str, loaded.errors)), None)
+        return ConfigResult(tuple(error.finding() for error in loaded.errors), None)
     keys = configuration_keys(loaded, config)
     options = replace(executive_options(config), keys=keys, path=PATH, files=loaded.texts)
-    new = Reconfiguration(config.totem, options, keys, warnings=tuple(map(str, loaded.warnings)))
+    warnings = tuple(warning.finding() for warning in loaded.warnings)
+    new = Reconfiguration(config.totem, options, keys, warnings=warnings)
     return ConfigResult((), replace(new, compared=compared_settings(loaded, config, new)))

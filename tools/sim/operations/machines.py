@@ -113,7 +113,7 @@ class Site(Network):
         texts = {one: files.initial_texts(plan.setup, members, self.voters, one) for one in members}
         result = files.read(texts[servers[0]], servers[0])
         if result.reconfiguration is None:
-            raise PlanError(f"init gives invalid files: {'; '.join(result.errors)}")
+            raise PlanError(f"init gives invalid files: {'; '.join(map(str, result.errors))}")
         self.first = first = result.reconfiguration
         """The configuration with which the servers start."""
         super().__init__(plan.nodes, plan.seed, first.settings, plan.network, first.options, traced=traced)

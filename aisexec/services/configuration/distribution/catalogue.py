@@ -62,13 +62,14 @@ class Catalogue:
         except ValueError as error:
             self._context.log(LOG_WARNING, f"Ignoring the state file {STATE_FILE}: {error}")
             return
-        self.revisions = {one.name: one for one in stored.revisions if one.name in FILE_NAMES}
+        known = (revision for revision in stored.revisions if revision.name in FILE_NAMES)
+        self.revisions = {revision.name: revision for revision in known}
         self._pending = set(stored.pending) & self.revisions.keys()
         self._advance()
 
     def generation(self, *names: str) -> int:
         """Return the highest generation of these files, or 0 if they have no revision."""
-        return max((one.generation for one in self.revisions.values() if one.name in names), default=0)
+        return max((self.revisions[name].generation for name in names if name in self.revisions), default=0)
 
     def is_current(self, name: str) -> bool:
         """Return False if an operator has loaded another version of the file since its revision."""
@@ -109,10 +110,10 @@ class Catalogue:
 
     def _on_written(self, written: list[Revision], result: ConfigResult) -> None:
         context, self._phase = self._context, Phase.IDLE
-        names = " and ".join(one.name for one in written)
-        generation = max(one.generation for one in written)
+        names = " and ".join(revision.name for revision in written)
+        generation = max(revision.generation for revision in written)
         if not result.is_installed:
-            problem = " ".join(result.errors[:1])
+            problem = " ".join(map(str, result.errors[:1]))
             if problem != self._last_problem:
                 context.log(LOG_ERR, f"Cannot install the cluster's {names}, and will try again: {problem}")
                 self._report(generation, problem)
@@ -126,7 +127,7 @@ class Catalogue:
         self._pending.clear()
         self._store()
         context.log(LOG_NOTICE, f"Installed the cluster's {names}")
-        if any(context.options.files.get(one.name) != one.text for one in written):
+        if any(context.options.files.get(revision.name) != revision.text for revision in written):
             if result.reconfiguration is not None:
                 self._load(result.reconfiguration)
             else:

@@ -13,11 +13,12 @@ and accepts files only if its traffic has been encrypted since the daemon starte
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, ClassVar, cast
 
+from aisexec.config.types.findings import Findings
 from aisexec.config.types.options import (
     AMF_CONF,
     FILE_NAMES,
@@ -290,14 +291,25 @@ class Distribution(Service):
         result = self._definitions.review(result)
         proposal.checked = good = result.reconfiguration
         if good is None:
-            self._send(Verdict(proposer, serial, _shortened(result.errors or ("the check has failed",))))
+            self._send(Verdict(proposer, serial, self._sendable(result.errors or ("the check has failed",))))
             return
         if context.links is not None and not proposal.message.is_check:
             context.links.expect_key(good.options.crypto)  # the commit may be retransmitted with a new key
         summary = pack_summary(summarise(good)).decode()
         generation = max(self.catalogue.generation(*FILE_NAMES), self._definitions.generation)
-        warnings, changes = _shortened(good.warnings), _shortened(good.changes)
+        warnings, changes = self._sendable(good.warnings), self._sendable(good.changes)
         self._send(Verdict(proposer, serial, (), warnings, changes, summary, generation))
+
+    def _sendable(self, findings: Findings) -> Findings:
+        """Shorten findings to the limits. Release 1.6.0 can decode only sentences."""
+        kept = [
+            str(finding)[:REPORT_LINE_MAX]
+            if isinstance(finding, str) or self.context.previous_release
+            else replace(finding, text=finding.text[:REPORT_LINE_MAX])
+            for finding in findings[:REPORT_LINES_MAX]
+        ]
+        more = len(findings) - len(kept)
+        return (*kept, *([f"and {more} more"] if more else []))
 
     def _on_verdict(self, sender: int, message: Verdict) -> None:
         own = self._proposals.get(self.context.nodeid)
@@ -356,7 +368,7 @@ class Distribution(Service):
 
     def _on_offer(self, sender: int, message: Offer) -> None:
         wanted = {}
-        for name, generation, is_current in (one for one in message.held if one.name in FILE_NAMES):
+        for name, generation, is_current in (held for held in message.held if held.name in FILE_NAMES):
             self._offered[name] = max(self._offered.get(name, 0), generation)
             if is_current and generation > max(self.catalogue.generation(name), self._wanted.get(name, 0)):
                 wanted[name] = generation
@@ -368,15 +380,17 @@ class Distribution(Service):
         if message.donor == self.context.nodeid and not self._is_copy_in_flight:
             self._is_copy_in_flight = True
             revisions = self.catalogue.revisions.values()
-            self._send(Copy(tuple(one for one in revisions if self.catalogue.is_current(one.name))))
+            current = (revision for revision in revisions if self.catalogue.is_current(revision.name))
+            self._send(Copy(tuple(current)))
 
     def _on_copy(self, sender: int, message: Copy) -> None:
         self._is_copy_in_flight &= sender != self.context.nodeid
         newer = [
-            one
-            for one in message.revisions
-            if one.name in FILE_NAMES
-            and self.catalogue.generation(one.name) < one.generation >= self._offered.get(one.name, 0)
+            revision
+            for revision in message.revisions
+            if revision.name in FILE_NAMES
+            and self.catalogue.generation(revision.name) < revision.generation
+            and revision.generation >= self._offered.get(revision.name, 0)
         ]
         if newer:
             self.catalogue.adopt(newer)
@@ -384,9 +398,3 @@ class Distribution(Service):
 
 def _are_distinct_files(files: tuple[File, ...]) -> bool:
     return 0 < len(files) == len({file.name for file in files} & set(FILE_NAMES))
-
-
-def _shortened(lines: Iterable[str]) -> tuple[str, ...]:
-    found = [line[:REPORT_LINE_MAX] for line in lines]
-    more = len(found) - REPORT_LINES_MAX
-    return (*found[:REPORT_LINES_MAX], *([f"and {more} more"] if more > 0 else []))

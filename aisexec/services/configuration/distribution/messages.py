@@ -5,6 +5,8 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Final, NamedTuple
 
+from aisexec.config.types.findings import Findings
+
 SERVICE: Final = 12
 SOCKET: Final = "files"
 
@@ -47,9 +49,9 @@ class Verdict(NamedTuple):
 
     proposer: int
     serial: int
-    errors: tuple[str, ...] = ()
-    warnings: tuple[str, ...] = ()
-    changes: tuple[str, ...] = ()
+    errors: Findings = ()
+    warnings: Findings = ()
+    changes: Findings = ()
     summary: str = ""
     """The settings that all nodes must share, as in a reload."""
     generation: int = 0
@@ -163,9 +165,9 @@ class NodeReport(NamedTuple):
     """What one member has found."""
 
     node: str
-    errors: tuple[str, ...]
-    warnings: tuple[str, ...]
-    changes: tuple[str, ...]
+    errors: Findings
+    warnings: Findings
+    changes: Findings
 
 
 class Result(StrEnum):

@@ -194,7 +194,7 @@ def _steps(cluster: Cluster, group: Group) -> dict[int, list[Component]]:
     """Return the components by node id, without the part of their names that names the node."""
     found: dict[int, list[Component]] = {}
     for unit in (cluster.units[number] for number in group.units):
-        steps = (replace(one, name=one.name.partition(",")[0]) for one in unit.components)
+        steps = (replace(step, name=step.name.partition(",")[0]) for step in unit.components)
         found.setdefault(unit.nodeid, []).extend(steps)
     return found
 
@@ -289,7 +289,7 @@ def _votes_of(members: Sequence[int], options: ExecutiveOptions, keys: Mapping[s
         for place, nodeid in enumerate(options.addresses)
         if nodeid in members
     )
-    return sum(1 if one is None else one.number for one in written)
+    return sum(1 if votes is None else votes.number for votes in written)
 
 
 def _votes_needed(options: ExecutiveOptions) -> int:

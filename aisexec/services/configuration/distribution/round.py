@@ -101,14 +101,19 @@ class Round:
     def _decide(self, new: Reconfiguration | None) -> None:
         context, verdicts = self._context, dict(sorted(self._verdicts.items()))
         named = zip(node_names(context, verdicts), verdicts.values(), strict=True)
-        reports = tuple(NodeReport(name, one.errors, one.warnings, one.changes) for name, one in named)
+        reports = tuple(
+            NodeReport(name, verdict.errors, verdict.warnings, verdict.changes) for name, verdict in named
+        )
         self._outcome = self._outcome._replace(nodes=reports)
-        if new is None or any(one.errors for one in reports):
-            failed = ", ".join(one.node for one in reports if one.errors)
+        if new is None or any(report.errors for report in reports):
+            failed = ", ".join(report.node for report in reports if report.errors)
             self._end(Result.REFUSED, f"The check has failed on {failed}.")
             return
         self._predict(new)
-        summaries = {n: unpack_summary(one.summary.encode("utf-8", "replace")) for n, one in verdicts.items()}
+        summaries = {
+            nodeid: unpack_summary(verdict.summary.encode("utf-8", "replace"))
+            for nodeid, verdict in verdicts.items()
+        }
         if found := differences(summaries, context.options.names):
             advice = "The other configuration file differs between the nodes. Apply both files together."
             self._end(Result.REFUSED, *found, advice)
@@ -138,7 +143,7 @@ class Round:
 
     def _commit(self) -> None:
         context = self._context
-        latest = max(context.wall_time, *(one.generation for one in self._verdicts.values()))
+        latest = max(context.wall_time, *(verdict.generation for verdict in self._verdicts.values()))
         self._generation = ((latest >> NODE_BITS) + 1 << NODE_BITS) + context.nodeid % (1 << NODE_BITS)
         previous = tuple(File(name, context.options.files.get(name)) for name, _ in self._proposal.files)
         self._phase, self._waiting = Phase.COMMIT, set(self._verdicts)

@@ -6,7 +6,8 @@ from collections.abc import Iterator, Set
 from dataclasses import replace
 
 from aisexec.config.types.cluster import Cluster
-from aisexec.config.types.options import ConfigResult
+from aisexec.config.types.findings import Finding
+from aisexec.config.types.options import AMF_CONF, ConfigResult
 from aisexec.services.failover.amf.table.data_sets import match_records, stored_data_sets
 from aisexec.services.failover.amf.table.state import Table, wanted_data
 
@@ -19,7 +20,7 @@ def review(table: Table, previous_release: Set[int], result: ConfigResult) -> Co
     if refusals := tuple(_early_renames(table, previous_release, new.options.amf)):
         return ConfigResult(refusals, None)
     warnings = [
-        f"amf.conf: warning: it is unclear whose data {data.service} has, so none of its replicas will be"
+        f"it is unclear whose data {data.service} has, so none of its replicas will be"
         f" promoted until you choose one with: aisctl service promote {data.service} NODE --accept-data-loss."
         " To keep a service's record, change its name and its parameters in separate edits."
         for name, data, candidates in match_records(table.attributes, wanted_data(new.options.amf)).values()
@@ -27,7 +28,8 @@ def review(table: Table, previous_release: Set[int], result: ConfigResult) -> Co
     ]
     if not warnings:
         return result
-    return result._replace(reconfiguration=replace(new, warnings=(*new.warnings, *warnings)))
+    findings = (Finding(AMF_CONF, 0, text, is_warning=True) for text in warnings)
+    return result._replace(reconfiguration=replace(new, warnings=(*new.warnings, *findings)))
 
 
 def _early_renames(table: Table, previous_release: Set[int], cluster: Cluster) -> Iterator[str]:

@@ -1,0 +1,27 @@
+"""What a check of the configuration has found, as the nodes report it to each other and to aisctl."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """An error, a warning or a changed key in a file. Line 0 refers to the whole file."""
+
+    file: str
+    line: int
+    text: str
+    is_warning: bool = False
+    effect: str = ""
+    """For a changed key, when it takes effect."""
+    is_missing: bool = False
+    """True if the node lacks something that a service needs, and that may appear when the service runs."""
+
+    def __str__(self) -> str:
+        where = f"{self.file}:{self.line}" if self.line else self.file
+        return ": ".join(filter(None, (where, "warning" if self.is_warning else "", self.text, self.effect)))
+
+
+Findings = tuple[Finding | str, ...]
+"""A plain sentence stands for a finding without a position, or for one in the format of release 1.6.0."""
