@@ -70,10 +70,10 @@ def pack_request(request: Request) -> bytes:
     if isinstance(request, kv.Txn):
         compares, success, failure = request
         parts = [_TXN.pack(_TXN_TAG, len(compares), len(success), len(failure))]
-        for one in compares:
-            lengths = len(one.key), len(one.end), len(one.value)
-            parts.append(_COMPARE.pack(*lengths, one.target, one.relation, one.number))
-            parts += one.key, one.end, one.value
+        for compare in compares:
+            lengths = len(compare.key), len(compare.end), len(compare.value)
+            parts.append(_COMPARE.pack(*lengths, compare.target, compare.relation, compare.number))
+            parts += compare.key, compare.end, compare.value
         return b"".join([*parts, *map(pack_request, success + failure)])
     tag, layout = _TAGS[type(request)]
     if tag in _PLAIN:
@@ -159,8 +159,8 @@ def _result_pieces(result: Result) -> Iterator[bytes]:
             yield from map(pack_entry, result.entries)
         case kv.Branch():
             yield _RESULTS[_BRANCH].pack(_BRANCH, result.succeeded, len(result.results))
-            for one in result.results:
-                yield from _result_pieces(one)
+            for nested in result.results:
+                yield from _result_pieces(nested)
         case kv.Changes():
             yield _RESULTS[_CHANGES].pack(_CHANGES, len(result.events))
             yield from map(pack_event, result.events)

@@ -62,8 +62,8 @@ def read_expiries(certificate: str, client_ca: str) -> list[Expiry]:
     clients = [*glob(f"{folder}/client-*.crt"), *glob(f"{folder}/*/client-*.crt")] if folder else []
     files = [(certificate, Role.SERVER), (client_ca, Role.AUTHORITY)]
     found = []
-    for path, role in files + [(one, Role.CLIENT) for one in sorted(clients)[:CLIENT_FILES_MAX]]:
+    for path, role in files + [(client, Role.CLIENT) for client in sorted(clients)[:CLIENT_FILES_MAX]]:
         with suppress(OSError, ValueError, IndexError):
             end = min(not_after(binascii.a2b_base64(text)) for text in _PEM.findall(read_file(path)))
             found.append(Expiry(end, time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(end)), path, role))
-    return sorted(found, key=lambda one: one.time)
+    return sorted(found, key=lambda expiry: expiry.time)

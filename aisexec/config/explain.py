@@ -63,7 +63,10 @@ def takeover_report(loaded: Loaded, config: Effective) -> str:
     if quorum.proof_needed_by or not config.nodes:
         cause = f"With {' and '.join(quorum.proof_needed_by)}" if config.nodes else "Without a nodelist"
         sections = _TAKEN_OVER if quorum.two_node and len(config.nodes) == 2 else {}
-        choices = {what: loaded.values.one(one).value("two_node_takeover") for one, what in sections.items()}
+        choices = {
+            what: loaded.values.one(section_name).value("two_node_takeover")
+            for section_name, what in sections.items()
+        }
         by_time = [what for what, choice in choices.items() if choice == "yes"]
         but = f", except that two_node_takeover frees its {' and '.join(by_time)} by time" if by_time else ""
         return f"{cause}, every takeover from a lost node needs fencing or 'aisctl node confirm-off'{but}\n"

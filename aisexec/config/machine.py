@@ -453,7 +453,7 @@ def started_at_boot(unit: str, directories: Sequence[str] = UNIT_DIRECTORIES) ->
         seen.add(name)
         links = [link for place in directories for link in glob(f"{place}/*.[wr]*s/{escape(name)}")]
         wanting = [os.path.basename(os.path.dirname(link)).rpartition(".")[0] for link in links]
-        if any(one.endswith(".target") for one in wanting):
+        if any(dependent.endswith(".target") for dependent in wanting):
             return name
         left += wanting
     return ""
@@ -468,7 +468,7 @@ def unit_problem(unit: str, directories: Sequence[str] = UNIT_FILES) -> str:
     names = {name, f"{instance.partition('@')[0]}@.{kind}" if "@" in instance else name}
     if not any(map(os.path.isdir, directories)):
         return ""  # no systemd on this machine, so nothing to check
-    if any(glob(f"{place}/{escape(one)}") for place in directories for one in names):
+    if any(glob(f"{place}/{escape(file_name)}") for place in directories for file_name in names):
         return ""
     return "" if os.path.exists(f"/etc/init.d/{instance}") else f"there is no unit {name} on this node"
 

@@ -41,9 +41,10 @@ def strictly_effective(
     """
     config = effective(loaded, machine)
     loaded.problems.found = [
-        replace(one, warning=False)
-        if (one.is_objection and one.where.file in files) or (like_corosync and one.stops_corosync)
-        else one
-        for one in loaded.problems.found
+        replace(problem, warning=False)
+        if (problem.is_objection and problem.where.file in files)
+        or (like_corosync and problem.stops_corosync)
+        else problem
+        for problem in loaded.problems.found
     ]
     return None if loaded.errors else config

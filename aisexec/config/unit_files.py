@@ -125,7 +125,7 @@ def _runs(text: str, command: Sequence[str]) -> bool:
 
     lines = _EXEC_START.findall(text)
     words: list[str] = lines[-1].split() if lines and not _ONESHOT.search(text) else []
-    if not words or any(one != other for one, other in zip(words[1:], command[1:], strict=False)):
+    if not words or any(word != other for word, other in zip(words[1:], command[1:], strict=False)):
         return False
     return realpath(which(words[0]) or words[0]) == realpath(which(command[0]) or command[0])
 

@@ -79,7 +79,9 @@ Rights = frozenset[Right]
 
 def rights_of(named: Mapping[Right, Principals], uid: int, gid: int) -> Rights:
     """Return the rights of a user and group. The set is empty if neither is named."""
-    return frozenset(right for right, one in named.items() if uid in one.uids or gid in one.gids)
+    return frozenset(
+        right for right, principals in named.items() if uid in principals.uids or gid in principals.gids
+    )
 
 
 def may_connect(rights: Rights, service: str) -> bool:

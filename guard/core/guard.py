@@ -265,11 +265,11 @@ class Guard:
             self.context.deliver(resource, event)
 
     def _deliver_to(self, which: Callable[[Resource], bool], event: object) -> None:
-        for resource in [one for one in self.context.resources.values() if which(one)]:
+        for resource in [held for held in self.context.resources.values() if which(held)]:
             self.context.deliver(resource, event)
 
     def _on_mounts_changed(self, event: MountsChanged) -> None:
-        self._deliver_to(lambda one: isinstance(one, FileSystem), event)
+        self._deliver_to(lambda resource: isinstance(resource, FileSystem), event)
 
     def _on_observed(self, event: Observed) -> None:
         if isinstance(event.report, Ended):
@@ -337,7 +337,7 @@ class Guard:
         context.emit(RenewAddresses(request.until))
         if self.mode is Mode.FROZEN:
             self.mode = Mode.SERVING
-            self._deliver_to(lambda one: one.state is FROZEN, Resume())
+            self._deliver_to(lambda resource: resource.state is FROZEN, Resume())
             context.emit(AnnounceAddresses())
 
     def _on_paused(self, event: Paused) -> None:
@@ -352,10 +352,10 @@ class Guard:
     def _may_freeze(self) -> bool:
         """Return True if freezing is as safe as stopping. No signal stops a mount, unit or agent's work."""
         context = self.context
-        for one in context.resources.values():
-            if isinstance(one, Address) and one.state is STUCK:
+        for resource in context.resources.values():
+            if isinstance(resource, Address) and resource.state is STUCK:
                 return False
-            if not (isinstance(one, Address | Processes) or self._pause.is_fenced):
+            if not (isinstance(resource, Address | Processes) or self._pause.is_fenced):
                 return False
         return context.now < context.resumed_at + self._pause.seconds
 
@@ -368,7 +368,9 @@ class Guard:
 
     def _expire(self) -> None:
         unleased = [
-            one for one in self._requests.clear() if isinstance(one, Run) and not (one.leased or one.ending)
+            request
+            for request in self._requests.clear()
+            if isinstance(request, Run) and not (request.leased or request.ending)
         ]
         self._stop_all("the lease expired", spares_unleased=True)
         self._alive_at = self.context.now  # a restarted executive does not know when the lease was to end
@@ -386,7 +388,9 @@ class Guard:
         requests.clear()
         components = requests.components
         if spares_unleased:
-            components = [one for one in components if any(map(_is_leased, stops.resources(one)))]
+            components = [
+                component for component in components if any(map(_is_leased, stops.resources(component)))
+            ]
         stops.stop_urgently(components)
         requests.stop_watching()
 
@@ -429,20 +433,22 @@ class Guard:
             if not isinstance(request, Run | Watch | WatchUnit | WatchLink) and not needs_lease(request):
                 requests.execute(request)
         self._stops.forget_requests()
-        for one in context.resources.values():
-            if _is_starting(one):  # the next executive could not understand the answer
-                requests.keys.pop(one.component, None)
-        for one in context.resources.values():
-            is_kept = may_continue and one.component in requests.keys
-            if isinstance(one, Address | FileSystem | Processes) and not (is_kept and _reports_end(one)):
-                one.number = 0  # the next executive may use the same number
+        for resource in context.resources.values():
+            if _is_starting(resource):  # the next executive could not understand the answer
+                requests.keys.pop(resource.component, None)
+        for resource in context.resources.values():
+            is_kept = may_continue and resource.component in requests.keys
+            if isinstance(resource, Address | FileSystem | Processes) and not (
+                is_kept and _reports_end(resource)
+            ):
+                resource.number = 0  # the next executive may use the same number
         if not may_continue or not requests.keys:
             self._stop_all("the daemon has exited")
             return
         requests.stop_watching()
-        for one in context.resources.values():
-            if isinstance(one, Processes) and one.role != Role.SERVICE:
-                one.is_inherited = True
+        for resource in context.resources.values():
+            if isinstance(resource, Processes) and resource.role != Role.SERVICE:
+                resource.is_inherited = True
         for component in requests.components:
             if component not in requests.keys and component not in self._stops:
                 requests.execute(Stop(0, component, self._stops.plan(component).timeout or DEFAULT_TIMEOUT))

@@ -64,31 +64,33 @@ def _unescape(field: bytes) -> str:
 
 def find(table: Sequence[Entry], identity: MountIdentity) -> Entry | None:
     """Return the mount with this identity, wherever it is mounted by now."""
-    return next((one for one in table if one.mount_id == identity[0] and one.identity == identity), None)
+    return next(
+        (mount for mount in table if mount.mount_id == identity[0] and mount.identity == identity), None
+    )
 
 
 def mounts_on_path(table: Sequence[Entry], directory: str) -> list[Entry]:
     """Return the mounts that a lookup of a directory crosses. The last one holds the directory."""
-    known, inside = {one.mount_id for one in table}, f"{directory}/"
-    candidates = [one for one in table if inside.startswith(f"{one.directory.rstrip('/')}/")]
+    known, inside = {mount.mount_id for mount in table}, f"{directory}/"
+    candidates = [mount for mount in table if inside.startswith(f"{mount.directory.rstrip('/')}/")]
     crossed: list[Entry] = []
-    children = [one for one in candidates if one.parent not in known or one.parent == one.mount_id]
+    children = [mount for mount in candidates if mount.parent not in known or mount.parent == mount.mount_id]
     while children:
         # A mount nearer to the root hides the mounts below its directory that have the same parent.
-        crossed.append(last := min(reversed(children), key=lambda one: len(one.directory)))
-        children = [one for one in candidates if one.parent == last.mount_id and one not in crossed]
+        crossed.append(last := min(reversed(children), key=lambda child: len(child.directory)))
+        children = [mount for mount in candidates if mount.parent == last.mount_id and mount not in crossed]
     return crossed
 
 
 def covering(table: Sequence[Entry], entry: Entry) -> Entry | None:
     """Return the other mount to which the path of `entry` leads, if there is one."""
-    return next((one for one in mounts_on_path(table, entry.directory)[-1:] if one != entry), None)
+    return next((mount for mount in mounts_on_path(table, entry.directory)[-1:] if mount != entry), None)
 
 
 def inner(table: Sequence[Entry], entry: Entry) -> Entry | None:
     """Return a mount on a directory of `entry`, if there is one."""
-    return next((one for one in table if one.parent == entry.mount_id and one != entry), None)
+    return next((mount for mount in table if mount.parent == entry.mount_id and mount != entry), None)
 
 
 def is_root_device(table: Sequence[Entry], device: str) -> bool:
-    return any(one.directory == "/" and one.device == device for one in table)
+    return any(mount.directory == "/" and mount.device == device for mount in table)

@@ -145,7 +145,7 @@ class FileSystem(Resource):
     def _take_back(self, context: Context, table: Sequence[Entry]) -> str:
         """Adopt the file system if an operator has mounted it again, as in maintenance. Return why not."""
         if (entry := find(table, self.identity)) is None:
-            entry = next((one for one in table if one.directory == self.directory), None)
+            entry = next((mount for mount in table if mount.directory == self.directory), None)
             if entry is None or entry.root != self.root or not self._has_same_source(entry):
                 return f"{self.directory} was unmounted outside cluster control"
             self._adopt(context, table, entry)
@@ -201,7 +201,7 @@ class FileSystem(Resource):
     def _identify(self, context: Context, table: Sequence[Entry]) -> bool:
         """Find the mount that mount(8) has made: the lowest one on the directory, which was free before."""
         assert self.is_attempted
-        entry = next((one for one in table if one.directory == self.directory), None)
+        entry = next((mount for mount in table if mount.directory == self.directory), None)
         if entry is None:
             return False
         # btrfs and FUSE report a device number of their own, whose major number is 0.
@@ -387,7 +387,7 @@ class FileSystem(Resource):
 
 
 def _is_only(table: Sequence[Entry], entry: Entry | None) -> bool:
-    return entry is not None and not any(one.device == entry.device and one != entry for one in table)
+    return entry is not None and not any(mount.device == entry.device and mount != entry for mount in table)
 
 
 def _is_anonymous_disk(entry: Entry) -> bool:

@@ -266,7 +266,8 @@ def run_tool(
 def is_changing(context: Context, component: str) -> bool:
     """Return True while a command may still start something for a component."""
     return any(
-        isinstance(one, Processes) and one.is_changing for one in context.components.get(component, ())
+        isinstance(resource, Processes) and resource.is_changing
+        for resource in context.components.get(component, ())
     )
 
 

@@ -44,14 +44,22 @@ AFTER_CRASH: Final = {
 
 
 def for_crash(resources: Iterable[Resource]) -> list[Json]:
-    named = ((_NAMES[type(one)], one) for one in resources if not isinstance(one, Processes))
-    return [{"kind": kind, **{name: getattr(one, name) for name in AFTER_CRASH[kind]}} for kind, one in named]
+    named = (
+        (_NAMES[type(resource)], resource) for resource in resources if not isinstance(resource, Processes)
+    )
+    return [
+        {"kind": kind, **{name: getattr(resource, name) for name in AFTER_CRASH[kind]}}
+        for kind, resource in named
+    ]
 
 
 def for_upgrade(resources: Iterable[Resource]) -> list[Json]:
     return [
-        {"kind": _NAMES[type(one)], **{each.name: getattr(one, each.name) for each in fields(one)}}
-        for one in resources
+        {
+            "kind": _NAMES[type(resource)],
+            **{each.name: getattr(resource, each.name) for each in fields(resource)},
+        }
+        for resource in resources
     ]
 
 
@@ -82,9 +90,9 @@ def resources_after_crash(record: Json) -> Iterator[Resource]:
 def plans_from(record: Json) -> dict[str, StopPlan]:
     example = StopPlan("", "", 0, [], 0.0)
     entries = (
-        one for one in member(record, "plans", list) if isinstance(one, list) and len(one) >= len(example)
+        plan for plan in member(record, "plans", list) if isinstance(plan, list) and len(plan) >= len(example)
     )
-    plans = (StopPlan(*one[: len(example)]) for one in entries if all(map(_is_like, one, example)))
+    plans = (StopPlan(*entry[: len(example)]) for entry in entries if all(map(_is_like, entry, example)))
     return {plan.component: plan for plan in plans}
 
 
@@ -120,18 +128,22 @@ def _before_release_1_6(record: Json) -> Iterator[Json]:
 def plans_before_release_1_6(record: Json, resources: Iterable[Resource], timeout: float) -> list[StopPlan]:
     """Return the order of an older guard: all commands, then all unmounts, then the commands marked last."""
     plans = []
-    for one in resources if "resources" not in record else ():
+    for resource in resources if "resources" not in record else ():
         position = (
-            1 if isinstance(one, FileSystem) else 0 if isinstance(one, StopCommand) and one.is_last else 2
+            1
+            if isinstance(resource, FileSystem)
+            else 0
+            if isinstance(resource, StopCommand) and resource.is_last
+            else 2
         )
-        plans.append(StopPlan(one.component, "", position, [], timeout))
+        plans.append(StopPlan(resource.component, "", position, [], timeout))
     return plans
 
 
 def _is_like(value: object, example: object) -> bool:
     if isinstance(example, list | dict):
         strings = value.values() if isinstance(value, dict) else value
-        return isinstance(value, type(example)) and all(isinstance(one, str) for one in strings)  # type: ignore[attr-defined]
+        return isinstance(value, type(example)) and all(isinstance(string, str) for string in strings)  # type: ignore[attr-defined]
     return isinstance(
         value,
         str if isinstance(example, str) else (int, float) if isinstance(example, float) else type(example),

@@ -88,14 +88,14 @@ class Requests:
 
     def clear(self) -> list[Request]:
         """Drop all waiting requests, and return them."""
-        waiting = [*(one for some in self._deferred.values() for one in some), *self.queue]
+        waiting = [*(request for some in self._deferred.values() for request in some), *self.queue]
         self.queue, self._deferred, self._start_timeouts, self._start_timeout = deque(), {}, {}, 0.0
         self._prepared.clear()
         return waiting
 
     def resume(self) -> None:
         """Queue the deferred requests that may be executed by now."""
-        for component in [one for one in self._deferred if not self._must_wait(one)]:
+        for component in [name for name in self._deferred if not self._must_wait(name)]:
             self.queue.extendleft(reversed(self._deferred.pop(component)))
 
     def _must_wait(self, component: str) -> bool:
@@ -103,10 +103,10 @@ class Requests:
 
         The present executive does not know of such an action, and would take the result of a probe for final.
         """
-        for one in self._context.components.get(component, ()):
-            if isinstance(one, Processes) and one.is_inherited and one.is_changing:
+        for resource in self._context.components.get(component, ()):
+            if isinstance(resource, Processes) and resource.is_inherited and resource.is_changing:
                 return True
-            if isinstance(one, units.Unit) and one.state is ACQUIRING:
+            if isinstance(resource, units.Unit) and resource.state is ACQUIRING:
                 return True
         return component in self._stops
 
@@ -235,7 +235,9 @@ class Requests:
     @property
     def components(self) -> list[str]:
         """The components that are kept or have resources."""
-        return [*{**self.keys, **{one: "" for one in self._context.components if self._stops.resources(one)}}]
+        return [
+            *{**self.keys, **{name: "" for name in self._context.components if self._stops.resources(name)}}
+        ]
 
     def inventory(self) -> Iterator[Report]:
         """Yield the reports that tell a restarted executive what the guard holds."""

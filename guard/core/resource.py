@@ -188,7 +188,9 @@ class Context:
         return resource
 
     def find(self, component: str, kind: type[R]) -> R | None:
-        return next((one for one in self.components.get(component, ()) if isinstance(one, kind)), None)
+        return next(
+            (resource for resource in self.components.get(component, ()) if isinstance(resource, kind)), None
+        )
 
     def deliver(self, resource: Resource, event: object) -> None:
         """Handle an event by the resource's table, and forget the resource once it is absent."""

@@ -81,7 +81,11 @@ class Stops:
     def resources(self, component: str) -> list[Resource]:
         """Return the resources that a stop of the component must release."""
         resources = self._context.components.get(component, ())
-        return [one for one in resources if not (isinstance(one, Processes) and one.role == Role.TOOL)]
+        return [
+            resource
+            for resource in resources
+            if not (isinstance(resource, Processes) and resource.role == Role.TOOL)
+        ]
 
     def plan(self, component: str) -> StopPlan:
         """Return the component's plan. Without one, a service's commands precede its unmounts."""
@@ -105,12 +109,12 @@ class Stops:
 
     def stop_urgently(self, components: list[str]) -> None:
         """Stop components because the guard stops everything. Whatever can end at once does so first."""
-        stops = {one: self._begin(one) for one in components if not self._is_urgent(one)}
+        stops = {name: self._begin(name) for name in components if not self._is_urgent(name)}
         for component, stop in stops.items():
             stop.is_urgent = stop.is_ordered = True
             stop.timeout = self.plan(component).timeout or DEFAULT_TIMEOUT
-        at_once = [one for component in stops for one in self.resources(component) if one.ends_at_once]
-        for resource in sorted(at_once, key=lambda one: one.rank):
+        at_once = [held for component in stops for held in self.resources(component) if held.ends_at_once]
+        for resource in sorted(at_once, key=lambda held: held.rank):
             self._release(stops[resource.component], resource)
 
     def _is_urgent(self, component: str) -> bool:
@@ -130,9 +134,9 @@ class Stops:
         """Let the file systems of a service free the processes that hold up its stop."""
         if event.component in self._stops:
             service = self.plan(event.component).service
-            for one in list(self._context.resources.values()):
-                if isinstance(one, FileSystem) and self.plan(one.component).service == service:
-                    self._context.deliver(one, event)
+            for resource in list(self._context.resources.values()):
+                if isinstance(resource, FileSystem) and self.plan(resource.component).service == service:
+                    self._context.deliver(resource, event)
 
     def retry(self) -> None:
         """Try again to release the stuck resources."""
@@ -163,9 +167,9 @@ class Stops:
         for component, stop in self._stops.items():
             resources = self.resources(component)
             if stop.is_urgent:
-                resources = [one for one in resources if one.rank <= Rank.MAIN]
-            takes_time = any(not (stop.is_urgent and one.ends_at_once) for one in resources)
-            if takes_time and not any(one.problem for one in resources):
+                resources = [resource for resource in resources if resource.rank <= Rank.MAIN]
+            takes_time = any(not (stop.is_urgent and resource.ends_at_once) for resource in resources)
+            if takes_time and not any(resource.problem for resource in resources):
                 plan = self.plan(component)
                 self._positions[plan.service] = max(plan.position, self._positions.get(plan.service, 0))
                 after.setdefault(plan.service, set()).update(plan.after)
@@ -219,7 +223,7 @@ class Stops:
         if resource.rank is not Rank.PROCESSES:
             return resource.rank is Rank.LAST and earlier.rank is Rank.PROCESSES
         resources = self.resources(resource.component)
-        return any(one.problem and one.rank <= earlier.rank for one in resources)
+        return any(held.problem and held.rank <= earlier.rank for held in resources)
 
     def _has_turn(self, component: str) -> bool:
         """Return True unless a later step of the service, or of one that runs after it, is still stopping."""
@@ -230,18 +234,23 @@ class Stops:
 
     def _failure(self, stop: _Stop, resources: list[Resource]) -> str:
         """Return the problems of a stop that can do no more, or "" if it may still succeed."""
-        for one in resources:
-            if not one.problem and (one.id in stop.begun or self._is_waiting(one, resources)):
+        for resource in resources:
+            if not resource.problem and (resource.id in stop.begun or self._is_waiting(resource, resources)):
                 return ""
-        return "; ".join(one.problem for one in resources if one.problem)[:TEXT_MAX]
+        return "; ".join(held.problem for held in resources if held.problem)[:TEXT_MAX]
 
     def _is_waiting(self, resource: Resource, resources: list[Resource]) -> bool:
         """Return True if a resource that has not had its turn will get one."""
-        return not any(one.problem and one.rank < resource.rank for one in resources)
+        return not any(held.problem and held.rank < resource.rank for held in resources)
 
     def _report_busy(self, stop: _Stop, resources: list[Resource]) -> None:
         reason = next(
-            (one.reason for one in resources if isinstance(one, FileSystem) and one.id in stop.begun), ""
+            (
+                resource.reason
+                for resource in resources
+                if isinstance(resource, FileSystem) and resource.id in stop.begun
+            ),
+            "",
         )
         if reason and reason != stop.busy:
             stop.busy = reason
@@ -267,14 +276,14 @@ class Stops:
         problems = {name: self._failure(stop, self.resources(name)) for name, stop in self._stops.items()}
         if not all(problems.values()):
             return ""
-        return "; ".join(f"{name} cannot be stopped: {one}" for name, one in problems.items())[:TEXT_MAX]
+        return "; ".join(f"{name} cannot be stopped: {why}" for name, why in problems.items())[:TEXT_MAX]
 
     @property
     def is_trying(self) -> bool:
         """True while a release is in progress."""
         stops = self._stops.items()
         return any(
-            one.id in stop.begun and one.state is not STUCK
+            resource.id in stop.begun and resource.state is not STUCK
             for name, stop in stops
-            for one in self.resources(name)
+            for resource in self.resources(name)
         )

@@ -52,7 +52,7 @@ def cgroup_of(unit: str, slice_name: str, root: str) -> str:
     words = [] if slice_name == "-.slice" else slice_name.removesuffix(".slice").split("-")
     names = [*(f"{'-'.join(words[: count + 1])}.slice" for count in range(len(words))), unit]
     return "/".join(
-        [root.rstrip("/"), *(f"_{one}" if _LIKE_CGROUP_FILE.match(one) else one for one in names)]
+        [root.rstrip("/"), *(f"_{name}" if _LIKE_CGROUP_FILE.match(name) else name for name in names)]
     )
 
 

@@ -455,7 +455,7 @@ class Addresses:
     def _is_own(self, link_address: bytes) -> bool:
         with suppress(OSError):
             return bool(link_address) and any(
-                one.link_address == link_address for one in self._netlink.links()
+                link.link_address == link_address for link in self._netlink.links()
             )
         return False
 
@@ -476,7 +476,7 @@ class Addresses:
 
 
 def _current_link(held: VirtualIp, links: Iterable[Link]) -> Link | None:
-    return next((one for one in links if held.link is not None and one.number == held.link.number), None)
+    return next((link for link in links if held.link is not None and link.number == held.link.number), None)
 
 
 def _is_in_subnet(text: str, link: Link, present: Iterable[Assigned]) -> bool:
@@ -529,9 +529,9 @@ def subnet_device(text: str, present: Iterable[Assigned]) -> int | None:
     return None if best is None else best.device
 
 
-def _same_network(one: bytes, other: bytes, prefix: int) -> bool:
-    shift = 8 * len(one) - prefix
-    return int.from_bytes(one, "big") >> shift == int.from_bytes(other, "big") >> shift
+def _same_network(address: bytes, other: bytes, prefix: int) -> bool:
+    shift = 8 * len(address) - prefix
+    return int.from_bytes(address, "big") >> shift == int.from_bytes(other, "big") >> shift
 
 
 def _shows_subnet(assigned: Assigned) -> bool:

@@ -112,7 +112,7 @@ def kill(directory: str) -> None:
     except OSError:  # Linux before 5.14, cgroup v1, or the cgroup is gone
         for below, _, _ in os.walk(directory):
             for pid in _members(below):
-                signal_if(pid, signal.SIGKILL, lambda one, below=below: one in _members(below))  # type: ignore[misc]
+                signal_if(pid, signal.SIGKILL, lambda candidate, below=below: candidate in _members(below))  # type: ignore[misc]
 
 
 def pids_in(directory: str) -> list[int]:

@@ -48,7 +48,7 @@ class Job(Tree):
 
     def listen(self, errors: int, statuses: int) -> None:
         self.errors, self.statuses = errors, statuses
-        for fd in (one for one in (errors, statuses) if one >= 0):
+        for fd in (descriptor for descriptor in (errors, statuses) if descriptor >= 0):
             os.set_blocking(fd, False)
         self._watch()
 
@@ -164,7 +164,9 @@ class Jobs:
             job.poll()
             self._emit(ProcessesSeen(resource, job.output.text(), job.names()))
         else:
-            left = (pid for one in self._leftovers.get(resource, ()) for pid in cgroups.pids_in(one))
+            left = (
+                pid for leftover in self._leftovers.get(resource, ()) for pid in cgroups.pids_in(leftover)
+            )
             self._emit(ProcessesSeen(resource, "", describe(left) or "the children of aisexec-shim"))
 
     def will_report(self, pid: int) -> bool:
@@ -204,10 +206,10 @@ class Jobs:
         directories = []
         with suppress(OSError):
             directories = (
-                [one.path for one in os.scandir(self._cgroup) if one.is_dir()] if self._cgroup else []
+                [entry.path for entry in os.scandir(self._cgroup) if entry.is_dir()] if self._cgroup else []
             )
         self._leftovers[resource] = directories
-        if count := sum(len(cgroups.pids_in(one)) for one in directories):
+        if count := sum(len(cgroups.pids_in(directory)) for directory in directories):
             self._emit(Observed(Notice(f"Killed processes left by an earlier guard: {count}")))
 
     def kill(self, resource: int) -> None:
@@ -230,21 +232,23 @@ class Jobs:
 
     def snapshot(self) -> list[dict[str, Any]]:
         """Return the core's jobs for `resume`, with the descriptors that must stay open."""
-        jobs = (one for one in self.by_resource.values() if one.resource > 0)
+        jobs = (job for job in self.by_resource.values() if job.resource > 0)
         return [
             {
-                "resource": one.resource, "shim": one.root, "pid": one.pid, "cgroup": one.cgroup,
-                "output": one.output.snapshot(), "descriptors": [one.errors, one.statuses, one.output.fd],
+                "resource": job.resource, "shim": job.root, "pid": job.pid, "cgroup": job.cgroup,
+                "output": job.output.snapshot(), "descriptors": [job.errors, job.statuses, job.output.fd],
             }
-            for one in jobs
+            for job in jobs
         ]  # fmt: skip
 
     def resume(self, snapshot: list[dict[str, Any]]) -> None:
-        for one in snapshot:
-            errors, statuses, fd = one["descriptors"]
-            output = Output.resume(self._loop, fd, one["output"])
-            job = self._add(Job(self._loop, self._emit, one["resource"], one["shim"], one["cgroup"], output))
-            job.pid = one["pid"]
+        for saved in snapshot:
+            errors, statuses, fd = saved["descriptors"]
+            output = Output.resume(self._loop, fd, saved["output"])
+            job = self._add(
+                Job(self._loop, self._emit, saved["resource"], saved["shim"], saved["cgroup"], output)
+            )
+            job.pid = saved["pid"]
             job.listen(errors, statuses)
 
     @property

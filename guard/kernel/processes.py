@@ -75,9 +75,9 @@ def descendants(root: int, excluded: Container[int] = ()) -> Iterator[list[Proce
     children_of, generation = children_lister(), [root]
     found: dict[int, ProcessHandle] = {}
     try:
-        while pids := [one for parent in generation for one in children_of(parent) if one not in found]:
+        while pids := [child for parent in generation for child in children_of(parent) if child not in found]:
             generation = []
-            for pid in (one for one in pids if one not in excluded):
+            for pid in (candidate for candidate in pids if candidate not in excluded):
                 with suppress(OSError):
                     handle = ProcessHandle(pid)
                     # The pid may have been reused before the handle was opened, so ask again whose it is.
@@ -121,6 +121,6 @@ def kill_descendants() -> None:
     """Kill and reap all descendants, including adopted orphans, until none is left that may be signalled."""
     while reap_children()[1]:
         with descendants(os.getpid()) as found:
-            if found and not [one for one in found if one.send_signal(signal.SIGKILL)]:
+            if found and not [process for process in found if process.send_signal(signal.SIGKILL)]:
                 return
         time.sleep(KILL_INTERVAL)

@@ -39,7 +39,7 @@ class Tree:
 
     def names(self) -> str:
         with self._processes() as found:
-            return describe(one.pid for one in found)
+            return describe(process.pid for process in found)
 
     def terminate(self) -> None:
         """Send SIGTERM once to each process, with SIGCONT in case it is suspended.
@@ -62,16 +62,16 @@ class Tree:
 
     def _below_signalled(self, found: list[ProcessHandle]) -> set[int]:
         below: set[int] = set()
-        for one in found:
-            if (parent := parent_of(one.pid)) in self._signalled or parent in below:
-                below.add(one.pid)
+        for process in found:
+            if (parent := parent_of(process.pid)) in self._signalled or parent in below:
+                below.add(process.pid)
         return below
 
     def kill(self) -> None:
         cgroups.kill(self.cgroup)
         with self._processes() as found:
-            is_reached = [one.send_signal(signal.SIGKILL) for one in found]
-            self.refused = [] if any(is_reached) else [one.pid for one in found]
+            is_reached = [process.send_signal(signal.SIGKILL) for process in found]
+            self.refused = [] if any(is_reached) else [process.pid for process in found]
         self._repeat(KILL_INTERVAL, self.kill)
 
     def freeze(self) -> None:
@@ -81,10 +81,10 @@ class Tree:
     def _freeze(self) -> None:
         while True:
             with self._processes() as found:
-                running = [one for one in found if one.pid not in self._signalled]
-                for one in running:
-                    self._signalled.add(one.pid)
-                    one.send_signal(signal.SIGSTOP)
+                running = [member for member in found if member.pid not in self._signalled]
+                for process in running:
+                    self._signalled.add(process.pid)
+                    process.send_signal(signal.SIGSTOP)
             if not running:
                 break
         self._repeat(KILL_INTERVAL, self._freeze)
@@ -93,9 +93,9 @@ class Tree:
         """Let the processes continue. Children go first, because su and sudo stop when their child does."""
         self._cancel()
         with self._processes() as found:
-            for one in reversed(found):
-                if one.pid in self._signalled:
-                    one.send_signal(signal.SIGCONT)
+            for process in reversed(found):
+                if process.pid in self._signalled:
+                    process.send_signal(signal.SIGCONT)
 
     def _repeat(self, seconds: float, action: Callable[[], None]) -> None:
         self._cancel()

@@ -96,14 +96,18 @@ class Step:
 
     def as_json(self) -> dict[str, Any]:
         """Return the step as plain JSON values."""
-        requires = [{"fact": one.fact.value, "nodes": list(one.nodes)} for one in self.requires]
+        requires = [
+            {"fact": condition.fact.value, "nodes": list(condition.nodes)} for condition in self.requires
+        ]
         typed = {"act": self.act.value, "nodes": list(self.nodes), "argv": list(self.argv)}
         return vars(self) | typed | {"requires": requires}
 
     @classmethod
     def from_json(cls, data: Mapping[str, Any]) -> Self:
         """Return the step that `as_json` has described. Raise ValueError for an unknown act or fact."""
-        requires = tuple(Condition(Fact(one["fact"]), tuple(one["nodes"])) for one in data["requires"])
+        requires = tuple(
+            Condition(Fact(condition["fact"]), tuple(condition["nodes"])) for condition in data["requires"]
+        )
         operands = tuple(data["nodes"]), tuple(data["argv"]), data["subject"]
         return cls(Act(data["act"]), *operands, requires, data["may_lose_data"], data["purpose"])
 
@@ -220,7 +224,10 @@ def confirm_off(*names: str, on: Sequence[str] = ()) -> Advice:
     """Return the advice to confirm that absent nodes are off."""
     conditions = (Condition(Fact.OFF, (name,)) for name in names)
     return Advice.of(
-        *(aisctl("node", "confirm-off", *one.nodes, on=on, given=one, risky=True) for one in conditions)
+        *(
+            aisctl("node", "confirm-off", *condition.nodes, on=on, given=condition, risky=True)
+            for condition in conditions
+        )
     )
 
 
@@ -277,7 +284,10 @@ _FACTS: Final[Mapping[Fact, str]] = {
 
 
 def _words(nodes: Sequence[str]) -> dict[str, str]:
-    names, is_one = abbreviate([f"node {one}" if one.isdecimal() else one for one in nodes]), len(nodes) == 1
+    names, is_one = (
+        abbreviate([f"node {node}" if node.isdecimal() else node for node in nodes]),
+        len(nodes) == 1,
+    )
     return {
         "nodes": names or "the absent nodes",
         "on": f" on {names}" if names else "",
@@ -288,9 +298,9 @@ def _words(nodes: Sequence[str]) -> dict[str, str]:
 
 def _conditions(steps: Iterable[Step]) -> dict[Fact, list[str]]:
     found: dict[Fact, list[str]] = {}
-    for condition in (one for step in steps for one in step.requires):
+    for condition in (required for step in steps for required in step.requires):
         nodes = found.setdefault(condition.fact, [])
-        nodes += [one for one in condition.nodes if one not in nodes]
+        nodes += [node for node in condition.nodes if node not in nodes]
     return found
 
 
@@ -310,7 +320,7 @@ def _ends_with_command(steps: Sequence[Step]) -> bool:
 def _sequence(steps: Sequence[Step]) -> str:
     """Describe one alternative. The conditions of all its steps come first."""
     conditions = _conditions(steps)
-    known_off = {one for step in steps if step.act is Act.POWER_OFF for one in step.nodes}
+    known_off = {node for step in steps if step.act is Act.POWER_OFF for node in step.nodes}
     if known_off.union(conditions.get(Fact.GONE, ())).issuperset(conditions.get(Fact.OFF, ())):
         conditions.pop(Fact.OFF, None)
     text = f"{steps[0].purpose}, " if steps[0].purpose else ""

@@ -131,7 +131,7 @@ class _Advised(_Record):
 
 def _plain(value: object) -> object:
     if isinstance(value, tuple):
-        return [_plain(one) for one in value]
+        return [_plain(item) for item in value]
     if isinstance(value, _Record | Advice):
         return value.as_json()
     return value.value if isinstance(value, StrEnum) else value
@@ -186,7 +186,7 @@ class ServiceHealth(_Advised):
         """Return the record that `as_json` has described."""
         active, standby = tuple(data["active"]), tuple(data["standby"])
         keys = RunningAction.__dataclass_fields__
-        actions = tuple(RunningAction(*(one[key] for key in keys)) for one in data.get("actions", ()))
+        actions = tuple(RunningAction(*(action[key] for key in keys)) for action in data.get("actions", ()))
         state = Health(data["state"])
         return cls(**_fields(cls, data, state=state, active=active, standby=standby, actions=actions))
 
@@ -288,7 +288,10 @@ class ClusterHealth(_Record):
     @property
     def state(self) -> Health:
         """The worst state of any service. Any other problem, such as an absent node, degrades the cluster."""
-        states = {Health.HEALTHY if self.quorate else Health.UNKNOWN, *(one.state for one in self.services)}
+        states = {
+            Health.HEALTHY if self.quorate else Health.UNKNOWN,
+            *(service.state for service in self.services),
+        }
         if self._other_problems():
             states.add(Health.DEGRADED)
         return max(states, key=lambda state: state.severity)
@@ -302,7 +305,7 @@ class ClusterHealth(_Record):
     def summary(self) -> str:
         """One line that names what needs attention, most urgent first, or else says "healthy"."""
         if not self.quorate:
-            absent = abbreviate([one.name for one in self.nodes if not one.is_member])
+            absent = abbreviate([node.name for node in self.nodes if not node.is_member])
             return "no quorum on this node" + (f"; state on {absent} unknown" if absent else "")
         parts = [*self._named(Health.FAILED, Health.UNKNOWN, Health.DEGRADED), *self._other_problems()]
         return "; ".join(parts or ["healthy", *self._named(Health.STOPPED)])
@@ -310,10 +313,14 @@ class ClusterHealth(_Record):
     @property
     def lock_problems(self) -> tuple[Problem, ...]:
         """The problems that keep a free lock from being granted."""
-        return tuple(one for one in self.problems if one.summary == LOCKS_WAIT or not self.quorate)
+        return tuple(
+            problem for problem in self.problems if problem.summary == LOCKS_WAIT or not self.quorate
+        )
 
     def _named(self, *states: Health) -> list[str]:
-        names = {state: [one.name for one in self.services if one.state is state] for state in states}
+        names = {
+            state: [service.name for service in self.services if service.state is state] for state in states
+        }
         return [f"{abbreviate(found)}: {state}" for state, found in names.items() if found]
 
     def _other_problems(self) -> list[str]:
@@ -325,7 +332,7 @@ class ClusterHealth(_Record):
                 groups.setdefault("cannot be fenced", []).append(node.name)
         problems = [f"{abbreviate(names)}: {word}" for word, names in groups.items()]
         is_impaired = self.durable.state in (Health.DEGRADED, Health.FAILED)
-        problems += dict.fromkeys(one.summary for one in self.problems)
+        problems += dict.fromkeys(problem.summary for problem in self.problems)
         return problems + [f"durable state: {self.durable.state}"] * is_impaired
 
     def as_json(self) -> dict[str, Any]:
@@ -336,7 +343,7 @@ class ClusterHealth(_Record):
     @classmethod
     def from_json(cls, data: Mapping[str, Any]) -> Self:
         """Return the record that `as_json` has described."""
-        notices = (one for one in data.get("notices", ()) if one["kind"] in tuple(NoticeKind))
+        notices = (notice for notice in data.get("notices", ()) if notice["kind"] in tuple(NoticeKind))
         return cls(
             data["name"],
             data["here"],

@@ -371,7 +371,7 @@ class Session:
     def _losses_of_locks(self, handle: lck.Handle) -> Iterable[Loss]:
         yield Loss("connection", "", DISCONNECTED)
         yield from self._new_losses(
-            [one for one in handle._locks.copy().values() if one.number], DISCONNECTED
+            [lock for lock in handle._locks.copy().values() if lock.number], DISCONNECTED
         )
 
     def _new_losses(self, locks: Iterable[lck.Lock], reason: str) -> Iterable[Loss]:

@@ -58,8 +58,8 @@ def transaction_request(
 ) -> kv.Txn:
     """Return a transaction in which all text is encoded, and all leases are ids."""
     return kv.Txn(
-        tuple(_encoded(one, (Compare,)) for one in compares),
-        *(tuple(_encoded(one, (kv.Range, kv.Put, kv.Delete, kv.Txn)) for one in branch)
+        tuple(_encoded(compare, (Compare,)) for compare in compares),
+        *(tuple(_encoded(operation, (kv.Range, kv.Put, kv.Delete, kv.Txn)) for operation in branch)
           for branch in (success, failure)),
     )  # fmt: skip
 

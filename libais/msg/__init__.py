@@ -396,7 +396,9 @@ class Handle(WaitingHandle[Event]):
         with timeouts.timeout((self.retry_for if timeout is None else timeout) + 2 * ROUND_TRIP):
             connection = self._connect(SERVICE_NAME, None, self._waiter, MESSAGE_SIZE, RING_SIZES)
             queue = WorkQueue(connection, encode(name), self.retry_for)
-            self._work_queues.difference_update([one for one in list(self._work_queues) if one.closed])
+            self._work_queues.difference_update(
+                [work_queue for work_queue in list(self._work_queues) if work_queue.closed]
+            )
             self._work_queues.add(queue)
             try:
                 yield queue

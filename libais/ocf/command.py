@@ -265,7 +265,7 @@ def cibadmin(words: Sequence[str]) -> int:
                 key = quoted(f"status-{node.nodeid}-{name}")
                 elements.append(f"<nvpair id={key} name={quoted(name)} value={quoted(value)}/>")
     if len(elements) > 1:
-        elements = ["<xpath-query>", *(f"  {one}" for one in elements), "</xpath-query>"]
+        elements = ["<xpath-query>", *(f"  {element}" for element in elements), "</xpath-query>"]
     for line in elements:
         print(line)
     return OK if elements else NO_SUCH

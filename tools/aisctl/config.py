@@ -102,7 +102,7 @@ def check(paths: tuple[str, ...], allow_missing: bool, local: bool) -> int:
             if not obstacle and not local:
                 proposal = _propose(state, paths, allow_missing)
                 outcome = checked(files, proposal)
-                text = f"Valid on {', '.join(one.node for one in outcome.nodes)}."
+                text = f"Valid on {', '.join(report.node for report in outcome.nodes)}."
                 text += f" Down and not checked: {', '.join(outcome.absent)}." if outcome.absent else ""
                 text += f"\n\n{table}\n" if (table := service_table(outcome)) else ""
                 _report_valid(proposal.document(outcome), text, main_file, proposal.texts)
@@ -188,13 +188,13 @@ def rollback(name: str | None, allow_missing: bool) -> int:
     """
     with Files() as files:
         state = files.state()
-        known = [one for one in state.revisions if name in (None, one.name)]
+        known = [revision for revision in state.revisions if name in (None, revision.name)]
         if not known:
             raise CommandError(
                 f"there is nothing to roll back: aisctl has not changed {name or 'a file'} yet"
             )
-        last = max(one.generation for one in known)
-        texts = {one.name: one.previous for one in known if one.generation == last}
+        last = max(revision.generation for revision in known)
+        texts = {revision.name: revision.previous for revision in known if revision.generation == last}
         proposal = Proposal(state, texts, allows_missing=allow_missing)
         applied = confirm_and_apply(files, proposal, f"Roll {' and '.join(texts)} back on all nodes?")
     output.result(*with_fence_test(proposal, *applied))

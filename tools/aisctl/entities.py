@@ -65,7 +65,7 @@ def short_name(dn: str) -> str:
 
 def no_such(kind: str, name: str, known: Iterable[str]) -> CommandError:
     """Return the error for an unknown name, with the most similar known one."""
-    similar = "".join(f"did you mean {one}? " for one in get_close_matches(name, list(known), 1))
+    similar = "".join(f"did you mean {match}? " for match in get_close_matches(name, list(known), 1))
     return CommandError(f"there is no {kind} {name!r}; {similar}`aisctl {kind} list` shows all of them")
 
 
@@ -100,9 +100,11 @@ def find_targets(rows: Sequence[Row], name: str) -> list[Row]:
 def find_node(name: str) -> NodeHealth:
     """Return the node with this name or id. It need not be one on which services can run."""
     nodes = read_health(services=False).nodes
-    found = [one for one in nodes if one.name == name] or [one for one in nodes if str(one.nodeid) == name]
+    found = [node for node in nodes if node.name == name] or [
+        node for node in nodes if str(node.nodeid) == name
+    ]
     if not found:
-        raise no_such("node", name, (one.name for one in nodes))
+        raise no_such("node", name, (node.name for node in nodes))
     return found[0]
 
 
@@ -211,7 +213,9 @@ class Request:
 
     def _is_in_transition(self, labels: Container[str]) -> bool:
         try:
-            return any(one.in_transition for one in self._amf.health().services if one.name in labels)
+            return any(
+                service.in_transition for service in self._amf.health().services if service.name in labels
+            )
         except TryAgainError:
             return True
         except InvalidParamError:  # the daemon is too old to report its health

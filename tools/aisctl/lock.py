@@ -38,17 +38,18 @@ def list_() -> None:
     with _connect() as locks:
         if not output.wants_json():
             print_locks(locks)
-            for line in (line for one in problems for line in advice_lines(one)):
+            for line in (line for problem in problems for line in advice_lines(problem)):
                 output.note(line.text)
             return
         found = [
             {
-                "name": decode(one.name), "mode": one.mode.name.lower(), "nodeid": one.node, "pid": one.pid,
-                "state": state_of(one), "since": one.since, "fencing_token": one.number,
+                "name": decode(taken.name), "mode": taken.mode.name.lower(), "nodeid": taken.node,
+                "pid": taken.pid, "state": state_of(taken), "since": taken.since,
+                "fencing_token": taken.number,
             }
-            for one in locks.taken()
+            for taken in locks.taken()
         ]  # fmt: skip
-    output.result({"locks": found, "problems": [one.as_json() for one in problems]})
+    output.result({"locks": found, "problems": [problem.as_json() for problem in problems]})
 
 
 @click.command()

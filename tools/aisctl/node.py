@@ -55,7 +55,7 @@ def list_() -> None:
     """List all nodes: online, standby, maintenance, lost, off, or unknown from this node."""
     nodes = read_health(services=False).nodes
     if output.wants_json():
-        output.result({"nodes": [one.as_json() for one in nodes]})
+        output.result({"nodes": [node.as_json() for node in nodes]})
     else:
         print_lines(node_lines(nodes))
 
@@ -94,9 +94,9 @@ def standby(node: str, no_wait: bool, timeout: float) -> int:
 def _warn_of_catching_up(amf: Handle) -> None:
     """Warn an operator who may be about to stop a node. The command itself takes no copy of the data away."""
     with suppress(HealthUnavailable):
-        for one in read_health(amf, services=False).notices:
-            if one.kind is NoticeKind.CATCHING_UP:
-                output.warn(f"{one.reason} {one.advice.caution} Wait until `aisctl status` is healthy.")
+        for notice in read_health(amf, services=False).notices:
+            if notice.kind is NoticeKind.CATCHING_UP:
+                output.warn(f"{notice.reason} {notice.advice.caution} Wait until `aisctl status` is healthy.")
 
 
 def _assignments(rows: Sequence[Row], host: Row) -> list[Row]:
@@ -200,7 +200,7 @@ def fence_test(node: str | None) -> None:
     from aisexec_tools.amf import fence_commands
 
     tests, problem = fence_commands.fence_test(node)
-    document = {"tests": [one.as_json() for one in tests]}
+    document = {"tests": [test.as_json() for test in tests]}
     if not (problem and output.wants_json()):
         output.result(document, output.table(fence_commands.TEST_HEAD, fence_commands.device_table(tests)))
     if problem:
@@ -261,7 +261,9 @@ def maintenance(
             nodes = [row.label for row in found if row.entity is Entity.NODE]
             is_on = any(row.entity is Entity.CLUSTER for row in found)
             services = sorted({short_name(row.of) for row in found if row.entity is Entity.INSTANCE})
-            where = ", ".join(["the cluster"] * is_on + nodes + [f"the service {one}" for one in services])
+            where = ", ".join(
+                ["the cluster"] * is_on + nodes + [f"the service {service_name}" for service_name in services]
+            )
             text = f"Maintenance mode is on for {where}." if where else "Maintenance mode is off."
             output.result({"cluster": is_on, "nodes": nodes, "services": services}, text)
             return output.OK

@@ -44,11 +44,11 @@ def list_() -> None:
             return
         groups = [
             {
-                "name": decode(one.name),
-                "policy": one.policy.name.lower(),
-                "queues": list(map(decode, one.queues)),
+                "name": decode(group.name),
+                "policy": group.policy.name.lower(),
+                "queues": list(map(decode, group.queues)),
             }
-            for one in messages.groups()
+            for group in messages.groups()
         ]
         output.result({"queues": list(map(_queue, messages.queues())), "groups": groups})
 
@@ -73,11 +73,11 @@ def show(name: str) -> None:
             return
         found = [
             {
-                "priority": one.priority, "sent": one.sent, "nodeid": one.id.node,
-                "sender": decode(one.sender), "bytes": one.size,
-                "start_base64": b64encode(one.data).decode(),
+                "priority": message.priority, "sent": message.sent, "nodeid": message.id.node,
+                "sender": decode(message.sender), "bytes": message.size,
+                "start_base64": b64encode(message.data).decode(),
             }
-            for one in messages.browse(name, queues.SHOWN_BYTES)
+            for message in messages.browse(name, queues.SHOWN_BYTES)
         ]  # fmt: skip
     output.result({"name": name, "messages": found})
 
@@ -89,9 +89,9 @@ def show(name: str) -> None:
 def requeue(name: str, dead_letter: str | None) -> None:
     """Move the dead letters of the work queue NAME back to its end. Those that have no room stay."""
     dead_letter = dead_letter or f"{name}.dead"
-    for one in (name, dead_letter):
-        with _connect(one) as messages:
-            messages.status(one)  # opening a work queue would create it
+    for queue_name in (name, dead_letter):
+        with _connect(queue_name) as messages:
+            messages.status(queue_name)  # opening a work queue would create it
     with _connect(name) as messages, messages.work_queue(name, durable=False) as jobs:
         try:
             moved = jobs.requeue(dead_letter)
@@ -101,7 +101,7 @@ def requeue(name: str, dead_letter: str | None) -> None:
 
 
 def _confirm(messages: msg.Handle, name: str, question: str) -> None:
-    found = next((one for one in messages.queues() if decode(one.name) == name), None)
+    found = next((queue for queue in messages.queues() if decode(queue.name) == name), None)
     if found is None:
         raise NotExistError(name)
     count = sum(area.messages for area in found.status.areas)

@@ -98,18 +98,20 @@ class Redactor:
 
     def _block(self, block: Block, indent: str) -> Iterator[str]:
         entries: list[Item | Block] = [*block.items, *block.blocks]
-        for one in sorted(entries, key=lambda one: one.where.line):
-            if isinstance(one, Block):
-                is_valid = re.fullmatch(r"\w+", one.word) and re.fullmatch(r"[\w.@-]*", one.name)
-                self._public.add(one.name if is_valid else "")
-                head = f"{one.word} {one.name}" if is_valid else self._invalid(f"{one.word} {one.name}")
-                yield f"{indent}{head} {{  # line {one.where.line}"
-                yield from self._block(one, indent + "    ")
+        for entry in sorted(entries, key=lambda candidate: candidate.where.line):
+            if isinstance(entry, Block):
+                is_valid = re.fullmatch(r"\w+", entry.word) and re.fullmatch(r"[\w.@-]*", entry.name)
+                self._public.add(entry.name if is_valid else "")
+                head = (
+                    f"{entry.word} {entry.name}" if is_valid else self._invalid(f"{entry.word} {entry.name}")
+                )
+                yield f"{indent}{head} {{  # line {entry.where.line}"
+                yield from self._block(entry, indent + "    ")
                 yield f"{indent}}}"
-            elif one.value and _WORD.fullmatch(one.key):
-                yield f"{indent}{one.key} = {self._value(one.key, one.value)}"
+            elif entry.value and _WORD.fullmatch(entry.key):
+                yield f"{indent}{entry.key} = {self._value(entry.key, entry.value)}"
             else:
-                yield indent + self._invalid(f"{one.key}={one.value}".removesuffix("="))
+                yield indent + self._invalid(f"{entry.key}={entry.value}".removesuffix("="))
 
     def _invalid(self, line: str) -> str:
         """Hide a line that cannot be parsed. Error messages quote such lines, whole or in parts."""
@@ -196,7 +198,9 @@ class Redactor:
     def _filter(pattern: re.Pattern[str] | None, text: str) -> str:
         # All patterns see the original text, because hiding one match could conceal another.
         known = [] if pattern is None else [found.span() for found in pattern.finditer(text)]
-        general = [(found.end(1), found.end()) for one in _IN_LOGS for found in one.finditer(text)]
+        general = [
+            (found.end(1), found.end()) for log_pattern in _IN_LOGS for found in log_pattern.finditer(text)
+        ]
         kept, position = [], 0
         for start, end in sorted(known + general):
             if start >= position:

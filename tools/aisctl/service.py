@@ -51,7 +51,7 @@ def list_() -> None:
     """List the services, with their health and the nodes on which they run."""
     services = read_health().services
     if output.wants_json():
-        output.result({"services": [one.as_json() for one in services]})
+        output.result({"services": [service.as_json() for service in services]})
     else:
         print_lines(service_lines(services, time.time()))
 
@@ -67,19 +67,21 @@ def show(service: str) -> None:
     with connect() as amf:
         rows = amf.entities(components=True)
     instances = find_service(rows, service)
-    health = [one for one in read_health().services if one.name in {row.label for row in instances}]
+    health = [
+        verdict for verdict in read_health().services if verdict.name in {row.label for row in instances}
+    ]
     units = list(_units(rows, instances))
     if output.wants_json():
-        output.result({"services": [one.as_json() for one in health], "nodes": units})
+        output.result({"services": [verdict.as_json() for verdict in health], "nodes": units})
         return
     table = [
         (
-            one["node"],
-            one["role"],
-            ", ".join(f"{step['name']} {step['state']}" for step in one["steps"]) or one["state"],
-            one["note"],
+            unit["node"],
+            unit["role"],
+            ", ".join(f"{step['name']} {step['state']}" for step in unit["steps"]) or unit["state"],
+            unit["note"],
         )
-        for one in units
+        for unit in units
     ]
     lines = output.table(("NODE", "ROLE", "STEPS", "NOTE"), table).split("\n")
     print_lines([*service_lines(health, time.time()), Line(""), *map(Line, lines)])
@@ -103,7 +105,8 @@ def _units(rows: Sequence[Row], instances: Sequence[Row]) -> Iterator[dict[str, 
             "role": word,
             "state": word if is_doubted else STATES[Presence(unit.presence)],
             "steps": [
-                {"name": one.label, "dn": one.name, "state": STATES[Presence(one.presence)]} for one in steps
+                {"name": step.label, "dn": step.name, "state": STATES[Presence(step.presence)]}
+                for step in steps
             ],
             "note": "; ".join(filter(None, (stopped, (role or unit).note))) if is_known else "not reachable",
         }
@@ -157,9 +160,11 @@ def _finish_running(amf: Handle, request: Request, services: Sequence[Row]) -> i
     request.wait_until_active(services)
     rows = amf.entities()
     nodes = active_nodes(rows, services)
-    for one in services:
-        if not nodes[one.label]:
-            raise CommandError(f"{one.label} is not running.\n{amf.why(one.name)}", details={"active": nodes})
+    for service in services:
+        if not nodes[service.label]:
+            raise CommandError(
+                f"{service.label} is not running.\n{amf.why(service.name)}", details={"active": nodes}
+            )
     text = "\n".join(f"{name} runs on {', '.join(where)}." for name, where in nodes.items())
     return request.finish(text, active=nodes)
 

@@ -101,7 +101,7 @@ def status(watch: bool, wait: bool, timeout: float | None) -> int:
 
 def status_lines(health: ClusterHealth, now: float) -> list[Line]:
     """Return the whole status: headline, warnings, services and nodes."""
-    members = f"{sum(one.is_member for one in health.nodes)} of {len(health.nodes)} nodes"
+    members = f"{sum(node.is_member for node in health.nodes)} of {len(health.nodes)} nodes"
     head = f"{health.name}: {health.summary} ({members}, seen from {health.here})"
     lines = [Line(output.cell(head), health.state.value)]
     lines += [Line(output.cell(f"Warning: {warning}"), "degraded") for warning in health.warnings]
@@ -115,23 +115,23 @@ def service_lines(services: Sequence[ServiceHealth], now: float) -> list[Line]:
     """Return the table of services, those that need attention first."""
     if not services:
         return [Line("No services are configured. See `aisctl config apply --help`.")]
-    ordered = sorted(services, key=lambda one: -one.state.severity)
+    ordered = sorted(services, key=lambda service: -service.state.severity)
     rows = [
         (
-            one.name,
-            one.state.value,
-            ",".join(one.active) or "-",
-            ",".join(one.standby) or "-",
-            ago(now - one.since) if one.since else "",
+            service.name,
+            service.state.value,
+            ",".join(service.active) or "-",
+            ",".join(service.standby) or "-",
+            ago(now - service.since) if service.since else "",
         )
-        for one in ordered
+        for service in ordered
     ]
     return list(_explained(("SERVICE", "STATE", "ACTIVE", "STANDBY", "SINCE"), rows, ordered, now))
 
 
 def node_lines(nodes: Sequence[NodeHealth]) -> list[Line]:
     """Return the table of nodes."""
-    rows = [(one.name, one.state.value, str(one.nodeid)) for one in nodes]
+    rows = [(node.name, node.state.value, str(node.nodeid)) for node in nodes]
     return list(_explained(("NODE", "STATE", "ID"), rows, nodes)) if rows else []
 
 
@@ -144,20 +144,20 @@ def _explained(
     """Yield a table in which each row is followed by its reason and its next step."""
     first, *rest = output.table(head, rows).split("\n")
     yield Line(first)
-    for text, one in zip(rest, subjects, strict=True):
-        yield Line(text, one.state.value)
-        if one.state is not Health.HEALTHY:
-            yield from advice_lines(one, "    ")
-        if isinstance(one, ServiceHealth) and one.failures:
-            counts = ", ".join(f"{count} on {node}" for node, count in one.failures.items())
+    for text, subject in zip(rest, subjects, strict=True):
+        yield Line(text, subject.state.value)
+        if subject.state is not Health.HEALTHY:
+            yield from advice_lines(subject, "    ")
+        if isinstance(subject, ServiceHealth) and subject.failures:
+            counts = ", ".join(f"{count} on {node}" for node, count in subject.failures.items())
             yield Line(f"    Failures: {output.cell(counts)}")
-        if isinstance(one, ServiceHealth):
-            yield from (Line("    " + output.cell(detail)) for detail in _details(one, now))
+        if isinstance(subject, ServiceHealth):
+            yield from (Line("    " + output.cell(detail)) for detail in _details(subject, now))
 
 
 def _details(service: ServiceHealth, now: float) -> Iterator[str]:
-    for one in service.actions:
-        yield f"Running for {ago(now - one.since)} on {one.node}: {one.action} of step {one.step}"
+    for action in service.actions:
+        yield f"Running for {ago(now - action.since)} on {action.node}: {action.action} of step {action.step}"
     for node, values in service.attributes.items():
         yield f"Attributes on {node}: " + ", ".join(f"{name}={value}" for name, value in values.items())
 

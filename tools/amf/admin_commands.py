@@ -98,8 +98,8 @@ def also_awaited(amf: Handle, gone: str) -> list[str]:
         nodes = amf.health(services=False).nodes
     except (InvalidParamError, TryAgainError):  # the daemon is too old, or the membership is changing
         return []
-    others = (one for one in nodes if gone not in (one.name, str(one.nodeid)))
-    return [one.name for one in others if not one.is_member and one.may_lose_data]
+    others = (node for node in nodes if gone not in (node.name, str(node.nodeid)))
+    return [node.name for node in others if not node.is_member and node.may_lose_data]
 
 
 def is_done(operation: Operation, before: Sequence[Row], now: Sequence[Row], entity: str, node: str) -> bool:

@@ -180,7 +180,7 @@ def _read_model(amf: amf_admin.Handle, shown: Sequence[Row]) -> ClusterHealth:
     """Return the cluster's health with only the services in `shown`."""
     model = amf.health()
     names = {row.label for row in shown if row.entity is Entity.INSTANCE}
-    return replace(model, services=tuple(one for one in model.services if one.name in names))
+    return replace(model, services=tuple(service for service in model.services if service.name in names))
 
 
 def of_entity(rows: Sequence[Row], entity: str) -> list[Row]:

@@ -21,8 +21,13 @@ def read_history(amf: Handle, entities: Sequence[str]) -> list[Event]:
 def history_table(events: Iterable[Event]) -> list[tuple[str, ...]]:
     """Return a row for each event. What a terminal would interpret is escaped."""
     rows = (
-        (time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(one.time)), one.service, one.node, _text(one))
-        for one in events
+        (
+            time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(event.time)),
+            event.service,
+            event.node,
+            _text(event),
+        )
+        for event in events
     )
     return [tuple(map(_escaped, row)) for row in rows]
 
@@ -47,4 +52,4 @@ def _user(uid: int | None) -> str:
 
 
 def _escaped(text: str) -> str:
-    return "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)
+    return "".join(character if character.isprintable() else repr(character)[1:-1] for character in text)

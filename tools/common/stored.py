@@ -217,9 +217,11 @@ def items(entries: Mapping[bytes, bytes | bytearray]) -> list[Item]:
         loaded = list(load_checkpoints(checkpoints, 0.0))
     except IncompleteError as error:
         raise Failure(f"The stored state lacks {error}. Use another node or backup.") from None
-    for one in loaded:
-        parts = [Part(key, bytes(each.data or b""), each.last_update) for key, each in one.sections.items()]
-        found.append(Item(CHECKPOINT, one.name, parts))
+    for checkpoint in loaded:
+        parts = [
+            Part(key, bytes(each.data or b""), each.last_update) for key, each in checkpoint.sections.items()
+        ]
+        found.append(Item(CHECKPOINT, checkpoint.name, parts))
     for queue, _ in load_queues({key: value for key, value in entries.items() if key.startswith(QUEUES)}):
         parts = [
             _message(priority, item) for priority, area in enumerate(queue.areas) for item in area.messages
@@ -231,7 +233,7 @@ def items(entries: Mapping[bytes, bytes | bytearray]) -> list[Item]:
         except (KeyError, ValueError, struct.error) as error:
             text = f"The stored state lacks a readable key-value store ({error})"
             raise Failure(f"{text}. Use another node or backup.") from None
-        found.append(Item(STORE, STORE_NAME, [Part(one.key, one.value, 0) for one in keys]))
+        found.append(Item(STORE, STORE_NAME, [Part(entry.key, entry.value, 0) for entry in keys]))
     return sorted(found, key=lambda item: item[:2])
 
 
@@ -420,13 +422,13 @@ def _replicated_services() -> list[str]:
     """Return the names of the services in amf.conf that have replicas."""
     amf = load().amf
     services = amf.named("service") if amf else ()
-    return [one.name for one in services if any(item.key in REPLICAS for item in one.items)]
+    return [service.name for service in services if any(item.key in REPLICAS for item in service.items)]
 
 
 def restored_file(name: str, own: bytes, saved: bytes, replicated: Sequence[str]) -> bytes:
     """Return what replaces the node's `own` version of one of SMALL_FILES, or b"" if it stays."""
     if name == LOCK_NUMBERS:  # fencing tokens must never decrease
-        return max(saved, own, key=lambda one: int.from_bytes(one, "little"))
+        return max(saved, own, key=lambda encoded: int.from_bytes(encoded, "little"))
     return restored_attributes(own, saved, replicated, time.time_ns()) if name == ATTRIBUTES_FILE else saved
 
 

@@ -34,8 +34,8 @@ _HTTP_STATUS: Final = {
     Code.UNAVAILABLE: HTTPStatus.SERVICE_UNAVAILABLE,
 }
 _HEADS: Final = {
-    one: f"HTTP/1.1 {one.value} {one.phrase}\r\nContent-Type: application/json\r\n".encode()
-    for one in (HTTPStatus.OK, *_HTTP_STATUS.values())
+    status: f"HTTP/1.1 {status.value} {status.phrase}\r\nContent-Type: application/json\r\n".encode()
+    for status in (HTTPStatus.OK, *_HTTP_STATUS.values())
 }
 _CLOSE: Final = b"Connection: close\r\n"
 _BEFORE_RESULT, _BEHIND_RESULT = b'{"result":', b"}\n"

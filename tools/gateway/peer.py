@@ -87,10 +87,10 @@ class Peer:
         This node has the `host` by which the client has reached it. A client on loopback gets no others.
         """
         scheme = "https" if self.has_tls else "http"
-        nodes = {one.nodeid: one for one in self._settings.members if one.nodeid}
+        nodes = {member.nodeid: member for member in self._settings.members if member.nodeid}
         urls = {nodeid: f"{scheme}://{host.decode('ascii', 'replace') or self._at(self._address)}"}
         if not ipaddress.ip_address(self._address).is_loopback:
-            urls = {key: f"{scheme}://{self._at(one.address)}" for key, one in nodes.items()} | urls
+            urls = {key: f"{scheme}://{self._at(node.address)}" for key, node in nodes.items()} | urls
         names = {key: nodes[key].name if key in nodes else f"node{key}" for key in urls}
         # The nodes have no peer port, but every member of etcd has a peer URL, and tools rely on that.
         return [

@@ -172,7 +172,9 @@ class Store:
         while True:
             self._has_unsent.clear()
             while unsent:
-                if batch := list(takewhile(lambda one: len(one) <= size_max, islice(unsent, BATCH_CALLS))):
+                if batch := list(
+                    takewhile(lambda packed: len(packed) <= size_max, islice(unsent, BATCH_CALLS))
+                ):
                     for _ in range(_send_when_there_is_room(connection, batch)):
                         unsent.popleft()
                 else:

@@ -89,7 +89,7 @@ def _teams(groups: Sequence[Group]) -> list[int]:
         for other in group.beside:
             if groups[other].is_single_copy:
                 old, new = team[group.number], team[other]
-                team = [new if one == old else one for one in team]
+                team = [new if member == old else member for member in team]
     return team
 
 

@@ -114,18 +114,21 @@ def _with_probe(components: list[Component], item: Item | None, builder: Builder
     """Apply `address_probe` to the virtual IPs among a service's components."""
     if item is None:
         return components
-    if not any(one.kind is Kind.ADDRESS for one in components):
+    if not any(component.kind is Kind.ADDRESS for component in components):
         builder.problems.error(item.where, "'address_probe' without an 'address'", "remove it")
     elif not flag(item, builder, default=True):
         what = "address_probe = no: the virtual IP is added even if another host has it"
         builder.problems.warning(item.where, what, "keep this only if the network itself answers for it")
-        return [replace(one, probes=False) if one.kind is Kind.ADDRESS else one for one in components]
+        return [
+            replace(component, probes=False) if component.kind is Kind.ADDRESS else component
+            for component in components
+        ]
     return components
 
 
 def _instance(name: str, application: str, components: Sequence[Component], active: int) -> Instance:
     dn = f"safSi={name},{application}"
-    parts = tuple(Part(f"safCsi={one.name},{dn}", one.name) for one in components)
+    parts = tuple(Part(f"safCsi={component.name},{dn}", component.name) for component in components)
     return Instance(0, dn, name, 0, parts, active)
 
 
@@ -180,9 +183,11 @@ def _shared(
         if step[0].kind is not Kind.ADDRESS:
             found.append(step)
         elif len(step) == copies:
-            found.append([replace(one, instance=_copy(service, number)) for number, one in enumerate(step)])
+            found.append(
+                [replace(component, instance=_copy(service, number)) for number, component in enumerate(step)]
+            )
         else:
-            addresses = " ".join(one.address for one in step)
+            addresses = " ".join(component.address for component in step)
             what = f"copies = {item.value}, but each copy needs its own address"
             builder.problems.error(item.where, what, f"list one per copy: address = {addresses} ...")
             return []
@@ -204,11 +209,16 @@ def _components(block: Block, nodes: list[Node], builder: Builder, *, is_here: b
         follows_agent = any(made[0].kind is Kind.AGENT for made in found[:place])
         check_on_this_node(step, found[place][0], builder, follows_agent=follows_agent)
         # A program that starts earlier, such as a VPN, may create the network device.
-        if step.item.key == "address" and not any(one.item.key in PROGRAMS for one in steps[:place]):
+        if step.item.key == "address" and not any(
+            component.item.key in PROGRAMS for component in steps[:place]
+        ):
             check_addresses(step.item, found[place], builder)
     if sum(step.item.key in PROGRAMS for step in steps) > 1:  # a lone program keeps its default name
         names = map(name_of, steps)
-        found = [[replace(one, name=name) for one in made] for name, made in zip(names, found, strict=True)]
+        found = [
+            [replace(component, name=name) for component in made]
+            for name, made in zip(names, found, strict=True)
+        ]
     return found
 
 
@@ -216,18 +226,18 @@ def _named(steps: Sequence[Sequence[Component]]) -> list[Component]:
     """Flatten the steps into a list of components, numbering duplicate names to make them unique."""
     before: Counter[str] = Counter()
     found = []
-    for one in (one for step in steps for one in step):
-        before[one.name] += 1
-        name = one.name if before[one.name] == 1 else f"{one.name}-{before[one.name]}"
-        found.append(replace(one, name=name))
+    for component in (part for step in steps for part in step):
+        before[component.name] += 1
+        name = component.name if before[component.name] == 1 else f"{component.name}-{before[component.name]}"
+        found.append(replace(component, name=name))
     return found
 
 
 def _unit(node: Node, name: str, components: Sequence[Component]) -> Unit:
-    mounts = [place for place, one in enumerate(components) if one.kind is Kind.MOUNT]
+    mounts = [place for place, component in enumerate(components) if component.kind is Kind.MOUNT]
     named = tuple(
-        replace(one, name=f"safComp={one.name},{name}", carries=place < max(mounts, default=0))
-        for place, one in enumerate(components)
+        replace(component, name=f"safComp={component.name},{name}", carries=place < max(mounts, default=0))
+        for place, component in enumerate(components)
     )
-    in_order = sum(one.kind not in (Kind.ADDRESS, Kind.CLEANUP) for one in components) > 1
+    in_order = sum(component.kind not in (Kind.ADDRESS, Kind.CLEANUP) for component in components) > 1
     return Unit(0, name, node.name, 0, node.name, node.nodeid, named, in_order)

@@ -370,7 +370,7 @@ class Unit:
     @property
     def replica(self) -> Component | None:
         """The component that is promoted while the unit is active, if there is one."""
-        return next((one for one in self.components if one.promotes), None)
+        return next((component for component in self.components if component.promotes), None)
 
 
 class Part(NamedTuple):
@@ -504,7 +504,10 @@ def is_service_block(group: Group, unit: Unit) -> bool:
         group.name == f"safSg={group.label},safApp={group.label}"
         and unit.name == f"safSu={unit.node},{group.name}"
         and (group.component_restarts, group.unit_restarts) == (COMPONENT_RESTARTS, UNIT_RESTARTS)
-        and not any(one.aware or one.kind is Kind.EXTERNAL or not one.restarts for one in unit.components)
+        and not any(
+            component.aware or component.kind is Kind.EXTERNAL or not component.restarts
+            for component in unit.components
+        )
     )
 
 

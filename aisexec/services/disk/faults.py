@@ -52,7 +52,7 @@ class Fault(NamedTuple):
 
 def printable(text: str) -> str:
     """Return a text in the form that a fault may carry."""
-    return "".join(one if one.isprintable() else "?" for one in text[:TEXT_MAX])
+    return "".join(character if character.isprintable() else "?" for character in text[:TEXT_MAX])
 
 
 class FaultDetector:

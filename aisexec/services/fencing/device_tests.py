@@ -94,7 +94,7 @@ class DeviceTests:
         if self._timer is not None:
             self._timer.cancel()
         if nodes:
-            at, nodeid = min((self._due.get(one, -inf), one) for one in nodes)
+            at, nodeid = min((self._due.get(node, -inf), node) for node in nodes)
             delay = max(pause, at - self._context.now)
             self._timer = self._context.call_later(delay, partial(self._start, nodeid))
 
@@ -104,15 +104,17 @@ class DeviceTests:
             levels = Topology(self._context.map).levels(target)
         except ValueError:  # only a change of cmap can cause this, and fencing reports it
             levels = []
-        devices = list({one.name: one for level in levels for one in level if one.test_action}.values())
+        devices = list(
+            {device.name: device for level in levels for device in level if device.test_action}.values()
+        )
         # A guard that is still connecting drops the command, and no result follows.
-        longest = sum(2 * (one.timeout + self._pause) for one in devices)
+        longest = sum(2 * (device.timeout + self._pause) for device in devices)
         self._timer = self._context.call_later(longest + TEST_DELAY, self._restart)
         self._task = Task(self._tasks, TEST_COMPONENT + target.name, self._test(target, devices))
         self._task.resume()
 
     def _test(self, target: Target, devices: list[Device]) -> Steps:
-        failed, found = {one.device for one in self.failures.get(target.nodeid, ())}, []
+        failed, found = {failure.device for failure in self.failures.get(target.nodeid, ())}, []
         for device in devices:
             problem, name = (yield from self._ask(target, device)), one_line(device.name)
             if problem and name not in failed and target.nodeid not in self._requested:
@@ -125,9 +127,9 @@ class DeviceTests:
     def _on_tested(self, target: Target, found: tuple[Failure, ...]) -> None:
         log, (nodeid, name) = self._context.log, target
         before, self.failures[nodeid] = self.failures.get(nodeid), found
-        for one in found:
-            if all(one.device != old.device for old in before or ()):
-                text = f"The fence test for {name} failed: {one.problem}"
+        for failure in found:
+            if all(failure.device != old.device for old in before or ()):
+                text = f"The fence test for {name} failed: {failure.problem}"
                 log(LOG_WARNING, f"{text}. {repair_fence(name).text}")
         if before and not found:
             log(LOG_NOTICE, f"The fence devices of {name} pass their test again")

@@ -97,8 +97,8 @@ class FenceConfig(Topology):
         except ValueError:
             return False
         return any(
-            not any(one.name in failed or one.needs_crash_dump for one in level)
-            and (_cuts_power(level) if must_power_off else not all(one.is_heuristic for one in level))
+            not any(device.name in failed or device.needs_crash_dump for device in level)
+            and (_cuts_power(level) if must_power_off else not all(device.is_heuristic for device in level))
             for level in levels
         )
 
@@ -228,12 +228,16 @@ class Fence:
         self.progress, self.has_succeeded = "", True
         log(LOG_NOTICE, f"Fenced {name}")
         how = "powered off" if self._is_powered_off else "cut off"
-        self._add_to_history("fenced by", f"{how} with {' + '.join(one.label for one in self._level)}")
+        self._add_to_history(
+            "fenced by", f"{how} with {' + '.join(level_device.label for level_device in self._level)}"
+        )
         if is_proof:
             yield Notify(partial(self._on_fenced, nodeid, self._is_powered_off))
         yield Notify(partial(self._report, ""))
         # The devices of other levels may not answer, so they come last.
-        for device in sorted(self._restore.devices.values(), key=lambda one: one not in self._level):
+        for device in sorted(
+            self._restore.devices.values(), key=lambda candidate: candidate not in self._level
+        ):
             if problem := problem_of(device, (yield from act(device, "on"))):
                 log(LOG_NOTICE, f"Could not power {name} on again after fencing: {problem}")
             del self._restore.devices[device.name]
@@ -272,8 +276,8 @@ class Fence:
                 self._restore.devices[device.name] = device
             if device.has_status and (problem := (yield from self._verify(device))):
                 return problem
-        switches = [one for one in level if one.cuts_power]
-        if switches and all(self._misreports(self._target.nodeid, one) for one in switches):
+        switches = [level_device for level_device in level if level_device.cuts_power]
+        if switches and all(self._misreports(self._target.nodeid, switch) for switch in switches):
             text = f"{switches[0].label} has reported the node as off while it was running"
             return f"{text}, so its success proves nothing; check the plug or address"
         return ""

@@ -17,9 +17,9 @@ def certificate_readings(context: Context) -> Iterator[Reading]:
     if expiries is None:
         return
     now = context.wall_time / 1e9
-    due = [one for one in expiries if one.is_due(now)]
+    due = [expiry for expiry in expiries if expiry.is_due(now)]
     for kind in (NoticeKind.CERTIFICATE_EXPIRED, NoticeKind.CERTIFICATE_EXPIRING):
-        found = [one for one in due if (one.time < now) is (kind is NoticeKind.CERTIFICATE_EXPIRED)]
+        found = [expiry for expiry in due if (expiry.time < now) is (kind is NoticeKind.CERTIFICATE_EXPIRED)]
         finding = Finding(kind)
         if found:
             more = f" (`aisctl config check` names {len(found) - 1} more)" * (len(found) > 1)

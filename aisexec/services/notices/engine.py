@@ -60,11 +60,11 @@ class Notices(Service):
         """Return the notices of the named members, the most urgent first."""
         found: dict[tuple[NoticeKind, str], Notice] = {}
         for nodeid, findings in sorted({**self._reports, self.context.nodeid: self._own}.items()):
-            for notice in (describe(one, names[nodeid]) for one in findings if nodeid in names):
+            for notice in (describe(finding, names[nodeid]) for finding in findings if nodeid in names):
                 found.setdefault((notice.kind, notice.node), notice)
         if (NoticeKind.STORE_FULL, "") in found:
             found.pop((NoticeKind.STORE_NEARLY_FULL, ""), None)
-        return sorted(found.values(), key=lambda one: list(NoticeKind).index(one.kind))
+        return sorted(found.values(), key=lambda entry: list(NoticeKind).index(entry.kind))
 
     @property
     def _own(self) -> tuple[Finding, ...]:

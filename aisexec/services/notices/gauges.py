@@ -49,7 +49,7 @@ class Usage(NamedTuple):
 
 
 def _fullest(*usages: Usage) -> Usage:
-    return max(usages, key=lambda one: one.share)
+    return max(usages, key=lambda usage: usage.share)
 
 
 def store_readings(counters: Mapping[str, int]) -> Iterator[Reading]:

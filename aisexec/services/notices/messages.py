@@ -28,7 +28,9 @@ def decode(data: bytes) -> tuple[Finding, ...]:
         rows = json.loads(data[EXEC_HEADER.size :])
         if not isinstance(rows, list):
             raise ValueError
-        return tuple({one.kind: one for one in map(_finding, rows) if one is not None}.values())
+        return tuple(
+            {finding.kind: finding for finding in map(_finding, rows) if finding is not None}.values()
+        )
     except (ValueError, RecursionError):
         raise AnomalyError("malformed report of notices") from None
 

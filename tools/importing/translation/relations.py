@@ -35,9 +35,15 @@ class Relations:
         for colocation in constraints.colocations:
             if colocation.dependent.reference.resource not in merged:
                 self._colocate(colocation)
-        orders = [one for one in constraints.orders if one.then.reference.resource not in merged]
+        orders = [
+            constraint
+            for constraint in constraints.orders
+            if constraint.then.reference.resource not in merged
+        ]
         # An order of stops alone is kept only if an order of starts implies it, so those come first.
-        for order in sorted(orders, key=lambda one: one.first.state in INVERSE and not one.is_symmetrical):
+        for order in sorted(
+            orders, key=lambda constraint: constraint.first.state in INVERSE and not constraint.is_symmetrical
+        ):
             self._order(order)
 
     def follow(self, resource: Resource, primary: Resource, *, has_influence: bool) -> None:
@@ -97,14 +103,32 @@ class Relations:
                 continue
             tried.add(address)
             colocations = [
-                one for one in constraints.colocations if _names(address, one.dependent, one.primary)
+                colocation
+                for colocation in constraints.colocations
+                if _names(address, colocation.dependent, colocation.primary)
             ]
-            orders = [one for one in constraints.orders if _names(address, one.first, one.then)]
-            own = {address.element, *(one.element for one in colocations), *(one.element for one in orders)}
-            ties = {(one.primary.reference.resource, one.primary.state, one.score) for one in colocations}
+            orders = [
+                constraint
+                for constraint in constraints.orders
+                if _names(address, constraint.first, constraint.then)
+            ]
+            own = {
+                address.element,
+                *(colocation.element for colocation in colocations),
+                *(constraint.element for constraint in orders),
+            }
+            ties = {
+                (colocation.primary.reference.resource, colocation.primary.state, colocation.score)
+                for colocation in colocations
+            }
             steps = {
-                (one.first.reference.resource, one.first.state, one.then.state, one.is_symmetrical)
-                for one in orders
+                (
+                    constraint.first.reference.resource,
+                    constraint.first.state,
+                    constraint.then.state,
+                    constraint.is_symmetrical,
+                )
+                for constraint in orders
             }
             if (
                 ties == {(database, "promoted", values.INFINITY)}
@@ -122,26 +146,35 @@ class Relations:
                 merged.add(address)
         return merged
 
-    def _colocate(self, one: Colocation) -> None:
-        element, (dependent, role), (primary, primary_role) = one.element, one.dependent, one.primary
+    def _colocate(self, colocation: Colocation) -> None:
+        element, (dependent, role), (primary, primary_role) = (
+            colocation.element,
+            colocation.dependent,
+            colocation.primary,
+        )
         has_influence = parsed(element, "influence", values.boolean, dependent.resource.is_critical)
-        if not one.score:
+        if not colocation.score:
             return
         if dependent.resource.kind is Kind.FENCE_DEVICE:
             element.differ("every node can use every fence device")
             return
         is_beside_check = primary.resource.kind is Kind.NODE_CHECK and primary_role == "started"
-        if is_beside_check and one.score > 0 and self._cluster.is_symmetric and dependent.resource.head:
+        if (
+            is_beside_check
+            and colocation.score > 0
+            and self._cluster.is_symmetric
+            and dependent.resource.head
+        ):
             self._beside_checks.append((dependent.resource, primary.resource))  # every node satisfies it
             return
-        if not _are_services([one.dependent, one.primary]):
+        if not _are_services([colocation.dependent, colocation.primary]):
             element.refuse("fence devices and node checks are not placed")
             return
         if dependent.resource is primary.resource:
-            if one.score < 0:
+            if colocation.score < 0:
                 element.refuse("the steps of a service run on one node")
             return
-        for end in (one.dependent, one.primary):
+        for end in (colocation.dependent, colocation.primary):
             if end.state not in ("started", *(("promoted",) if end.reference.resource.is_promotable else ())):
                 element.refuse(f"a service cannot be placed by the role {end.state} of this resource")
                 return
@@ -152,35 +185,37 @@ class Relations:
             element.differ("aisexec places the primary and the replicas of a service by its own rules")
             if role == "started":
                 element.refuse("replicas cannot be placed relative to another service")
-        if one.score < 0:
+        if colocation.score < 0:
             if is_any_replica:
                 element.refuse("a service can avoid a primary, but not its replicas")
-            head.relate("apart" if one.score == -values.INFINITY else "prefer_apart", primary.service(0))
-            if one.score == -values.INFINITY:
-                self.separations.append(one)
+            head.relate(
+                "apart" if colocation.score == -values.INFINITY else "prefer_apart", primary.service(0)
+            )
+            if colocation.score == -values.INFINITY:
+                self.separations.append(colocation)
             else:
                 element.differ(
                     "the services share a node only if no other is usable, whatever the other scores"
                 )
             return
-        if one.score < values.INFINITY and primary_role != "promoted":
+        if colocation.score < values.INFINITY and primary_role != "promoted":
             element.refuse("aisexec has no preference for sharing a node; 'with' is mandatory")
-        elif one.score < values.INFINITY:
+        elif colocation.score < values.INFINITY:
             element.differ("the service runs only beside the primary, and nowhere if there is none")
         elif is_any_replica:
             element.differ("the service runs beside the primary, and not beside any replica")
         head.relate("with", primary.service(-1))
         self.follow(dependent.resource, primary.resource, has_influence=has_influence)
 
-    def _order(self, one: Order) -> None:
-        element, first, then = one.element, one.first, one.then
+    def _order(self, order: Order) -> None:
+        element, first, then = order.element, order.first, order.then
         if not _are_services([first, then]):
             if then.reference.resource.kind is Kind.SERVICE and first.state == then.state == "start":
                 element.differ("fence devices and node checks are not started, so no service waits for that")
             else:
                 element.refuse("fence devices and node checks are not ordered")
             return
-        if one.kind == "serialize" or (first.state in INVERSE) != (then.state in INVERSE):
+        if order.kind == "serialize" or (first.state in INVERSE) != (then.state in INVERSE):
             element.refuse("aisexec orders only starts, and stops in the reverse order")
             return
         is_stop = first.state in INVERSE
@@ -194,12 +229,12 @@ class Relations:
             if not _is_in_order(first, then):
                 element.refuse("it contradicts the order of the group")
             return
-        if is_stop and not one.is_symmetrical:
+        if is_stop and not order.is_symmetrical:
             if needed not in service.related["after"]:
                 element.refuse("aisexec cannot order stops without ordering the starts")
             return
         service.relate("after", needed)
-        for reason in _order_differences(one, first, then):
+        for reason in _order_differences(order, first, then):
             element.differ(reason)
 
 

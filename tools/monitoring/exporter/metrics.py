@@ -100,9 +100,9 @@ def _node_states(reading: Reading) -> Iterator[tuple[tuple[str, ...], float]]:
 
 
 def _notices(reading: Reading) -> Iterator[tuple[tuple[str, ...], float]]:
-    raised = {(one.kind, one.node) for one in reading.health.notices}
+    raised = {(notice.kind, notice.node) for notice in reading.health.notices}
     for kind in NoticeKind:
-        for name in dict.fromkeys(one.name for one in reading.health.nodes) if kind.is_of_node else ("",):
+        for name in dict.fromkeys(node.name for node in reading.health.nodes) if kind.is_of_node else ("",):
             yield (kind.value, plain(name)), (kind, name) in raised
 
 

@@ -98,7 +98,7 @@ def state(reading: Reading) -> State:
 def notes(reading: Reading) -> list[str]:
     """Return what belongs to no service or node: problems, durable state, warnings and failed links."""
     durable = reading.health.durable
-    found = [f"{one.reason} {_step(one)}" for one in reading.health.problems]
+    found = [f"{problem.reason} {_step(problem)}" for problem in reading.health.problems]
     if durable.state not in (Health.HEALTHY, Health.STOPPED):
         found.append(" ".join(filter(None, (durable.reason, _step(durable)))))
     members = {node.nodeid for node in reading.members}

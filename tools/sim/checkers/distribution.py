@@ -26,8 +26,8 @@ def violations(
         yield f"all or nothing: the nodes have different files: {on_disk}"
     refusals = Result.REFUSED, Result.BUSY
     possible = {first, *(attempt.text for attempt in attempts if attempt.result not in refusals)}
-    applied = [place for place, one in enumerate(attempts) if one.result is Result.APPLIED]
-    final = {one.text for one in attempts[applied[-1] :]} if applied else possible
+    applied = [place for place, attempt in enumerate(attempts) if attempt.result is Result.APPLIED]
+    final = {attempt.text for attempt in attempts[applied[-1] :]} if applied else possible
     for nodeid, node in nodes.items():
         if stray := {texts.get(name) for texts in node.config_files.versions} - possible:
             yield f"nothing if refused: node {nodeid} has installed {stray}"

@@ -20,14 +20,14 @@ def check(history: History) -> None:
         elif isinstance(entry, Trial):
             for service in entry.services:
                 unknown = Move(service, 0, 0.0, needs_operator=False)
-                move = next((one for one in entry.moves if one.service == service), unknown)
+                move = next((candidate for candidate in entry.moves if candidate.service == service), unknown)
                 (_check_failover if move.target else _check_warning)(history, entry, move)
 
 
 def _events(history: History, period: Outage | Trial, *kinds: str) -> Iterator[Notified]:
     """Yield the events of machines and guards in a period."""
-    own = (one for one in history.records if isinstance(one, Notified) and not one.pid)
-    return (one for one in own if one.event in kinds and period.at <= one.at <= period.until)
+    own = (record for record in history.records if isinstance(record, Notified) and not record.pid)
+    return (record for record in own if record.event in kinds and period.at <= record.at <= period.until)
 
 
 def _check_outage(history: History, outage: Outage) -> None:
@@ -40,7 +40,9 @@ def _check_outage(history: History, outage: Outage) -> None:
 
 
 def _check_failover(history: History, trial: Trial, move: Move) -> None:
-    starts = (one for one in _events(history, trial, "runs") if one.content[0].endswith(f"={move.service}"))
+    starts = (
+        event for event in _events(history, trial, "runs") if event.content[0].endswith(f"={move.service}")
+    )
     start = next(starts, None)
     deadline = trial.at + move.seconds / (1 - history.drift) + trial.slowness + STARTING
     if start is None:
@@ -61,8 +63,8 @@ def _check_warning(history: History, trial: Trial, move: Move) -> None:
 
     Three nodes can do without an operator, so whatever prevents that must degrade the status.
     """
-    name = next(one.name for one in trial.status.nodes if one.nodeid == trial.nodeid)
-    has_warned = any("confirm-off" in one and name in one for one in trial.status.warnings)
+    name = next(node.name for node in trial.status.nodes if node.nodeid == trial.nodeid)
+    has_warned = any("confirm-off" in warning and name in warning for warning in trial.status.warnings)
     if trial.status.state is not Health.HEALTHY:
         return
     if not (move.needs_operator and has_warned and len(trial.status.nodes) == 2):

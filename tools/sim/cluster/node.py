@@ -541,7 +541,9 @@ class Node:
 
         def beat() -> None:
             service = QuorumDevice.service
-            self.clients.run_on_program(DEVICE_PID, service, lambda one: cast("QuorumDevice", one).beat())
+            self.clients.run_on_program(
+                DEVICE_PID, service, lambda device: cast("QuorumDevice", device).beat()
+            )
             self.later(self.world.arbiter.BEAT, beat)
 
         if self.options.quorum.device is not None:

@@ -31,7 +31,7 @@ class Level(NamedTuple):
 def levels(notices: Notices, services: Mapping[int, Service]) -> tuple[Level, ...]:
     """Return the levels of the store and of the fullest queue."""
     raised = notices.latches.raised
-    shown = {one.kind for one in notices.notices({notices.context.nodeid: "here"})}
+    shown = {notice.kind for notice in notices.notices({notices.context.nodeid: "here"})}
     queues, store = services[Msg.id], services[KeyValue.id]
     assert isinstance(queues, Msg)
     kind = NoticeKind.QUEUE_NEARLY_FULL

@@ -123,8 +123,8 @@ class SimulatedPrograms(GuardRequests):
     def disturb(self, service: str, how: str, seconds: float) -> None:
         """Let a bystander use or change a service's mounts, or have its addresses, for `seconds`."""
         network = self.kernel.network
-        for (_, address), one in list(network.addresses.items()) if how == "address" else ():
-            if service_of(one.component) == service:
+        for (_, address), holding in list(network.addresses.items()) if how == "address" else ():
+            if service_of(holding.component) == service:
                 network.add_own(address, OTHER_DEVICE)
                 self.kernel.later(seconds, partial(network.remove_own, address, OTHER_DEVICE))
         for mount in self._mounts(service) if how != "address" else ():
@@ -132,7 +132,7 @@ class SimulatedPrograms(GuardRequests):
 
     def _mounts(self, service: str) -> list[Mount]:
         mounts = self.kernel.mounts.mounts
-        return [one for one in mounts if one.is_attached and service_of(one.component) == service]
+        return [mount for mount in mounts if mount.is_attached and service_of(mount.component) == service]
 
     def pause(self) -> None:
         """Pause the guard and the components together with their machine. The clocks keep running."""

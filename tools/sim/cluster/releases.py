@@ -44,7 +44,9 @@ def corosync_services() -> Iterator[None]:
     """Give only corosync's services to the executives that are built in this context."""
 
     def make_services(context_for: Callable[[str], Context]) -> dict[int, Service]:
-        made = {n: one for n, one in registry.make_services(context_for).items() if n in COROSYNC_SERVICES}
+        made = {
+            n: service for n, service in registry.make_services(context_for).items() if n in COROSYNC_SERVICES
+        }
         return made | {Evs.id: _AbsentEvs(context_for(Evs.subsystem))}
 
     with patch("aisexec.node.executive.make_services", make_services):
@@ -79,7 +81,9 @@ def own_files() -> AbstractContextManager[object]:
     rules far more often.
     """
     replaced = {Definitions.id: _SilentDefinitions, Reload.id: _UncheckedReload}
-    return patch.object(registry, "SERVICES", tuple(replaced.get(one.id, one) for one in registry.SERVICES))
+    return patch.object(
+        registry, "SERVICES", tuple(replaced.get(service.id, service) for service in registry.SERVICES)
+    )
 
 
 def without_words(message: bytes, places: range) -> bytes:
@@ -87,7 +91,7 @@ def without_words(message: bytes, places: range) -> bytes:
     if EXEC_HEADER.unpack(message).id != SyncMessage.SERVICE_BUILD:
         return message
     build = SERVICE_BUILD.unpack(message)
-    words = tuple(0 if place in places else one for place, one in enumerate(build.service_list))
+    words = tuple(0 if place in places else word for place, word in enumerate(build.service_list))
     return SERVICE_BUILD.pack(build._replace(service_list=words))
 
 

@@ -296,9 +296,15 @@ class Simulation:
         """
         network, history = self.network, self.network.history
         for _ in range(WORK_ROUNDS):
-            last = list(takewhile(lambda one: one.at > network.now - round_time, reversed(history.records)))
-            answers = (one for one in last if isinstance(one, Answered) and one.error != CsError.TRY_AGAIN)
-            if not any(answers) or any(isinstance(one, Regular) for one in last):
+            last = list(
+                takewhile(lambda record: record.at > network.now - round_time, reversed(history.records))
+            )
+            answers = (
+                record
+                for record in last
+                if isinstance(record, Answered) and record.error != CsError.TRY_AGAIN
+            )
+            if not any(answers) or any(isinstance(record, Regular) for record in last):
                 return False
             history.must_settle_by += round_time
             if self._settle(history.must_settle_by):

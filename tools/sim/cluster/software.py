@@ -91,7 +91,9 @@ class Software:
             process.exit(status)
 
     def _processes(self, component: str) -> list[Process]:
-        return [one for one in self.kernel.holdings.get(component, ()) if isinstance(one, Process)]
+        return [
+            holding for holding in self.kernel.holdings.get(component, ()) if isinstance(holding, Process)
+        ]
 
     def _launch(self, component: str) -> None:
         self.kernel.later(0.0, lambda: self._node.clients.launch(component))
@@ -173,7 +175,7 @@ class Software:
             process.after(max(seconds - JUST_IN_TIME, 0.0), lambda: self._finish_stop(process, fails))
 
     def _has_work(self, component: str) -> bool:
-        return any(one.kind is Kind.WORKLOAD for one in self.kernel.holdings.get(component, ()))
+        return any(holding.kind is Kind.WORKLOAD for holding in self.kernel.holdings.get(component, ()))
 
     def _finish_stop(self, process: Process, fails: Callable[[], bool]) -> None:
         if not fails():

@@ -110,7 +110,7 @@ class FakeKernel(Machine):
     @property
     def processes(self) -> list[Process]:
         """The live processes that guards have started, with their descendants."""
-        groups = (self.leftovers, *(one for one in self.steps.values() if one is not self.leftovers))
+        groups = (self.leftovers, *(step for step in self.steps.values() if step is not self.leftovers))
         return [process for group in groups for process in group.processes]
 
     def installed_program(self, process: Process) -> Program | None:
@@ -168,8 +168,8 @@ class FakeKernel(Machine):
 
     def _look_at_processes(self, effect: effects.LookAtProcesses) -> None:
         processes = self.steps.get(effect.resource, Group()).processes
-        names = ", ".join(one.name for one in processes)
-        self.post(ProcessesSeen(effect.resource, "".join(one.output for one in processes), names))
+        names = ", ".join(process.name for process in processes)
+        self.post(ProcessesSeen(effect.resource, "".join(process.output for process in processes), names))
 
     # Units and workloads.
 

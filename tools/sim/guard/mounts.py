@@ -101,16 +101,16 @@ class Mounts:
         """Return the mount to which a path leads."""
         mount = self.mounts[0]
         while children := [
-            one for one in self._children(mount) if f"{path}/".startswith(f"{one.directory}/")
+            child for child in self._children(mount) if f"{path}/".startswith(f"{child.directory}/")
         ]:
-            mount = min(reversed(children), key=lambda one: len(one.directory))
+            mount = min(reversed(children), key=lambda child: len(child.directory))
         return mount
 
     def is_mounted(self, directory: str) -> bool:
         return self.at(directory).directory == directory
 
     def _children(self, mount: Mount) -> list[Mount]:
-        return [one for one in self.mounts if one.parent is mount and one.is_attached]
+        return [entry for entry in self.mounts if entry.parent is mount and entry.is_attached]
 
     # What programs and bystanders do.
 
@@ -137,9 +137,9 @@ class Mounts:
         return mount
 
     def _add(self, system: FileSystem, directory: str, parent: Mount | None) -> Mount:
-        taken = {one.id for one in self.mounts}
+        taken = {entry.id for entry in self.mounts}
         self.mounts.append(
-            Mount(next(one for one in count(1) if one not in taken), system, directory, parent)
+            Mount(next(number for number in count(1) if number not in taken), system, directory, parent)
         )
         return self.mounts[-1]
 
@@ -225,8 +225,8 @@ class Mounts:
                     system.server.finish(system.server.stop_time)
 
     def _users(self, number: str) -> list[Process]:
-        mounts = (one for one in self.mounts if one.system.number == number)
-        return [user for one in mounts for user in one.users if user.is_alive]
+        mounts = (entry for entry in self.mounts if entry.system.number == number)
+        return [user for entry in mounts for user in entry.users if user.is_alive]
 
     def _copies(self, number: str) -> list[Mount]:
         """Return the copies in other namespaces that have outlasted all mounts in the guard's."""
@@ -338,8 +338,8 @@ class Mounts:
             self._abort(mount)
 
     def _reachable(self, identity: MountIdentity) -> Mount | None:
-        found = (one for one in self.mounts if one.is_attached and one.identity == identity)
-        return next((one for one in found if self.at(one.directory) is one), None)
+        found = (entry for entry in self.mounts if entry.is_attached and entry.identity == identity)
+        return next((entry for entry in found if self.at(entry.directory) is entry), None)
 
     def _abort(self, mount: Mount) -> None:
         if not mount.system.component:
@@ -354,4 +354,4 @@ class Mounts:
 
 
 def _names(processes: list[Process]) -> str:
-    return ", ".join(one.name for one in processes)
+    return ", ".join(process.name for process in processes)

@@ -132,7 +132,9 @@ class Rules:
         if self.core is None or not self._is_awake:
             return
         is_spared = self._pause.is_fenced and now < self._resumed_at + self._pause.seconds
-        for thing in [one for some in self._kernel.holdings.values() for one in some if one.is_guarded]:
+        for thing in [
+            holding for some in self._kernel.holdings.values() for holding in some if holding.is_guarded
+        ]:
             if now >= self._lease and not is_spared and self._outlives_lease(thing):
                 rule, text = EXPIRE, "still acts after the lease"
             elif self.core.mode is Mode.STOPPING and self._is_delayed(thing):
@@ -148,16 +150,17 @@ class Rules:
     def _outlives_lease(self, thing: Thing) -> bool:
         if thing.kind is Kind.ADDRESS:  # only its lifetime helps if netlink does not
             faults = (f"{manner} {operation}" for manner in MANNERS for operation in ("assign", "withdraw"))
-            return not any(self._kernel.has_had(one, thing.component, thing.since) for one in faults)
+            return not any(self._kernel.has_had(fault, thing.component, thing.since) for fault in faults)
         return isinstance(thing, Process) and not (thing.is_killed or thing.is_stopped)
 
     def _predecessors(self, component: str) -> list[str]:
         """Return the components that must stop before this one."""
         plan = self._plans[component]
         return [
-            one.component
-            for one in self._plans.values()
-            if plan.service in one.after or (one.service == plan.service and one.position > plan.position)
+            known_plan.component
+            for known_plan in self._plans.values()
+            if plan.service in known_plan.after
+            or (known_plan.service == plan.service and known_plan.position > plan.position)
         ]
 
     def _is_delayed(self, thing: Thing) -> bool:
@@ -168,7 +171,7 @@ class Rules:
             return False
         assert self.core is not None
         busy = {*kernel.holdings, *self.core.context.components}
-        is_own_turn = not any(one.component == component for one in kernel.processes)
+        is_own_turn = not any(process.component == component for process in kernel.processes)
         return is_own_turn and busy.isdisjoint(self._predecessors(component))
 
     def _on_attempt(self, component: str) -> None:

@@ -62,7 +62,7 @@ def _removed_peer_awaited() -> Patches:
 @mutation("charter-needs-every-disk", "a full disk keeps maintenance in force, unnoticed", TRUE_HEALTH)
 def _charter_needs_every_disk() -> Patches:
     def is_on_every_disk(facts: Facts, *_: object) -> bool:
-        return all(one.stored == facts.ring.changes for one in facts.ring.statuses.values())
+        return all(status.stored == facts.ring.changes for status in facts.ring.statuses.values())
 
     return [(changes, "is_stored", is_on_every_disk), (observer, "disk_problems", lambda *known: ())]
 
@@ -93,7 +93,7 @@ def _go_on_unmarked() -> Patches:
 
     def unmarked(self: Explanations, *nodes: str) -> tuple[str, Advice]:
         reason, advice = describe(self, *nodes)
-        plain = (tuple(replace(one, may_lose_data=False) for one in steps) for steps in advice.alternatives)
+        plain = (tuple(replace(step, may_lose_data=False) for step in steps) for steps in advice.alternatives)
         return reason, Advice(tuple(plain))
 
     return [(Explanations, "describe_durable_wait", unmarked)]

@@ -53,12 +53,12 @@ class Reading(NamedTuple):
 
 def advice_in(health: ClusterHealth) -> Iterator[Advice]:
     """Yield the advice of a status, in the order in which `aisctl status` prints it."""
-    yield from (one.advice for one in health.problems)
+    yield from (problem.advice for problem in health.problems)
     if health.quorate and health.durable.state.exit_status:
         yield health.durable.advice
-    services = sorted(health.services, key=lambda one: -one.state.severity)
-    yield from (one.advice for one in services if one.state is not Health.HEALTHY)
-    yield from (one.advice for one in health.nodes)
+    services = sorted(health.services, key=lambda service: -service.state.severity)
+    yield from (service.advice for service in services if service.state is not Health.HEALTHY)
+    yield from (node.advice for node in health.nodes)
 
 
 class Operator:
@@ -107,10 +107,10 @@ class Operator:
         """Return False while a daemon has yet to notice that a member is gone, which a person never sees."""
         machines = self._site.machines
         return all(
-            node.serving and machines[one].up and not (node.is_isolated or machines[one].is_isolated)
+            node.serving and machines[member].up and not (node.is_isolated or machines[member].is_isolated)
             for node in self._site.running
-            for one in node.executive.totem.core.memb
-            if one != node.nodeid
+            for member in node.executive.totem.core.memb
+            if member != node.nodeid
         )
 
     # Following it.
@@ -118,7 +118,9 @@ class Operator:
     def recover(self) -> bool:
         """Follow the status until the cluster serves, and log the outcome. Return True if it serves."""
         site, steps = self._site, list[str]()
-        if not any(one.can_start and one.nodeid not in site.voters for one in site.machines.values()):
+        if not any(
+            machine.can_start and machine.nodeid not in site.voters for machine in site.machines.values()
+        ):
             return False
         began, stored = site.now, self._stored_keys()
         needs_no_operator = bool(stored) and self._needs_no_operator()  # a first write needs every node
@@ -149,7 +151,7 @@ class Operator:
     def tidy_up(self) -> None:
         """Take the steps that are left in the status of a cluster that serves."""
         for _ in range(STEPS_MAX):
-            reading = next((one for one, is_steady in self.watch(WATCH_TIMEOUT) if is_steady), None)
+            reading = next((seen for seen, is_steady in self.watch(WATCH_TIMEOUT) if is_steady), None)
             if reading is None or not self._act(reading):
                 return
 
@@ -157,7 +159,7 @@ class Operator:
         """Take the first step that is possible, and return its text. Return "" if there is none."""
         site = self._site
         if reading is None:  # the error of `aisctl status` refers to systemctl
-            stopped = [one for one in site.machines.values() if one.can_start and not one.up]
+            stopped = [machine for machine in site.machines.values() if machine.can_start and not machine.up]
             for node in stopped:
                 site.do(node.start)
             return "Start the nodes." if stopped else ""
@@ -168,7 +170,7 @@ class Operator:
                     continue
                 self._taken.add(steps)
                 site.mark(None, "fault", f"operator: {(text := Advice.of(*steps).text)}")
-                for action in (one for some in actions for one in some or ()):
+                for action in (listed_action for some in actions for listed_action in some or ()):
                     action()
                 return text
         return ""
@@ -183,35 +185,37 @@ class Operator:
             if not self._can_be_true(condition, concerned):
                 return None
             if condition.fact is Fact.OFF:
-                found += [partial(site.do, one.power_off) for one in concerned if one.powered]
+                found += [partial(site.do, machine.power_off) for machine in concerned if machine.powered]
         # A step that needs only nodes to be off is risky only if they are running, which they are not.
-        if step.may_lose_data and {one.fact for one in step.requires} != {Fact.OFF}:
+        if step.may_lose_data and {required.fact for required in step.requires} != {Fact.OFF}:
             found.append(lambda: site.history.logbook.append(Risk(site.now, Advice.of(step).text)))
         match step.act:
             case Act.RUN:
-                command = self._command(step, next((one for one in nodes if step.nodes and one.up), here))
+                command = self._command(
+                    step, next((machine for machine in nodes if step.nodes and machine.up), here)
+                )
                 return [] if command is None else [*found, command]
             case Act.START | Act.BRING_BACK:
-                usable = [one for one in nodes if one.can_start]
-                found += [partial(site.do, one.start) for one in usable if not one.up]
+                usable = [machine for machine in nodes if machine.can_start]
+                found += [partial(site.do, machine.start) for machine in usable if not machine.up]
                 if step.act is Act.BRING_BACK and usable:
-                    cut_off = (one for one in (here, *usable) if one.is_isolated)
-                    found += [partial(setattr, one, "is_isolated", False) for one in cut_off]
+                    cut_off = (machine for machine in (here, *usable) if machine.is_isolated)
+                    found += [partial(setattr, machine, "is_isolated", False) for machine in cut_off]
                 # An interrupted `aisctl node add` can take effect, and leave the new node without its files.
-                listed = (one for one in nodes if one.nodeid in here.listed)
-                new = [one for one in listed if self._chores.may_set_up(here, one)]
-                found += [partial(self._chores.set_up, here, one) for one in new]
+                listed = (machine for machine in nodes if machine.nodeid in here.listed)
+                new = [machine for machine in listed if self._chores.may_set_up(here, machine)]
+                found += [partial(self._chores.set_up, here, machine) for machine in new]
                 return found if usable or new else None
             case Act.POWER_OFF:
-                return found + [partial(site.do, one.power_off) for one in nodes if one.powered]
+                return found + [partial(site.do, machine.power_off) for machine in nodes if machine.powered]
             case Act.REPAIR_DISK:
-                full = (one for one in (nodes if step.nodes else [here]) if one.is_full)
-                return found + [partial(one.set_full, False) for one in full]
+                full = (machine for machine in (nodes if step.nodes else [here]) if machine.is_full)
+                return found + [partial(machine.set_full, False) for machine in full]
             case Act.REPAIR_FENCE:
-                broken = [one for one in nodes if site.is_fence_broken(one.nodeid)]
-                if any(one.is_destroyed for one in broken):
+                broken = [machine for machine in nodes if site.is_fence_broken(machine.nodeid)]
+                if any(machine.is_destroyed for machine in broken):
                     return None
-                return found + [partial(site.set_fence_broken, one.nodeid, False) for one in broken]
+                return found + [partial(site.set_fence_broken, machine.nodeid, False) for machine in broken]
             case Act.WAIT | Act.READ_LOG | Act.REPAIR_VOTE | Act.REPAIR_LINK | Act.REMOVE_CAUSE:
                 return []  # no plan leaves such a fault behind
             case _:
@@ -219,13 +223,15 @@ class Operator:
 
     def _named(self, names: Sequence[str], reading: Reading) -> list[ConfiguredNode]:
         """Return the named machines, or else the absent ones."""
-        names = names or [one.name for one in reading.health.nodes if not one.is_member]
+        names = names or [
+            node_health.name for node_health in reading.health.nodes if not node_health.is_member
+        ]
         return [node for node in map(self._site.named, names) if node is not None]
 
     def _can_be_true(self, condition: Condition, nodes: Sequence[ConfiguredNode]) -> bool:
         """Return True if a condition holds, or holds once the operator has powered its nodes off."""
         if condition.fact is Fact.GONE:
-            return all(one.is_destroyed for one in nodes)
+            return all(machine.is_destroyed for machine in nodes)
         if condition.fact is Fact.DATA_LOST:
             return all(map(self._has_no_data, nodes))
         return True
@@ -239,12 +245,12 @@ class Operator:
         argv, site = step.argv, self._site
         if argv == RESTART:
             return partial(site.do, lambda: node.restart(0.3))
-        if any(argv[: len(one)] == one for one in (*INFORMATIVE, FENCE_TEST)):
+        if any(argv[: len(command)] == command for command in (*INFORMATIVE, FENCE_TEST)):
             return None
 
         def run() -> None:
             assert is_allowed(argv), f"the operator cannot run the advised command {' '.join(argv)}"
-            servers = (one for one in site.running if one.nodeid not in site.voters)
+            servers = (machine for machine in site.running if machine.nodeid not in site.voters)
             given = {"FILE": next(servers, node).texts.get(AMF_CONF, "")}
             if (command := self._terminal.run(node, *argv, given=given)).status:
                 site.history.logbook.append(Refusal(command))
@@ -255,7 +261,9 @@ class Operator:
 
     def _stored_keys(self) -> frozenset[bytes]:
         planned = (step.arguments[2].encode() for step in self._plan.steps if step.verb == "kv.put")
-        segments = [data for one in self._site.nodes.values() for data in one.disk.peek().segments.values()]
+        segments = [
+            data for machine in self._site.nodes.values() for data in machine.disk.peek().segments.values()
+        ]
         keys = (*planned, *self._probes.written)
         return frozenset(key for key in keys if any(key in data for data in segments))
 
@@ -268,6 +276,6 @@ class Operator:
                 return False
         if self._setup.device or (self._setup.disk and not self._setup.fence):
             return False
-        intact = {one.nodeid for one in site.running if not (one.is_isolated or one.leaving)}
+        intact = {machine.nodeid for machine in site.running if not (machine.is_isolated or machine.leaving)}
         intact -= history.disks_lost
         return 2 * len(intact) > len(site.members) and bool(intact - site.voters.keys())

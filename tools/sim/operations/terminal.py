@@ -106,7 +106,7 @@ class _Keyboard(io.StringIO):
 
 
 def is_allowed(argv: Sequence[str]) -> bool:
-    return any(list(argv[: len(one.split())]) == one.split() for one in ALLOWED)
+    return any(list(argv[: len(command.split())]) == command.split() for command in ALLOWED)
 
 
 def _refuse(*arguments: object, **_: object) -> NoReturn:
@@ -164,7 +164,9 @@ class Terminal:
 
         def read_configuration(path: str, *, replaced: Mapping[str, str | None], **_: object) -> object:
             merged = {**node.texts, **replaced}
-            return files.evaluate({name: one for name, one in merged.items() if one is not None}, node.nodeid)
+            return files.evaluate(
+                {name: text for name, text in merged.items() if text is not None}, node.nodeid
+            )
 
         replacements: dict[str, Any] = {
             "libais._common.handle.connect": connect,

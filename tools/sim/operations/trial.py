@@ -39,21 +39,24 @@ def put_to_the_test(site: Site, plan: Plan, operator: Operator, terminal: Termin
     answer = terminal.run(reading.node, "aisctl", "node", "what-if", node.name, "--json")
     moves = tuple(
         Move(
-            one["service"],
-            target.nodeid if (target := site.named(one["to"] or "")) else 0,
-            one["seconds"] or 0.0,
-            one["waits_for"] == "operator",
+            move["service"],
+            target.nodeid if (target := site.named(move["to"] or "")) else 0,
+            move["seconds"] or 0.0,
+            move["waits_for"] == "operator",
         )
-        for one in json.loads(answer.output)["moves"]
+        for move in json.loads(answer.output)["moves"]
     )
-    if reading.health.state is not Health.HEALTHY and not any(one.target for one in moves):
+    if reading.health.state is not Health.HEALTHY and not any(move.target for move in moves):
         return False
-    began, services = site.now, tuple(one for one in probes.services if probes.host_of(one) is node)
+    began, services = (
+        site.now,
+        tuple(service for service in probes.services if probes.host_of(service) is node),
+    )
     site.mark(None, "fault", f"trial: destroy {node.name}; {reading.health.summary}; {moves}")
     site.do(node.destroy)
     slow = slowness(site, plan, is_fenced=site.history.has_fence)
-    until = began + max((one.seconds for one in moves), default=0.0) + slow + OVERTIME
-    while site.now < until and not all(probes.host_of(one.service) for one in moves if one.target):
+    until = began + max((move.seconds for move in moves), default=0.0) + slow + OVERTIME
+    while site.now < until and not all(probes.host_of(move.service) for move in moves if move.target):
         site.wait(0.5)
     site.history.logbook.append(Trial(began, site.now, node.nodeid, services, reading.health, moves, slow))
     return True
@@ -62,8 +65,8 @@ def put_to_the_test(site: Site, plan: Plan, operator: Operator, terminal: Termin
 def _steady_status(site: Site, operator: Operator) -> Reading | None:
     """Wait until the status stops changing. Prefer a server that says "healthy", as a monitor may ask any."""
     steady = next((reading for reading, is_steady in operator.watch(WATCH_TIMEOUT) if is_steady), None)
-    servers = (one for one in operator.readings() if one.node.nodeid not in site.voters)
-    return steady and next((one for one in servers if one.health.state is Health.HEALTHY), steady)
+    servers = (reading for reading in operator.readings() if reading.node.nodeid not in site.voters)
+    return steady and next((server for server in servers if server.health.state is Health.HEALTHY), steady)
 
 
 def _disconnect(site: Site, node: ConfiguredNode | None) -> None:

@@ -59,7 +59,7 @@ def _lost_sources(draw: random.Random, plan: Plan, nodes: list[str], step_time: 
 
 def _fault(draw: random.Random, plan: Plan, nodes: list[str], at: float) -> list[Step]:
     node, span = draw.choice(nodes), plan.timeouts["token"] * draw.choice((0.3, 1.5, 3.0))
-    others = ",".join(str(one) for one in plan.nodes if str(one) != node)
+    others = ",".join(str(nodeid) for nodeid in plan.nodes if str(nodeid) != node)
     if at >= plan.heal:
         return []
     if others and draw.random() < 0.4:

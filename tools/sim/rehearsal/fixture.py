@@ -70,10 +70,14 @@ class RehearsedCluster(Network):
         self.record = self._note
         self._watchdog = watchdog
         self._conduct = {group.label: Behaviour() for group in self.cluster.groups} | dict(behaviour)
-        components = {one.name: one for unit in self.cluster.units for one in unit.components}
+        components = {
+            component.name: component for unit in self.cluster.units for component in unit.components
+        }
         groups = self.cluster.groups
         self._services = {
-            one.name: groups[unit.group].label for unit in self.cluster.units for one in unit.components
+            component.name: groups[unit.group].label
+            for unit in self.cluster.units
+            for component in unit.components
         }
         for nodeid, node in self.nodes.items():
             node.options = subject.options[nodeid]
@@ -128,16 +132,19 @@ class RehearsedCluster(Network):
         """Return True if a component of the unit runs. An SA-aware one counts only while it is active."""
         guard = self.nodes[unit.nodeid].guard
         return any(
-            guard.runs(one.name) and (not one.aware or self._roles.get(one.name) == "active")
-            for one in unit.components
-            if one.kind is not Kind.CLEANUP
+            guard.runs(component.name)
+            and (not component.aware or self._roles.get(component.name) == "active")
+            for component in unit.components
+            if component.kind is not Kind.CLEANUP
         )
 
     def _serves(self, unit: Unit) -> bool:
         software = self._software(unit.nodeid)
         there = not self.nodes[unit.nodeid].paused and not self.is_cut_off(unit.nodeid)
-        there = there and software.kernel.dead_links.isdisjoint(one.device for one in unit.components)
-        return there and all(software.works(one.name) for one in unit.components)
+        there = there and software.kernel.dead_links.isdisjoint(
+            component.device for component in unit.components
+        )
+        return there and all(software.works(component.name) for component in unit.components)
 
     def _software(self, nodeid: int) -> RehearsedSoftware:
         return cast("RehearsedSoftware", self.nodes[nodeid].guard.software)
@@ -145,7 +152,7 @@ class RehearsedCluster(Network):
     @property
     def all_reached(self) -> bool:
         """True if users can reach every service."""
-        return all(one.is_available for one in self.timelines.values())
+        return all(timeline.is_available for timeline in self.timelines.values())
 
     def group(self, label: str) -> Group:
         """Return the group of the named service."""
@@ -174,7 +181,7 @@ class RehearsedCluster(Network):
         if not amf.table.may_assign:
             return Cause.QUORUM
         group = self.group(label)
-        needed = (group, *reachable(amf.table, group, lambda one: one.needs))
+        needed = (group, *reachable(amf.table, group, lambda dependent: dependent.needs))
         has_place = any(self.nodes[nodeid].up and not self.is_cut_off(nodeid) for nodeid in nodes)
         if has_place and any(map(amf.health.view().disk_suspects, needed)):
             return Cause.DISK
@@ -231,7 +238,7 @@ class RehearsedCluster(Network):
     def _passes(self, source: int, target: int) -> bool:
         """Return True if a frame gets through. A dead link stays in use until its failure has been detected.
         """
-        for link in sorted(self.subject.links, key=lambda one: (-one.priority, one.number)):
+        for link in sorted(self.subject.links, key=lambda candidate: (-candidate.priority, candidate.number)):
             since = self._dead_since(source, target, link.number)
             if since is None:
                 return True

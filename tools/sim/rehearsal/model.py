@@ -97,7 +97,7 @@ class ClusterModel:
         """The services that can be simulated: all but the self-managed and disabled ones and their users."""
         groups, out = self.services.groups, {group.number for group in self.self_managed}
         out |= {group.number for group in groups if not group.enabled}
-        while more := {one.number for one in groups if out & {*one.beside, *one.needs}} - out:
+        while more := {group.number for group in groups if out & {*group.beside, *group.needs}} - out:
             out |= more
         return tuple(group for group in groups if group.number not in out)
 
@@ -140,7 +140,7 @@ class ClusterModel:
     def fence_agents(self) -> list[str]:
         """The file names of the fence agents and fence commands."""
         amf = self.values.one("amf")
-        commands = [amf.value("fence"), *(one.value("agent") for one in amf.all("fence_device"))]
+        commands = [amf.value("fence"), *(device.value("agent") for device in amf.all("fence_device"))]
         return [command.split()[0].rpartition("/")[2] for command in commands if command]
 
 
@@ -229,7 +229,7 @@ def _model(loaded: Loaded, configs: Sequence[Effective]) -> ClusterModel:
     knet = first.network.knet
     links: tuple[Link, ...] = (Link(0),)
     if knet is not None:
-        links = tuple(Link(one.number, one.priority, one.ping_timeout) for one in knet.links)
+        links = tuple(Link(link.number, link.priority, link.ping_timeout) for link in knet.links)
     options = {}
     for config in configs:
         keys = configuration_keys(loaded, config)

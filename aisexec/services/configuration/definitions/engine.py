@@ -195,9 +195,11 @@ class Definitions(Service):
             return
         self._votes[sender] = vote
         generation = min(max(self._agreed.generation + 1, vote.time), codec.GENERATION_MAX)
-        voters = [one for one in self._votes.values() if one.file != NO_FILE] or list(self._votes.values())
+        voters = [cast for cast in self._votes.values() if cast.file != NO_FILE] or list(self._votes.values())
         file = voters[0].file
-        if file != self._agreed.fingerprint and all(one.is_in_favour and one.file == file for one in voters):
+        if file != self._agreed.fingerprint and all(
+            voter.is_in_favour and voter.file == file for voter in voters
+        ):
             self._agreed = Version(generation, file)
             if self._file.fingerprint in (file, NO_FILE):
                 self._use(generation, self._file)

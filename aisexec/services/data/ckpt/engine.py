@@ -301,16 +301,16 @@ class Ckpt(Service):
         if checkpoint is None or error is not CsError.OK or is_safe:
             self._answer_now(nodeid, serial, error)
         elif nodeid == self.context.nodeid and (pending := outbox.pop(serial)) is not None:
-            one = Undecided(pending, serial, checkpoint.id, durable=persistence is not None)
+            undecided = Undecided(pending, serial, checkpoint.id, durable=persistence is not None)
             if persistence is None or outbox.transitional:
-                outbox.undecided.append(one)
+                outbox.undecided.append(undecided)
             else:
-                persistence.wait(one)
+                persistence.wait(undecided)
 
-    def _answer_deferred(self, one: Undecided, error: CsError) -> None:
+    def _answer_deferred(self, undecided: Undecided, error: CsError) -> None:
         """Answer the client of a durable operation, once the operation has been committed or refused."""
-        opened = self.registry.table.get(one.changed) if one.creates else None
-        self._requests.on_applied(one.pending, error, one.detail, opened=opened)
+        opened = self.registry.table.get(undecided.changed) if undecided.creates else None
+        self._requests.on_applied(undecided.pending, error, undecided.detail, opened=opened)
 
     def _is_frozen(self, checkpoint: Checkpoint | None) -> bool:
         """Return True if the checkpoint is durable and durable state is unavailable."""
@@ -343,11 +343,11 @@ class Ckpt(Service):
         if opened is known or nodeid != self.context.nodeid:
             self._answer_now(nodeid, operation.serial, error, opened)
         elif (pending := self._outbox.pop(operation.serial)) is not None:
-            one = Undecided(pending, operation.serial, opened.id, durable=True, creates=True)
+            undecided = Undecided(pending, operation.serial, opened.id, durable=True, creates=True)
             if self._outbox.transitional:
-                self._outbox.undecided.append(one)
+                self._outbox.undecided.append(undecided)
             else:
-                persistence.wait(one)
+                persistence.wait(undecided)
 
     def _cannot_be_durable_now(self, persistence: Persistence, known: Checkpoint | None) -> bool:
         if known is not None and known.durable:
@@ -450,12 +450,16 @@ class Ckpt(Service):
     def _heads(self) -> Iterator[Head]:
         table: Iterable[Checkpoint] = self.registry.table
         if self._persistence is not None and not self._persistence.is_authoritative:
-            table = [one for one in table if not one.durable]
+            table = [checkpoint for checkpoint in table if not checkpoint.durable]
         return all_heads(table, self.registry.tombstones.values(), self.context.now)
 
     def _digest(self, hashed: bytes, changes: bytes) -> Digest:
         here = self.context.nodeid
-        opens = {one.id: one.opens[here] for one in self.registry.table if here in one.opens}
+        opens = {
+            checkpoint.id: checkpoint.opens[here]
+            for checkpoint in self.registry.table
+            if here in checkpoint.opens
+        }
         serial, members = self._outbox.next_serial(), self.context.members_with(SERVICE)
         return Digest(hashed, serial, members, opens, self.context.quorate, changes)
 
@@ -522,11 +526,11 @@ class Ckpt(Service):
         self._quorum.begin(self._ring_seq, self._exchange.quorate)
         undecided, self._outbox.undecided = self._outbox.undecided, []
         self._outbox.closed = self._outbox.transitional = False
-        for one in undecided:
-            if one.durable and self._persistence is not None:
-                self._persistence.wait(one)
+        for request in undecided:
+            if request.durable and self._persistence is not None:
+                self._persistence.wait(request)
             else:
-                self._requests.on_applied(one.pending, CsError.OK, one.detail)
+                self._requests.on_applied(request.pending, CsError.OK, request.detail)
         self._outbox.flush()
         self._requests.retry(list(self._requests.users))
         self._receiver.advance()

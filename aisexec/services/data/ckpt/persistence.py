@@ -45,7 +45,7 @@ class Waiting(NamedTuple):
     """An answer that is held back until the change at `position` is committed."""
 
     position: int
-    one: Undecided
+    request: Undecided
     error: CsError
 
 
@@ -104,11 +104,11 @@ class Persistence(BasePersistence):
         checkpoints.
         """
         if not self.is_authoritative:
-            for one in self._registry.table:
-                if one.durable:
-                    self._registry.table.remove(one)
+            for checkpoint in self._registry.table:
+                if checkpoint.durable:
+                    self._registry.table.remove(checkpoint)
             self._registry.count()
-            self._outbox.decide({one.id: one.version for one in self._registry.table})
+            self._outbox.decide({listed.id: listed.version for listed in self._registry.table})
 
     def may_open(self, name: bytes) -> bool:
         """Return True if a client may open this name as a durable checkpoint now."""
@@ -188,20 +188,20 @@ class Persistence(BasePersistence):
 
     # Answers.
 
-    def wait(self, one: Undecided, error: CsError = CsError.OK) -> None:
+    def wait(self, request: Undecided, error: CsError = CsError.OK) -> None:
         """Answer the client once all changes made so far are committed."""
         position = self._service.position if self._service.is_writable else UNDECIDED
         if position <= self._service.stored:
-            self._answer(one, error)
+            self._answer(request, error)
         else:
-            self._waiting.append(Waiting(position, one, error))
+            self._waiting.append(Waiting(position, request, error))
 
     def on_committed(self) -> None:
         """Release the answers and reads whose changes are now committed."""
         stored, waiting = self._service.stored, self._waiting
         while waiting and waiting[0].position <= stored:
-            _, one, error = waiting.popleft()
-            self._answer(one, error)
+            _, request, error = waiting.popleft()
+            self._answer(request, error)
         readers = []
         while self._readers and self._readers[0][0] <= stored:
             readers.append(self._readers.popleft()[1])
@@ -212,11 +212,11 @@ class Persistence(BasePersistence):
         """Move the uncommitted operations to the outbox at a ring change. The merge decides which survive."""
         waiting, self._waiting = self._waiting, deque()
         self._readers.clear()  # all deferred requests are retried after the sync
-        for _, one, error in waiting:
+        for _, request, error in waiting:
             if error is CsError.OK:
-                self._outbox.undecided.append(one)
+                self._outbox.undecided.append(request)
             else:
-                self._answer(one, error)
+                self._answer(request, error)
 
     # The Owner interface.
 
@@ -226,7 +226,7 @@ class Persistence(BasePersistence):
 
     @property
     def is_complete(self) -> bool:
-        return all(one.incoming is None for one in self._registry.table if one.durable)
+        return all(checkpoint.incoming is None for checkpoint in self._registry.table if checkpoint.durable)
 
     @property
     def count(self) -> int:

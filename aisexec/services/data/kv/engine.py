@@ -271,7 +271,7 @@ class KeyValue(KeyValueSocket):
     # ------------------------------------------------------------- receiving
 
     def messages(self) -> Mapping[int, Message]:
-        return {one: Message(partial(self._on_message, one), HEAD.size) for one in Function}
+        return {function: Message(partial(self._on_message, function), HEAD.size) for function in Function}
 
     def _on_message(self, function: Function, sender: int, data: bytes) -> None:
         _, size, ring_seq = HEAD.unpack_from(data)

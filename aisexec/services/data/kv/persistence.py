@@ -101,7 +101,7 @@ class Persistence:
             self._write_other(key, records.pack_tombstone(self.store.revision, selections))
             self._tombstones.append((key, iter(events)))
             self._sweep_later()
-            events = [one for one in events.parts if isinstance(one, Event)]
+            events = [part for part in events.parts if isinstance(part, Event)]
         for event in events:
             self._write_key(event.entry.key)
 

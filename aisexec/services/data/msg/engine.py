@@ -143,7 +143,8 @@ class Msg(Service):
             "sent": calls.sent,
             "full": calls.full,
             "read": calls.reading.read + workers.delivered,
-            "waiting_readers": calls.reading.waiting + sum(one.wants for one in workers.sessions.values()),
+            "waiting_readers": calls.reading.waiting
+            + sum(session.wants for session in workers.sessions.values()),
             "replies_too_late": calls.late,
             "bytes_sent_to_joined_nodes": self._transfer.bytes_sent,
         }

@@ -120,9 +120,14 @@ class Merger:
     def _refused(self) -> Iterator[Key]:
         """Yield the keys of messages that no partition accepted or that were in an outdated queue."""
         partitions = self._partitions
-        yield from (k for one in partitions for k in one.discarded_messages if not self.authority_applied(*k))
-        for key in dict.fromkeys(chain.from_iterable(one.refused for one in partitions)):
-            if all(key in one.refused or not one.has_applied(*key) for one in partitions):
+        yield from (
+            k
+            for partition in partitions
+            for k in partition.discarded_messages
+            if not self.authority_applied(*k)
+        )
+        for key in dict.fromkeys(chain.from_iterable(partition.refused for partition in partitions)):
+            if all(key in partition.refused or not partition.has_applied(*key) for partition in partitions):
                 yield key
 
 
@@ -136,22 +141,22 @@ def _surviving_queues(partitions: Sequence[Partition], now: float) -> Iterator[Q
     sent to it in the meantime. A queue that is still open always survives, but may lose its name.
     """
     durable, stale = resolve_durable_queues(partitions)
-    for key in dict.fromkeys(chain.from_iterable(one.queues for one in partitions)):
+    for key in dict.fromkeys(chain.from_iterable(side.queues for side in partitions)):
         if key in stale:
             continue
-        having = [one for one in partitions if key in one.queues]
-        holders = [one for one in having if key not in one.discarded]
+        having = [side for side in partitions if key in side.queues]
+        holders = [side for side in having if key not in side.discarded]
         queue = _merged_queue(key, holders, now)
         queue.durable = key in durable
         for partition in having:
             opener = partition.queues[key].opener
             if opener is not None and opener.key.nodeid in partition.members:
                 queue.opener = _first_opener(queue.opener, opener)
-        deciding = [one for one in partitions if one.is_authoritative or not queue.durable]
-        dropped = [one for one in deciding if one.has_dropped(key)]
-        unlinked = [one for one in holders if not one.queues[key].linked]
-        unlinked += [one for one in dropped if key in one.unlinked]
-        linked = [one for one in holders if one not in unlinked]
+        deciding = [side for side in partitions if side.is_authoritative or not queue.durable]
+        dropped = [side for side in deciding if side.has_dropped(key)]
+        unlinked = [side for side in holders if not side.queues[key].linked]
+        unlinked += [side for side in dropped if key in side.unlinked]
+        linked = [side for side in holders if side not in unlinked]
         queue.linked = bool(linked) and _has_unseen_change(key, linked, unlinked)
         if queue.opener is not None or (queue.linked and _has_unseen_change(key, linked, dropped)):
             yield queue
@@ -159,7 +164,7 @@ def _surviving_queues(partitions: Sequence[Partition], now: float) -> Iterator[Q
 
 def _has_unseen_change(key: Key, holders: Sequence[Partition], others: Sequence[Partition]) -> bool:
     """Return True if each of `others` lacks the last change that one of `holders` made to queue `key`."""
-    changes = [one.queues[key].changed for one in holders]
+    changes = [partition.queues[key].changed for partition in holders]
     return all(any(not other.has_applied(*change) for change in changes) for other in others)
 
 
@@ -168,7 +173,7 @@ def _merged_queue(key: Key, holders: Sequence[Partition], now: float) -> Queue:
 
     The attributes come from the first partition. The last change and the close time are the latest of all.
     """
-    entries = [one.queues[key] for one in holders]
+    entries = [partition.queues[key] for partition in holders]
     first = entries[0]
     queue = Queue(key, first.name, first.attributes)
     queue.set_thresholds(first.thresholds)
@@ -219,19 +224,19 @@ def _groups(
     member that any partition has deleted stays deleted.
     """
     found: dict[bytes, Group] = {}
-    for name in dict.fromkeys(chain.from_iterable(one.groups for one in partitions)):
+    for name in dict.fromkeys(chain.from_iterable(partition.groups for partition in partitions)):
         holders = [p for p in partitions if name in p.groups and not _is_deleted(partitions, p.groups[name])]
         if not holders:
             continue
-        oldest = min((one.groups[name] for one in holders), key=lambda entry: age(entry.key))
+        oldest = min((partition.groups[name] for partition in holders), key=lambda entry: age(entry.key))
         group = found[name] = Group(oldest.key, name, oldest.policy)
         for holder in holders:
             for key, inserted in holder.inserted[name].items():
                 queue = queues.get(moved.get(key, key))
                 if queue is None or not queue.linked or queue.key in group.members:
                     continue
-                informed = (one for one in partitions if one.has_applied(*inserted))
-                if all(key in one.inserted.get(name, ()) for one in informed):
+                informed = (partition for partition in partitions if partition.has_applied(*inserted))
+                if all(key in partition.inserted.get(name, ()) for partition in informed):
                     group.insert(inserted, queue)
         if group.members:
             group.next = holders[0].groups[name].next % len(group.members)
@@ -241,5 +246,5 @@ def _groups(
 def _is_deleted(partitions: Sequence[Partition], group: GroupEntry) -> bool:
     """Return True if some partition has created this group and deleted it since."""
     name, key = group.name, group.key
-    informed = (one for one in partitions if one.has_applied(*key))
-    return any(name not in one.groups or one.groups[name].key != key for one in informed)
+    informed = (partition for partition in partitions if partition.has_applied(*key))
+    return any(name not in partition.groups or partition.groups[name].key != key for partition in informed)

@@ -315,7 +315,7 @@ class Reading:
     def _pack(self, serial: int, readers: Sequence[Reader]) -> bytes:
         for reader in readers:
             reader.reported = tuple(reader.next)
-        removals = [Removal(one.queue.key, one.reported) for one in readers]
+        removals = [Removal(candidate.queue.key, candidate.reported) for candidate in readers]
         return pack_taken(Taken(serial, self.epoch, removals))
 
     def prune_taken(self) -> None:
@@ -378,11 +378,11 @@ class Reading:
         """Resume reading after a synchronisation. All earlier removals have been delivered by then."""
         self.paused = False
         self._taken = {}
-        again = [one for one in self._held.values() if not one.is_removed]
-        removed = {serial: one for serial, one in self._held.items() if one.is_removed}
-        self._held = {serial: one._replace(removed_earlier=True) for serial, one in removed.items()}
-        for serial, one in removed.items():
-            if one.reader.queue.durable:
+        again = [entry for entry in self._held.values() if not entry.is_removed]
+        removed = {serial: entry for serial, entry in self._held.items() if entry.is_removed}
+        self._held = {serial: entry._replace(removed_earlier=True) for serial, entry in removed.items()}
+        for serial, held in removed.items():
+            if held.reader.queue.durable:
                 self.release_when_committed(serial)
             else:
                 self.release_held(serial)
@@ -393,8 +393,8 @@ class Reading:
             else:
                 reader.queue, reader.next = queue, [area.first for area in queue.areas]
                 reader.reported = tuple(reader.next)
-        for one in again:
-            self._take_again(one)
+        for held in again:
+            self._take_again(held)
         self.serve_all()
 
     def serve_all(self, *, is_complete: bool = True) -> None:

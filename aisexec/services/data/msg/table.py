@@ -223,7 +223,7 @@ class Table:
             return CsError.OK, [queue]
         if not group.members:
             return CsError.QUEUE_NOT_AVAILABLE, []
-        chosen = group.choose(key.nodeid, priority, lambda one: self._fits(one, priority, size, limit))
+        chosen = group.choose(key.nodeid, priority, lambda member: self._fits(member, priority, size, limit))
         if group.policy == MsgPolicy.BROADCAST:
             stored = as_copy(stored)
         for queue in chosen:
@@ -236,7 +236,7 @@ class Table:
             return False
         group, queue = self.groups.get(name), self.names.get(name)
         if group is not None:
-            return any(one.durable for one in group.queues)
+            return any(member.durable for member in group.queues)
         return queue is not None and queue.durable
 
     def refuse(self, key: Key) -> None:
@@ -254,7 +254,7 @@ class Table:
         queues = [queue] if group is None else group.queues
         if not queues:
             return CsError.QUEUE_NOT_AVAILABLE
-        fits = any(one is not None and one.areas[priority].size >= max(size, 1) for one in queues)
+        fits = any(member is not None and member.areas[priority].size >= max(size, 1) for member in queues)
         return CsError.OK if fits else CsError.QUEUE_FULL
 
     def _fits(self, queue: Queue, priority: int, size: int, limit: int) -> bool:
@@ -316,7 +316,7 @@ class Table:
         self.crossed.append(queue)
         for name in sorted(queue.groups):
             group = self.groups[name]
-            reached = all(one.reached for one in group.queues)
+            reached = all(member.reached for member in group.queues)
             if reached is not group.reached:
                 group.reached = reached
                 self.crossed.append(group)
@@ -426,7 +426,9 @@ class Table:
         for queue in self.queues.values():
             if queue.opener is None and not queue.close_time:
                 queue.close_time, queue.closed_at = time, now
-        self.awaited = {number: one for number, one in self.awaited.items() if one.nodeid in present}
+        self.awaited = {
+            number: awaited for number, awaited in self.awaited.items() if awaited.nodeid in present
+        }
 
     # Notifications.
 

@@ -123,7 +123,9 @@ class Alerts(Service):
 
     @property
     def _has_all_histories(self) -> bool:
-        return all(self._complete.get(one) == self._status.ring_seq for one in self._status.table.present)
+        return all(
+            self._complete.get(nodeid) == self._status.ring_seq for nodeid in self._status.table.present
+        )
 
     def _log_once_active(self) -> None:
         names = tuple(self._deliveries.destinations)
@@ -142,7 +144,7 @@ class Alerts(Service):
             return
         self._has_taken_over = True
         self._forget_unconfigured()
-        for event, names in sorted(self.history.pending.values(), key=lambda one: one[0].time):
+        for event, names in sorted(self.history.pending.values(), key=lambda pending: pending[0].time):
             for name in sorted(name for name in names if (event.id, name) not in self._claimed):
                 self._deliveries.add(event, name)
         self._claimed.clear()
@@ -160,7 +162,7 @@ class Alerts(Service):
 
     def _subscribers(self, event: Event, *, is_news: bool) -> Sequence[str]:
         destinations = self._deliveries.destinations.items()
-        return [name for name, one in destinations if one.wants(event, is_news=is_news)]
+        return [name for name, destination in destinations if destination.wants(event, is_news=is_news)]
 
     def _start_deliveries(self) -> None:
         if self._leave_by is None:
@@ -229,7 +231,11 @@ class Alerts(Service):
         """
         if has_left_others or self.history.pending:
             return None
-        return [plain(one) for one in self.history.reported.values() if one.subject.startswith(NODE)] or None
+        return [
+            plain(reported)
+            for reported in self.history.reported.values()
+            if reported.subject.startswith(NODE)
+        ] or None
 
     def take_over(self, part: object) -> None:
         for entry in typed(tuple[Reported, ...], part):

@@ -30,10 +30,12 @@ def local_state(unit: LocalUnit) -> LocalState | None:
     is_serving = claim is not None and not claim.standby
     if unit.mode is Mode.STOP:
         return None if unit.is_busy or unit.failure else LocalState.STOPPED
-    confirmed = {one.role for one in unit.assignments.values() if one.done}
+    confirmed = {assignment.role for assignment in unit.assignments.values() if assignment.done}
     if is_serving:
         return LocalState.ACTIVE if ACTIVE in confirmed else None
-    is_changing = any(one.may_be_active or not one.done for one in unit.assignments.values())
+    is_changing = any(
+        assignment.may_be_active or not assignment.done for assignment in unit.assignments.values()
+    )
     if is_changing or unit.mode is Mode.HOLD or table.phase is not Phase.WORKING:
         return None
     is_unfit = table.fitness.get(config.number, FIT).reason
@@ -100,7 +102,7 @@ class Hooks:
                 watched.state, watched.is_silent = state, False
             elif state is not None:
                 self._enter(watched, state)
-        self._removed = [one for one in self._removed if one.unit.is_busy]
+        self._removed = [removed for removed in self._removed if removed.unit.is_busy]
         self.start_next()
 
     def on_unit_failed(self, number: int) -> None:
@@ -123,7 +125,7 @@ class Hooks:
         """Start waiting hooks, at most one for each service."""
         runner = self.runner
         while len(runner.running) < HOOKS_RUNNING_MAX:
-            service = next((one for one in self._queues if one not in runner.running), None)
+            service = next((queued for queued in self._queues if queued not in runner.running), None)
             if service is None:
                 return
             hook, command = self._queues[service].popleft()

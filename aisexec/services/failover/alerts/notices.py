@@ -40,14 +40,14 @@ def verdicts(notices: Sequence[Notice], members: Mapping[int, str]) -> Iterator[
 
     def judge(topic: str, recovered: EventKind, text: str, nodeid: int = 0) -> Verdict:
         subject, node = (f"{topic}{nodeid}", members[nodeid]) if nodeid else (topic, "")
-        for one in notices:
-            if one.node == node and one.kind in _EVENTS and _EVENTS[one.kind][0] == topic:
-                text = f"{one.reason} {one.next_step}"
-                return Verdict(subject, one.kind.value, _EVENTS[one.kind][1], text, nodeid)
+        for notice in notices:
+            if notice.node == node and notice.kind in _EVENTS and _EVENTS[notice.kind][0] == topic:
+                text = f"{notice.reason} {notice.next_step}"
+                return Verdict(subject, notice.kind.value, _EVENTS[notice.kind][1], text, nodeid)
         return Verdict(subject, WELL, recovered, text, nodeid)
 
     # A node that catches up knows neither what the cluster holds nor how much space it will need.
-    behind = {one.node for one in notices if one.kind is NoticeKind.CATCHING_UP}
+    behind = {notice.node for notice in notices if notice.kind is NoticeKind.CATCHING_UP}
     if not behind.issuperset(members.values()):
         yield judge(STORE, EventKind.STORE_RECOVERED, "The key-value store has room.")
         yield judge(QUEUES, EventKind.QUEUE_RECOVERED, "All queues have room.")

@@ -97,14 +97,17 @@ class Observer:
     def has_baseline(self) -> bool:
         """True once the history knows of every service, so that each further change is an event."""
         reported, instances = self._history.reported, self._amf.table.cluster.instances
-        return all(PLACE + one.label in reported or HEALTH + one.label in reported for one in instances)
+        return all(
+            PLACE + instance.label in reported or HEALTH + instance.label in reported
+            for instance in instances
+        )
 
     def subjects(self) -> set[str]:
         """Return everything that the configuration has to report about."""
         table = self._amf.table
         nodeids = {*self._context.options.addresses, *table.nodes}
         nodes = {f"{kind}{nodeid}" for nodeid in nodeids for kind in (NODE, FENCING, DISK, CERTIFICATES)}
-        services = {kind + one.label for one in table.cluster.instances for kind in (HEALTH, PLACE)}
+        services = {kind + instance.label for instance in table.cluster.instances for kind in (HEALTH, PLACE)}
         return {QUORUM, STORE, QUEUES, *nodes, *services}
 
     def changes(self) -> Iterator[Change]:
@@ -274,8 +277,14 @@ class Observer:
             yield self._event(subject, state, kind, text, "", nodeid)
 
     def _of_notices(self, view: View) -> Iterator[Change]:
-        members = {one: name for one, name in sorted(view.names.items()) if one not in view.absences}
-        unjudged = {STORE, QUEUES, *(f"{kind}{one}" for one in view.names for kind in (DISK, CERTIFICATES))}
+        members = {
+            other_id: name for other_id, name in sorted(view.names.items()) if other_id not in view.absences
+        }
+        unjudged = {
+            STORE,
+            QUEUES,
+            *(f"{kind}{other_id}" for other_id in view.names for kind in (DISK, CERTIFICATES)),
+        }
         notices = self._amf.health.notices.notices(members)
         for subject, state, kind, text, nodeid in verdicts(notices, members):
             unjudged.discard(subject)
@@ -331,7 +340,9 @@ class Observer:
     def _of_health(self, view: View, instance: Instance, health: ServiceHealth) -> Iterator[Change]:
         subject, state = HEALTH + health.name, health.state.name
         before = self._state(subject)
-        is_cut = health.state is Health.DEGRADED and any(one.awaited for one in view.absences.values())
+        is_cut = health.state is Health.DEGRADED and any(
+            absence.awaited for absence in view.absences.values()
+        )
         timeout = MOVE_TIME if is_moving_as_planned(view, instance, health) else TRANSITION_TIME
         if before is None and health.state in (Health.HEALTHY, Health.STOPPED):
             kind = EventKind.SERVICE_STARTED if health.state is Health.HEALTHY else EventKind.SERVICE_STOPPED
@@ -354,7 +365,11 @@ class Observer:
 def _is_left_to_operator(view: View, instance: Instance) -> bool:
     """Return True if a service is in maintenance, where an operator may stop it or its daemon on purpose."""
     table, group = view.table, view.table.cluster.groups[instance.group]
-    holders = [number for number, one in table.assignments[instance.number].items() if one.may_be_active]
+    holders = [
+        number
+        for number, assignment in table.assignments[instance.number].items()
+        if assignment.may_be_active
+    ]
     if len(holders) > 1 and has_single_active(group):  # running twice is never intended
         return False
     nodes = {table.cluster.units[number].nodeid for number in holders}
@@ -365,7 +380,7 @@ def _is_left_to_operator(view: View, instance: Instance) -> bool:
 
 
 def _nodeid(view: View, name: str) -> int:
-    return next((nodeid for nodeid, one in view.names.items() if one == name), 0)
+    return next((nodeid for nodeid, node_name in view.names.items() if node_name == name), 0)
 
 
 def _last_start(history: History, instance: Instance) -> str:

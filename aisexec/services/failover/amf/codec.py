@@ -395,7 +395,7 @@ def _pack_reasons(fitness: Fitness) -> bytes:
 
 
 def _pack_report(report: ReplicaReport) -> bytes:
-    return _TERM.pack(report.term) + b"".join(_RECORD_STATUS.pack(*one) for one in report.records)
+    return _TERM.pack(report.term) + b"".join(_RECORD_STATUS.pack(*record) for record in report.records)
 
 
 def _unpack_report(ring: int, payload: bytes) -> ReplicaReport:
@@ -465,7 +465,7 @@ def _unpack_named(head: struct.Struct, payload: bytes) -> Iterator[tuple[Any, ..
 
 
 def _pack_numbers(numbers: Iterable[int]) -> bytes:
-    return b"".join(one.to_bytes(4, "little") for one in numbers)
+    return b"".join(number.to_bytes(4, "little") for number in numbers)
 
 
 def _unpack_numbers(payload: bytes) -> tuple[int, ...]:
@@ -473,7 +473,7 @@ def _unpack_numbers(payload: bytes) -> tuple[int, ...]:
 
 
 def _pack_units(units: Iterable[RunningUnit]) -> bytes:
-    return _pack_numbers(one.unit << 2 | one.complete << 1 | one.standby for one in units)
+    return _pack_numbers(unit.unit << 2 | unit.complete << 1 | unit.standby for unit in units)
 
 
 def _unpack_units(payload: bytes) -> tuple[RunningUnit, ...]:

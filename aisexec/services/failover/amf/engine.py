@@ -262,7 +262,8 @@ class Amf(Service):
         handlers[AmfRequest.ATTRIBUTE] = self._attributes.on_request
         find_client = self._clients.__getitem__
         bound = {
-            number: with_client_state(self.context, find_client, one) for number, one in handlers.items()
+            number: with_client_state(self.context, find_client, handler)
+            for number, handler in handlers.items()
         }
         return request_table(bound, CALLS)
 

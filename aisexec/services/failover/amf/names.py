@@ -85,13 +85,13 @@ def _unless_ambiguous(pairs: Iterable[tuple[str, EntityRef]]) -> dict[str, Entit
 
 def _all(cluster: Cluster) -> list[tuple[str, str, EntityRef]]:
     named = [
-        (one.name, one.label, EntityRef(kind, one.number))
+        (entity.name, entity.label, EntityRef(kind, entity.number))
         for kind, some in (
             (Entity.GROUP, cluster.groups),
             (Entity.UNIT, cluster.units),
             (Entity.INSTANCE, cluster.instances),
         )
-        for one in some
+        for entity in some
     ]
     nodes = [(str(node.nodeid), node.name, EntityRef(Entity.NODE, node.nodeid)) for node in cluster.nodes]
     return [("cluster", "cluster", EntityRef(Entity.CLUSTER, 0)), *nodes, *named]
@@ -99,7 +99,7 @@ def _all(cluster: Cluster) -> list[tuple[str, str, EntityRef]]:
 
 def names_of_entities(cluster: Cluster) -> dict[EntityRef, str]:
     """Map each entity to a full name that `find_entity` accepts: the DN, or for a node its id."""
-    return {one: full for full, _, one in _all(cluster)}
+    return {entity: full for full, _, entity in _all(cluster)}
 
 
 def units_of(cluster: Cluster, named: EntityRef) -> list[int]:

@@ -244,8 +244,10 @@ def with_service(
             node.name,
             0 if anywhere else node.nodeid,
             tuple(
-                replace(one, name=f"safComp={one.name},safSu={node.name},safSg={name},safApp={name}")
-                for one in components
+                replace(
+                    component, name=f"safComp={component.name},safSu={node.name},safSg={name},safApp={name}"
+                )
+                for component in components
             ),
             in_order=name in (*STEPS, REVISED),
         )
@@ -254,9 +256,12 @@ def with_service(
     model = Redundancy.TWO_N if copies == 1 else Redundancy.N_WAY_ACTIVE
     places = tuple(unit.number for unit in units)
     group = Group(number, f"safSg={name},safApp={name}", name, model, places, (number,), copies)
-    standby = len(nodes) - 1 if any(one.standby for one in components) else group.standby
+    standby = len(nodes) - 1 if any(component.standby for component in components) else group.standby
     group = replace(group, beside=uses, needs=uses, standby=standby)
-    parts = tuple(Part(f"safCsi={one.name},safSi={name},safApp={name}", one.name) for one in components)
+    parts = tuple(
+        Part(f"safCsi={component.name},safSi={name},safApp={name}", component.name)
+        for component in components
+    )
     instance = Instance(number, f"safSi={name},safApp={name}", name, number, parts, active=copies)
     return replace(
         cluster,

@@ -24,17 +24,17 @@ CALM_TIME: Final = 2.0
 
 def check(history: History) -> None:
     """A copy from before the service was added is gone at its first start. A later one is only reported."""
-    events = [one for one in history.records if isinstance(one, Notified) and not one.pid]
-    copies = [one for one in events if one.event == BY_HAND]
+    events = [record for record in history.records if isinstance(record, Notified) and not record.pid]
+    copies = [event for event in events if event.event == BY_HAND]
     if history.corrupted or not copies:
         return
-    runs = [one for one in events if one.event == "runs" and one.content[0].endswith(f"={WITH_UNIT}")]
-    rings = [one for one in history.records if isinstance(one, Regular)]
+    runs = [event for event in events if event.event == "runs" and event.content[0].endswith(f"={WITH_UNIT}")]
+    rings = [record for record in history.records if isinstance(record, Regular)]
     edits = [at for at, verb, _ in history.steps if verb in ("edit", "reload")]
     for copy in copies if runs and edits else ():
         nodeid = copy.incarnation[0]
-        ends = (one for one in events if one.event == COPY_ENDED and one.incarnation[0] == nodeid)
-        ended_at = min((one.at for one in ends if one.at >= copy.at), default=inf)
+        ends = (event for event in events if event.event == COPY_ENDED and event.incarnation[0] == nodeid)
+        ended_at = min((end_event.at for end_event in ends if end_event.at >= copy.at), default=inf)
         if copy.at < min(edits):
             if ended_at > runs[0].at and _was_in_reach(history, copy, runs[0]):
                 text = f"{WITH_UNIT!r} starts for the first time while a copy runs on node {nodeid}"

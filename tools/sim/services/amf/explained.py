@@ -45,7 +45,7 @@ def check(history: History) -> None:
 
 
 def _is_full(entries: Sequence[Entry]) -> bool:
-    series = Counter((one.kind, one.unit) for one in entries)
+    series = Counter((entry.kind, entry.unit) for entry in entries)
     return len(entries) >= HISTORY_MAX or max(series.values(), default=0) >= HISTORY_SERIES_MAX
 
 
@@ -67,8 +67,8 @@ def _is_program(component: str) -> bool:
 
 def _check_actions(source: Snapshot, reader: Snapshot, done: Counter[tuple[str, str]]) -> None:
     nodeid = source.incarnation[0]
-    own = (one for one in reader.content.history if one.nodeid == nodeid)
-    recorded = Counter((one.step, one.unit.rpartition("=")[2], one.action) for one in own)
+    own = (entry for entry in reader.content.history if entry.nodeid == nodeid)
+    recorded = Counter((entry.step, entry.unit.rpartition("=")[2], entry.action) for entry in own)
     for (component, action), count in done.items():
         step, service = component.partition(",")[0].partition("=")[2], component.rpartition("=")[2]
         if (known := recorded[step, service, action]) < count:
@@ -80,10 +80,14 @@ def _check_members(
     history: History, source: Snapshot, ends: Sequence[Snapshot], done: Counter[tuple[str, str]], due: float
 ) -> None:
     """Check that the other members know what a node has done, and what it knew when the ring formed."""
-    formed = [one for one in snapshots_of(history, "amf", "in step") if one.incarnation == source.incarnation]
+    formed = [
+        snapshot
+        for snapshot in snapshots_of(history, "amf", "in step")
+        if snapshot.incarnation == source.incarnation
+    ]
     known = set(formed[-1].content.history) if formed and formed[-1].at < due else set()
     for reader in ends:
         _check_actions(source, reader, done)
         if missing := known - set(reader.content.history):
-            text = f"{name(reader.incarnation)} lacks {min(missing, key=lambda one: one.time)}"
+            text = f"{name(reader.incarnation)} lacks {min(missing, key=lambda entry: entry.time)}"
             raise Violation(PROPERTY, f"{text}, which {name(source.incarnation)} has", (source, reader))

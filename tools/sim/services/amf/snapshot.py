@@ -148,7 +148,7 @@ def _settings(table: Table) -> Iterator[tuple[str, str]]:
             yield "locked", f"node{number}" if entity is Entity.NODE else "cluster"
     for nodeid in table.maintenance:
         yield "maintenance", f"node{nodeid}" if nodeid else "cluster"
-    for number in (one for group in table.maintained for one in cluster.groups[group].instances):
+    for number in (instance for group in table.maintained for instance in cluster.groups[group].instances):
         yield "maintenance", cluster.instances[number].name
 
 
@@ -156,12 +156,12 @@ def _is_suspended(table: Table, instance: Instance) -> bool:
     whole = (Entity.CLUSTER, 0), (Entity.GROUP, instance.group), (Entity.INSTANCE, instance.number)
     nodes = (table.cluster.units[number].nodeid for number in table.cluster.groups[instance.group].units)
     is_maintained = instance.group in table.maintained or any(map(table.is_in_maintenance, nodes))
-    return is_maintained or any(one in table.admin for one in whole)
+    return is_maintained or any(entity in table.admin for entity in whole)
 
 
 def _is_locked(table: Table, unit: Unit) -> bool:
     own = (Entity.UNIT, unit.number), (Entity.NODE, unit.nodeid)
-    return _is_usable(table, unit) and any(one in table.admin for one in own)
+    return _is_usable(table, unit) and any(entity in table.admin for entity in own)
 
 
 def _is_stranded(table: Table, instance: int) -> bool:
@@ -169,7 +169,9 @@ def _is_stranded(table: Table, instance: int) -> bool:
     if table.phase is Phase.GATHERING:  # no node knows yet what the unleased nodes run
         return bool(unleased)
     units = (
-        table.cluster.units[unit] for unit, one in table.assignments[instance].items() if one.may_be_active
+        table.cluster.units[unit]
+        for unit, assignment in table.assignments[instance].items()
+        if assignment.may_be_active
     )
     return any(unit.nodeid in unleased for unit in units)
 

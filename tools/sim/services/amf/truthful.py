@@ -52,7 +52,7 @@ def check(history: History) -> None:
     if history.corrupted:
         return
     for record in snapshots_of(history, "amf", "leaving", "sample", "end", "rest"):
-        claimed = [one for one in record.content.health if one.state is not Health.UNKNOWN]
+        claimed = [claim for claim in record.content.health if claim.state is not Health.UNKNOWN]
         if claimed and not record.content.quorate:
             raise _violation(record, claimed[0], "its ring has no quorum")
     for record in snapshots_of(history, "amf", "rest") if history.settled_at is not None else ():
@@ -60,14 +60,17 @@ def check(history: History) -> None:
             for problem in _contradictions(history, record, service) if service.name in JUDGED else ():
                 raise _violation(record, service, problem)
     facts = _Facts(history)
-    for one in history.records:
-        if not (isinstance(one, Snapshot) and (one.service, one.moment) == ("amf", "sample")):
-            facts.note(one)
+    for other_record in history.records:
+        if not (
+            isinstance(other_record, Snapshot)
+            and (other_record.service, other_record.moment) == ("amf", "sample")
+        ):
+            facts.note(other_record)
             continue
-        facts.note_digest(one)
-        for service in one.content.health:
-            for problem in facts.contradictions(one, service):
-                raise _violation(one, service, problem)
+        facts.note_digest(other_record)
+        for service in other_record.content.health:
+            for problem in facts.contradictions(other_record, service):
+                raise _violation(other_record, service, problem)
 
 
 class _Facts:
@@ -146,10 +149,10 @@ class _Facts:
         if own is None or own.ring != ring.ring or max(ring.at, self._started_at[host]) > begin:
             return False
         delays = [(start, end) for start, end, paused in history.pauses if paused == host]
-        delays += [one[:2] for one in history.network_faults if one.sides is None and one.end < inf]
+        delays += [fault[:2] for fault in history.network_faults if fault.sides is None and fault.end < inf]
         if any(start <= record.at and end >= begin for start, end in delays):
             return False
-        sent = [one for one in self._submitted[host] if one.at <= begin + REPORTING]
+        sent = [submitted for submitted in self._submitted[host] if submitted.at <= begin + REPORTING]
         return not sent or (nodeid, host, sent[-1].message) in self._delivered
 
 
@@ -158,7 +161,7 @@ def _steps(service: str) -> set[str]:
 
 
 def _nodeids(service: ServiceHealth) -> set[int]:
-    return {int(one.removeprefix("node").removeprefix("host")) for one in service.active}
+    return {int(node_name.removeprefix("node").removeprefix("host")) for node_name in service.active}
 
 
 def _contradictions(history: History, record: Snapshot, service: ServiceHealth) -> Iterator[str]:
@@ -175,7 +178,11 @@ def _contradictions(history: History, record: Snapshot, service: ServiceHealth) 
     if not active or active != hosts & set(history.alive):
         yield f"it runs on nodes {sorted(hosts)} and not on {sorted(active)}"
     for step in sorted(_steps(service.name)):
-        yield from (f"its {step} is missing on node {one}" for one in active if (one, step) not in running)
+        yield from (
+            f"its {step} is missing on node {active_node}"
+            for active_node in active
+            if (active_node, step) not in running
+        )
     if service.name == USED and record.content.follows_fitness and active & unfit:
         yield "its virtual IP has no link"
     if service.name in ON_ONE and not set(history.alive) - history.corosync - active:

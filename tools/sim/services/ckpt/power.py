@@ -23,7 +23,7 @@ def is_unavailable_at_end(history: History) -> bool:
     """
     if not history.keys.get("ckpt.durable") or must_have_durable_state(history):
         return False
-    return any(not one.content.is_writable for one in snapshots_of(history, "ckpt", "end"))
+    return any(not snapshot.content.is_writable for snapshot in snapshots_of(history, "ckpt", "end"))
 
 
 def check(history: History) -> None:
@@ -65,15 +65,17 @@ def is_removed(write: Write, removals: list[Call], at: float) -> bool:
 
 def _check(record: Snapshot, since: float, answered: list[Write], writes: Writes) -> None:
     durable = {
-        one.name: one for one in record.content.checkpoints.values() if one.durable and not one.unlinked
+        stored.name: stored
+        for stored in record.content.checkpoints.values()
+        if stored.durable and not stored.unlinked
     }
     latest: dict[tuple[str, bytes], Write] = {}
     for write in answered:
         if write.call.until < since:
             latest[write.name, write.key] = write
     for write in _sections(latest, durable):
-        one = durable.get(write.name)
-        section = None if one is None else one.sections.get(write.key)
+        checkpoint = durable.get(write.name)
+        section = None if checkpoint is None else checkpoint.sections.get(write.key)
         why = writes.lost(write, None if section is None else section.data, record.at)
         if why:
             raise Violation(
@@ -86,6 +88,6 @@ def _sections(
 ) -> Iterator[Write]:
     """Yield the writes that the node must have, which excludes checkpoints that it is still fetching."""
     for write in latest.values():
-        one = durable.get(write.name)
-        if one is None or one.complete:
+        checkpoint = durable.get(write.name)
+        if checkpoint is None or checkpoint.complete:
             yield write

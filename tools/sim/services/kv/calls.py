@@ -112,8 +112,8 @@ class Highest:
     """Finds the call with the highest number, among those that had ended before a time."""
 
     def __init__(self, numbered: Iterable[tuple[float, int, Call]]) -> None:
-        ordered = sorted(numbered, key=lambda one: one[0])
-        self._times = [one[0] for one in ordered]
+        ordered = sorted(numbered, key=lambda entry: entry[0])
+        self._times = [entry[0] for entry in ordered]
         self._best: list[tuple[int, Call]] = []
         for _, number, call in ordered:
             is_higher = not self._best or number > self._best[-1][0]
@@ -138,8 +138,8 @@ def violation(name: str, text: str, *calls: Call) -> Violation:
 def operations(request: kv.Request) -> Iterator[kv.Request]:
     """Yield a plain request, or the operations in all branches of a transaction."""
     if isinstance(request, kv.Txn):
-        for one in request.success + request.failure:
-            yield from operations(one)
+        for operation in request.success + request.failure:
+            yield from operations(operation)
     else:
         yield request
 
@@ -148,8 +148,8 @@ def carried_out(request: kv.Request, result: Any) -> Iterator[tuple[kv.Request, 
     """Yield the reads, puts and deletions that a result reports, each with its own result."""
     if isinstance(request, kv.Txn) and isinstance(result, kv.Branch):
         branch = request.success if result.succeeded else request.failure
-        for one, its in zip(branch, result.results, strict=False):
-            yield from carried_out(one, its)
+        for operation, its in zip(branch, result.results, strict=False):
+            yield from carried_out(operation, its)
     elif isinstance(result, kv.Found):
         yield request, result
 
@@ -157,6 +157,6 @@ def carried_out(request: kv.Request, result: Any) -> Iterator[tuple[kv.Request, 
 def has_written(call: Call) -> bool:
     """Return True if the answer says that the call has changed a key, and so has made a revision."""
     return any(
-        isinstance(one, kv.Put) or (isinstance(one, kv.Delete) and found.total > 0)
-        for one, found in carried_out(call.request, call.result)
+        isinstance(operation, kv.Put) or (isinstance(operation, kv.Delete) and found.total > 0)
+        for operation, found in carried_out(call.request, call.result)
     )

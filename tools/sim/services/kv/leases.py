@@ -120,8 +120,8 @@ def _findings(call: Call, lives: dict[int, _Life]) -> Iterator[tuple[int, bool]]
             yield request.lease, True
     elif isinstance(request, kv.Put) and call.error is kv.Error.LEASE_NOT_FOUND:
         yield request.lease, False
-    for one, found in carried_out(request, result):
-        if isinstance(one, kv.Put) and one.lease:
-            yield one.lease, True
-        elif isinstance(one, kv.Range) and not one.revision:
+    for operation, found in carried_out(request, result):
+        if isinstance(operation, kv.Put) and operation.lease:
+            yield operation.lease, True
+        elif isinstance(operation, kv.Range) and not operation.revision:
             yield from ((entry.lease, True) for entry in found.entries if entry.lease)

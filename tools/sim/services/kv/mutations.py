@@ -67,8 +67,8 @@ def _keys_unwritten() -> Patches:
 def _copy_misses_writes() -> Patches:
     keep = CatchUp.keep
 
-    def keep_others(self: CatchUp, one: Input, view: ViewNumber) -> None:
-        keep(self, None if isinstance(one, kv.Put) else one, view)
+    def keep_others(self: CatchUp, item: Input, view: ViewNumber) -> None:
+        keep(self, None if isinstance(item, kv.Put) else item, view)
 
     return [(CatchUp, "keep", keep_others)]
 

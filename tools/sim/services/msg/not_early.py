@@ -27,16 +27,16 @@ def check(history: History) -> None:
     if history.corrupted:
         return
     events = chain.from_iterable(program.events for program in programs(history, "msg"))
-    put = {message: one for one in events if one.event == "delayed" for message in one.content[2:]}
+    put = {message: event for event in events if event.event == "delayed" for message in event.content[2:]}
     by_job: dict[tuple[int, int], list[Delivery]] = defaultdict(list)
     for delivery in deliveries(history):
         by_job[delivery.job].append(delivery)
         if delivery.message in put and _is_during(history, delivery, put[delivery.message]):
             raise _early(delivery, put[delivery.message])
     for some in by_job.values():
-        for one, nack in ((one, one.postponed) for one in some if one.postponed is not None):
-            for other in (other for other in some if _follows(other, one, nack)):
-                if _is_during(history, other, nack) and _must_last(history, one, nack, other.event.at):
+        for nacked, nack in ((grant, grant.postponed) for grant in some if grant.postponed is not None):
+            for other in (other for other in some if _follows(other, nacked, nack)):
+                if _is_during(history, other, nack) and _must_last(history, nacked, nack, other.event.at):
                     raise _early(other, nack)
 
 
@@ -45,16 +45,16 @@ def _is_during(history: History, delivery: Delivery, delay: Notified) -> bool:
     return bool(since < delivery.event.at < since + seconds * (1 - history.drift) - CLOCK_LEAD)
 
 
-def _follows(other: Delivery, one: Delivery, nack: Notified) -> bool:
-    """Return whether `other` was granted after `one`, and the job was no dead letter in between."""
-    deliveries, later = one.event.content[-1], other.event.content[-1]
-    if 0 < one.max_deliveries <= deliveries:
+def _follows(other: Delivery, delivery: Delivery, nack: Notified) -> bool:
+    """Return whether `other` was granted after `delivery`, and the job was no dead letter in between."""
+    deliveries, later = delivery.event.content[-1], other.event.content[-1]
+    if 0 < delivery.max_deliveries <= deliveries:
         return False
     return bool(later > deliveries or other.asked_at > nack.content[0])
 
 
-def _must_last(history: History, one: Delivery, nack: Notified, until: float) -> bool:
-    if one.queue.startswith(DURABLE_QUEUE):
+def _must_last(history: History, delivery: Delivery, nack: Notified, until: float) -> bool:
+    if delivery.queue.startswith(DURABLE_QUEUE):
         return not history.disks_lost
     indexed, since = index(history), nack.content[0]
     rings = {
@@ -64,7 +64,7 @@ def _must_last(history: History, one: Delivery, nack: Notified, until: float) ->
         if since <= min(tenure.left_at, indexed.until(tenure.incarnation))
     }
     members = [{tenure.incarnation for tenure in indexed.rings[ring]} for ring in rings if ring is not None]
-    return any(one[0] not in history.corosync for one in set.intersection(*members or [set()]))
+    return any(member[0] not in history.corosync for member in set.intersection(*(members or [set()])))
 
 
 def _early(delivery: Delivery, delay: Notified) -> Violation:

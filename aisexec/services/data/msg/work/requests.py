@@ -79,7 +79,7 @@ class WorkRequests:
         if error is not CsError.OK:
             return
         self._report(client)
-        names = [one for one in (name, dead_letter) if one]
+        names = [queue_name for queue_name in (name, dead_letter) if queue_name]
         is_configured = persistence is not None and any(map(persistence.is_durable, names))
         durable = bool(request.durable) or is_configured
         error = self._check_declare(names, durable=durable)

@@ -358,7 +358,9 @@ class Workers:
             self._give_back(session)
         here = self._context.nodeid  # the node of another worker may come back, and still hold its jobs
         self._unsettled = {
-            number: one for number, one in self._unsettled.items() if one.settle.worker.key.nodeid == here
+            number: entry
+            for number, entry in self._unsettled.items()
+            if entry.settle.worker.key.nodeid == here
         }
         for unsettled in self._unsettled.values():
             unsettled.in_flight = False

@@ -52,8 +52,8 @@ def record_command(
         named = cluster.instances[number] if entity is Entity.INSTANCE else cluster.groups[number]
         label, subject = named.label, named.name
     elif entity is Entity.UNIT:
-        one = cluster.units[number]
-        label, unit = f"{cluster.groups[one.group].label}/{one.label}", one.name
+        unit_config = cluster.units[number]
+        label, unit = f"{cluster.groups[unit_config.group].label}/{unit_config.label}", unit_config.name
     elif number:
         label = node_name(history.context, number)
     if destination and (node := find_entity(cluster, destination)) is not None:
@@ -76,20 +76,20 @@ class Listing:
         self._fence_actions = fence_actions
         self._cluster = cluster
         self._target = target = None if target is None or target.entity is Entity.CLUSTER else target
-        self._units = {one.name: one for one in cluster.units}
-        self._labels = {one.name: one.label for one in cluster.groups}
-        self._labels |= {one.name: one.label for one in cluster.instances}
+        self._units = {unit.name: unit for unit in cluster.units}
+        self._labels = {group.name: group.label for group in cluster.groups}
+        self._labels |= {instance.name: instance.label for instance in cluster.instances}
         units = [cluster.units[number] for number in units_of(cluster, target)] if target else []
-        groups = [cluster.groups[number] for number in {one.group for one in units}]
-        self._own_units = {one.name for one in units}
-        self._own_subjects = {one.name for one in groups}
-        self._own_subjects |= {cluster.instances[n].name for one in groups for n in one.instances}
+        groups = [cluster.groups[number] for number in {unit.group for unit in units}]
+        self._own_units = {unit.name for unit in units}
+        self._own_subjects = {group.name for group in groups}
+        self._own_subjects |= {cluster.instances[n].name for group in groups for n in group.instances}
 
     def events(self, skip: int) -> Iterator[Event]:
         """Yield the events, newest first, without the first `skip`."""
         actions = reversed(self._fence_actions)
-        fenced = (Entry(one.time, EventKind.NODE, one.text, nodeid=one.nodeid) for one in actions)
-        entries = heapq.merge(reversed(self._entries), fenced, key=lambda one: -one.time)
+        fenced = (Entry(action.time, EventKind.NODE, action.text, nodeid=action.nodeid) for action in actions)
+        entries = heapq.merge(reversed(self._entries), fenced, key=lambda entry: -entry.time)
         return map(self._event, islice(filter(self._concerns, entries), skip, None))
 
     def rows(self) -> list[Row]:

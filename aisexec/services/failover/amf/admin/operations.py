@@ -171,7 +171,7 @@ def _validate_promotion(table: Table, command: AdminCommand) -> Verdict:
         text = "this needs a service with one primary, and a quorum provider on all members"
         return Verdict(CsError.BAD_OPERATION, text)
     units = (cluster.units[number] for number in group.units)
-    unit = next((one for one in units if one.nodeid == command.destination), None)
+    unit = next((candidate for candidate in units if candidate.nodeid == command.destination), None)
     if unit is None:
         return Verdict(CsError.BAD_OPERATION, "name a node that has a replica of it")
     if unit.number in table.actives(instance):

@@ -32,7 +32,7 @@ class Outages:
         """Discard the outages in progress, because a reload has renumbered the instances."""
         self._since.clear()
         status = self._status
-        names = {one.name for one in status.table.cluster.instances}
+        names = {instance.name for instance in status.table.cluster.instances}
         status.down_since = {name: time for name, time in status.down_since.items() if name in names}
 
     def update(

@@ -53,5 +53,7 @@ def disturbed_maintenance(table: Table, command: AdminCommand) -> str:
 
 def _is_working(table: Table, unit: int) -> bool:
     """Return True unless the unit is idle, or is a standby that runs nothing."""
-    runs_as_standby = any(one.standby for one in table.cluster.units[unit].components)
-    return any(runs_as_standby or one.may_be_active for one in table.unit_assignments[unit].values())
+    runs_as_standby = any(component.standby for component in table.cluster.units[unit].components)
+    return any(
+        runs_as_standby or assignment.may_be_active for assignment in table.unit_assignments[unit].values()
+    )

@@ -126,12 +126,16 @@ def _disk_waits(
 ) -> Iterator[tuple[int, Release]]:
     """Yield the nodes that may keep a disk of the service, or of one that it starts `after`."""
     own = table.cluster.groups[source.group]
-    for group in (own, *reachable(table, own, lambda one: one.needs)):
+    for group in (own, *reachable(table, own, lambda dependent: dependent.needs)):
         nodes = set(takeover.disks.suspects(group))
-        holders = {table.cluster.units[unit].nodeid for one in group.instances for unit in table.actives(one)}
+        holders = {
+            table.cluster.units[unit].nodeid
+            for instance in group.instances
+            for unit in table.actives(instance)
+        }
         if holders <= lost:  # otherwise a survivor holds the disk, which shows that no lost node has it
             nodes |= table.nodes_of(group) & lost
-        yield from ((one, health.disk_release_of(group, one)) for one in nodes)
+        yield from ((nodeid, health.disk_release_of(group, nodeid)) for nodeid in nodes)
 
 
 def _moves(table: Table, groups: list[Group], then: Plan) -> Iterator[Move]:

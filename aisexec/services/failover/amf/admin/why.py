@@ -58,9 +58,11 @@ def _why_instance(table: Table, instance: Instance, now: int) -> Iterator[str]:
 
     group = table.cluster.groups[instance.group]
     assignments = table.assignments[instance.number]
-    possibly_active = [table.cluster.units[unit] for unit, one in assignments.items() if one.may_be_active]
+    possibly_active = [
+        table.cluster.units[unit] for unit, assignment in assignments.items() if assignment.may_be_active
+    ]
     state = table.admin_state(Entity.INSTANCE, instance.number)
-    if all(is_absent(table.cluster.units[one]) for one in table.actives(instance.number)):
+    if all(is_absent(table.cluster.units[active_unit]) for active_unit in table.actives(instance.number)):
         is_retained = table.retained is None or instance.number in table.retained
         sees_all = table.may_assign and is_retained and not any(map(is_absent, possibly_active))
         yield f"{instance.label} is not active on any node{'' if sees_all else ' of this partition'}."
@@ -89,7 +91,9 @@ def _why_instance(table: Table, instance: Instance, now: int) -> Iterator[str]:
 
 def _why_failures(table: Table, group: Group) -> Iterator[str]:
     units = (table.cluster.units[number] for number in group.units if number in table.failures)
-    counts = [f"{table.failures[one.number]} on {one.label}" for one in units if one.nodeid in table.present]
+    counts = [
+        f"{table.failures[unit.number]} on {unit.label}" for unit in units if unit.nodeid in table.present
+    ]
     if counts:
         threshold, timeout = group.migration_threshold, group.failure_timeout
         moves = f"It moves at {threshold} if a node is below that" if threshold else "They do not move it"

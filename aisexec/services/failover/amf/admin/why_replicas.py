@@ -34,9 +34,11 @@ def why_not_promoted(table: Table, group: Group) -> Iterator[str]:
         return
     record, label = table.replica_record(group), group.label
     units = [table.cluster.units[number] for number in group.units]
-    behind = {nodeid for nodeid, one in statuses.items() if one.stored < record.version}
-    if behind and any(one.role is ACTIVE for one in table.assignments[group.instances[0]].values()):
-        advice = Advice.of(act(Act.REPAIR_DISK, *(_names(table, {one}) for one in sorted(behind))))
+    behind = {nodeid for nodeid, status in statuses.items() if status.stored < record.version}
+    if behind and any(
+        assignment.role is ACTIVE for assignment in table.assignments[group.instances[0]].values()
+    ):
+        advice = Advice.of(act(Act.REPAIR_DISK, *(_names(table, {nodeid}) for nodeid in sorted(behind))))
         yield f"Its promotion is not yet stored on {_names(table, behind)}. {advice.text}"
     if not table.is_record_certain(group):
         awaited = record.contenders - table.present

@@ -355,7 +355,7 @@ class ExclusiveDisks:
         That would need a watchdog, which an idle node goes on feeding, or a fence that leaves the power on.
         """
         facts = self._ledger.facts
-        can_fence = any(one.can_fence for one in facts.ring.statuses.values())
+        can_fence = any(status.can_fence for status in facts.ring.statuses.values())
         return not (facts.services.times.reset_ms or can_fence)
 
     @property

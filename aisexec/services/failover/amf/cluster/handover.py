@@ -90,8 +90,15 @@ class Handover:
     @property
     def _runs_proxied(self) -> bool:
         units = self._local.neighbours.units.values()
-        running = ((unit, one) for unit in units for one in unit.components if one.name in unit.running)
-        return any(one.kind is Kind.EXTERNAL and unit.controls(one) for unit, one in running)
+        running = (
+            (unit, component)
+            for unit in units
+            for component in unit.components
+            if component.name in unit.running
+        )
+        return any(
+            component.kind is Kind.EXTERNAL and unit.controls(component) for unit, component in running
+        )
 
     @property
     def _can_proceed(self) -> bool:

@@ -44,9 +44,9 @@ class Holdings:
         for number in self._local.runners:
             if here not in table.hosts(table.cluster.units[number]):
                 continue
-            for instance, one in table.unit_assignments[number].items():
+            for instance, assignment in table.unit_assignments[number].items():
                 name = table.cluster.instances[instance].name
-                if one.may_be_active and (name in self._assigned or table.permits(instance)):
+                if assignment.may_be_active and (name in self._assigned or table.permits(instance)):
                     assigned.add(name)
         self._assigned = assigned
 

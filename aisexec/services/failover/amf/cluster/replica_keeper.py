@@ -199,16 +199,16 @@ class ReplicaKeeper:
         if ledger.decision.may_be_replaced(Use.SERVICES) or ledger.decision.requires_fence:
             return False
         return any(
-            one.may_be_active and table.cluster.units[unit].nodeid not in table.present
-            for unit, one in table.assignments[group.instances[0]].items()
+            assignment.may_be_active and table.cluster.units[unit].nodeid not in table.present
+            for unit, assignment in table.assignments[group.instances[0]].items()
         )
 
     def _active_unit(self, group: Group) -> Unit | None:
         """Return this node's unit if it is assigned ACTIVE and no other unit of the group may be active."""
         table, instance = self._status.table, group.instances[0]
-        for number, one in table.assignments[instance].items():
+        for number, assignment in table.assignments[instance].items():
             unit = table.cluster.units[number]
-            if unit.nodeid == self._status.nodeid and one.role is ACTIVE:
+            if unit.nodeid == self._status.nodeid and assignment.role is ACTIVE:
                 return None if table.conflicts(instance, number) else unit
         return None
 
@@ -229,7 +229,9 @@ class ReplicaKeeper:
         `running` also lists a component during its start or stop, so the unit must be idle as well.
         """
         units = (self._local.runners[n].unit for n in group.units if n in self._local.runners)
-        return any(one.replica and one.replica.name in one.running and one.subject is None for one in units)
+        return any(
+            unit.replica and unit.replica.name in unit.running and unit.subject is None for unit in units
+        )
 
     def _poll_start(self) -> None:
         self._start_timer = None
@@ -239,7 +241,7 @@ class ReplicaKeeper:
         """Return True if the record is on this node's disk, and on some disk in any possible quorum."""
         table, context = self._status.table, self._context
         statuses = table.record_statuses(group)
-        stored = {nodeid for nodeid, one in statuses.items() if one.stored >= record.version}
+        stored = {nodeid for nodeid, status in statuses.items() if status.stored >= record.version}
         if self._status.nodeid not in stored:
             return False
         if stored >= table.present:
@@ -325,9 +327,9 @@ def _followers(table: Table, group: Group) -> set[int]:
     These are the primary's node, and each node with a running standby whose score is not negative.
     """
     found = set()
-    for number, one in table.assignments[group.instances[0]].items():
+    for number, assignment in table.assignments[group.instances[0]].items():
         unit = table.cluster.units[number]
-        follows = one.role is STANDBY and one.done and not table.is_barred_by_agent(unit)
-        if unit.nodeid in table.present and (one.role is ACTIVE or follows):
+        follows = assignment.role is STANDBY and assignment.done and not table.is_barred_by_agent(unit)
+        if unit.nodeid in table.present and (assignment.role is ACTIVE or follows):
             found.add(unit.nodeid)
     return found

@@ -129,7 +129,9 @@ class TableSync:
         operator has removed on purpose: the definitions service synchronises first, so by now such a removal
         has emptied the table on every member.
         """
-        return [one for one in versions if digests[min(one.members)] != NOTHING.digest] or versions
+        return [
+            version for version in versions if digests[min(version.members)] != NOTHING.digest
+        ] or versions
 
     def finish(self) -> None:
         """End the exchange. A participating node now has the same table as the rest of the ring."""

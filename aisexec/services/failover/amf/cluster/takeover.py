@@ -104,8 +104,8 @@ class Takeover:
         self._workload = Counter(
             unit.nodeid
             for unit in table.cluster.units
-            for one in table.unit_assignments[unit.number].values()
-            if one.may_be_active
+            for assignment in table.unit_assignments[unit.number].values()
+            if assignment.may_be_active
         )
         self._on_change()
 
@@ -255,7 +255,7 @@ class Takeover:
         groups = table.cluster.groups
         clear_at = max(decision.absences[nodeid].ends_at(Use.SERVICES) for nodeid in digests)
         times = ((max(stopped_at(group, nodeid) for nodeid in digests), group) for group in groups)
-        return sorted((one for one in times if one[0] < clear_at), key=lambda one: -one[0])
+        return sorted((entry for entry in times if entry[0] < clear_at), key=lambda entry: -entry[0])
 
     def _log_lost_nodes(self) -> None:
         """Log, once for each loss, what the failover waits for."""

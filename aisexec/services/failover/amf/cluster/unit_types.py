@@ -90,6 +90,6 @@ class UnitTypes:
 
     def alternatives(self, units: Iterable[str]) -> Iterator[frozenset[str]]:
         """Yield what `without_processes` may be on a node that has these units installed, smallest first."""
-        known, unknown = self.without_processes, [one for one in units if one not in self._lacks_processes]
+        known, unknown = self.without_processes, [unit for unit in units if unit not in self._lacks_processes]
         for count in range(len(unknown) + 1):
             yield from map(known.union, combinations(unknown, count))

@@ -132,7 +132,11 @@ class CsiAssignments:
     def next_assignment(self, running: Collection[str], *, follows_table: bool) -> Steps | None:
         """Return the next step that gives a component a readiness state or role, or None if none is due."""
         unit = self._env.unit
-        legacy = [one for one in unit.components if one.name in running and self._uses_readiness(one)]
+        legacy = [
+            sibling
+            for sibling in unit.components
+            if sibling.name in running and self._uses_readiness(sibling)
+        ]
         in_service = bool(legacy) and follows_table and self._env.host.table.is_in_service(unit)
         for component in legacy:
             if in_service is not (component.name in self._in_service):

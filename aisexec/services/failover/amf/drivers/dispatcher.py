@@ -72,7 +72,9 @@ class Dispatcher:
 
     def cancel_unit_requests(self) -> None:
         """Ignore all further events for the requests that units have made."""
-        self._handlers = {n: one for n, one in self._handlers.items() if not isinstance(one, Waiter)}
+        self._handlers = {
+            n: handler for n, handler in self._handlers.items() if not isinstance(handler, Waiter)
+        }
 
     def set_timeout(self, number: int, seconds: float) -> None:
         """Dispatch `TimerFired` for a request unless its result arrives within `seconds`."""

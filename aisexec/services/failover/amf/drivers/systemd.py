@@ -40,7 +40,7 @@ def parse_start_timeout(output: str) -> float:
     if output.strip() == "infinity":
         return UNLIMITED_START_TIMEOUT
     spans = map(_SPAN.fullmatch, output.split())
-    return sum(float(one[1]) * _SECONDS[one[2]] for one in spans if one)
+    return sum(float(span[1]) * _SECONDS[span[2]] for span in spans if span)
 
 
 def with_start_timeout(env: UnitEnvironment, component: Component) -> Steps:

@@ -9,15 +9,17 @@ from aisexec_ipc.status.health import Notice, Problem
 
 def notice_problems(notices: Iterable[Notice]) -> Iterator[Problem]:
     """Yield a problem for each notice that degrades the cluster."""
-    for one in notices:
-        if one.kind.degrades:
-            words = one.kind.replace("_", " ")
-            yield Problem(f"{one.node}: {words}" if one.node else words, one.reason, advice=one.advice)
+    for notice in notices:
+        if notice.kind.degrades:
+            words = notice.kind.replace("_", " ")
+            yield Problem(
+                f"{notice.node}: {words}" if notice.node else words, notice.reason, advice=notice.advice
+            )
 
 
 def notice_warnings(notices: Iterable[Notice]) -> Iterator[str]:
     """Yield a warning for each other notice."""
-    for one in notices:
-        if not one.kind.degrades:
-            label = "Next step (can lose data)" if one.may_lose_data else "Next step"
-            yield f"{one.reason} {label}: {one.next_step}"
+    for notice in notices:
+        if not notice.kind.degrades:
+            label = "Next step (can lose data)" if notice.may_lose_data else "Next step"
+            yield f"{notice.reason} {label}: {notice.next_step}"

@@ -83,7 +83,10 @@ class Observer:
             view.names[view.nodeid],
             view.quorate,
             tuple(node_health(view, nodeid) for nodeid in sorted(view.names)),
-            tuple(replace(service_health(view, one), attributes=attributes.of(one)) for one in instances),
+            tuple(
+                replace(service_health(view, instance), attributes=attributes.of(instance))
+                for instance in instances
+            ),
             self._durable_health(view),
             (*self._warnings(view), *notice_warnings(notices)),
             (*problems(view, self._ledger), *disks, *notice_problems(notices)),
@@ -182,7 +185,7 @@ class Observer:
     def _absence(self, nodeid: int) -> Absence:
         fences = self._ledger.fences
         departure, has_joined = fences.monitor.departures.get(nodeid), fences.has_joined(nodeid)
-        disks = tuple(group.label for one, group in self._takeover.disks.suspected() if one == nodeid)
+        disks = tuple(group.label for suspect, group in self._takeover.disks.suspected() if suspect == nodeid)
         return self._wait_for(nodeid)._replace(
             departure=departure,
             has_joined=has_joined,

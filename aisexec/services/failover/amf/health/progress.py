@@ -75,13 +75,17 @@ def _last_failure(view: View, units: Sequence[Unit], since: float) -> str:
 
 def are_dependencies_coming(table: Table, group: Group) -> bool:
     """Return True if the cluster runs, or is about to run, all the services that `group` starts after."""
-    return all(_is_coming(table, one) for one in reachable(table, group, lambda one: one.needs))
+    return all(
+        _is_coming(table, needed) for needed in reachable(table, group, lambda dependent: dependent.needs)
+    )
 
 
 def _is_coming(table: Table, group: Group) -> bool:
     if any(table.units[number].presence is Presence.TERMINATION_FAILED for number in group.units):
         return False
-    planned = (unit for one in group.instances for unit, role in table.plan[one].items() if role is ACTIVE)
+    planned = (
+        unit for instance in group.instances for unit, role in table.plan[instance].items() if role is ACTIVE
+    )
     return any(table.hosts(table.cluster.units[unit]) <= table.present for unit in planned)
 
 
@@ -90,6 +94,10 @@ def is_moving_as_planned(view: View, instance: Instance, health: ServiceHealth) 
     table, group = view.table, view.table.cluster.groups[instance.group]
     if not health.in_transition or health.last_failure or not _is_coming(table, group):
         return False
-    down = (one for one in reachable(table, group, lambda one: one.needs) if _is_down(view, one))
-    moved = (instance.number, *(number for one in down for number in one.instances))
-    return all(one in table.previous_active and table.previous_active[one].quiesced for one in moved)
+    down = (
+        needed
+        for needed in reachable(table, group, lambda dependent: dependent.needs)
+        if _is_down(view, needed)
+    )
+    moved = (instance.number, *(number for needed in down for number in needed.instances))
+    return all(needed in table.previous_active and table.previous_active[needed].quiesced for needed in moved)

@@ -111,17 +111,17 @@ def _is_switched_off(table: Table, group: Group, instances: Iterable[int]) -> bo
         not group.enabled
         or (Entity.CLUSTER, 0) in admin
         or (Entity.GROUP, group.number) in admin
-        or all((Entity.INSTANCE, one) in admin for one in instances)
-        or all((Entity.UNIT, one) in admin for one in group.units)
+        or all((Entity.INSTANCE, instance) in admin for instance in instances)
+        or all((Entity.UNIT, unit) in admin for unit in group.units)
     )
 
 
 def is_stopped_on_purpose(table: Table, instance: Instance) -> bool:
     """Return True if amf.conf or an operator has stopped a service, or one that it needs."""
     group = table.cluster.groups[instance.group]
-    needed = reachable(table, group, lambda one: one.beside + one.needs)
+    needed = reachable(table, group, lambda dependent: dependent.beside + dependent.needs)
     is_off = _is_switched_off(table, group, [instance.number])
-    return is_off or any(_is_switched_off(table, one, one.instances) for one in needed)
+    return is_off or any(_is_switched_off(table, dependency, dependency.instances) for dependency in needed)
 
 
 def switch_on(table: Table, group: Group, name: str, purpose: str) -> Advice:
@@ -131,7 +131,7 @@ def switch_on(table: Table, group: Group, name: str, purpose: str) -> Advice:
         return configure("remove 'enabled = no' from amf.conf and reload", purpose)
     if (Entity.CLUSTER, 0) in admin:
         name = "--all"
-    elif all((Entity.UNIT, one) in admin for one in group.units):
+    elif all((Entity.UNIT, unit) in admin for unit in group.units):
         name = f"{group.label}/{table.cluster.units[group.units[0]].label}"
     return Advice.of(aisctl("service", "start", name, purpose=purpose))
 
@@ -215,8 +215,8 @@ class _Service:
         return abbreviate([unit.label for unit in units])
 
     def _lost_since(self, nodes: Iterable[int]) -> float | None:
-        absences = (self.view.absences[one] for one in nodes if one in self.view.absences)
-        return max((one.since for one in absences if one.since), default=None)
+        absences = (self.view.absences[nodeid] for nodeid in nodes if nodeid in self.view.absences)
+        return max((absence.since for absence in absences if absence.since), default=None)
 
     # Cases in which this node cannot know the state of the service.
 
@@ -264,12 +264,12 @@ class _Service:
         START).
         """
         absences = self.view.absences
-        suspects = [one for one in nodes if one in absences and absences[one].awaited]
+        suspects = [nodeid for nodeid in nodes if nodeid in absences and absences[nodeid].awaited]
         is_permitted = self.table.permits(self.instance.number)
-        awaited = suspects if is_permitted else [one for one in absences if absences[one].awaited]
+        awaited = suspects if is_permitted else [nodeid for nodeid in absences if absences[nodeid].awaited]
         if not awaited:
             return None
-        slowest = max(awaited, key=lambda one: (absences[one].release, one in suspects))
+        slowest = max(awaited, key=lambda nodeid: (absences[nodeid].release, nodeid in suspects))
         what, release = absences[slowest].awaited, absences[slowest].release
         if suspects:
             state = Health.UNKNOWN
@@ -285,15 +285,17 @@ class _Service:
         view, group = self.view, self.group
         if any(map(self._is_reported_running, self.active)):
             return None
-        releases = {one: view.disk_release_of(group, one) for one in view.disk_suspects(group)}
-        absences = {one: view.absences[one] for one in releases if one in view.absences}
-        nodes = [one for one, has in absences.items() if not has.awaited or has.release < releases[one]]
+        releases = {nodeid: view.disk_release_of(group, nodeid) for nodeid in view.disk_suspects(group)}
+        absences = {nodeid: view.absences[nodeid] for nodeid in releases if nodeid in view.absences}
+        nodes = [
+            nodeid for nodeid, has in absences.items() if not has.awaited or has.release < releases[nodeid]
+        ]
         if not nodes or _is_switched_off(self.table, group, [self.instance.number]):
             return None
         slowest = max(nodes, key=releases.__getitem__)
         name, is_manual = view.names[slowest], releases[slowest] is Release.OPERATOR
         what = "an operator" if is_manual else f"fencing of {name}"
-        if any(one.awaited for one in absences.values()):
+        if any(absence.awaited for absence in absences.values()):
             state, reason = Health.UNKNOWN, f"It may be running on {view.named(absences)} (node lost)"
         else:
             state, reason = Health.FAILED, "It is not running"
@@ -325,7 +327,9 @@ class _Service:
         nodes = {unit.nodeid for unit in self.units if unit not in self.holders and self._may_be_active(unit)}
         nodes |= table.orphans.get(number, set())
         if table.phase is Phase.GATHERING or (table.retained is not None and number not in table.retained):
-            nodes |= {one for one in table.nodes_of(self.group) if one and not table.nodes[one].ready}
+            nodes |= {
+                nodeid for nodeid in table.nodes_of(self.group) if nodeid and not table.nodes[nodeid].ready
+            }
         if not nodes or (self.holders and not has_single_active(self.group)):
             return None
         reason = f"It may be running on {self.view.named(nodes)}, which has not yet reported what it runs."
@@ -390,7 +394,11 @@ class _Service:
                 health = Health.DEGRADED if is_served else Health.FAILED
                 return Verdict(health, reason, step, since=_seconds([state.since]))
             if (trouble := self.table.troubles.get(unit.number)) and trouble.holds_up_stop:
-                health = Health.DEGRADED if any(one is not unit for one in self.active) else Health.FAILED
+                health = (
+                    Health.DEGRADED
+                    if any(active_unit is not unit for active_unit in self.active)
+                    else Health.FAILED
+                )
                 step = Advice.of(act(Act.REMOVE_CAUSE, unit.label, subject="end that use"))
                 reason = (
                     f"On {unit.label}, {trouble.reason}. After the stop timeout, a disk's users are killed."
@@ -415,8 +423,19 @@ class _Service:
             reason = "An operator has stopped it." if group.enabled else "It is disabled in amf.conf."
             step = switch_on(table, group, self.instance.label, "to start it")
         else:
-            needed = () if self.active else reachable(table, group, lambda one: one.beside + one.needs)
-            off = next((one for one in needed if _is_switched_off(table, one, one.instances)), None)
+            needed = (
+                ()
+                if self.active
+                else reachable(table, group, lambda dependent: dependent.beside + dependent.needs)
+            )
+            off = next(
+                (
+                    dependency
+                    for dependency in needed
+                    if _is_switched_off(table, dependency, dependency.instances)
+                ),
+                None,
+            )
             if off is None:
                 return None
             reason = f"It needs {off.label}, which is stopped on purpose."
@@ -482,11 +501,11 @@ class _Service:
         if not table.is_record_certain(group):
             awaited = record.contenders - table.present or table.nodes_of(group) - table.present
         else:
-            awaited = frozenset() if any(one.nodeid in record.current for one in usable) else record.current
+            awaited = frozenset() if any(unit.nodeid in record.current for unit in usable) else record.current
         if not awaited or not usable:
             return None
         view = self.view
-        given = Condition(Fact.DATA_LOST, tuple(view.named([one]) for one in sorted(awaited)))
+        given = Condition(Fact.DATA_LOST, tuple(view.named([nodeid]) for nodeid in sorted(awaited)))
         promote = aisctl(
             "service", "promote", group.label, usable[0].node, "--accept-data-loss", given=given, risky=True
         )
@@ -537,7 +556,7 @@ class _Service:
     # Services that work.
 
     def _under_old_guard(self) -> Verdict | None:
-        for name in (self.view.named([one]) for one in self.view.old_guards(self.group.number)):
+        for name in (self.view.named([nodeid]) for nodeid in self.view.old_guards(self.group.number)):
             reason = (
                 f"On {name}, a guard from before release 1.6.0 holds its mount. When the lease expires, that"
                 " guard can shut down the wrong file system."

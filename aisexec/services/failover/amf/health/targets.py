@@ -55,7 +55,7 @@ def takeover_problem(view: View, unit: Unit) -> str:
         return NO_VOTE
     if unit.nodeid in view.unadmitted:
         return NOT_ADMITTED
-    for leader in reachable(table, table.cluster.groups[unit.group], lambda one: one.beside):
+    for leader in reachable(table, table.cluster.groups[unit.group], lambda follower: follower.beside):
         own = table.ties.units.get((leader.number, unit.nodeid))
         if own is None or (not table.occupies(leader, unit.nodeid) and _own_problem(table, own)):
             return f"{leader.label} cannot run there"
@@ -94,8 +94,8 @@ def remedy(view: View, units: Iterable[Unit]) -> Advice:
     """Return the simplest ways to make one of these units usable. The advice is empty if none is known."""
     units, advice = list(units), NO_ADVICE
     ranked = (_remedy(view, unit) for unit in units if unit.nodeid not in view.absences)
-    for _, one in sorted((one for one in ranked if one[1]), key=lambda one: one[0])[:NAMED_MAX]:
-        advice |= one
+    for _, steps in sorted((entry for entry in ranked if entry[1]), key=lambda entry: entry[0])[:NAMED_MAX]:
+        advice |= steps
     return advice | view.bring_back({unit.nodeid for unit in units})
 
 

@@ -114,12 +114,16 @@ class View:
 
     def bring_back(self, nodes: Iterable[int]) -> Advice:
         """Return the advice to bring back those of these nodes that are absent and have not been removed."""
-        absent = (one for one in sorted(nodes) if one in self.absences and not self.absences[one].is_removed)
-        return bring_back(*(self.names[one] for one in absent))
+        absent = (
+            nodeid
+            for nodeid in sorted(nodes)
+            if nodeid in self.absences and not self.absences[nodeid].is_removed
+        )
+        return bring_back(*(self.names[nodeid] for nodeid in absent))
 
     def repair_vote(self, nodes: Iterable[int]) -> Advice:
         """Return the advice for members that lack the quorum device's vote."""
-        return Advice.of(act(Act.REPAIR_VOTE, *(self.names[one] for one in sorted(nodes))))
+        return Advice.of(act(Act.REPAIR_VOTE, *(self.names[nodeid] for nodeid in sorted(nodes))))
 
     def runs_here(self, group: int) -> bool:
         """Return True if this node is known to be doing the active work of a group."""

@@ -302,7 +302,7 @@ class ActionRecorder:
     # Actions in progress.
 
     def _unfinished(self) -> list[_Action]:
-        requests = (one for one in self._actions.values() if one.name != FIRST_CHECK)
+        requests = (action for action in self._actions.values() if action.name != FIRST_CHECK)
         return [*requests, *self._first_checks.values()]
 
     def _is_slow(self, action: _Action) -> bool:
@@ -310,12 +310,12 @@ class ActionRecorder:
 
     def _shown(self) -> list[_Action]:
         """Return the unfinished actions that a service may be waiting for, oldest first."""
-        shown = (one for one in self._unfinished() if _holds_up(one))
-        return sorted(shown, key=lambda one: one.began)
+        shown = (action for action in self._unfinished() if _holds_up(action))
+        return sorted(shown, key=lambda action: action.began)
 
     def _on_timer(self) -> None:
         self._publish()
-        young = any(not self._is_slow(one) for one in self._shown())
+        young = any(not self._is_slow(action) for action in self._shown())
         self._timer = self._context.call_later(SLOW_ACTION_TIME, self._on_timer) if young else None
 
     def _publish_soon(self) -> None:
@@ -327,9 +327,9 @@ class ActionRecorder:
 
     def _publish(self) -> None:
         self._history.set_running(
-            Running(one.unit.config.name, short_name(one.component.name), one.name, one.since)
-            for one in self._shown()
-            if self._is_slow(one)
+            Running(action.unit.config.name, short_name(action.component.name), action.name, action.since)
+            for action in self._shown()
+            if self._is_slow(action)
         )
 
 

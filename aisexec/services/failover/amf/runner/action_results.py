@@ -73,8 +73,10 @@ def without_secrets(unit: LocalUnit, text: str) -> str:
     """Return a text without the passwords of a unit's steps, both as they run and as they are configured."""
     if not text:
         return ""
-    secrets = {secret for one in (*unit.components, *unit.config.components) for secret in _secrets(one)}
-    for secret in sorted(secrets, key=lambda one: (-len(one), one)):
+    secrets = {
+        secret for component in (*unit.components, *unit.config.components) for secret in _secrets(component)
+    }
+    for secret in sorted(secrets, key=lambda candidate: (-len(candidate), candidate)):
         text = text.replace(secret, NOT_SHOWN)
     return _URL_PASSWORD.sub(rf"\1{NOT_SHOWN}@", text)
 
@@ -83,4 +85,6 @@ def _secrets(component: Component) -> Iterator[str]:
     check = component.check.argv if component.check else ()
     words = (*component.instantiate, *component.terminate, *component.cleanup, *component.prepare, *check)
     settings = [*component.env, *(word.partition("=")[::2] for word in words)]
-    return (one for name, one in settings if len(one) >= SECRET_MIN and SECRET_OPTION.fullmatch(name))
+    return (
+        setting for name, setting in settings if len(setting) >= SECRET_MIN and SECRET_OPTION.fullmatch(name)
+    )

@@ -279,7 +279,7 @@ class LocalUnits:
         strays = (number for number, unit in self.neighbours.units.items() if unit.has_stuck_stray)
         found = {unit: RunningUnit(unit, standby=False, complete=False) for unit in strays}
         claims = (unit.claim for unit in self.neighbours.units.values() if unit.config.nodeid)
-        return sorted((found | {one.unit: one for one in claims if one is not None}).values())
+        return sorted((found | {claim.unit: claim for claim in claims if claim is not None}).values())
 
     # Requests from the layers above.
 

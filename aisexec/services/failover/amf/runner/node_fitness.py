@@ -72,7 +72,7 @@ class NodeFitness:
 
     def _systemd_units(self) -> set[str]:
         units = (self._host.table.cluster.units[number] for number in self._checks)
-        return {one.systemd_unit for unit in units for one in unit.components} - {""}
+        return {component.systemd_unit for unit in units for component in unit.components} - {""}
 
     def on_guard_ready(self) -> None:
         """Start or restart all probes.
@@ -88,7 +88,7 @@ class NodeFitness:
     def on_unit_failed(self, unit: int) -> None:
         """Find out whether a unit has failed because one of its systemd units has been removed."""
         components = self._host.table.cluster.units[unit].components
-        self._missing.query(one.systemd_unit for one in components if one.systemd_unit)
+        self._missing.query(component.systemd_unit for component in components if component.systemd_unit)
 
     def forget_rechecks(self) -> None:
         """Forget which checks the table has asked for, because a merge or a reload has replaced it."""
@@ -145,19 +145,23 @@ class NodeFitness:
 
     def _fitness(self, unit: Unit) -> Fitness:
         local = self._neighbours.units[unit.number]
-        for one in unit.components:
+        for component in unit.components:
             # A systemd unit keeps running after its file has been removed, so a missing file matters only if
             # the systemd unit is not running. `is_complete` alone does not show that it runs: `is_complete`
             # treats the component that is being started or stopped (`subject`) as running, although that
             # component might never have run.
-            runs = local.is_complete and (local.subject is None or local.subject.name != one.name)
-            if not runs and (state := self._missing.states.get(one.systemd_unit)):
-                return Fitness(Shortfall.NOT_INSTALLED, 0, f"{one.systemd_unit} {MISSING_STATES[state]}")
+            runs = local.is_complete and (local.subject is None or local.subject.name != component.name)
+            if not runs and (state := self._missing.states.get(component.systemd_unit)):
+                return Fitness(
+                    Shortfall.NOT_INSTALLED, 0, f"{component.systemd_unit} {MISSING_STATES[state]}"
+                )
         failed = [(check, self._probes[check].problem or "") for check in self._checks[unit.number]]
         failed = [(check, problem) for check, problem in failed if problem]
         if not failed:
             return FIT
-        reasons = (f"node check {one.name} fails: {why}" if one.name else why for one, why in failed)
+        reasons = (
+            f"node check {checked.name} fails: {why}" if checked.name else why for checked, why in failed
+        )
         weight = min(WEIGHT_MAX, sum(check.weight for check, _ in failed))
         return Fitness(max(_shortfall(check) for check, _ in failed), weight, "; ".join(reasons))
 
@@ -173,5 +177,5 @@ def _shortfall(check: NodeCheck) -> Shortfall:
 
 
 def _link_checks(unit: Unit) -> list[NodeCheck]:
-    addresses = (one for one in unit.components if one.kind is Kind.ADDRESS)
-    return [LINK_CHECK._replace(address=one.address, link=one.device) for one in addresses]
+    addresses = (component for component in unit.components if component.kind is Kind.ADDRESS)
+    return [LINK_CHECK._replace(address=address.address, link=address.device) for address in addresses]

@@ -101,4 +101,8 @@ def _is_held_by_failed_stop(unit: LocalUnit) -> bool:
 def _served(unit: LocalUnit) -> list[str]:
     """Return the services for which the table shows the unit as active."""
     instances = unit.env.host.table.cluster.instances
-    return [instances[n].label for n, one in unit.assignments.items() if one.role is ACTIVE and one.done]
+    return [
+        instances[n].label
+        for n, assignment in unit.assignments.items()
+        if assignment.role is ACTIVE and assignment.done
+    ]

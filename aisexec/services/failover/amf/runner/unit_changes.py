@@ -41,7 +41,7 @@ class UnitChanges:
     def _advance(self) -> Steps:
         """Stop the affected steps, or else update one of the others, or else finish the change."""
         unit, reloadable = self._unit, {}
-        wanted = {one.name: one for one in unit.config.components}
+        wanted = {component.name: component for component in unit.config.components}
         for old in unit.components:
             is_sound = self._is_up(old) and old.name not in (*unit.env.faults, *unit.outdated)
             if is_sound and old.kind is Kind.AGENT and changed_variables(old, wanted.get(old.name, old)):

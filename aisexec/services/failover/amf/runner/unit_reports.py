@@ -234,4 +234,8 @@ class UnitReporter:
 
     def _indexes(self, component: Component) -> list[int]:
         """Return a list with the component's index in the current amf.conf, or [] if it was removed."""
-        return [index for index, one in enumerate(self._unit.config.components) if one.name == component.name]
+        return [
+            index
+            for index, sibling in enumerate(self._unit.config.components)
+            if sibling.name == component.name
+        ]

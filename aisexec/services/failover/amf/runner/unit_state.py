@@ -192,10 +192,13 @@ class LocalUnit:
             return
         cluster = self.env.host.table.cluster
         service, after = service_name(cluster, self.config), services_before(cluster, self.config)
-        for position, one in enumerate(self.components):
-            if one.name in self.running and one.kind is not Kind.EXTERNAL:
-                timeout = command_timeout(one) or self.drivers[one.kind].effective(one).times.terminate
-                self.env.plan_stop(StopPlan(one.name, service, position, after, timeout))
+        for position, component in enumerate(self.components):
+            if component.name in self.running and component.kind is not Kind.EXTERNAL:
+                timeout = (
+                    command_timeout(component)
+                    or self.drivers[component.kind].effective(component).times.terminate
+                )
+                self.env.plan_stop(StopPlan(component.name, service, position, after, timeout))
 
     # The configuration and the table.
 
@@ -217,7 +220,7 @@ class LocalUnit:
     @property
     def is_assigned_active(self) -> bool:
         """True if the unit is assigned ACTIVE for some instance, whether or not it has confirmed."""
-        return any(one.role is ACTIVE for one in self.assignments.values())
+        return any(assignment.role is ACTIVE for assignment in self.assignments.values())
 
     @property
     def is_in_maintenance(self) -> bool:
@@ -378,7 +381,9 @@ class LocalUnit:
     @property
     def has_controlled_running(self) -> bool:
         """True if a component that AMF starts and stops is running."""
-        return any(one.name in self.running for one in self.components if self.controls(one))
+        return any(
+            component.name in self.running for component in self.components if self.controls(component)
+        )
 
     @property
     def is_busy(self) -> bool:
@@ -388,13 +393,13 @@ class LocalUnit:
     @property
     def stop_timeout(self) -> float:
         """The sum of the timeouts for demoting and stopping the components that run."""
-        running = (one for one in self.components if one.name in self.running)
-        return sum(self.drivers[one.kind].stop_timeout(one) for one in running)
+        running = (component for component in self.components if component.name in self.running)
+        return sum(self.drivers[component.kind].stop_timeout(component) for component in running)
 
     @property
     def is_complete(self) -> bool:
         """True if all components run as amf.conf describes them."""
-        return not self.outdated and all(one.name in self.running for one in self.components)
+        return not self.outdated and all(component.name in self.running for component in self.components)
 
     @property
     def has_stuck_stray(self) -> bool:
@@ -425,7 +430,7 @@ class LocalUnit:
     @property
     def replica(self) -> Component | None:
         """The promotable component among `components`, if there is one."""
-        return next((one for one in self.components if one.promotes), None)
+        return next((component for component in self.components if component.promotes), None)
 
     @property
     def claim(self) -> RunningUnit | None:
@@ -448,8 +453,16 @@ class LocalUnit:
 
         `aware` and `standby` components are left out, because they also run in a standby unit.
         """
-        present = (one for one in self.components if one.name in self.running or one.name in self.held)
-        return [one for one in present if self.controls(one) and not (one.aware or one.standby)]
+        present = (
+            component
+            for component in self.components
+            if component.name in self.running or component.name in self.held
+        )
+        return [
+            component
+            for component in present
+            if self.controls(component) and not (component.aware or component.standby)
+        ]
 
     @property
     def lacks_proof(self) -> bool:
@@ -461,13 +474,25 @@ class LocalUnit:
     def serves_unlisted_instance(self) -> bool:
         """True if a component serves an instance, but the table does not show the unit as active for it."""
         instances = self.env.host.table.cluster.instances
-        listed = {instances[number].label for number, one in self.assignments.items() if one.may_be_active}
-        return any(one.instance and one.instance not in listed for one in self._active_steps)
+        listed = {
+            instances[number].label
+            for number, assignment in self.assignments.items()
+            if assignment.may_be_active
+        }
+        return any(step.instance and step.instance not in listed for step in self._active_steps)
 
     def may_serve(self, instance: int) -> bool:
         """Return True if some component may still be doing the active work of an instance."""
-        unwanted = (one for one in self.components if one.name in self.running and not one.aware)
-        if self.takes_over_stray or self.has_stuck_stray or any(not self.should_run(one) for one in unwanted):
+        unwanted = (
+            component
+            for component in self.components
+            if component.name in self.running and not component.aware
+        )
+        if (
+            self.takes_over_stray
+            or self.has_stuck_stray
+            or any(not self.should_run(component) for component in unwanted)
+        ):
             return True
         return bool(self.env.faults or self.agent.promoted) or self.csis.may_serve(instance)
 
@@ -490,8 +515,8 @@ class LocalUnit:
         if component.standby:
             roles = _STANDBY_KEEPS_RUNNING if component.name in self.running else csi_assignments.FIRST_ROLES
         return any(
-            one.role in roles and component.instance in ("", table.cluster.instances[number].label)
-            for number, one in self.assignments.items()
+            assignment.role in roles and component.instance in ("", table.cluster.instances[number].label)
+            for number, assignment in self.assignments.items()
         )
 
     def may_continue_start(self, component: Component) -> bool:
@@ -562,7 +587,7 @@ class LocalUnit:
     def is_any_proxied_running(self, names: Container[str]) -> bool:
         """Return True if any of the named components is running on this node under a proxy's control."""
         return any(
-            one.name in names and one.name in other.running and other.proxied.controls(one)
+            component.name in names and component.name in other.running and other.proxied.controls(component)
             for other in self.neighbours.units.values()
-            for one in other.config.components
+            for component in other.config.components
         )

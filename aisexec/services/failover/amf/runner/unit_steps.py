@@ -419,7 +419,9 @@ class UnitSteps:
         Components in other units are stopped by those units, so this waits for them, up to a timeout.
         """
         names = self._env.host.registry.proxied_by(proxy.name)
-        yield from self._stop_in_reverse([one for one in self._unit.components if one.name in names])
+        yield from self._stop_in_reverse(
+            [component for component in self._unit.components if component.name in names]
+        )
         deadline = self._now + proxy.times.end
         while names and self._unit.is_any_proxied_running(names) and self._now < deadline:
             yield from self._env.waiter.sleep(DEPENDENCY_POLL_INTERVAL)

@@ -44,15 +44,15 @@ class _State(NamedTuple):
 
     @property
     def maintenance(self) -> set[int]:
-        return {one.number for one in self.values if one.is_maintenance and one.entity is not Entity.GROUP}
+        return {key.number for key in self.values if key.is_maintenance and key.entity is not Entity.GROUP}
 
     @property
     def maintained(self) -> set[int]:
-        return {one.number for one in self.values if one.is_maintenance and one.entity is Entity.GROUP}
+        return {key.number for key in self.values if key.is_maintenance and key.entity is Entity.GROUP}
 
     @property
     def admin(self) -> dict[tuple[Entity, int], Admin]:
-        return {(one.entity, one.number): to for one, to in self.values.items() if not one.is_maintenance}
+        return {(key.entity, key.number): to for key, to in self.values.items() if not key.is_maintenance}
 
 
 _EMPTY: Final = _State(0, Stamps(), {}, frozenset())
@@ -143,10 +143,10 @@ def _merge(table: Table, content: bytes) -> _State | None:
     if saved.time <= own.time and not saved.stamps.has_later_than(own.stamps):
         return None
     values = {}
-    for one in sorted({*own.values, *saved.values}):
-        later = saved if saved.stamps.of(one) > own.stamps.of(one) else own
-        if one in later.values:
-            values[one] = later.values[one]
+    for key in sorted({*own.values, *saved.values}):
+        later = saved if saved.stamps.of(key) > own.stamps.of(key) else own
+        if key in later.values:
+            values[key] = later.values[key]
     # A node sends `LeaseConfirmed` after it has left maintenance. The merge might put the node back into
     # maintenance, so a message sent before the merge must be ignored. Receivers accept it only if it carries
     # the current `admin_time`, so always advance that time.

@@ -119,4 +119,4 @@ def _mark_inactive(table: Table, instance: int, assignment: Assignment) -> None:
     if assignment.may_be_active:
         assignment.may_be_active = False
         others = table.assignments[instance].items()
-        table.dirty_units.update(unit for unit, one in others if one.may_be_active)
+        table.dirty_units.update(unit for unit, competing in others if competing.may_be_active)

@@ -90,7 +90,7 @@ class Attributes(dict[AttributeKey, Attribute]):
 
     def persistent(self) -> Iterator[tuple[AttributeKey, Attribute]]:
         """Return the persistent attributes, including their tombstones."""
-        return ((key, one) for key, one in self.items() if key.persistent)
+        return ((key, attribute) for key, attribute in self.items() if key.persistent)
 
 
 def parse_score(score: str) -> int:
@@ -106,7 +106,9 @@ def parse_score(score: str) -> int:
 
 def pack_persistent(attributes: Attributes) -> bytes:
     """Return the contents of the attribute file, which holds the persistent attributes."""
-    rows = [[key.nodeid, key.name, one.value, one.time] for key, one in attributes.persistent()]
+    rows = [
+        [key.nodeid, key.name, attribute.value, attribute.time] for key, attribute in attributes.persistent()
+    ]
     return json.dumps(rows).encode()
 
 

@@ -34,7 +34,7 @@ def missing_colocations(cluster: Cluster, group: Group, nodeid: int, plan: Plan)
     """Yield the services that a group must run `with` but that are not planned to be active on this node."""
     for number in group.beside:
         other = cluster.groups[number]
-        planned = ((unit, role) for one in other.instances for unit, role in plan[one].items())
+        planned = ((unit, role) for instance in other.instances for unit, role in plan[instance].items())
         if nodeid not in {cluster.units[unit].nodeid for unit, role in planned if role is ACTIVE}:
             yield other.label
 
@@ -42,9 +42,12 @@ def missing_colocations(cluster: Cluster, group: Group, nodeid: int, plan: Plan)
 def stays_active(group: Group, plan: Plan, assignments: Assignments) -> bool:
     """Return True if a unit of the group is confirmed active and is planned to remain so."""
     return any(
-        role is ACTIVE and (has := assignments[one].get(unit)) is not None and has.role is role and has.done
-        for one in group.instances
-        for unit, role in plan[one].items()
+        role is ACTIVE
+        and (has := assignments[instance].get(unit)) is not None
+        and has.role is role
+        and has.done
+        for instance in group.instances
+        for unit, role in plan[instance].items()
     )
 
 

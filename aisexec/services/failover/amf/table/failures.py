@@ -34,17 +34,21 @@ def by_failures(table: Table, choice: Choice) -> Choice:
 def has_better_node(table: Table, unit: Unit) -> bool:
     """Return True if a unit that is not exhausted would get this unit's work, should this unit give it up."""
     group = table.cluster.groups[unit.group]
-    roles = {n: one.role for instance in group.instances for n, one in table.assignments[instance].items()}
+    roles = {
+        n: assignment.role
+        for instance in group.instances
+        for n, assignment in table.assignments[instance].items()
+    }
     scores = table.scores(group)
     if roles.get(unit.number) is not ACTIVE:  # a standby replica needs a node that has none
-        others = [one for one in group.units if one not in roles]
+        others = [member for member in group.units if member not in roles]
     elif scores is None:
-        others = [one for one in group.units if roles.get(one) is not ACTIVE]
+        others = [member for member in group.units if roles.get(member) is not ACTIVE]
     else:  # the agent's scores choose the successor of a primary
-        others = sorted(scores, key=lambda one: -scores[one])[:1]
+        others = sorted(scores, key=lambda member: -scores[member])[:1]
     fitness = assess(table, unit).rank
-    spares = (table.cluster.units[one] for one in others if one != unit.number)
-    return any(_could_take_over(table, one) and assess(table, one).rank <= fitness for one in spares)
+    spares = (table.cluster.units[candidate] for candidate in others if candidate != unit.number)
+    return any(_could_take_over(table, spare) and assess(table, spare).rank <= fitness for spare in spares)
 
 
 def _could_take_over(table: Table, unit: Unit) -> bool:

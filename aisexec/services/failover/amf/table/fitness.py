@@ -147,11 +147,11 @@ def assess(table: Table, unit: Unit) -> Assessment:
         own = table.ties.units.get((group.number, unit.nodeid))
         family += [own] if own else []
         # If the follower has no unit on this node, use the worst fitness among the follower's units.
-        reports = (table.fitness.get(one, FIT) for one in ((own.number,) if own else group.units))
-        others.append(max(reports, key=lambda one: one.rank))
-    combined = Fitness(max(one.shortfall for one in others), sum(one.weight for one in others))
-    is_untested = any(is_unreported(table, one) for one in family)
-    is_current = not is_untested and table.rechecking.isdisjoint(one.number for one in family)
+        reports = (table.fitness.get(member, FIT) for member in ((own.number,) if own else group.units))
+        others.append(max(reports, key=lambda report: report.rank))
+    combined = Fitness(max(report.shortfall for report in others), sum(report.weight for report in others))
+    is_untested = any(is_unreported(table, member) for member in family)
+    is_current = not is_untested and table.rechecking.isdisjoint(member.number for member in family)
     return Assessment((table.fitness.get(unit.number, FIT).rank, combined.rank), is_untested, is_current)
 
 
@@ -167,12 +167,12 @@ def shortfalls(table: Table, unit: Unit) -> Iterator[str]:
     A reason that bars a service from the node altogether is left out, because `Table.obstacles` yields it.
     """
     beside = (table.ties.units.get((group.number, unit.nodeid)) for group in _followers(table, unit))
-    for one in (unit, *filter(None, beside)):
-        fitness = table.fitness.get(one.number, FIT)
-        of = "" if one is unit else f" (for {table.cluster.groups[one.group].label})"
+    for member in (unit, *filter(None, beside)):
+        fitness = table.fitness.get(member.number, FIT)
+        of = "" if member is unit else f" (for {table.cluster.groups[member.group].label})"
         if fitness.shortfall is not Shortfall.NONE and not fitness.is_barred:
             yield fitness.reason + of
-        elif is_unreported(table, one) and one.nodeid in table.present:
+        elif is_unreported(table, member) and member.nodeid in table.present:
             yield f"its node checks have no result yet{of}"
 
 

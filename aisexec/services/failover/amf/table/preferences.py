@@ -83,7 +83,7 @@ def has_preferences(table: Table, group: Group) -> bool:
 
 
 def _has_soft_rules(table: Table, group: Group) -> bool:
-    kept_apart = (one.avoided or table.ties.yielding[one.number] for one in _family(table, group))
+    kept_apart = (member.avoided or table.ties.yielding[member.number] for member in _family(table, group))
     return group.failback is not None or any(kept_apart)
 
 
@@ -156,7 +156,11 @@ def _decide_among(table: Table, group: Group, units: Sequence[int], before: Plan
 
 def wanted_instances(table: Table, group: Group) -> list[int]:
     """Return the instances of a group that are neither disabled nor locked."""
-    unlocked = (one for one in group.instances if table.admin_state(Entity.INSTANCE, one) is Admin.UNLOCKED)
+    unlocked = (
+        instance
+        for instance in group.instances
+        if table.admin_state(Entity.INSTANCE, instance) is Admin.UNLOCKED
+    )
     return list(unlocked) if group.enabled else []
 
 
@@ -208,19 +212,21 @@ def merit(table: Table, unit: Unit) -> Merit:
     obstructs: set[int] = set()
     displaces: set[int] = set()
     for member in _family(table, group):
-        obstructs.update(one for one in member.avoided if table.occupies(groups[one], unit.nodeid))
+        obstructs.update(
+            avoided for avoided in member.avoided if table.occupies(groups[avoided], unit.nodeid)
+        )
         for other in table.ties.yielding[member.number]:
             if _usable_nodes(table, groups[other]) == [unit.nodeid]:
                 obstructs.add(other)
             elif table.occupies(groups[other], unit.nodeid):
                 displaces.add(other)
-    able = frozenset(one.number for one, problem in follower_problems(table, unit) if not problem)
+    able = frozenset(follower.number for follower, problem in follower_problems(table, unit) if not problem)
     return Merit(able, frozenset(obstructs), frozenset(displaces))
 
 
 def _usable_nodes(table: Table, group: Group) -> list[int]:
     units = (table.cluster.units[number] for number in group.units if wanted_instances(table, group))
-    return [one.nodeid for one in units if not _own_problem(table, one, counts_failures=True)]
+    return [unit.nodeid for unit in units if not _own_problem(table, unit, counts_failures=True)]
 
 
 def follower_problems(table: Table, unit: Unit, *, is_retry: bool = False) -> Iterator[tuple[Group, str]]:
@@ -252,8 +258,10 @@ def follower_problems(table: Table, unit: Unit, *, is_retry: bool = False) -> It
         return bool(wanted_instances(table, other)) and not problem_of(other)
 
     for follower in _family(table, group)[1:]:
-        missing = (table.cluster.groups[one].label for one in follower.beside if not could_be_there(one))
-        problem = problem_of(follower) or next((f"{one} cannot run there" for one in missing), "")
+        missing = (
+            table.cluster.groups[leader].label for leader in follower.beside if not could_be_there(leader)
+        )
+        problem = problem_of(follower) or next((f"{leader} cannot run there" for leader in missing), "")
         is_wanted = bool(wanted_instances(table, follower))
         is_there[follower.number] = is_wanted and not problem
         if is_wanted:
@@ -291,7 +299,10 @@ def note_failure(table: Table, unit: Unit, time: int) -> None:
     group = table.cluster.groups[unit.group]
     long_ago = time - group.repairs.period * NANOSECONDS
     assignments = table.unit_assignments[unit.number].values()
-    if any(one.role is ACTIVE and one.done and one.since <= long_ago for one in assignments):
+    if any(
+        assignment.role is ACTIVE and assignment.done and assignment.since <= long_ago
+        for assignment in assignments
+    ):
         for number in group.units:
             table.units[number].has_failed = False
     # `has_failed` is read only for groups that run `with` another group or that have preferences, so it stays

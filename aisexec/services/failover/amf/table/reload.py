@@ -139,5 +139,5 @@ def _renumbering(
     old: Iterable[Instance | Group], new: Iterable[Instance | Group]
 ) -> dict[int, int]:
     """Map the old numbers to the new ones, for the entities that are in both configurations."""
-    numbers = {one.name: one.number for one in new}
-    return {one.number: numbers[one.name] for one in old if one.name in numbers}
+    numbers = {entity.name: entity.number for entity in new}
+    return {entity.number: numbers[entity.name] for entity in old if entity.name in numbers}

@@ -56,16 +56,16 @@ def with_names(unit: Unit, names: Iterable[str]) -> Unit:
     Two names match if they differ at most in the name of the node.
     """
     known = {without_node(name): name for name in names} if is_named_after_node(unit) else {}
-    wanted = [known.get(without_node(one.name), one.name) for one in unit.components]
-    if wanted == [one.name for one in unit.components]:
+    wanted = [known.get(without_node(component.name), component.name) for component in unit.components]
+    if wanted == [component.name for component in unit.components]:
         return unit
-    named = (replace(one, name=name) for one, name in zip(unit.components, wanted, strict=True))
+    named = (replace(component, name=name) for component, name in zip(unit.components, wanted, strict=True))
     return replace(unit, components=tuple(named))
 
 
 def with_component_names(unit: Unit, earlier: Iterable[Component]) -> Unit:
     """Return a copy of the unit whose components keep the names that they have in `earlier`."""
-    return with_names(unit, (one.name for one in earlier))
+    return with_names(unit, (component.name for component in earlier))
 
 
 def under_held_names(unit: Unit, held: Iterable[Held]) -> list[Component]:

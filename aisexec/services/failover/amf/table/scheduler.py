@@ -50,8 +50,12 @@ def _schedule_group(table: Table, group: Group) -> None:
         return
     units = candidates(table, group)
     before = {number: table.plan[number] for number in group.instances}
-    current = (one for number in group.instances for one in table.assignments[number].values())
-    if group.adjusts and group.number not in table.maintained and all(one.done for one in current):
+    current = (assignment for number in group.instances for assignment in table.assignments[number].values())
+    if (
+        group.adjusts
+        and group.number not in table.maintained
+        and all(assignment.done for assignment in current)
+    ):
         before = {}
     decision = decide(table, group, units, before)
     apply_decision(table, group, decision)
@@ -107,7 +111,11 @@ def _is_candidate(table: Table, unit: Unit) -> bool:
     if not unit.nodeid or unit.nodeid in table.present:
         return table.is_in_service(unit)
     node = table.nodes.get(unit.nodeid)
-    return node is not None and node.ready and any(one.may_be_active for one in assignments.values())
+    return (
+        node is not None
+        and node.ready
+        and any(assignment.may_be_active for assignment in assignments.values())
+    )
 
 
 def _issue_next(table: Table, group: Group, instance: int) -> None:
@@ -149,9 +157,14 @@ def _may_meet_excluded(table: Table, unit: Unit) -> bool:
     """Return True if the unit's node may still run a service that must stay apart from the unit's service."""
     for number in table.ties.excluded[unit.group]:
         other = table.ties.units.get((number, unit.nodeid))
-        if other and any(one.may_be_active for one in table.unit_assignments[other.number].values()):
+        if other and any(
+            assignment.may_be_active for assignment in table.unit_assignments[other.number].values()
+        ):
             return True
-        if any(unit.nodeid in table.orphans.get(one, ()) for one in table.cluster.groups[number].instances):
+        if any(
+            unit.nodeid in table.orphans.get(instance, ())
+            for instance in table.cluster.groups[number].instances
+        ):
             return True
     return False
 

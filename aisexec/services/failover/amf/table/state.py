@@ -239,8 +239,12 @@ class Table:
     def occupies(self, group: Group, nodeid: int) -> bool:
         """Return True if a group is planned to be active on a node, and this partition may run it."""
         unit = self.ties.units.get((group.number, nodeid))
-        allowed = (one for one in group.instances if self.retained is None or one in self.retained)
-        return unit is not None and any(self.plan[one].get(unit.number) is ACTIVE for one in allowed)
+        allowed = (
+            instance for instance in group.instances if self.retained is None or instance in self.retained
+        )
+        return unit is not None and any(
+            self.plan[instance].get(unit.number) is ACTIVE for instance in allowed
+        )
 
     def own_obstacles(self, unit: Unit) -> Iterator[str]:
         """Yield the obstacles of a unit that do not depend on where other services run."""
@@ -292,7 +296,11 @@ class Table:
 
     def actives(self, instance: int) -> list[int]:
         """Return the units that have confirmed that they are active for an instance."""
-        return [unit for unit, one in self.assignments[instance].items() if one.role is ACTIVE and one.done]
+        return [
+            unit
+            for unit, assignment in self.assignments[instance].items()
+            if assignment.role is ACTIVE and assignment.done
+        ]
 
     def conflicts(self, instance: int, unit: int) -> list[int]:
         """Return the units other than `unit` that might be active for an instance.
@@ -302,7 +310,7 @@ class Table:
         if not has_single_active(self.cluster.groups[self.cluster.units[unit].group]):
             return []
         assignments = self.assignments[instance].items()
-        return [other for other, one in assignments if one.may_be_active and other != unit]
+        return [other for other, assignment in assignments if assignment.may_be_active and other != unit]
 
     def is_contested(self, instance: int, unit: int) -> bool:
         """Return True if another unit may be active for the instance, or if cluster startup is unfinished.
@@ -328,17 +336,17 @@ class Table:
         """Return the scores of the units that could be promoted now, or None for a group without replicas."""
         if self.cluster.units[group.units[0]].replica is None:
             return None
-        assigned = [one for instance in group.instances for one in self.assignments[instance].items()]
+        assigned = [entry for instance in group.instances for entry in self.assignments[instance].items()]
         is_current = {
             unit: self.data_state(group, self.cluster.units[unit].nodeid) is DataState.CURRENT
             for unit, _ in assigned
         }
-        assigned = [(unit, one) for unit, one in assigned if is_current[unit]]
+        assigned = [(unit, assignment) for unit, assignment in assigned if is_current[unit]]
         is_first_start = not any(instance in self.handovers for instance in group.instances)
-        if is_first_start and not all(one.done for _, one in assigned):
+        if is_first_start and not all(assignment.done for _, assignment in assigned):
             # No replica is promoted yet, because one with a higher score may still be starting.
             return {}
-        standbys = [unit for unit, one in assigned if one.role is STANDBY and one.done]
+        standbys = [unit for unit, assignment in assigned if assignment.role is STANDBY and assignment.done]
         if self.guards_replicas(group) and self.replica_record(group).forced:
             # The operator has forced a promotion, which also overrides the agent's scores.
             return dict.fromkeys(standbys, 0)
@@ -366,7 +374,10 @@ class Table:
     def has_primary(self, group: Group) -> bool:
         """Return True if a unit of the group on some member is assigned ACTIVE, confirmed or not."""
         assigned = self.assignments[group.instances[0]].items()
-        return any(one.role is ACTIVE and self.cluster.units[n].nodeid in self.present for n, one in assigned)
+        return any(
+            assignment.role is ACTIVE and self.cluster.units[n].nodeid in self.present
+            for n, assignment in assigned
+        )
 
     def record_matches(self) -> Mapping[int, Match]:
         """Return the record that belongs to the data of each group with one primary."""
@@ -399,12 +410,15 @@ class Table:
         if reports.keys() != self.present or len({report.term for report in reports.values()}) != 1:
             return {}
         return {
-            n: one for n, report in reports.items() for one in report.records if one.group == group.number
+            n: record
+            for n, report in reports.items()
+            for record in report.records
+            if record.group == group.number
         }
 
     def is_record_certain(self, group: Group) -> bool:
         """Return True if no absent node can have a newer replica record for the group than the members."""
-        return any(one.is_certain for one in self.record_statuses(group).values())
+        return any(status.is_certain for status in self.record_statuses(group).values())
 
     def data_state(self, group: Group, nodeid: int) -> DataState:
         """Return whether a node has the group's current data.

@@ -265,7 +265,9 @@ def _set_registration(table: Table, report: ComponentPresence, nodeid: int, time
 
 def _fail_unit(table: Table, report: UnitFailed, time: int) -> None:
     unit, state, reason = table.cluster.units[report.unit], table.units[report.unit], report.reason
-    if not any(one.serial <= report.serial for one in table.unit_assignments[unit.number].values()):
+    if not any(
+        assignment.serial <= report.serial for assignment in table.unit_assignments[unit.number].values()
+    ):
         # The report ends the assignments up to its `serial`, and none is left. Either the report is a
         # duplicate, or the unit had no assignment.
         return
@@ -351,10 +353,10 @@ def set_maintained(table: Table, groups: Iterable[int]) -> None:
     table.mark_all_groups()
 
 
-def swap_units(table: Table, one: int, other: int) -> None:
+def swap_units(table: Table, first: int, other: int) -> None:
     """Exchange the planned roles of two units of a group."""
-    swapped = {one: other, other: one}
-    group = table.cluster.groups[table.cluster.units[one].group]
+    swapped = {first: other, other: first}
+    group = table.cluster.groups[table.cluster.units[first].group]
     for instance in group.instances:
         table.plan[instance] = {swapped.get(unit, unit): role for unit, role in table.plan[instance].items()}
     table.mark_group(group.number)
