@@ -354,7 +354,7 @@ class Executive(NodeState):
             return False
         # All receivers of an event are clients of the same service.
         known = map(self.clients.get, (event.client,) if isinstance(event, Event) else event.clients)
-        service = next((one[1] for one in known if one is not None), None)
+        service = next((entry[1] for entry in known if entry is not None), None)
         return service is not None and (service.socket in self._exempt_sockets or not service.holds_events)
 
     def _exempt(self, sockets: frozenset[str]) -> None:

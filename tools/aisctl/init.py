@@ -159,8 +159,8 @@ def init(
     key = os.urandom(DEFAULT_SIZE) if new_key or not os.path.lexists(key_path) else None
     config = _validate(path, text, key)
     os.makedirs(config.system.state_dir, 0o750, exist_ok=True)
-    for one in (path, key_path):
-        os.makedirs(os.path.dirname(one) or ".", exist_ok=True)
+    for target in (path, key_path):
+        os.makedirs(os.path.dirname(target) or ".", exist_ok=True)
     if key is not None:
         if os.path.exists(key_path):  # the new file inherits the mode, which must be private from the start
             os.chmod(key_path, 0o400)
@@ -222,7 +222,7 @@ def _validate(path: str, text: str, key: bytes | None) -> Effective:
     loaded = load(path, replaced={COROSYNC_CONF: text})
     config = effective(loaded, machine)
     if config is None:
-        wrong = [one.what if one.where.file == path else str(one) for one in loaded.errors]
+        wrong = [error.what if error.where.file == path else str(error) for error in loaded.errors]
         advice = "Run the command on one of the nodes, with addresses that all of them can reach."
         raise CommandError("\n".join(["nothing was written", *wrong, advice]))
     for warning in loaded.warnings:

@@ -87,7 +87,7 @@ def check_node_list(item: Item, component: Component, nodes: Sequence[Node], bui
         return
     listed, write = value.lower().split(), "remove node_list, which defaults to the nodes of the service"
     known = {name.lower() for name in builder.listed_names}
-    for name in (one for one in listed if one not in known):
+    for name in (name for name in listed if name not in known):
         _object(item, f"node_list names {name!r}, which is not a node of the cluster", write, builder)
     for name in (node.name for node in nodes if node.name.lower() not in listed):
         _object(item, f"node_list lacks {name}, whose replica could never take over", write, builder)

@@ -49,7 +49,7 @@ def initial_texts(
     setup: Setup, members: Sequence[int], voters: Mapping[int, str], nodeid: int
 ) -> dict[str, str]:
     """Return the files with which a member first starts. `voters` has the kind of each voter's files."""
-    nodes = [NewNode(name_of(one), (address_of(one),)) for one in members]
+    nodes = [NewNode(name_of(nodeid), (address_of(nodeid),)) for nodeid in members]
     text = configuration("sim", nodes, takeover=False, device=QNETD if setup.device else None)
     kind = voters.get(nodeid, "same")
     keys = [f"    fence: {FENCE}"] if setup.fence and kind != "no-fence" else []
@@ -58,7 +58,8 @@ def initial_texts(
     keys += ["    mode: disabled"] * (kind == "disabled")
     texts = {COROSYNC_CONF: "\n".join([text, "amf {", *keys, "}", ""]) if keys else text}
     if kind != "no-amf":
-        texts[AMF_CONF] = _services(setup, [one for one in members if one not in voters] if voters else [])
+        servers = [nodeid for nodeid in members if nodeid not in voters]
+        texts[AMF_CONF] = _services(setup, servers if voters else [])
     return texts
 
 

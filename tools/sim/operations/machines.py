@@ -87,7 +87,7 @@ class _LoggedFenceDevices(FenceDevices):
 
     def switch(self, command: Command, caller: int = 0) -> int:
         site = self._site
-        before = {nodeid: one.incarnation for nodeid, one in site.machines.items() if one.powered}
+        before = {nodeid: machine.incarnation for nodeid, machine in site.machines.items() if machine.powered}
         status = super().switch(command, caller)
         for nodeid, incarnation in before.items():
             if not site.machines[nodeid].powered or site.machines[nodeid].incarnation != incarnation:
@@ -103,14 +103,16 @@ class Site(Network):
     def __init__(self, plan: Plan, events_max: int, *, traced: bool) -> None:
         assert plan.setup is not None
         spares = {int(step.arguments[0]) for step in plan.steps if step.verb == "spare"}
-        self.voters = {int(one.arguments[0]): one.arguments[1] for one in plan.steps if one.verb == "voter"}
+        self.voters = {
+            int(step.arguments[0]): step.arguments[1] for step in plan.steps if step.verb == "voter"
+        }
         """The kind of files of each node that only votes."""
-        self.members = members = tuple(one for one in plan.nodes if one not in spares)
+        self.members = members = tuple(nodeid for nodeid in plan.nodes if nodeid not in spares)
         """The nodes that `aisctl init` was given."""
-        servers = [one for one in members if one not in self.voters]
+        servers = [nodeid for nodeid in members if nodeid not in self.voters]
         if members != tuple(range(1, len(members) + 1)) or not servers:
             raise PlanError("init needs nodes that are numbered from 1, with the spares last, and a server")
-        texts = {one: files.initial_texts(plan.setup, members, self.voters, one) for one in members}
+        texts = {nodeid: files.initial_texts(plan.setup, members, self.voters, nodeid) for nodeid in members}
         result = files.read(texts[servers[0]], servers[0])
         if result.reconfiguration is None:
             raise PlanError(f"init gives invalid files: {'; '.join(map(str, result.errors))}")
@@ -150,11 +152,14 @@ class Site(Network):
 
     def named(self, name: str) -> ConfiguredNode | None:
         """Return the machine with this name or id."""
-        return next((one for one in self.machines.values() if name in (one.name, str(one.nodeid))), None)
+        return next(
+            (machine for machine in self.machines.values() if name in (machine.name, str(machine.nodeid))),
+            None,
+        )
 
     @property
     def running(self) -> list[ConfiguredNode]:
-        return [one for one in self.machines.values() if one.up]
+        return [machine for machine in self.machines.values() if machine.up]
 
     def is_fence_broken(self, nodeid: int) -> bool:
         return files.board_of(nodeid) in self.fence_devices.unreachable
