@@ -305,8 +305,8 @@ ALERT: Final = {
     "events": Key(
         "EVENT ...",
         "Selects the [events](../operating/alerts.md#events) to send."
-        " `service`, `node`, `fencing`, `quorum`, `store`, `queue` and `disk` select all events that begin"
-        " with that word.",
+        " `service`, `node`, `fencing`, `quorum`, `store`, `queue`, `disk` and `certificate` select all"
+        " events that begin with that word.",
         "all events",
     ),
     "timeout": Key(
