@@ -124,7 +124,7 @@ SYSTEMCTL = """#!/bin/sh
 ip -o address show eth0 | grep -q '[.]2/' && there=1
 case "$1 $2" in
 "show --property=LoadState") [ $there ] && [ ! -e DIRECTORY/removed ] && echo loaded || echo not-found ;;
-show*) echo inactive ;;
+show*) echo Id=aisexec-test.service; echo ActiveState=inactive ;;
 *) [ $there ] && [ ! -e DIRECTORY/removed ] || { [ $1 = is-active ] && exit 4; exit 5; } ;;
 esac
 """

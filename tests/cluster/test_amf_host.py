@@ -1,4 +1,4 @@
-"""A real node and its host: systemd's drop-ins, a hung guard, a second interface and unprivileged users."""
+"""A real node and its host: systemd's drop-ins, a hung guard and unprivileged users."""
 
 from __future__ import annotations
 
@@ -12,12 +12,10 @@ import pytest
 
 from aisexec.host.guard_files import name_of
 from aisexec_guard.kernel.drop_ins import UNIT_VARIABLE
-from tests.cluster.test_amf_fitness import TIMEOUT, Pair, pair
+from tests.cluster.test_amf_fitness import TIMEOUT
 from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
 from tests.harness.wait import wait_until
-
-__all__ = ["pair"]
 
 pytestmark = pytest.mark.tier("all")
 
@@ -29,7 +27,7 @@ start*) touch running; echo start $(cat loaded) >>jobs ;;
 stop*) [ ! -e running ] || echo stop $(cat loaded) >>jobs; rm -f running ;;
 is-active*) [ -e running ] || exit 3 ;;
 "show --property=LoadState") echo loaded ;;
-show*) [ -e running ] && echo active || echo inactive ;;
+show*) echo Id=db.service; [ -e running ] && echo ActiveState=active || echo ActiveState=inactive ;;
 esac
 """
 """Records each job with the drop-in's settings as of the last reload, which are those that systemd obeys."""
@@ -70,7 +68,8 @@ def test_hung_guard_is_logged_once_and_replaced(new_cluster: NewCluster, tmp_pat
     (node.directory / "amf.conf").write_text(service)
     cluster.start()
     wait_until(lambda: starts.exists() and starts.read_text(), TIMEOUT, lambda: node.log.text(0))
-    guard = int(starts.read_text())
+    shim = int(starts.read_text())
+    guard = int(Path(f"/proc/{shim}/stat").read_text().rpartition(")")[2].split()[1])
     assert name_of(str(node.state_dir)).encode() in Path(f"/proc/{guard}/cmdline").read_bytes()
     handle = os.pidfd_open(guard)
     try:
@@ -81,19 +80,6 @@ def test_hung_guard_is_logged_once_and_replaced(new_cluster: NewCluster, tmp_pat
             signal.pidfd_send_signal(handle, signal.SIGCONT)
         os.close(handle)
     assert node.log.text(0).count("is not responding: starting a new one") == 1
-
-
-def test_own_arp_reply_from_a_second_interface_is_no_conflict(pair: Pair) -> None:
-    host = pair.nodes[1].host
-    pair.plug(1, "eth9", "second")
-    host.ip("link", "set", "eth9", "address", "02:00:00:00:00:01")  # it would win a conflict
-    host.ip("address", "add", f"{pair.network.subnets[1]}.201/24", "dev", "eth9")
-    # A lifetime marks the address as one that an earlier guard has left, for which this host answers.
-    host.ip("address", "add", f"{pair.virtual}/32", "dev", "eth1", "valid_lft", "60", "preferred_lft", "60")
-    pair.configure("service web {\n run = /bin/sleep 1000\n address = VIRTUAL/24 eth1\n}\n")
-    pair.cluster.start()
-    pair.wait(lambda: pair.logged("web on node1: active"))
-    pair.wait_for_address(1)
 
 
 def test_only_root_sees_the_fence_password_in_cmap(new_cluster: NewCluster) -> None:

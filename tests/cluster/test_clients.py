@@ -67,10 +67,15 @@ def test_two_hundred_clients_leave_nothing(new_cluster: NewCluster, tmp_path: Pa
     node = cluster[1]
     before = held(node.pid)
     assert not before.shared_memory
+
+    def has_released_all() -> bool:
+        now = held(node.pid)  # `before` can include a file that the start had not closed yet
+        return now.descriptors <= before.descriptors and now[1:] == before[1:]
+
     resident = []
     for number in range(ROUNDS):
         one_round(node, tmp_path / f"round{number}")
-        wait_until(lambda: held(node.pid) == before, TIMEOUT, lambda: f"{held(node.pid)} is {before} again")
+        wait_until(has_released_all, TIMEOUT, lambda: f"{held(node.pid)} is {before} again")
         resident.append(process.resident_bytes(node.pid))
     print(f"\nclients: resident {', '.join(f'{size / 1e6:.1f} MB' for size in resident)} after each round")
     # The first round fills the allocator's pools, and later rounds reuse them.
