@@ -23,8 +23,8 @@ class Writer(threading.Thread):
         self.section = section
         self._pause = pause
         self.acknowledged = self._began = last
-        self._handle = connect(node)
-        self._mapping = self._handle.mapping(NAME)
+        self._connection = connect(node)
+        self._mapping = self._connection.mapping(NAME)
 
     @property
     def written(self) -> int:
@@ -39,7 +39,7 @@ class Writer(threading.Thread):
                 self.acknowledged += 1
                 time.sleep(self._pause)
         except CsException:
-            self._handle.close()
+            self._connection.close()
 
 
 def connect(node: Node, retry_for: float = 2 * TIMEOUT) -> ckpt.Handle:
