@@ -7,8 +7,12 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-latest
+    strategy:
+      fail-fast: false
+      matrix:
+        debian: [12, 13]
     container:
-      image: debian:12
+      image: debian:${{ matrix.debian }}
       # Test clusters need network namespaces.
       options: --privileged
     timeout-minutes: 40
