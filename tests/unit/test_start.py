@@ -21,7 +21,7 @@ OPTIONS = {
 CONFIGURATION = OPTIONS | {
     "array", "ast", "bisect", "configobj", "copy", "ctypes", "cython_runtime", "dataclasses", "dis", "grp",
     "importlib", "inspect", "ipaddress", "linecache", "math", "opcode", "pprint", "pwd", "select",
-    "selectors", "socket", "struct", "token", "tokenize", "weakref", "signal", "shlex",
+    "selectors", "socket", "struct", "token", "tokenize", "weakref", "signal", "shlex", "urllib",
 }  # fmt: skip
 EXECUTIVE = CONFIGURATION | {
     "faulthandler", "fcntl", "gc", "gevent", "greenlet", "heapq", "json", "mmap", "resource", "syslog",

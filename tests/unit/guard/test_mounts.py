@@ -60,7 +60,9 @@ def test_mount_and_unmount_are_idempotent(machine):
 
 
 def test_mount_errors_give_the_reason(machine):
-    assert "special device /dev/no-such does not exist" in machine.mount("/dev/no-such")
+    # A newer mount(8) passes on the kernel's own text.
+    error = machine.mount("/dev/no-such")
+    assert "/dev/no-such does not exist" in error or "/dev/no-such: Can't lookup blockdev" in error
     assert "mount point does not exist" in machine.mount(directory="/no/such")
     machine.call("mount", machine.disk, machine.place)
     already = f"{machine.place} is already mounted from {machine.disk}: unmount it"
