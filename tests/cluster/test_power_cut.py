@@ -68,8 +68,8 @@ def test_durable_state_waits_for_the_node_that_ran_alone(new_cluster: NewCluster
     with connect(partner, retry_for=0) as handle, pytest.raises(TryAgainError):
         handle.mapping(NAME)
     advice = (
-        "Bring node 1 back into the cluster, or if the data on node 1 is permanently lost,"
-        " run: aisctl state go-on"
+        "Bring node1 back into the cluster, or make sure that node1 is powered off and run: aisctl node"
+        " confirm-off node1 (if node1 is in fact running, services run twice and data can be lost)"
     )
     assert state(partner) == (1, f"{text}.\n{advice}\n")
     alone.start()
