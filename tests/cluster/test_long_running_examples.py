@@ -159,8 +159,8 @@ def test_examples_survive_a_deployment(new_cluster, tmp_path):
     # The partition outlasts the timeout of `ack`, and the lease of the registered key.
     deployment.begin_jobs()
     cluster.partition([1], [2, 3])
-    deployment.finish_jobs()
     cluster.wait_formed([2, 3])
+    deployment.finish_jobs()  # not earlier, because an ack succeeds while node 1 still holds the token
     deployment.wait_for_output("a job of queue", reporting)
     wait_until(lambda: not deployment.ask(IS_REGISTERED), TIMEOUT, "the lease has expired", poll=0.5)
     cluster.heal()
