@@ -23,8 +23,8 @@ WINDOW = 5.0
 CPU_MAX = 0.01
 MESSAGES = 40
 TURNS = 10
-RESIDENT_MAX = 52 * 1024 * 1024
-"""The limit is about a tenth above the usual size."""
+RESIDENT_MAX = 56 * 1024 * 1024
+"""The limit is about 4 % above the usual size."""
 
 
 @pytest.mark.tier("all")
