@@ -219,7 +219,8 @@ class Mounts:
             if mount.is_attached or any(user and user.is_alive for user in (mount.namespace, *mount.users))
         ]
         for system in list(self.systems.values()):
-            if not system.is_pinned and not any(mount.system is system for mount in self.mounts):
+            is_used = system.is_pinned or any(mount.system is system for mount in self.mounts)
+            if not is_used and system.number in self.systems:  # the end of a server collects, too
                 self._machine.drop(self.systems.pop(system.number), by_itself=by_itself)
                 if system.server is not None:
                     system.server.finish(system.server.stop_time)
