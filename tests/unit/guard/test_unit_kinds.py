@@ -46,7 +46,8 @@ def by_systemd(files):
 
 
 SOCKET = {".socket": "[Socket]\nListenStream=/run/NAME.socket"}
-ACCEPTING = {".socket": SOCKET[".socket"] + "\nAccept=yes"}
+ACCEPTING = {".socket": "[Socket]\nListenStream=/run/with-accept.socket\nAccept=yes"}
+"""The path is not the unit's name, because at a reload systemd loses a socket whose path has a backslash."""
 TIMER = {".timer": "[Timer]\nOnActiveSec=1ms\nOnUnitInactiveSec=1ms\nAccuracySec=1ms"}
 PATH = {".path": "[Path]\nPathExists=/run"}
 REMAINS = "RemainAfterExit=yes", "ExecStop=" + shell("sleep 0.5; stop-workload NAME")
@@ -155,7 +156,7 @@ def start(machine, names):
     systemctl(machine, "start", names)
     for name in (name for name in names if unit_of(name).endswith(".socket")):
         for _ in range(2):
-            machine.connect(unit_of(name))
+            machine.connect(unit_of(name).replace(r"\x2d", "-"))
     wait_for(machine, names)
     machine.sleep(2 * LOGIN_DELAY)
 
