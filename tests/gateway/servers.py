@@ -1,5 +1,6 @@
 """Starts the gateway and Debian's etcd, each on a port that the kernel chooses."""
 
+import re
 import shutil
 import socket
 import subprocess
@@ -63,8 +64,8 @@ def etcd(directory):
     """Run one etcd, and yield its URL."""
     need_program("etcd", "etcd-server")
     version = subprocess.run(["etcd", "--version"], capture_output=True, text=True, check=True).stdout
-    if "Version: 3.4." not in version:
-        pytest.skip(f"needs etcd 3.4, not {version.splitlines()[0]}")
+    if not re.search(r"Version: 3\.[45]\.", version):
+        pytest.skip(f"needs etcd 3.4 or 3.5, not {version.splitlines()[0]}")
     log = directory / "etcd.log"
     with socket.socket() as reserved, log.open("w") as output:
         # etcd's JSON side connects to its own URL, so that needs a real port. Bound with SO_REUSEADDR but not
@@ -79,7 +80,7 @@ def etcd(directory):
         ]  # fmt: skip
         process = subprocess.Popen(command, stdout=output, stderr=output)
         try:
-            wait_until(lambda: "serving insecure client requests" in log.read_text(), TIMEOUT, log.read_text)
+            wait_until(lambda: re.search("serving .*insecure", log.read_text()), TIMEOUT, log.read_text)
             yield url
         finally:
             process.kill()

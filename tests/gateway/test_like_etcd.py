@@ -1,4 +1,4 @@
-"""The gateway and Debian's etcd 3.4 give the same answers to the same random calls.
+"""The gateway and Debian's etcd 3.4 or 3.5 give the same answers to the same random calls.
 
 For more seeds: AISEXEC_ETCD_SEEDS=100 pytest tests/gateway/test_like_etcd.py
 """
@@ -17,6 +17,7 @@ from tests.gateway.servers import etcd
 SEEDS = int(os.environ.get("AISEXEC_ETCD_SEEDS", "2"))
 CALLS = 250
 WATCHES = 6
+FAILED_PRECONDITION = 9
 OF_THE_SERVER = ("cluster_id", "member_id", "raft_term")
 
 
@@ -47,6 +48,8 @@ class Pair:
 
     def call(self, path, request):
         expected, answer = (comparable(path, client.call(path, request)) for client in self.clients)
+        if (expected.get("code"), expected.get("http")) == (FAILED_PRECONDITION, 400):
+            expected["http"] = 412  # etcd 3.5 has changed this status, and the gateway has that of 3.4.
         assert answer == expected, (path, request)
         self._calls.revision = int(answer.get("header", {}).get("revision", self._calls.revision))
         return answer
@@ -168,7 +171,8 @@ def test_watch_ids_cancellation_and_progress_are_as_in_etcd(url, etcd_url):
     for one in (etcd_url, url):
         with closing(GrpcClient(one)) as client, closing(client.watch(*requests)) as answers:
             seen.append([comparable("watch", next(answers)) for _ in range(6)])
-    assert seen[1] == seen[0]
+    # In etcd 3.5, the progress notification can overtake the other answers.
+    assert seen[1] == sorted(seen[0], key=lambda answer: answer.keys() == {"header", "watch_id"})
 
 
 @pytest.mark.tier("ci")
