@@ -34,8 +34,11 @@ FAILOVERS = int(os.environ.get("AISEXEC_FAILOVERS", "2"))
 AGENT = Path("/usr/lib/ocf/resource.d/heartbeat/pgsql")
 RECIPE = (ROOT / "docs/operating/postgresql.md").read_text().partition("\n## PostgreSQL with PAF\n")[0]
 COPIED = Path(__file__).with_name("copied")
+SYSTEM_PYTHON = Path("/usr/bin/python3")
+PGCHECK = f"{SYSTEM_PYTHON} -I {Path(__file__).with_name('system_pgcheck.py')}"
 
 pytestmark = [
+    pytest.mark.skipif(not SYSTEM_PYTHON.exists(), reason="needs the package python3"),
     pytest.mark.skipif(not (PROGRAMS / "postgres").exists(), reason="PostgreSQL is not installed"),
     pytest.mark.skipif(not AGENT.exists(), reason="needs the package resource-agents"),
     pytest.mark.timeout(180 + 60 * FAILOVERS),
@@ -48,7 +51,7 @@ def adapted(text: str, nodes: list[str]) -> str:
         re.sub(r"/usr/lib/postgresql/\w+/bin", str(PROGRAMS), text)
         .replace("192.0.2.11", VIRTUAL)
         .replace("alpha beta", " ".join(nodes))
-        .replace("aisexec-pgcheck", str(Path(sys.executable).with_name("aisexec-pgcheck")))
+        .replace("aisexec-pgcheck", PGCHECK)
         .replace("scram-sha-256", "trust")
     )
 
@@ -113,6 +116,19 @@ class Replicas:
         standbys = [line for line in shown.splitlines() if re.search(r"\d +standby ", line)]
         return any("cannot take over" not in line for line in standbys)
 
+    def wait_healthy(self) -> None:
+        """Wait until the service is healthy, which requires a replica that passes the recipe's checks."""
+        node = next(iter(self.cluster.nodes.values()))
+
+        def status() -> str:
+            words = [sys.executable, "-m", "aisexec_tools.aisctl", "service", "list"]
+            return str(node.popen(words).communicate(timeout=TIMEOUT)[0])
+
+        def is_healthy() -> bool:
+            return re.search(r"^db +healthy ", status(), re.M) is not None
+
+        wait_until(is_healthy, 2 * TIMEOUT, lambda: status() + self.logs(), poll=1.0)
+
     def logs(self) -> str:
         nodes = self.cluster.nodes.values()
         return "\n".join(f"--- {node}\n{node.log.text(0)[-3000:]}" for node in nodes)
@@ -148,10 +164,13 @@ def test_the_newest_replica_takes_over_and_nothing_is_lost(directory: Path, mix:
             writer.outage = 0.0
             primary = primary_of(cluster)
             lose_power(cluster, primary)
+            wait_until(lambda: writer.ask("select 1"), 3 * TIMEOUT, env.logs)
+            wait_until(lambda: not writer.lost(), TIMEOUT, lambda: f"no row is lost\n{env.logs()}")
             wait_served()
             outages.append(writer.outage)
             switch_on(cluster, primary)
             cluster.wait_formed()
+        env.wait_healthy()
         print("seconds without the database:", *(f"{each:.1f}" for each in outages), file=sys.stderr)
         found = writer.ask("select n from numbers")
         assert found is not None
@@ -224,6 +243,7 @@ class Pair(Replicas):
         create = "create table if not exists numbers (n int)"
         wait_until(lambda: writer.ask(create) is not None, 3 * TIMEOUT, self.logs)
         wait_until(self.can_take_over, 3 * TIMEOUT, self.logs)
+        self.wait_healthy()
         wait_until(writer.write, TIMEOUT, self.logs)
         primary = primary_of(self.cluster)
         return primary, next(node for node in self.cluster.nodes.values() if node is not primary)
