@@ -87,6 +87,8 @@ def crm_attribute(words: Sequence[str]) -> int:
     name = options.get("name", "")
     if promotion:
         name = PROMOTION + (options["promotion"] or resource())
+        if is_late_election(options):
+            return OK
     node = options.get("node", options.get("uname", ""))
     lifetime = options.get("lifetime", "reboot" if promotion else "forever")
     of_cluster = not promotion and not node and "lifetime" not in options
@@ -94,6 +96,22 @@ def crm_attribute(words: Sequence[str]) -> int:
     scope = Scope.CLUSTER if of_cluster else Scope.NODE if lifetime == "reboot" else Scope.NODE_PERMANENT
     place = "crm_config" if of_cluster else "status" if scope is Scope.NODE else "nodes"
     return keep(options, name, node, scope, f"scope={place}  name={name} value={{}}")
+
+
+def is_late_election(options: Options) -> bool:
+    """Return whether pgsql offers its replica for promotion although another node has been chosen.
+
+    Its monitor action does so if it saw no primary when it began.  The score could overwrite the one with
+    which the new primary has barred the replica meanwhile.  Other agents' standbys always score themselves.
+    """
+    is_election = os.environ.get("OCF_RESOURCE_TYPE") == "pgsql" and os.environ.get(ACTION) == "monitor"
+    if not is_election or "update" not in options or options["update"].startswith("-"):
+        return False
+    with Executive() as executive:
+        rows = executive.rows()
+    peers = {row.nodeid for row in rows if row.entity is Entity.NODE and row.label != here()}
+    assignments = (row for row in rows if row.entity is Entity.ASSIGNMENT and row.label == service())
+    return any(row.role == HaState.ACTIVE and row.nodeid in peers for row in assignments)
 
 
 def crm_master(words: Sequence[str]) -> int:

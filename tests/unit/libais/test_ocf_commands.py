@@ -98,6 +98,28 @@ def test_membership_and_promotion_are_reported(capsys):
         assert capsys.readouterr().out.strip() == answer
 
 
+@pytest.mark.parametrize(
+    ("agent", "action", "score", "chosen", "is_written"),
+    [
+        ("pgsql", "monitor", "1000", ("db", 2), False),
+        ("pgsql", "monitor", "1000", ("db", 1), True),
+        ("pgsql", "monitor", "1000", ("web", 2), True),
+        ("pgsql", "monitor", "-INFINITY", ("db", 2), True),
+        ("pgsql", "promote", "1000", ("db", 2), True),
+        ("redis", "monitor", "1000", ("db", 2), True),
+    ],
+)
+def test_late_election_of_pgsql_is_ignored(monkeypatch, kept, agent, action, score, chosen, is_written):
+    service, nodeid = chosen
+    assignment = Row(Entity.ASSIGNMENT, f"safSi={service}", service, nodeid=nodeid, role=HaState.ACTIVE)
+    rows = [*FakeExecutive().rows()[:-1], assignment]
+    monkeypatch.setattr(FakeExecutive, "rows", lambda _: rows)
+    monkeypatch.setenv("OCF_RESOURCE_TYPE", agent)
+    monkeypatch.setenv(command.ACTION, action)
+    assert run(f"crm_attribute -p -v {score}") == 0
+    assert bool(kept) == is_written
+
+
 def test_virtual_domain_reports_its_utilization_without_warnings(kept, capsys):
     assert run("crm_resource -Q -r db.pgsql -z -g cpu") == command.NO_SUCH
     assert run("crm_resource -r db.pgsql -z -p cpu -v 2") == 0
