@@ -36,3 +36,12 @@ def _decode(line: bytes, kinds: Sequence[type]) -> object:
         return next(kind for kind in kinds if kind.__name__ == name)(**members)
     except (AttributeError, KeyError, StopIteration, TypeError) as error:
         raise ValueError(f"malformed message {line[:100]!r}: {error!r}") from None
+
+
+def release_with_leftovers(record: bytes) -> str:
+    """Return the release of the guard that has written a record file, or "" if it has left nothing."""
+    try:
+        content = json.loads(record)
+        return str(content["release"]) if content["resources"] else ""
+    except (ValueError, LookupError, TypeError, RecursionError):  # earlier guards write no release
+        return ""

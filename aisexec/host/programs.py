@@ -27,7 +27,7 @@ from aisexec.services.base.programs import (
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE, LOG_WARNING
 from aisexec.version import VERSION
 from aisexec_guard import protocol
-from aisexec_guard.codec import decode_report, encode
+from aisexec_guard.codec import decode_report, encode, release_with_leftovers
 from aisexec_guard.kernel.executives import find_guard
 from aisexec_guard.kernel.handles import ProcessHandle
 from aisexec_guard.launch import AGENTS_COMMANDS, build, launch
@@ -133,10 +133,18 @@ class GuardedPrograms(GuardRequests):
         self._reset()
         self._note = NoteFile(state_dir)
         is_readopted = self._readopt()
-        if not is_readopted or self._release != VERSION:  # another release may have ignored the note
+        release = self._release if is_readopted else self._recorded_release()
+        if release != VERSION:  # another release may have ignored the note
             self._note.remove()
         if not is_readopted:
             self._start()
+
+    def _recorded_release(self) -> str:
+        """Return the release of a guard that has exited without stopping everything, or else ""."""
+        try:
+            return release_with_leftovers(self._record.read_bytes())
+        except OSError:
+            return ""
 
     def _reset(self) -> None:
         self._ready = self._writing = self._was_heard = self._has_inherited_lease = False
@@ -239,7 +247,8 @@ class GuardedPrograms(GuardRequests):
             return
         try:
             self._process.wait(SHUTDOWN_TIMEOUT)
-            self._note.remove()
+            if not self._recorded_release():
+                self._note.remove()
         except subprocess.TimeoutExpired:
             self._log(LOG_WARNING, f"The guard (process {self._process.pid}) is still stopping services.")
 

@@ -222,6 +222,7 @@ class Guard:
             "resources": resources,
             "plans": [list(plan) for plan in plans if plan is not None],
             "named_units": self.context.named_units,
+            "release": self.release,
         }
 
     def _settle(self, *, is_tick: bool = False) -> list[Effect]:

@@ -151,6 +151,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     "aisexec.services": BELOW_SERVICES,
     "aisexec.node": {"aisexec.services", *BELOW_SERVICES},
     "aisexec_tools.sim": {
+        "aisexec_guard.codec",
         "aisexec_guard.core",
         "aisexec_guard.protocol",
         "aisexec.config.types",

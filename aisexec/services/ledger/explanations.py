@@ -254,7 +254,7 @@ class Explanations:
         )
 
     def describe_durable_wait(self, absent: str, lost: str) -> tuple[str, Advice]:
-        """Return why durable state waits, and what to do. See `describe_wait` in aisexec_ipc.state_keys."""
+        """Return why durable state waits, and what to do. See aisexec_ipc.status.durable."""
         reason, advice = describe_wait(absent, lost, self._fences.name_of, self.is_removed)
         # Proof that a node is off may end the wait with all data, so it comes before giving the node up.
         for nodeid in self._fences.decision.awaited(Use.DURABLE):

@@ -21,10 +21,10 @@ from tests.unit.host.test_programs import TIMEOUT, Service, shell
 pytestmark = pytest.mark.tier("ci")
 
 
-def leave_busy_guard(directory):
+def leave_busy_guard(directory, ending=()):
     first = Service(directory)
     first.renew(60, outlives=True)
-    first.programs.start(1, "web", shell("exec sleep 1000"))
+    first.programs.start(1, "web", shell("exec sleep 1000", ending=ending))
     assert first.next() == Started(1, "")
     first.programs.keep("web", "key")
     first.programs.write_note(b"web is a program")
@@ -57,6 +57,21 @@ def test_note_lasts_while_a_guard_of_this_release_is_busy(tmp_path, monkeypatch,
     note = third.programs.read_note()
     third.programs.close()
     assert note == b""
+
+
+@pytest.mark.parametrize("is_same_release", [True, False])
+def test_note_lasts_while_the_record_of_this_release_has_leftovers(tmp_path, monkeypatch, is_same_release):
+    monkeypatch.setattr(guard_files, "RUNTIME_DIRECTORY", str(tmp_path))
+    leave_busy_guard(tmp_path, ending=("true",))
+    record = record_of(tmp_path).read_bytes()
+    Service(tmp_path).programs.close()
+    wait_until(lambda: not record_of(tmp_path).exists(), TIMEOUT, "the guard has stopped everything")
+    record_of(tmp_path).write_bytes(record if is_same_release else record.replace(b'"release"', b'"other"'))
+    guard_files.NoteFile(tmp_path).write(b"web is a program")
+    successor = Service(tmp_path)
+    note = successor.programs.read_note()
+    successor.programs.close()
+    assert note == b"web is a program" * is_same_release
 
 
 def test_failed_write_removes_the_outdated_note(tmp_path, monkeypatch):

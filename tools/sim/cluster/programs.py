@@ -13,6 +13,7 @@ from aisexec.services.base.guard_requests import GuardRequests
 from aisexec.services.base.programs import RELEASE_WITHOUT_HANDOVER, Command, GuardLost, ProgramEvent, Resumed
 from aisexec.version import VERSION
 from aisexec_guard import protocol
+from aisexec_guard.codec import release_with_leftovers
 from aisexec_guard.core.events import Connected, Disconnected, Event
 from aisexec_tools.sim.cluster import software
 from aisexec_tools.sim.cluster.components import Components
@@ -192,7 +193,8 @@ class SimulatedPrograms(GuardRequests):
         recalled = next(answers, protocol.Recalled("", VERSION, is_busy=False))
         machine.handed_over = recalled.text
         self._is_late = recalled.is_late and recalled.release != RELEASE_WITHOUT_HANDOVER
-        if not recalled.is_busy or recalled.release != VERSION:
+        record = self.driver.record.encode()
+        if (recalled.release if recalled.is_busy else release_with_leftovers(record)) != VERSION:
             self._note = b""
         if not recalled.is_busy:
             self._unread, self._is_attached = [], False

@@ -400,18 +400,19 @@ class LocalUnits:
             self.runners[unit].on_guard_resumed(components)
         self._check(self.inventory.probed)  # an earlier daemon may not have finished its first probes
 
-    def inherit_unstopped(self, names: Iterable[str]) -> None:
+    def inherit_unstopped(self, names: Collection[str]) -> None:
         """Count the components that the guard cannot stop as running, until it has stopped everything.
 
         All units that the table shows as active here count too, because one may have a stray that only the
         earlier daemon knew. Any replica among them may be a primary.
         """
-        steps = [
-            step.name
+        steps = {
+            step.name: step
             for unit in self.neighbours.units.values()
             if any(assignment.may_be_active for assignment in unit.assignments.values())
             for step in filter(unit.controls, unit.components)
-        ]
+        }
+        self.inventory.presume(steps[name] for name in steps if name not in names)
         replicas = {without_node(name) for name, found in self.components.items() if found.component.promotes}
         held = {without_node(name): name for name in (*steps, *names)}
         self.on_guard_resumed(
