@@ -187,13 +187,20 @@ def _call(arguments: list[str], environment: Mapping[str, str]) -> str:
     return done.stdout
 
 
-def run_on(release: str, directory: Path, script: str, shared: Path, environment: Mapping[str, str]) -> str:
+def run_on(
+    release: str,
+    directory: Path,
+    script: str,
+    shared: Path,
+    environment: Mapping[str, str],
+    kind: str = "fresh",
+) -> str:
     """Run a shell script in a copy of that Debian, which stays in `directory`, and return its output.
 
     shared: a directory that the script sees as /run/shared.
     """
     directory.mkdir(parents=True)
-    below = installed(release, "fresh")
+    below = installed(release, kind)
     words = ("sh", "-c", CHROOT, "chroot", str(directory), str(below), str(shared), script)
     return _call(
         ["unshare", "--mount", "--pid", "--fork", "--kill-child", *words],

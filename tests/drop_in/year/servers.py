@@ -37,17 +37,17 @@ class Servers:
         undo.callback(site.close)
         undo.enter_context(self.outlets)
         self.network = site.network
-        self._machines = site.machines
-        for machine in self._machines.values():
+        self.machines = site.machines
+        for machine in self.machines.values():
             agent = machine.path(f"/usr/sbin/{outlets.NAME}")
             agent.write_text(outlets.AGENT.replace("PLACE", OUTLETS))
             agent.chmod(0o755)
 
     def __getitem__(self, name: str) -> DebianMachine:
-        return self._machines[name]
+        return self.machines[name]
 
     def running(self) -> list[str]:
-        return [name for name, machine in self._machines.items() if machine.init]
+        return [name for name, machine in self.machines.items() if machine.init]
 
     def install(self, name: str, package: Path | None = None) -> None:
         """Install the package under test, also over itself, or else the given package."""
