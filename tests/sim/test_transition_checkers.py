@@ -14,7 +14,7 @@ from aisexec_tools.sim.durable import acknowledged, complete_state, go_on, two_d
 from aisexec_tools.sim.durable.samples import Contents, DiskImage, DiskSample, State
 from aisexec_tools.sim.edits import newest_data, one_holder, undisturbed, unrelated
 from aisexec_tools.sim.edits.editions import Service
-from aisexec_tools.sim.edits.observations import CLUSTER, Holding, Maintenance, Observations, Sample
+from aisexec_tools.sim.edits.observations import CLUSTER, Holding, Maintenance, Observations, Restart, Sample
 
 NODES = 1, 2, 3
 JOB = 7
@@ -56,6 +56,15 @@ def move(started_at, maintenance_until=0):
     return three_nodes(edits=Observations([(0, {"db": Service(("disk1",))})], holdings, periods, samples))
 
 
+def restart(nodeid, members, device=True):
+    """Return a history in which a service moves during its own maintenance, after a daemon's restart."""
+    history = move(101)
+    history.votes.device = device
+    history.edits.maintenances.append(Maintenance("db", 50, 50, 110, 110))
+    history.edits.restarts.append(Restart(99, nodeid, members))
+    return history
+
+
 def rename(replica_until):
     """Return a history in which node 1 is the primary from the time 50, and node 2 under a new name later."""
     primaries = [Holding(1, "data1", "db", 50, 60), Holding(2, "data1", "pg", 100)]
@@ -71,6 +80,9 @@ PAIRS = {
     "the only copy leaves": (rolling_restart, exit_with(()), exit_with(("checkpoints",))),
     "mounted twice": (one_holder, move(101), move(99)),
     "moved in maintenance": (undisturbed, move(101, 90), move(101, 110)),
+    "moved by a restart in a majority": (undisturbed, restart(1, (1,)), restart(1, (1, 2))),
+    "moved by another node's restart": (undisturbed, restart(1, (1,)), restart(3, (3,))),
+    "moved by a restart without a device": (undisturbed, restart(1, (1,)), restart(1, (1,), device=False)),
     "stale under a new name": (newest_data, rename(60), rename(40)),
     "never started": (unrelated, move(101), move(inf)),
 }

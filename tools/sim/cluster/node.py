@@ -60,6 +60,7 @@ from aisexec_tools.sim.cluster.token_watch import TokenWatch
 from aisexec_tools.sim.cluster.watchdog import BOOT_TIME, SimulatedWatchdog
 from aisexec_tools.sim.cluster.watched import GROUP_SIMULATION, Notebook, WatchedExecutive
 from aisexec_tools.sim.cluster.world import World
+from aisexec_tools.sim.edits.observations import Restart
 from aisexec_tools.sim.programs.device import QuorumDevice
 from aisexec_tools.sim.programs.program import Program
 
@@ -307,6 +308,7 @@ class Node:
         """Restart a running daemon cleanly. The next one starts `away` seconds after its exit."""
         if self.up and not self.leaving:
             self.machine.is_restarting, self._away = True, away
+            self.world.history.edits.restarts.append(Restart(self.world.now, self.nodeid, self.members))
             self.leave()
 
     @property

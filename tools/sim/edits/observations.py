@@ -71,6 +71,15 @@ class Sample(NamedTuple):
     """The resources whose stops fail on some node."""
 
 
+class Restart(NamedTuple):
+    """An operator's request to restart a daemon."""
+
+    at: float
+    nodeid: int
+    members: tuple[int, ...]
+    """The daemon's ring at that time."""
+
+
 @dataclass
 class Observations:
     editions: list[tuple[float, Edition]] = field(default_factory=list)
@@ -81,6 +90,7 @@ class Observations:
     replicas: list[Holding] = field(default_factory=list)
     """The periods in which a node runs a replica of some data, in any role."""
     primaries: list[Holding] = field(default_factory=list)
+    restarts: list[Restart] = field(default_factory=list)
 
     def editions_between(self, since: float, until: float) -> list[Edition]:
         """Return the editions that were in force during a period, oldest first."""

@@ -2,7 +2,7 @@
 
 The manual's exceptions are a start or stop that is in progress, the loss of the node, and a daemon's restart
 after a change of the steps. A service's own maintenance also gives way to its removal from the file or from
-its node, and to the failure of a service that it needs.
+its node, to the failure of a service that it needs, and to a restart that the lease cannot outlast.
 """
 
 from __future__ import annotations
@@ -57,12 +57,22 @@ def _is_exception(history: History, period: Maintenance, holding: Holding, at: f
     own_hosts = {held.nodeid for held in used if held.service == name}
     if any(edition[name].nodes and not own_hosts <= set(edition[name].nodes) for edition in editions):
         return True
-    if any(held.abandoned_at <= at for held in used):
+    if any(held.abandoned_at <= at or _is_ended_by_restart(history, held, at) for held in used):
         return True
     if any(_has_failed(seen, held, at) for held in used if held.service != name):
         return True
     is_changed = any(edition[name].steps != editions[0][name].steps for edition in editions)
     return is_changed and any(isinstance(record, Ended) for record in records)
+
+
+def _is_ended_by_restart(history: History, held: Holding, at: float) -> bool:
+    """Return True if the holder's daemon was restarted while its ring needed the quorum device's vote."""
+    weights = history.weights
+    return bool(history.votes.device) and any(
+        2 * sum(weights[member] for member in restart.members) <= sum(weights.values())
+        for restart in history.edits.restarts
+        if restart.nodeid == held.nodeid and held.since <= restart.at <= min(held.until, at)
+    )
 
 
 def _has_failed(seen: Observations, held: Holding, at: float) -> bool:
