@@ -409,6 +409,8 @@ class History:
     forecasts: list[Forecast] = field(default_factory=list)
     logbook: list[Entry] = field(default_factory=list)
     """What the operator has seen and done, in a plan that has one."""
+    loading: set[tuple[Incarnation, RingId]] = field(default_factory=set)
+    """The rings in which a daemon had no queues and checkpoints, because it was loading its journal."""
     edits: Observations = field(default_factory=Observations)
     """The editions and the resources, in a plan that edits amf.conf."""
     drift: float = 0.0

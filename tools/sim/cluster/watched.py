@@ -276,6 +276,8 @@ class WatchedExecutive(Executive):
                 QuorumState(world.now, incarnation, self._installed, quorum.members, quorum.quorate, waits)
             )
         self._reached(synchronised=True)
+        if any(service.is_absent for service in self.services.values()):
+            world.history.loading.add((incarnation, self._installed))
         self.hold("in step")
 
     def hold(self, moment: str) -> None:

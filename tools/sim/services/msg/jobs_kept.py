@@ -1,17 +1,15 @@
 """Checker: a job whose put was acknowledged stays in its queue or dead-letter queue until a worker acks it.
 
-A queue that is not durable needs one survivor among the nodes that were in the sender's ring.
+A queue that is not durable needs one survivor among the replicas in the sender's ring.
 """
 
 from __future__ import annotations
 
-from math import inf
-
 from aisexec_tools.sim.checkers.calls import programs, serial, snapshots_of
-from aisexec_tools.sim.checkers.index import index
-from aisexec_tools.sim.cluster.history import History, Notified, Started, Violation
+from aisexec_tools.sim.cluster.history import History, Started, Violation
 from aisexec_tools.sim.services.msg.deliveries import deliveries, opened
 from aisexec_tools.sim.services.msg.job_program import DURABLE_QUEUE
+from aisexec_tools.sim.services.msg.replicas import has_survivor
 
 PROPERTY = "jobs at least once"
 
@@ -31,7 +29,7 @@ def check(history: History) -> None:
                 if work.about[0].startswith(DURABLE_QUEUE):
                     must_survive = end.content.is_writable and _has_a_disk(history)
                 else:
-                    must_survive = _has_a_survivor(history, event)
+                    must_survive = has_survivor(history, event.incarnation, event.at)
                 gone = (one for one in event.content if one not in done)
                 if must_survive and any(serial(history, one) not in waiting for one in gone):
                     what = f"a job that {program} put into {work.about[0]!r} at {event.at:.6f} is lost"
@@ -41,10 +39,3 @@ def check(history: History) -> None:
 def _has_a_disk(history: History) -> bool:
     nodes = {record.incarnation[0] for record in history.records if isinstance(record, Started)}
     return bool(nodes - history.disks_lost - history.corosync)
-
-
-def _has_a_survivor(history: History, queued: Notified) -> bool:
-    indexed = index(history)
-    rings = [one.ring for one in indexed.tenures[queued.incarnation] if one.at <= queued.at <= one.left_at]
-    members = {tenure.incarnation for ring in rings if ring is not None for tenure in indexed.rings[ring]}
-    return any(indexed.until(one) == inf for one in members if one[0] not in history.corosync)

@@ -15,6 +15,7 @@ from aisexec_tools.sim.cluster.history import History, Notified, Violation
 from aisexec_tools.sim.services.msg.deliveries import Delivery, deliveries
 from aisexec_tools.sim.services.msg.job_program import DURABLE_QUEUE
 from aisexec_tools.sim.services.msg.one_worker import may_grant_jobs
+from aisexec_tools.sim.services.msg.replicas import replicas_in
 
 PROPERTY = "jobs not early"
 
@@ -63,8 +64,8 @@ def _must_last(history: History, delivery: Delivery, nack: Notified, until: floa
         if tenure.at <= max(until, nack.at) and may_grant_jobs(history, tenure)
         if since <= min(tenure.left_at, indexed.until(tenure.incarnation))
     }
-    members = [{tenure.incarnation for tenure in indexed.rings[ring]} for ring in rings if ring is not None]
-    return any(member[0] not in history.corosync for member in set.intersection(*(members or [set()])))
+    members = [replicas_in(history, ring) for ring in rings if ring is not None]
+    return bool(set.intersection(*(members or [set()])))
 
 
 def _early(delivery: Delivery, delay: Notified) -> Violation:

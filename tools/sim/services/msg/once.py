@@ -17,6 +17,7 @@ from aisexec_tools.sim.cluster.history import History, Incarnation, Started, Vio
 from aisexec_tools.sim.services.msg.keys import is_safe, removes_first, waits
 from aisexec_tools.sim.services.msg.power import is_durable
 from aisexec_tools.sim.services.msg.reads import Read, Sent, first_unexplained, read, sent
+from aisexec_tools.sim.services.msg.replicas import has_survivor
 
 PROPERTY = "messages once"
 
@@ -123,15 +124,7 @@ def _must_survive(history: History, one: Sent) -> bool:
     indexed, incarnation, at = index(history), one.program.incarnation, one.call.until
     if indexed.until(incarnation) == float("inf"):
         return True
-    if not is_safe(history):
-        return False
-    rings = [tenure.ring for tenure in indexed.tenures[incarnation] if tenure.at <= at <= tenure.left_at]
-    incarnations = {
-        tenure.incarnation for ring in rings if ring is not None for tenure in indexed.rings[ring]
-    }
-    return any(
-        indexed.until(other) == float("inf") for other in incarnations if other[0] not in history.corosync
-    )
+    return is_safe(history) and has_survivor(history, incarnation, at)
 
 
 def _check_lost(history: History, messages: dict[int, Sent], reads: dict[int, list[Read]]) -> None:
