@@ -28,6 +28,8 @@ def check(history: History) -> None:
     is_complete = set(history.alive) >= standing.weights(history).keys()
     must_have_committed = is_complete and _must_have_committed(history, records, at)
     for record in records:
+        if standing.waits_for_all(history, record.incarnation):
+            continue
         if problem := _problem(record.content, is_complete, must_have_committed):
             text = f"{name(record.incarnation)} {problem}, but has nothing to wait for"
             raise Violation(PROPERTY, text, (record,))
