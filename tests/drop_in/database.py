@@ -16,6 +16,8 @@ from tests.harness.cluster import Cluster
 from tests.harness.node import Node
 
 PROGRAMS = next(iter(sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True)), Path("/nowhere"))
+PSQL = str(PROGRAMS / "psql")
+"""Debian's /usr/bin/psql is a Perl wrapper, which takes more CPU time than the query."""
 
 AS_POSTGRES = ("setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups")
 
@@ -76,7 +78,7 @@ class Writer:
         self._last = time.monotonic()
 
     def ask(self, statement: str) -> str | None:
-        words = ["psql", "-qAt", "-h", VIRTUAL, "-U", "postgres", "-c", statement]
+        words = [PSQL, "-qAt", "-h", VIRTUAL, "-U", "postgres", "-c", statement]
         environment = {**os.environ, "PGCONNECT_TIMEOUT": "2"}
         entered = self._host.enter(words)
         try:

@@ -15,7 +15,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from tests.drop_in.cluster import DropInCluster
-from tests.drop_in.database import PROGRAMS
+from tests.drop_in.database import PROGRAMS, PSQL
 from tests.failover.outlets import NAME, Outlets
 from tests.harness.pages import ROOT, blocks
 from tests.harness.reader import with_fencing
@@ -75,7 +75,7 @@ class Client:
     def ask(self, nodeid, statement, timeout=2.0):
         """Return the output of a statement, or None if it has failed or its outcome is unknown."""
         options = "-qAtw", "-h", self._addresses[nodeid], "-U", "postgres"
-        words = self._host.enter(["psql", *options, "-c", statement])
+        words = self._host.enter([PSQL, *options, "-c", statement])
         environment = {**os.environ, "PGPASSWORD": "CHANGE-ME"}
         try:
             done = subprocess.run(words, env=environment, capture_output=True, text=True, timeout=timeout)
