@@ -196,4 +196,4 @@ class DropInCluster:
         def explain() -> str:
             return "\n".join([what, *(node.log_end() for node in self.nodes.values())])
 
-        return wait_until(condition, timeout, explain, poll=0.2)
+        return wait_until(condition, timeout, explain)

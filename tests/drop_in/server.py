@@ -77,7 +77,7 @@ class StockServer(Machine):
             _, seen = self.call(line.split(), timeout=60)
             return re.search(pattern, seen, re.M) is not None
 
-        wait_until(found, timeout, lambda: f"{pattern!r} in what {line!r} prints on {self}\n{seen}", poll=0.3)
+        wait_until(found, timeout, lambda: f"{pattern!r} in what {line!r} prints on {self}\n{seen}")
         return seen
 
     def wait_online(self, names: Iterable[str]) -> None:

@@ -132,7 +132,7 @@ def see(machine: DebianMachine, script: str, text: str) -> None:
         log = machine.call("crm_mon -1; systemctl --failed; journalctl -n 50 --no-pager", TIMEOUT)[1]
         return f"{script} on {machine} does not say {text!r}:\n{machine.call(script)[1]}\n{log}"
 
-    wait_until(lambda: text in machine.call(script, TIMEOUT)[1], TIMEOUT, explain, poll=0.5)
+    wait_until(lambda: text in machine.call(script, TIMEOUT)[1], TIMEOUT, explain)
 
 
 def wait_whole(site: Site) -> None:

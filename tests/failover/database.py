@@ -84,7 +84,7 @@ def fail_over(directory: Path, count: int, seconds: float) -> int:
             node, writer.outage = pair.active, 0.0
             happens(node)
             wait_until(lambda: pair.outlets.switched_off(node.name), RECOVERY_TIMEOUT, pair.explain)  # noqa: B023
-            wait_until(writer.write, RECOVERY_TIMEOUT, pair.explain)
+            wait_until(writer.write, RECOVERY_TIMEOUT, pair.explain, poll=0.02)
             outages.append(writer.outage)
             print(f"{turn + 1}: {node.name} {what}: {writer.outage:.1f} s without the database", flush=True)
             pair.switch_on(node)

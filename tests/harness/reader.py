@@ -168,7 +168,7 @@ class Page:
             log = machine.call("journalctl -n 40 --no-pager", TIMEOUT)[1]
             return f"{self.name}: {command} on {machine} did not print {see!r}:\n{output}\n{log}"
 
-        wait_until(has_output, TIMEOUT, explain, poll=0.5)
+        wait_until(has_output, TIMEOUT, explain)
         return output
 
     def block(self, start: str) -> str:
