@@ -89,7 +89,9 @@ class Outlets:
     def _serve(self) -> None:
         while not self._ends.wait(POLL):
             for name in self._machines:
-                if self.is_asked(name) and self._age_of_request(name) >= self.seconds:
+                # If the machine is off, the agent succeeds at once. Its request must not hit the next boot.
+                delay = 0.0 if self.switched_off(name) else self.seconds
+                if self.is_asked(name) and self._age_of_request(name) >= delay:
                     self._switch_off(name)
                     self._file(name, "off").touch()
                     self._file(name, "wanted").unlink()
