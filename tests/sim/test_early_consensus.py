@@ -136,10 +136,19 @@ def test_early_token_drops_a_silent_node_in_about_a_second(fault, network):
 
 
 @pytest.mark.tier("all")
-@pytest.mark.parametrize("seconds", [0.72, 0.78, 0.83, 0.9])
+@pytest.mark.parametrize("seconds", [0.72, 0.83, 0.9])
 def test_node_that_returns_while_it_is_dropped_costs_no_consensus_timeout(seconds):
     found = checked(plan_of((0, f"partition 1,2/3 {seconds}"), nodes=3, early=EARLY_TOKEN))
     assert all(some[-1][1] == (1, 2, 3) and some[-1][0] < 3 * EARLY_TOKEN for some in found.values())
+
+
+@pytest.mark.tier("all")
+def test_commit_token_that_a_returning_node_drops_costs_one_token_timeout():
+    """Node 1 commits to a ring of all three just as node 3 gives up the others."""
+    found = checked(plan_of((0, "partition 1,2/3 0.78"), nodes=3, early=EARLY_TOKEN))
+    limit = TOKEN + 2 * EARLY_TOKEN
+    assert limit < EARLY_TOKEN + CONSENSUS, "the limit must rule out a consensus timeout"
+    assert all(some[-1][1] == (1, 2, 3) and some[-1][0] < limit for some in found.values())
 
 
 @pytest.mark.tier("all")
