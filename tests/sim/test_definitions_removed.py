@@ -59,6 +59,9 @@ def test_service_that_is_added_again_waits_for_a_lost_node_in_maintenance(betwee
     assert events(cluster.history, "db", "pg") == [("runs", "db")]
     assert "confirm-off alpha" in "".join(cluster.why("pg", "beta"))
     cluster.heal()
+    cluster.pass_time(10)
+    assert events(cluster.history, "db", "pg") == [("runs", "db")]
+    assert cluster.order(Operation.MAINTENANCE_OFF, "alpha") == "OK"
     assert cluster.wait(lambda: cluster.running("pg"), 30.0)
     assert events(cluster.history, "db", "pg") == RENAMED
 

@@ -172,7 +172,7 @@ def test_only_an_operator_ends_the_wait(keys, reason):
     cluster.partition([1], [2, 3])
     cluster.settle([2, 3])
     agent = Agent(cluster, "alpha")
-    assert reason in agent.poll(15)
+    assert reason in agent.poll(45)  # This outlasts alpha's lease and stop timeouts.
     assert Agent(cluster, "beta", "alpha").ask() == "waiting for quorum"
     assert cluster.node("alpha").powered
     assert cluster.order(Operation.GONE, "alpha", at="beta") == "OK"
