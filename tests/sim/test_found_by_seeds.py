@@ -2,10 +2,12 @@
 
 import pytest
 
+from aisexec_tools.sim.checkers.registry import ALL
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.faults import make_plan
 from aisexec_tools.sim.plans.mutations import MUTATIONS
 from tests.conftest import variant
+from tests.sim.mutation_plans import property_of
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -32,16 +34,18 @@ FOUND = [
     # Few seeds detect these, so a search takes minutes. test_mutations.py runs their small plans.
     variant("amf-standby-forgotten", "amf", 138),
     variant("amf-new-name-at-once", "amf", 19),
-    variant("amf-same-file-same-table", "amf", 202),
+    variant("amf-same-file-same-table", "amf", 206),
 ]
 
 
 @pytest.mark.tier("all")
 @pytest.mark.parametrize(("name", "profile", "last"), FOUND)
 def test_generated_plan_detects_the_mutation(name, profile, last):
+    # A run reports only its first violation, so another checker could hide the expected one.
+    checkers = [check for check in ALL if property_of(check) in MUTATIONS[name].caught_by]
     for seed in (last, *range(SEEDS)):
         plan = make_plan(seed, profile=profile)
-        violation = run(plan, mutation=name).violation
+        violation = run(plan, mutation=name, checkers=checkers).violation
         if violation is not None and violation.property in MUTATIONS[name].caught_by:
             assert not run(plan).failed
             return
