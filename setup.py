@@ -14,6 +14,7 @@ import compileall
 import copy
 import gc
 import os
+import shlex
 import shutil
 import struct
 import sys
@@ -51,6 +52,8 @@ LINK_NAMES = ("ais", "evs", *AIS_HEADERS, *(name.replace("s", "S", 1) for name i
 
 # Debug information would take a third of the compile time.
 optimisation = [] if "-O" in os.environ.get("CFLAGS", "") else ["-O2", "-g0"]
+# setuptools applies LDFLAGS only to shared objects.
+program_link_flags = [*shlex.split(os.environ.get("LDFLAGS", "")), "-s"]
 
 
 def module_name(path: Path) -> str:
@@ -201,7 +204,7 @@ class BuildExtensions(build_ext):
     def build_shim(self) -> None:
         flags = CLIENT_LIBRARY.extra_compile_args
         objects = self.compiler.compile([f"{SHIM}.c"], output_dir=self.build_temp, extra_postargs=flags)
-        self.compiler.link_executable(objects, self.built_shim().as_posix(), extra_postargs=["-s"])
+        self.compiler.link_executable(objects, str(self.built_shim()), extra_postargs=program_link_flags)
 
     def complete_library(self) -> None:
         """Put the library's other names and the command for resource agents beside it."""
@@ -217,7 +220,7 @@ class BuildExtensions(build_ext):
         )
         objects += self.compiler.object_filenames(AGENTS_SHARED, output_dir=self.build_temp)
         self.compiler.link_executable(
-            objects, AGENTS_COMMAND, output_dir=place.as_posix(), extra_postargs=["-pthread", "-s"]
+            objects, AGENTS_COMMAND, output_dir=str(place), extra_postargs=["-pthread", *program_link_flags]
         )
 
     def copy_extensions_to_source(self) -> None:
