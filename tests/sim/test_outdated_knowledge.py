@@ -10,6 +10,7 @@ import pytest
 from aisexec.icmap import u32
 from aisexec.services.failover.amf.cluster.hello import Handshake
 from aisexec.services.failover.amf.cluster.stop_times import StopTimes
+from aisexec.services.failover.amf.runner.leftovers import Outlook
 from aisexec.services.ledger import codec
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.facts import Hello
@@ -146,6 +147,9 @@ def test_service_runs_twice_if_stop_times_are_not_compared(outcome, monkeypatch)
 @pytest.mark.tier("all")
 def test_table_that_never_had_quorum_waits_for_reports(outcome, monkeypatch):
     files = define((1, 2, 3), PROGRAM, 1)
+    assert not outcome(EMPTY_TABLE, files)
+    # The wait for reports of leftovers also prevents the second start, and would hide the planted fault.
+    monkeypatch.setattr(Outlook, "wait_for", lambda self, use, group, is_exclusive: None)
     assert not outcome(EMPTY_TABLE, files)
     monkeypatch.setattr(Handshake, "start", lambda self, members: None)
     assert outcome(EMPTY_TABLE, files)
