@@ -25,6 +25,7 @@ RUNTIMES: Final = ("libasan.so", "libubsan.so")
 STATUS: Final = 99
 """The exit status of a process in which a sanitizer has found an error."""
 BUILD_TIMEOUT: Final = 600.0
+SUPPRESSIONS: Final = Path(__file__).with_name("suppressions.txt")
 
 
 class SanitizeError(Exception):
@@ -93,7 +94,7 @@ def environment(reports: Path) -> dict[str, str]:
         **os.environ,
         # greenlet throws C++ exceptions, so libstdc++ must be loaded when the sanitizer starts.
         "LD_PRELOAD": f"{_runtime('libasan.so')} {_runtime('libstdc++.so.6')}",
-        "ASAN_OPTIONS": f"{common}:{address}",
+        "ASAN_OPTIONS": f"{common}:{address}:suppressions={SUPPRESSIONS}",
         "UBSAN_OPTIONS": f"{common}:print_stacktrace=1",
         # For tests that compile a program over the client library.
         "AISEXEC_CORE_FLAGS": " ".join(FLAGS),
