@@ -15,6 +15,8 @@ from aisexec_guard.kernel import cgroups
 from aisexec_guard.kernel.executives import find_guard
 from aisexec_guard.launch import launch
 from aisexec_guard.protocol import Alive, Clean, Heard, Lease, Notice
+from tests.harness import process
+from tests.harness.wait import wait_until
 
 TIMEOUT = 20
 
@@ -80,6 +82,8 @@ class GuardClient:
         pid = self.pid
         os.kill(pid, signal.SIGSTOP)
         try:
+            # Until the guard has stopped, its current poll can return only the first events of the scene.
+            wait_until(lambda: process.state(pid) == "T", TIMEOUT, "the guard has stopped")
             yield
         finally:
             os.kill(pid, signal.SIGCONT)
