@@ -46,12 +46,15 @@ OWN_KEYS = {
 }
 """The lines that only aisexec has, each with its reason."""
 
+OCCASIONAL_KEYS = {r"stats\.schedmiss\.": "either daemon has them only after the machine has stalled it"}
+"""The lines that may appear on either side, each with its reason."""
+
 MOVING = {
     r"^(Date: +).*": "the time of day",
     r"^(Ring ID: +[0-9a-f]+\.).*": "how many rings there were before depends on who found whom first",
     r"^(runtime\.services\.\S+\.[rt]x \(u64\) = ).*": "counters of messages",
     r"^(stats\.ipcs\.service\d+\.)\d+\.0x[0-9a-f]+": "pid and address of a connection",
-    r"^(stats\.(?:ipcs|srp|schedmiss)\.\S+ \(\w+\) = )[\d.]+": "counters and durations",
+    r"^(stats\.(?:ipcs|srp)\.\S+ \(\w+\) = )[\d.]+": "counters and durations",
     r"^(stats\.pg\.\S+ \(u32\) = )\d+": "room in the queue of messages: stock leaves msg_queue_avail 0",
     r"(/\S+/)cluster\d(?=/node1/)": "each ring has its directory",
     r"^(logging\.logfile \(str\) = ).*": "each ring has its directory",
@@ -120,12 +123,16 @@ def without(text: str, patterns: dict[str, str], used: set[str]) -> str:
     return "".join(lines)
 
 
+def comparable(result: Result, own_keys: dict[str, str], used: set[str]) -> Result:
+    """Return the result without the listed differences."""
+    output = without(result.out, own_keys | OCCASIONAL_KEYS, used)
+    return result._replace(out=masked(output, used), err=masked(result.err, used))
+
+
 def compare(stock: Result, ours: Result, used: set[str]) -> None:
     """Assert that status and output are equal, apart from the listed differences."""
-    expected = stock._replace(
-        out=masked(without(stock.out, STOCK_KEYS, used), used), err=masked(stock.err, used)
-    )
-    found = ours._replace(out=masked(without(ours.out, OWN_KEYS, used), used), err=masked(ours.err, used))
+    expected = comparable(stock, STOCK_KEYS, used)
+    found = comparable(ours, OWN_KEYS, used)
     assert found.out.splitlines() == expected.out.splitlines(), stock.command
     assert found == expected
 
