@@ -143,12 +143,13 @@ class Database:
         return done.stdout.strip() if done.returncode == 0 else None
 
     def logs(self) -> str:
-        """Return the ends of the daemon and database logs, for failure messages."""
+        """Return each node's rows, its replication state and the ends of its logs."""
         found = []
         for node in self.cluster.nodes.values():
             log = node.directory / "disk" / "log"
             text = log.read_text(errors="replace")[-3000:] if log.exists() else ""
-            found.append(f"--- {node}\n{node.log.text(0)[-3000:]}\n{text}")
+            state = self.ask(node, "select group_concat(n) from d.t; show slave status")
+            found.append(f"--- {node}\n{state}\n{node.log.text(0)[-3000:]}\n{text}")
         return "\n".join(found)
 
     def wait(self, *nodes: Node, numbers: str) -> None:
@@ -229,5 +230,7 @@ def test_a_replica_becomes_the_primary(directory: Path) -> None:
         second = primary(*others)
         assert second is not None
         assert database.ask(second, "insert into d.t values (2)") is not None
+        # The replica must follow now. Later, it could also get the row through the old primary.
+        database.wait(*others, numbers="1,2")
         database.start_again(first)
         database.wait(*nodes, numbers="1,2")

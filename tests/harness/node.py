@@ -58,6 +58,7 @@ class Node(ABC):
         self.run_dir = directory / "run"
         """The node's /run. As on a real machine, it survives a restart of the daemon."""
         self.run_dir.mkdir()
+        (self.run_dir / "resource-agents").mkdir()  # systemd-tmpfiles creates it on a real machine
         self.log = LogFile(directory / "log")
         self.configuration = directory / "corosync.conf"
         self.configuration.write_text(corosync_conf(settings, nodes, self.log.path, self.state_dir))
