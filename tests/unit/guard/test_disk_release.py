@@ -13,6 +13,7 @@ from aisexec_guard.core.delegated_disks import DelegatedDisk
 from aisexec_guard.core.events import MountReleased
 from aisexec_guard.core.mounts import ABSENT, RELEASING, FileSystem
 from aisexec_guard.core.unit_names import mount_point, mount_unit
+from aisexec_guard.kernel.mounts import CHANGE_INTERVAL
 from aisexec_guard.protocol import (
     KILL_UNIT,
     Busy,
@@ -158,11 +159,18 @@ def test_loop_device_is_named_instead_of_an_idle_namespace(machine):
     assert stopped(machine) == ""
 
 
+def wait_until_mounts_are_seen(machine):
+    """Wait for a timer of the guard that is due after its next reading of the mount table."""
+    assert machine.guard.call(Run, "timer", ["serve", "timer"], {}, [], CHANGE_INTERVAL, answer=Ran).timed_out
+
+
 def test_stop_of_an_agent_fails_while_the_disk_is_mounted_elsewhere(machine):
     acquire(machine, "Filesystem")
+    wait_until_mounts_are_seen(machine)
     machine.unmount(machine.place)
     machine.mount(machine.disk, machine.other)
     machine.use(machine.other, "operator")
+    wait_until_mounts_are_seen(machine)
     assert stop(machine) == f"{machine.disk} is also mounted on {machine.other}"
     machine.has(processes=["operator"], is_disk_busy=True)
     machine.kill("operator")
