@@ -4,6 +4,7 @@
 # make test        tests of every feature; as root also with real nodes in network namespaces
 # make test-all    every test that needs no virtual machine, also with Pacemaker and the packages (root)
 # make test-vm     DRBD, GFS2, watchdogs, RDMA and power cuts in virtual machines (root; many minutes)
+# make release-check  the tests that gate a release (root; about an hour)
 # make lint        ruff and mypy --strict
 # make docs        build the manual as a site in build/docs
 # make coverage    line coverage, also as HTML in build/coverage/html
@@ -73,6 +74,13 @@ test: $(or $(needs_$(TIER)),bootstrap-test) $(VENV)/.stamp $(library)
 
 test-all: $(needs_all) $(VENV)/.stamp $(library)
 	@$(call tier,all,$(WORKERS))
+
+# Example: make release-check PARTS="upgrade simulations"
+PARTS ?=
+
+.PHONY: release-check
+release-check: $(needs_all) $(VENV)/.stamp $(library)
+	@$(bin)/python -m tests.release_check $(PARTS)
 
 # Arguments for pytest, as in: make test-vm VM="tests/vm/test_lab.py -x"
 VM ?= tests/vm

@@ -9,6 +9,8 @@ import os
 import shutil
 import socket
 import ssl
+import subprocess
+from pathlib import Path
 
 from tests.harness.inside import inside_namespace
 
@@ -17,11 +19,21 @@ TIMEOUT = 120.0
 COMPONENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 NO_ANSWER = (OSError, http.client.HTTPException)
+PACKAGE = "kubernetes-server=1.34"
+PREFIX = Path(__file__).parents[2] / "build" / "kubernetes"
 
 
 def program(name):
-    """Return the path of a program, from the directory in AISEXEC_KUBERNETES or else from PATH, or None."""
-    return shutil.which(name, path=os.environ.get("AISEXEC_KUBERNETES"))
+    """Return the path of a program, from AISEXEC_KUBERNETES or else from `PREFIX` or PATH, or None."""
+    usual = os.pathsep.join([str(PREFIX / "bin"), *os.get_exec_path()])
+    return shutil.which(name, path=os.environ.get("AISEXEC_KUBERNETES", usual))
+
+
+def install():
+    """Install Kubernetes from conda-forge into `PREFIX`, if it is missing and micromamba is present."""
+    if missing() and shutil.which("micromamba"):
+        channel = ["--override-channels", "--channel", "conda-forge"]
+        subprocess.run(["micromamba", "create", "--yes", "--prefix", PREFIX, *channel, PACKAGE], check=True)
 
 
 def missing():
@@ -30,7 +42,7 @@ def missing():
         return ""
     return (
         "needs Kubernetes: run `micromamba create -p DIR --override-channels -c conda-forge"
-        " kubernetes-server=1.34`, and set AISEXEC_KUBERNETES=DIR/bin"
+        f" {PACKAGE}`, and set AISEXEC_KUBERNETES=DIR/bin"
     )
 
 
