@@ -32,6 +32,7 @@ options:
   -v          print the version and exit
 
 Environment:
+  AISEXEC_HOSTNAME             find this node in the nodelist by this name
   AISEXEC_SOCKET_DIR           serve clients only through sockets in this directory
   COROSYNC_MAIN_CONFIG_FILE    configuration file, unless -c is given
   COROSYNC_TOTEM_AUTHKEY_FILE  key file, unless the configuration sets one

@@ -3,11 +3,16 @@
 The switch is a bridge, and a veth pair connects each port to `eth0` of a host. Each further link has its own
 bridge and uses `eth1` and so on. The caller must be root, or root in a user namespace (`unshare -Urnm`) with
 a private /run. Namespace names start with a prefix, so that several networks can exist at once.
+
+`Loopback` needs no privilege. Its hosts are only addresses, so they cannot be unplugged.
 """
 
 from __future__ import annotations
 
 import contextlib
+import secrets
+import shutil
+import socket
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
@@ -34,7 +39,11 @@ class Namespace:
     def __init__(self, name: str) -> None:
         self.name = name
         command("ip", "netns", "add", name)
-        self.ip("link", "set", "lo", "up")
+        try:
+            self.ip("link", "set", "lo", "up")
+        except RuntimeError:
+            self.delete()
+            raise
 
     def ip(self, *arguments: str) -> str:
         """Run ip(8) in the namespace and return its output."""
@@ -52,8 +61,8 @@ class Namespace:
         head = ["setpriv", "--pdeathsig", "KILL", "nsenter", f"--net=/run/netns/{self.name}"]
         if private_run or run is not None:
             # With exec the process keeps its pid, so that signals reach it.
-            script = 'mount $0 /run && exec "$@"'
-            head += ["unshare", "--mount", "sh", "-c", script, f"--bind {run}" if run else "-t tmpfs none"]
+            mount = "mount --bind" if run else "mount -t tmpfs"
+            head += ["unshare", "--mount", "sh", "-c", f'{mount} "$0" /run && exec "$@"', str(run or "none")]
         return [*head, *arguments]
 
     def delete(self) -> None:
@@ -79,6 +88,9 @@ class Network:
     link adds one to the third octet.
     """
 
+    port = 5405
+    """A UDP port that is free on every host."""
+
     def __init__(self, prefix: str, subnet: str = "10.77.0", links: int = 1) -> None:
         self.prefix = prefix
         head, _, third = subnet.rpartition(".")
@@ -86,10 +98,14 @@ class Network:
         self.hosts: dict[int, Host] = {}
         self.switch = Namespace(f"{prefix}-switch")
         # Disable multicast snooping: without an IGMP querier, the bridge would forget group memberships.
-        for link in range(links):
-            bridge = f"switch{link}"
-            self.switch.ip("link", "add", bridge, "type", "bridge", "mcast_snooping", "0", "stp_state", "0")
-            self.switch.ip("link", "set", bridge, "up")
+        options = ("mcast_snooping", "0", "stp_state", "0")
+        try:
+            for link in range(links):
+                self.switch.ip("link", "add", f"switch{link}", "type", "bridge", *options)
+                self.switch.ip("link", "set", f"switch{link}", "up")
+        except RuntimeError:
+            self.close()
+            raise
 
     def add_host(self, number: int) -> Host:
         """Add host `number` (1 to 254), whose address on each link ends in that number."""
@@ -124,3 +140,52 @@ class Network:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self.close()
+
+
+def why_no_network() -> str:
+    """Try a `Network` with one host. Return why that fails, or an empty string."""
+    if missing := [name for name in ("ip", "nsenter", "setpriv") if shutil.which(name) is None]:
+        return f"command not found: {', '.join(missing)}"
+    try:
+        with Network(f"aisexec-probe-{secrets.token_hex(4)}") as network:
+            command(*network.add_host(1).enter(["true"]))
+    except (OSError, RuntimeError) as error:
+        return str(error).rpartition(": ")[2]  # The rest has the random name, and would differ each time.
+    return ""
+
+
+def dying_with_caller(arguments: Sequence[str]) -> list[str]:
+    """Return a command line whose process dies with the calling thread, if setpriv(1) is installed."""
+    head = ["setpriv", "--pdeathsig", "KILL"] if shutil.which("setpriv") else []
+    return [*head, *arguments]
+
+
+class LoopbackHost:
+    """One address on this machine's loopback interface."""
+
+    def __init__(self, address: str) -> None:
+        self.address = address
+
+    def enter(self, arguments: Sequence[str]) -> list[str]:
+        """Return a command line that runs `arguments`. The process dies with the calling thread."""
+        return dying_with_caller(arguments)
+
+
+class Loopback:
+    """Reserves a UDP port and a subnet of 127.0.0.0/8 until it is closed."""
+
+    def __init__(self) -> None:
+        # While this socket is bound, no other `Loopback` gets its port, from which the subnet derives.
+        self._reservation = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        self._reservation.bind(("127.0.0.1", 0))
+        self.port: int = self._reservation.getsockname()[1]
+        """A UDP port that is free on every host."""
+        self.subnets = [f"127.{self.port // 256}.{self.port % 256}"]
+
+    def add_host(self, number: int) -> LoopbackHost:
+        """Return host `number` (1 to 254), whose address ends in that number."""
+        return LoopbackHost(f"{self.subnets[0]}.{number}")
+
+    def close(self) -> None:
+        """Release the port and the subnet."""
+        self._reservation.close()

@@ -227,6 +227,9 @@ def _has_acl(path: str) -> bool:
     return False
 
 
+NAME_VARIABLE = "AISEXEC_HOSTNAME"
+"""Replaces the host name in the search for the local node, so that one machine can run several nodes."""
+
 AGENT_TIMEOUT = 10.0
 """Seconds that an agent gets to print its metadata."""
 
@@ -235,7 +238,7 @@ def this_machine(addresses: Sequence[LocalAddress], environ: Mapping[str, str] =
     """Return a Machine that queries the real system and has the given interface addresses."""
     resolver = Resolver()
     return Machine(
-        os.uname().nodename,
+        environ.get(NAME_VARIABLE) or os.uname().nodename,
         addresses,
         resolver,
         reverse,

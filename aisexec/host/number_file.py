@@ -26,16 +26,22 @@ QUOTED_PATH_MAX: Final = 230
 """The copy is named after the end of the file's path. With prefix and suffix, that fits into 255 bytes."""
 
 
+def copy_of(path: str) -> str:
+    """Return the path of a file's copy in memory."""
+    name = quote(os.fsencode(path.strip("/")), safe="")[-QUOTED_PATH_MAX:]
+    # Any user could occupy the copy's name in shared memory, so only a daemon without root uses that.
+    directory = RUNTIME_DIRECTORY if os.access(RUNTIME_DIRECTORY, os.W_OK) else SHM_DIRECTORY
+    return f"{directory}/aisexec-unwritten-{name}"
+
+
 class NumberFile:
     """The writer of one file, and the file's copy in memory."""
 
     def __init__(self, path: str, write: Callable[[bytes], None]) -> None:
         """`write` gets the content in a thread, and raises OSError if it fails."""
         self._path = path
-        name = quote(os.fsencode(path.strip("/")), safe="")[-QUOTED_PATH_MAX:]
-        # Any user could occupy the copy's name in shared memory, so only a daemon without root uses that.
-        self._directory = RUNTIME_DIRECTORY if os.access(RUNTIME_DIRECTORY, os.W_OK) else SHM_DIRECTORY
-        self._copy = f"{self._directory}/aisexec-unwritten-{name}"
+        self._copy = copy_of(path)
+        self._directory = os.path.dirname(self._copy)
         self._write = write
         self.writer = BackgroundWriter(self._write_in_thread)
         self._pending: bytes | None = None

@@ -18,7 +18,7 @@ from aisexec_guard.core.effects import Spawn
 from aisexec_guard.kernel import cgroups
 from aisexec_guard.kernel.identity import NotPreparedError, apply_identity
 
-INHERITED_VARIABLES: Final = ("PATH", "HOME", "LANG")
+INHERITED_VARIABLES: Final = ("PATH", "HOME", "LANG", "AISEXEC_SOCKET_DIR")
 """Variables that a child inherits from the guard, unless its component sets them."""
 
 LIMITS: Final = {

@@ -86,6 +86,15 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.config", "aisexec_ipc.addresses", "aisexec_ipc.blackbox",
         "libais", "aisexec_tools.lab",
     },
+    # This module finds the guard and the files of a killed daemon as its successor would.
+    "aisexec_tools.testing.cleanup": {
+        "aisexec.host.guard_files", "aisexec.host.number_file", "aisexec_guard", "aisexec_ipc.addresses",
+        "aisexec_ipc.blackbox",
+    },
+    # The demo starts daemons, too.
+    "aisexec_tools.demo": {
+        "aisexec.config", "aisexec_ipc.addresses", "libais", "aisexec_tools.lab", "aisexec_tools.testing",
+    },
     # The gateway passes many calls at once to the daemon, without the client library's layers.
     "aisexec_tools.gateway": {
         "aisexec.config", "aisexec.version", "aisexec_ipc.client", "aisexec_ipc.kv", "aisexec_ipc.kv_codec",

@@ -3,8 +3,10 @@
     make demo        or: aisexec-demo
 
 Each node is a network namespace with its own address on a shared bridge. Everything runs in private
-namespaces with their own /run and /dev/shm, as root or in a user namespace, so nothing is left behind. The
-exit status is 0 only if all final checks pass.
+namespaces with their own /run and /dev/shm, as root or in a user namespace, so nothing is left behind. Where
+namespaces cannot be created, the nodes run on loopback addresses.
+
+The exit status is 0 only if all final checks pass.
 """
 
 from __future__ import annotations
@@ -14,22 +16,24 @@ import os
 import re
 import shutil
 import signal
-import subprocess
 import sys
+import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Sequence
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from types import FrameType
 
 from aisexec_tools.demo.history import check_histories
+from aisexec_tools.demo.namespaces import INSIDE, NoNamespacesError, mount_private_directories, run_inside
 from aisexec_tools.demo.node import ROOT, DemoNode
-from aisexec_tools.lab import Network, command
+from aisexec_tools.lab import Loopback, Network
+from aisexec_tools.testing.cleanup import temporary_directory
 
 NODES = (1, 2, 3)
-STEP_TIMEOUT = 20.0
-"""Seconds after which a step counts as failed."""
+STEP_TIMEOUT = 60.0
+"""Seconds after which a step counts as failed. This allows for a container with little CPU time."""
 WATCH = 1.5
 """Seconds for which the clients keep writing after each step."""
 RATE = 40
@@ -38,10 +42,6 @@ AMOUNT = 10
 """The amount that each request adds to the session's total."""
 POLL = 0.02
 """Seconds between polls of the nodes."""
-INSIDE = "AISEXEC_DEMO_INSIDE"
-"""Set in the environment of the copy that runs inside the private namespaces."""
-WORK = Path("/run/demo")
-"""Directory for the nodes' files. It is on a tmpfs that disappears with the namespace."""
 NEXT = """\
 What to try next:
     aisexec --dev           start a single node, without root or a configuration
@@ -87,22 +87,23 @@ class Screen:
 class Demo:
     """The steps of the demo."""
 
-    def __init__(self, network: Network, screen: Screen) -> None:
+    def __init__(self, network: Network | Loopback, screen: Screen, directory: Path) -> None:
         self.network = network
         self.screen = screen
         self.nodes: dict[int, DemoNode] = {}
         self.total = 0
         self.status = ""
-        addresses = {number: network.add_host(number).address for number in NODES}
+        hosts = {number: network.add_host(number) for number in NODES}
         for number in NODES:
-            self.nodes[number] = DemoNode(number, network.hosts[number], addresses, WORK / f"node{number}")
+            self.nodes[number] = DemoNode(number, network, hosts, directory / f"node{number}")
 
     def run(self) -> bool:
         """Run all steps and return True if all checks pass. Raise DemoError if a step fails."""
         self.form()
         self.replicate()
-        self.partition({1, 2}, {3})
-        self.merge({1, 2}, {3})
+        if isinstance(self.network, Network):
+            self.partition(self.network, {1, 2}, {3})
+            self.merge(self.network, {1, 2}, {3})
         active = self.crash_server(self.serve())
         self.kill(active)
         self.take_over(active)
@@ -111,7 +112,7 @@ class Demo:
 
     def form(self) -> None:
         """Start the three daemons and wait until they form one ring."""
-        self.screen.step("Starting the daemon on three nodes")
+        self.screen.step("Starting the daemon on three nodes, which form an encrypted ring")
         for node in self.nodes.values():
             node.start()
         self._until(lambda: all(node.ring_members == set(NODES) for node in self.nodes.values()), "one ring")
@@ -186,13 +187,13 @@ class Demo:
             raise DemoError(f"node {number} did not get the table")
         self._watch()
 
-    def partition(self, *sides: set[int]) -> None:
+    def partition(self, network: Network, *sides: set[int]) -> None:
         """Partition the network and write a different value on each side."""
         cut = sides[-1]
         self.screen.step(f"Network partition: unplugging {nodes(cut)}")
         begin = time.monotonic()
         for number in cut:
-            self.network.unplug(number)
+            network.unplug(number)
         self._until(lambda: all(self._agreed(side) for side in sides), "a group on each side")
         self.screen.detail(f"two rings after {time.monotonic() - begin:.2f} s", "36")
         for side in sides:
@@ -202,12 +203,12 @@ class Demo:
             self.screen.detail(f"{nodes(side)}: contested = {value}")
         self._watch()
 
-    def merge(self, *sides: set[int]) -> None:
+    def merge(self, network: Network, *sides: set[int]) -> None:
         """Heal the partition and wait until the smaller side has adopted the larger side's table."""
         self.screen.step("Healing the partition: plugging the cable back in")
         begin = time.monotonic()
         for number in sides[-1]:
-            self.network.plug_in(number)
+            network.plug_in(number)
         self._until(lambda: self._agreed(set(NODES)), "one group again")
         self.screen.detail(f"one ring after {time.monotonic() - begin:.2f} s", "36")
         expected = self._value(min(sides[0]))
@@ -306,76 +307,37 @@ def nodes(numbers: set[int]) -> str:
     return f"node{'s' if len(numbers) > 1 else ''} {words(numbers)}"
 
 
-def inside_namespaces() -> int:
-    """Run the demo again in private namespaces and return its exit status."""
-    unshare = ["unshare", "--mount", "--net"]
-    if os.geteuid() != 0:
-        unshare += ["--user", "--map-root-user"]
-    probe = subprocess.run([*unshare, "true"], capture_output=True, text=True, check=False)
-    if probe.returncode != 0:
-        print(f"aisexec-demo: cannot create namespaces: {probe.stderr.strip()}", file=sys.stderr)
-        print("Run it as root, or allow user namespaces (kernel.unprivileged_userns_clone,", file=sys.stderr)
-        print("user.max_user_namespaces, kernel.apparmor_restrict_unprivileged_userns).", file=sys.stderr)
-        return 1
-    # If this process is killed, the child gets SIGTERM, cleans up and exits.
-    arguments = [
-        *unshare,
-        "setpriv",
-        "--pdeathsig",
-        "TERM",
-        sys.executable,
-        "-m",
-        __spec__.name,
-        *sys.argv[1:],
-    ]
-    # Ctrl-C reaches both processes, but only the child has anything to clean up.
-    previous = signal.signal(signal.SIGINT, signal.SIG_IGN)
-    process = subprocess.Popen(
-        arguments,
-        cwd=ROOT,
-        env={**os.environ, INSIDE: "1"},
-        preexec_fn=lambda: signal.signal(signal.SIGINT, previous),
-    )
-    signal.signal(signal.SIGTERM, lambda *_: process.terminate())
-    return process.wait()
-
-
-@contextmanager
-def private_directories() -> Iterator[None]:
-    """Mount an empty, private /run and /dev/shm."""
-    for directory in ("/run", "/dev/shm"):
-        command("mount", "-t", "tmpfs", "-o", "mode=0755", "demo", directory)
-    WORK.mkdir()
-    yield
-
-
 def interrupted(number: int, _: FrameType | None) -> None:
     """Treat SIGTERM and SIGHUP like Ctrl-C."""
     raise KeyboardInterrupt(signal.Signals(number).name)
 
 
-def run_demo() -> int:
-    """Run the demo inside the private namespaces and return the exit status."""
-    for number in (signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, interrupted)
+def run_in_namespaces() -> int:
+    """Run the demo in the private namespaces that this process is in, and return the exit status."""
+    mount_private_directories()
+    with Network(f"axd{os.getpid() % 10_000}") as network:
+        return run_demo(network, Path(tempfile.mkdtemp(prefix="demo-", dir="/run")))
+
+
+def run_on_loopback(reason: str) -> int:
+    """Run the demo without any privilege, and return the exit status."""
+    print(f"No namespaces ({reason}): running on loopback, without the partition and the virtual IP.")
+    with closing(Loopback()) as network, temporary_directory() as directory:
+        return run_demo(network, Path(directory))
+
+
+def run_demo(network: Network | Loopback, directory: Path) -> int:
+    """Run the demo with the nodes' files in `directory`, and return the exit status."""
     screen = Screen()
-    demo: Demo | None = None
     try:
-        with ExitStack() as stack:
-            stack.enter_context(private_directories())
-            demo = Demo(stack.enter_context(Network(f"axd{os.getpid() % 10_000}")), screen)
-            stack.callback(demo.close)
+        with closing(Demo(network, screen, directory)) as demo:
             passed = demo.run()
-    except KeyboardInterrupt:
-        print("interrupted", file=sys.stderr)
-        return 130
     except (DemoError, RuntimeError) as error:
         screen.detail(f"FAILED  {error}", "31")
-        if demo is not None:
-            keep_logs(demo, screen)
+        keep_logs(directory, screen)
         return 1
     if not passed:
-        keep_logs(demo, screen)
+        keep_logs(directory, screen)
     screen.step("All checks passed." if passed else "Some checks failed.")
     print(f"\nBefore the nodes stopped, node 1 showed:\n\n$ aisctl status\n{demo.status}")
     if passed:
@@ -383,17 +345,38 @@ def run_demo() -> int:
     return 0 if passed else 1
 
 
-def keep_logs(demo: Demo, screen: Screen) -> None:
-    """Copy the nodes' files to /tmp, where they survive the namespace."""
-    place = Path("/tmp") / f"aisexec-demo-{os.getpid()}"
-    shutil.copytree(WORK, place)
-    screen.detail(f"logs, configuration and output of {nodes(set(demo.nodes))} are in {place}")
+def keep_logs(directory: Path, screen: Screen) -> None:
+    """Copy the nodes' files to a directory that outlasts the demo."""
+
+    def sockets(parent: str, names: list[str]) -> list[str]:
+        return [name for name in names if Path(parent, name).is_socket()]
+
+    place = tempfile.mkdtemp(prefix="aisexec-demo-")
+    shutil.copytree(directory, place, ignore=sockets, dirs_exist_ok=True)
+    screen.detail(f"the nodes' logs, configuration and output are in {place}")
+
+
+def run_where_possible() -> int:
+    """Run the demo in namespaces, or else on loopback, and return the exit status."""
+    if INSIDE in os.environ:
+        return run_in_namespaces()
+    try:
+        return run_inside(__spec__.name, ROOT)
+    except NoNamespacesError as error:
+        reason = str(error)
+    return run_on_loopback(reason)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run aisexec-demo and return its exit status."""
     argparse.ArgumentParser("aisexec-demo", description=__doc__.split("\n", 1)[0]).parse_args(arguments)
-    return run_demo() if INSIDE in os.environ else inside_namespaces()
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, interrupted)
+    try:
+        return run_where_possible()
+    except KeyboardInterrupt:
+        print("interrupted", file=sys.stderr)
+        return 130
 
 
 if __name__ == "__main__":

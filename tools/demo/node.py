@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shlex
 import signal
 import subprocess
 import sys
@@ -15,13 +16,19 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from aisexec.config.development import FOREIGN_VARIABLES
+from aisexec.config.machine import NAME_VARIABLE
+from aisexec.config.paths import PATH_VARIABLES
+from aisexec_ipc.addresses import DIRECTORY_VARIABLE
 from aisexec_tools.demo.history import History, Message
-from aisexec_tools.lab import Host, command
+from aisexec_tools.lab import Host, Loopback, LoopbackHost, Network
+from aisexec_tools.testing.cleanup import clean_up_node, remove_rings
 
 ROOT = Path(__file__).resolve().parents[2]
 """The directory that contains the packages: the checkout, its build/demo or site-packages."""
 
-SERVICE_ADDRESS = "10.77.0.100"
+SERVICE_HOST = 100
+"""The last octet of the session server's address."""
 
 EXIT_TIMEOUT = 10.0
 """Seconds that a process gets to exit before it is killed."""
@@ -35,6 +42,10 @@ totem {{
     keyfile: {keyfile}
     token: 1000
     token_coefficient: 0
+    interface {{
+        linknumber: 0
+        mcastport: {port}
+    }}
 }}
 nodelist {{
 {nodes}}}
@@ -44,6 +55,9 @@ quorum {{
 system {{
     state_dir: {directory}/state
     allow_knet_handle_fallback: yes
+}}
+uidgid {{
+    uid: {uid}
 }}
 logging {{
     to_stderr: no
@@ -60,8 +74,7 @@ service sessions {{
     amf_aware = yes
     directory = {root}
     nodes = node2 node3
-    address = {address}/24
-}}
+{virtual_ip}}}
 """
 
 NEW_RING = re.compile(r"\[TOTEM *\] (A new membership .*)")
@@ -69,11 +82,17 @@ MEMBERS = re.compile(r"\[QUORUM\] Members\[\d+\]:((?: \d+)*)")
 
 
 class DemoNode:
-    """Runs node `number` on `host`, with its files in `directory`."""
+    """Runs node `number` on its host, with its files and sockets in `directory`."""
 
-    def __init__(self, number: int, host: Host, addresses: Mapping[int, str], directory: Path) -> None:
+    def __init__(
+        self,
+        number: int,
+        network: Network | Loopback,
+        hosts: Mapping[int, Host | LoopbackHost],
+        directory: Path,
+    ) -> None:
         self.number = number
-        self.host = host
+        self.host = hosts[number]
         self.directory = directory
         (directory / "state").mkdir(parents=True)
         keyfile = directory.parent / "authkey"
@@ -82,12 +101,30 @@ class DemoNode:
             keyfile.write_bytes(os.urandom(256))
         nodes = "".join(
             f"    node {{\n        nodeid: {nodeid}\n        name: node{nodeid}\n"
-            f"        ring0_addr: {address}\n    }}\n"
-            for nodeid, address in addresses.items()
+            f"        ring0_addr: {host.address}\n    }}\n"
+            for nodeid, host in hosts.items()
         )
         self.configuration = directory / "corosync.conf"
-        self.configuration.write_text(CONFIGURATION.format(nodes=nodes, directory=directory, keyfile=keyfile))
-        self.services = SERVICES.format(python=sys.executable, root=ROOT, address=SERVICE_ADDRESS)
+        self.configuration.write_text(
+            CONFIGURATION.format(
+                nodes=nodes, directory=directory, keyfile=keyfile, port=network.port, uid=os.getuid()
+            )
+        )
+        self._environment = {
+            **{name: value for name, value in os.environ.items() if name not in FOREIGN_VARIABLES},
+            DIRECTORY_VARIABLE: str(directory),
+            NAME_VARIABLE: f"node{number}",
+            PATH_VARIABLES[0]: str(self.configuration),
+        }
+        self._service_address = f"{network.subnets[0]}.{SERVICE_HOST}"
+        # On loopback, the active server can bind the address without a virtual IP.
+        virtual_ip = f"    address = {self._service_address}/24\n" if isinstance(network, Network) else ""
+        self.services = SERVICES.format(
+            python=shlex.quote(sys.executable),
+            root=ROOT,
+            address=self._service_address,
+            virtual_ip=virtual_ip,
+        )
         (directory / "amf.conf").write_text(self.services)
         self.histories: list[History] = []
         self.ring_members: set[int] = set()
@@ -110,14 +147,15 @@ class DemoNode:
     # The daemon.
 
     def start(self) -> None:
-        """Start the daemon in the node's network namespace."""
+        """Start the daemon on the node's host."""
         self.ring_members = set()
         with (self.directory / "output").open("ab") as output:
             self._executive = subprocess.Popen(
                 self.host.enter(
-                    [sys.executable, "-m", "aisexec.main", "-f", "-p", "-c", str(self.configuration)]
+                    [sys.executable, "-m", "aisexec.main", "-f", "-p", "-l", str(self.directory / "pid")]
                 ),
                 cwd=ROOT,
+                env=self._environment,
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=subprocess.STDOUT,
@@ -128,6 +166,7 @@ class DemoNode:
         assert self._executive is not None
         self._executive.kill()
         self._executive.wait()
+        remove_rings(self._executive.pid)
         self._executive = None
         if self._program is not None:
             self._finish(self._program)
@@ -197,6 +236,7 @@ class DemoNode:
             self._program = subprocess.Popen(
                 self.host.enter([sys.executable, "-m", "aisexec_tools.demo.kv", "--rate", str(rate)]),
                 cwd=ROOT,
+                env=self._environment,
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=output,
@@ -262,7 +302,7 @@ class DemoNode:
     def add_to_session(self, amount: int) -> str:
         """Send an amount through this node's session client. Return the answer, or "" if none comes."""
         if self._session is None:
-            program = [sys.executable, "-m", "libais.examples.sessions_client", SERVICE_ADDRESS]
+            program = [sys.executable, "-m", "libais.examples.sessions_client", self._service_address]
             client, pipe = self.host.enter(program), subprocess.PIPE
             self._session = subprocess.Popen(
                 client, cwd=ROOT, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, text=True
@@ -273,23 +313,30 @@ class DemoNode:
         return answer.strip()
 
     def kill_server(self) -> None:
-        """Kill the session server in this node's namespace with SIGKILL."""
-        for pid in command("ip", "netns", "pids", self.host.name).split():
+        """Kill this node's session server with SIGKILL. Its socket directory tells it from all others."""
+        variable = os.fsencode(f"{DIRECTORY_VARIABLE}={self.directory}")
+        for pid in filter(str.isdigit, os.listdir("/proc")):
             with suppress(OSError):
-                if b"\0libais.examples.sessions\0" in Path(f"/proc/{pid}/cmdline").read_bytes():
+                is_server = b"\0libais.examples.sessions\0" in Path(f"/proc/{pid}/cmdline").read_bytes()
+                if is_server and variable in Path(f"/proc/{pid}/environ").read_bytes().split(b"\0"):
                     os.kill(int(pid), signal.SIGKILL)
 
     def status(self) -> str:
         """Return the output of `aisctl status` on this node. Raise RuntimeError if it shows no status."""
         program = self.host.enter([sys.executable, "-m", "aisexec_tools.aisctl", "status"])
-        done = subprocess.run(program, cwd=ROOT, capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            program, cwd=ROOT, env=self._environment, capture_output=True, text=True, check=False
+        )
         if not done.stdout:
             raise RuntimeError(f"aisctl status failed on node {self.number}: {done.stderr.strip()}")
         return done.stdout.rstrip()
 
     def close(self) -> None:
-        """Kill the clients and the daemon."""
+        """Kill the clients and the daemon, and stop the server."""
         for process in (self._session, self._program, self._executive):
             if process is not None and process.poll() is None:
                 process.kill()
                 process.wait()
+        if self._executive is not None:
+            remove_rings(self._executive.pid)
+        clean_up_node(self.directory / "state")

@@ -21,7 +21,7 @@ def aisexec_node(monkeypatch: pytest.MonkeyPatch) -> Iterator[Node]:
 
 @pytest.fixture
 def aisexec_cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
-    """Provide a new three-node cluster, or skip the test without root. The test connects to node 1."""
+    """Provide a new three-node cluster, in namespaces or else on loopback. The test connects to node 1."""
     if reason := why_no_cluster():
         pytest.skip(reason)
     with Cluster() as cluster:

@@ -7,21 +7,22 @@ even one that is in another network namespace or is isolated from its peers.
 from __future__ import annotations
 
 import os
-import shutil
 import signal
+import socket
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, Self
+from unittest import SkipTest
 
 from aisexec.config.development import FOREIGN_VARIABLES, provide_key, write_configuration
+from aisexec.config.machine import NAME_VARIABLE
 from aisexec_ipc.addresses import DIRECTORY_VARIABLE, using_directory
-from aisexec_ipc.blackbox import ring_path
-from aisexec_tools.lab import Network
+from aisexec_tools.lab import Loopback, Network, dying_with_caller, why_no_network
+from aisexec_tools.testing.cleanup import clean_up_node, remove_rings, temporary_directory
 from libais import quorum
 from libais.errors import CsException
 
@@ -29,7 +30,6 @@ TIMEOUT: Final = 60.0
 """Seconds for a daemon to start or stop, or for a membership to form. This allows for a busy machine."""
 
 POLL: Final = 0.05
-PORT: Final = 5405
 
 CLUSTER_TOKEN_MS: Final = 1000
 """With this token timeout, the locks of a lost node are released after about four seconds."""
@@ -126,33 +126,30 @@ class Node:
         return None
 
     def close(self) -> None:
-        """Kill the node's processes and remove the daemon's flight recorder."""
+        """Kill the node's processes and stop its services. Only its directory remains."""
         self.kill()
         for program in self._programs:
             for stream in filter(None, (program.stdin, program.stdout, program.stderr)):
                 with suppress(OSError):
                     stream.close()
-        Path(ring_path(str(self.directory))).unlink(missing_ok=True)
+        clean_up_node(self.directory)
 
     def _signal(self, number: signal.Signals) -> None:
         if self._daemon is None:
             return
         self._daemon.send_signal(number)
         self._daemon.wait(TIMEOUT)
-        # A killed daemon leaves the rings of its clients behind.
-        for rings in Path("/dev/shm").glob(f"qb-{self._daemon.pid}-*"):
-            shutil.rmtree(rings, ignore_errors=True)
+        remove_rings(self._daemon.pid)
         self._daemon = None
 
 
 @contextmanager
 def dev_node() -> Iterator[Node]:
     """Run `aisexec --dev` in a temporary directory, and yield its node once it has quorum."""
-    with tempfile.TemporaryDirectory(prefix="aisexec-") as temporary:
+    with temporary_directory() as temporary:
         directory = Path(temporary, "node1")
         directory.mkdir(0o700)
-        dies_with_caller = ["setpriv", "--pdeathsig", "KILL"] if shutil.which("setpriv") else []
-        node = Node(1, directory, [*dies_with_caller, *DAEMON, "--dev", str(directory)])
+        node = Node(1, directory, dying_with_caller([*DAEMON, "--dev", str(directory)]))
         try:
             node.start(wait=False)
             _wait([node], lambda: _has_view(node, [1], quorate=True), "quorum")
@@ -163,18 +160,25 @@ def dev_node() -> Iterator[Node]:
 
 def why_no_cluster() -> str:
     """Return what this machine lacks to run a `Cluster`, or an empty string."""
-    if os.geteuid() != 0:
-        return "needs root, to create network namespaces"
-    if missing := [name for name in ("ip", "nsenter", "setpriv", "unshare") if shutil.which(name) is None]:
-        return f"needs the commands {', '.join(missing)} (packages iproute2 and util-linux)"
-    probe = subprocess.run(["unshare", "--net", "true"], capture_output=True, text=True, check=False)
-    return f"needs the right to create network namespaces: {probe.stderr.strip()}" if probe.returncode else ""
+    try:
+        with closing(Loopback()) as network, socket.socket(type=socket.SOCK_DGRAM) as probe:
+            address = (network.add_host(1).address, network.port)
+            probe.bind(address)
+            probe.connect(address)
+    except OSError as error:
+        if why_no_network():
+            return f"needs network namespaces, or a loopback interface with 127.0.0.0/8: {error.strerror}"
+    return ""
 
 
 class Cluster:
-    """A context manager that runs three nodes, each in a network namespace. `cluster[1]` is the first."""
+    """A context manager that runs three nodes. `cluster[1]` is the first.
 
-    def __init__(self) -> None:
+    Each node has a network namespace. If none can be created, or with `loopback`, it has a loopback address.
+    """
+
+    def __init__(self, *, loopback: bool = False) -> None:
+        self._why_loopback = "the cluster has loopback=True" if loopback else why_no_network()
         self.nodes: list[Node] = []
         self._isolated: set[int] = set()
         self._cleanup = ExitStack()
@@ -183,16 +187,18 @@ class Cluster:
         if reason := why_no_cluster():
             raise RuntimeError(f"a cluster {reason}")
         with ExitStack() as cleanup:
-            top = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="aisexec-")))
-            self._network = cleanup.enter_context(Network(top.name))
+            top = Path(cleanup.enter_context(temporary_directory()))
+            self._network: Loopback | Network = Loopback() if self._why_loopback else Network(top.name)
+            cleanup.callback(self._network.close)
             hosts = [self._network.add_host(nodeid) for nodeid in (1, 2, 3)]
             addresses = [host.address for host in hosts]
+            port = self._network.port
             for nodeid, host in enumerate(hosts, start=1):
                 directory = top / f"node{nodeid}"
                 directory.mkdir()
-                configuration = write_configuration(directory, addresses, PORT, CLUSTER_TOKEN_MS)
+                configuration = write_configuration(directory, addresses, port, CLUSTER_TOKEN_MS)
                 command = host.enter([*DAEMON, "-f", "-c", str(configuration), "-l", str(directory / "pid")])
-                node = Node(nodeid, directory, command, provide_key(top))
+                node = Node(nodeid, directory, command, provide_key(top) | {NAME_VARIABLE: f"node{nodeid}"})
                 cleanup.callback(node.close)
                 node.start(wait=False)
                 self.nodes.append(node)
@@ -212,16 +218,24 @@ class Cluster:
         return iter(self.nodes)
 
     def isolate(self, nodeid: int) -> None:
-        """Partition the network between one node and the others, and wait until both sides have noticed."""
-        self._network.unplug(self[nodeid].nodeid)
+        """Partition the network between one node and the others, and wait until both sides have noticed.
+
+        On loopback, this raises `unittest.SkipTest`, with which pytest and unittest skip the test.
+        """
+        self._switch().unplug(self[nodeid].nodeid)
         self._isolated.add(nodeid)
         self.settle()
 
     def heal(self) -> None:
         """Reconnect all isolated nodes, and wait until the running nodes form one membership."""
         while self._isolated:
-            self._network.plug_in(self._isolated.pop())
+            self._switch().plug_in(self._isolated.pop())
         self.settle()
+
+    def _switch(self) -> Network:
+        if isinstance(self._network, Loopback):
+            raise SkipTest(f"needs network namespaces to isolate a node: {self._why_loopback}")
+        return self._network
 
     def settle(self) -> None:
         """Wait until every running node reports the members that it can reach, and the matching quorum."""
