@@ -122,8 +122,8 @@ class ServiceContext:
         return self._executive.sync.aisexec_members
 
     @property
-    def previous_release(self) -> frozenset[int]:
-        return self._executive.sync.previous_release
+    def protocol_level(self) -> int:
+        return self._executive.sync.protocol_level
 
     def members_with(self, service: int) -> frozenset[int]:
         return self._executive.sync.members_with(service)

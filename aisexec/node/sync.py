@@ -24,7 +24,7 @@ from aisexec.services.base.messages import (
     BARRIER,
     EXEC_HEADER,
     HAS_CHARTERS,
-    PREVIOUS_LEVEL,
+    OLDEST_LEVEL,
     PROTOCOL_LEVEL,
     SERVICE_BUILD,
     Barrier,
@@ -104,10 +104,10 @@ class Sync(SyncState):
         """True from sending the barrier of the last round until synchronisation completes."""
         self.aisexec_members: frozenset[int] = frozenset()
         """The members that run aisexec and not corosync, according to their service lists."""
-        self.previous_release: frozenset[int] = frozenset()
-        """Those of them that run release 1.6.0."""
-        self._outdated: frozenset[int] = frozenset()
-        """Those of them that run a still older release."""
+        self._levels: dict[int, int] = {}
+        """The protocol level of each of them."""
+        self.protocol_level = OLDEST_LEVEL
+        """The lowest of these levels, or OLDEST_LEVEL until all service lists have arrived."""
         self.serving: frozenset[int] = frozenset()
         """The members that already served clients, and so have the cluster's state. Corosync nodes count."""
         self.came_along: frozenset[int] = frozenset()
@@ -165,7 +165,8 @@ class Sync(SyncState):
         self._barrier = BARRIER.pack(Barrier(ExecHeader(SyncMessage.BARRIER, BARRIER.size), change.ring_id))
         self._members = change.members
         self._received = set()
-        self.aisexec_members = self.previous_release = self._outdated = self.serving = frozenset()
+        self.aisexec_members = self.serving = frozenset()
+        self._levels, self.protocol_level = {}, OLDEST_LEVEL
         self._members_by_service = {}
         self._state = State.BUILDING
         self.came_along = self._transitional & set(change.members)
@@ -227,19 +228,17 @@ class Sync(SyncState):
         is_aisexec = tuple(mark) == AISEXEC_MARK
         if is_aisexec:
             self.aisexec_members |= {nodeid}
-            if level < PREVIOUS_LEVEL:
-                self._outdated |= {nodeid}
-            elif level < PROTOCOL_LEVEL:
-                self.previous_release |= {nodeid}
+            self._levels[nodeid] = level
         if not (is_aisexec and arriving == ARRIVING):
             self.serving |= {nodeid}
         if not self._all_received(nodeid):
             return
-        if self._outdated:
+        if outdated := [member for member, level in self._levels.items() if level < OLDEST_LEVEL]:
             self._abort()  # no member completes this ring, because our barriers are never sent
-            for member in sorted(self._outdated):
+            for member in sorted(outdated):
                 self._host.refuse_outdated(member)
         else:
+            self.protocol_level = min(self._levels.values(), default=OLDEST_LEVEL)
             self._rounds = self._plan_rounds()
             self._start(0)
 

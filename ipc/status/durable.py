@@ -19,25 +19,15 @@ class KeptState(NamedTuple):
     keys: int | None = None
     checkpoints: int | None = None
     messages: int | None = None
-    """The numbers are None if that member runs release 1.6.0."""
     loading: str | None = None
     """A member that is loading its journal. The choice has to wait for it."""
-    outdated: str | None = None
-    """A member of release 1.6.0, beside which the choice cannot be made."""
 
     def describe(self) -> str:
         """Return sentences for an operator."""
         if self.loading:
             return f"{self.loading} is still loading its journal, which may have the newest state."
-        if self.outdated:
-            return (
-                f"No member has the current state, and {self.outdated} runs a release that cannot resume from"
-                " an older one. Upgrade that node first."
-            )
         if self.node is None:
             return "No member has a complete state, so the result may be empty or lack any part of the data."
-        if self.keys is None:
-            return f"The cluster keeps the state of {self.node}. `aisctl state list` on that node shows it."
         counts = zip(self[1:4], ("key", "checkpoint", "message"), strict=True)
         keys, checkpoints, messages = (f"{count} {noun}{'s' * (count != 1)}" for count, noun in counts)
         return f"The cluster keeps the state of {self.node}: {keys}, {checkpoints} and {messages}."

@@ -1,5 +1,6 @@
-"""A replica record of the previous release survives the upgrade, and then a rename."""
+"""A replica record of the previous release survives a rename in the middle of the upgrade."""
 
+import re
 import sys
 
 import pytest
@@ -21,7 +22,7 @@ pytestmark = [
 
 
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
-def test_rename_waits_for_the_end_of_the_upgrade(new_cluster):
+def test_rename_during_the_upgrade_keeps_the_record(new_cluster):
     quorum = {"provider": "corosync_votequorum", "two_node": 1}
     cluster = new_cluster("aa", Settings("knet", {"token": RESTART_TOKEN}, quorum, checkout=released()))
     first, second = cluster.nodes.values()
@@ -46,15 +47,10 @@ def test_rename_waits_for_the_end_of_the_upgrade(new_cluster):
     upgrade_node(cluster, 1)
     await_record(2)
     write("pg")
-    for node in (first, second):
-        process = node.popen(RELOAD)
-        process.communicate(timeout=TIMEOUT)
-        assert process.returncode
-    assert "db cannot be renamed to pg yet" in first.log.text(0)
-    write("db")
+    first.run(RELOAD)
+    wait_until(lambda: re.search(r"pg on node\d: active", second.log.text(0)), TIMEOUT, second.log.text)
+    await_record(1 if "pg on node1: active" in second.log.text(0) else 2)
     upgrade_node(cluster, 2)
     await_record(1)
-    write("pg")
-    first.run(RELOAD)
     wait_until(lambda: "pg on node1: active" in first.log.text(0), TIMEOUT, first.log.text)
     assert not any("aisexec-replicas-pg" in file.read_text() for file in files())

@@ -23,7 +23,11 @@ DOWNTIME_MAX = 30.0
 
 
 class PreviousRecipe(PatroniRecipe):
-    """The page of the previous release, in which systemd starts Debian's Patroni."""
+    """The previous release with the page of release 1.6.0, in which systemd starts Debian's Patroni."""
+
+    def __init__(self, directory):
+        super().__init__(directory, "cf7710c8")
+        self.commit = PREVIOUS
 
     def prepare(self, machine):
         units = "/etc/systemd/system/patroni.service.d"
@@ -77,7 +81,7 @@ def reboot(cluster, primary):
 
 
 def test_previous_setup_survives_the_upgrade_and_is_migrated(tmp_path):
-    with running_cluster(tmp_path, PreviousRecipe(tmp_path, PREVIOUS), ADDRESSES) as cluster:
+    with running_cluster(tmp_path, PreviousRecipe(tmp_path), ADDRESSES) as cluster:
         machines = [cluster.servers[name] for name in PAIR]
         cluster.recipe.start_database(*machines)
         primary = wait_for_standby(cluster)

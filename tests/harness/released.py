@@ -23,11 +23,11 @@ FIRST = "d3b7395"
 OLD_GUARD = "394ec47f"
 """Release 1.4.0, whose guard can still be running after several upgrades."""
 
-REFUSED = "1278ca87"
-"""Release 1.5.0, the newest one that cannot share a ring with this one."""
+REFUSED = "cf7710c8"
+"""Release 1.6.0, the newest one that cannot share a ring with this one."""
 
-PREVIOUS = "cf7710c8"
-"""Release 1.6.0, from which a rolling upgrade is supported."""
+PREVIOUS = "f0524401"
+"""Release 1.7.0, from which a rolling upgrade is supported."""
 
 BUILD_TIMEOUT = 1500.0
 """The timeout in seconds for one build on a busy machine."""

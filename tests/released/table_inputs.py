@@ -1,4 +1,4 @@
-"""Records the inputs and assignments of AMF's table under release 1.6.0, for `table_replay.py`.
+"""Records the inputs and assignments of AMF's table under release 1.7.0, for `table_replay.py`.
 
     python -m tests.released.table_inputs scenarios     the release's own scenario tests, and simulator seeds
     python -m tests.released.table_inputs placement     random placement rules, reloads and failures
@@ -71,7 +71,7 @@ class Recorder:
             except Exception:
                 self._ended.add(amf)
                 raise
-            # Beside a member of 1.5.0, the release follows rules that no later release needs.
+            # Beside a member of 1.6.0, the release follows rules that no later release needs.
             if amf.table.has_previous_release or len(trace) == STEPS_MAX:
                 self._ended.add(amf)
             if step and amf not in self._ended:
@@ -94,11 +94,11 @@ class Recorder:
         return ["message", sender, data, amf.status.ring_seq, accepts_commands]
 
     def _ring(self, amf):
-        winner, merged, present, participates = amf.sync.agree()
+        winner, merged, present, mismatched, participates = amf.sync.agree()
         adopts = merged and participates and amf.context.nodeid not in winner.members
         facts = {
             "present": sorted(present),
-            "mismatched": sorted(amf.table.mismatched),
+            "mismatched": sorted(mismatched),
             "all_have_ledger": present <= amf.context.members_with(engine.Ledger.id),
             "all_report": amf._ledger.all_report(present),
             "has_provider": amf._ledger.has_provider,
@@ -191,7 +191,7 @@ PARTS = {"scenarios": run_scenarios, "placement": run_placement}
 
 
 def path_of(part):
-    return Path(__file__).resolve().with_name(f"table-1.6.0-{part}.json.xz")
+    return Path(__file__).resolve().with_name(f"table-1.7.0-{part}.json.xz")
 
 
 def record(part):
@@ -207,6 +207,6 @@ if __name__ == "__main__":
     from tests.harness.node import python_of
     from tests.harness.released import released
 
-    checkout = released("cf7710c8")
+    checkout = released("f0524401")
     command = [python_of(checkout), "-P", __file__, sys.argv[1], "--in-release"]
     sys.exit(subprocess.call(command, cwd=checkout))

@@ -120,15 +120,6 @@ def test_option_needs_a_program():
         described(BOTH.replace("run = /bin/member", ""), 3)
 
 
-def test_option_is_refused_while_a_node_runs_the_previous_release():
-    cluster = Failover(PLAIN)
-    cluster.node("gamma").is_previous_release = True
-    assert cluster.start().runs("plain", "alpha")
-    with pytest.raises(AssertionError):
-        cluster.reload(BOTH)
-    assert any("amf_aware cannot be used yet" in line for line in cluster.log(1))
-
-
 @pytest.mark.parametrize("options", [{}, {"nodes": 2, "quorum": QuorumOptions(two_node=True)}])
 def test_restart_moves_only_the_service_and_its_followers(options):
     cluster = started(BOTH + FOLLOWER, **options)

@@ -7,7 +7,6 @@ import random
 import pytest
 
 from aisexec.services.configuration.distribution.messages import Result
-from aisexec.services.failover.amf.cluster.disk_claims import SharedDisks
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health
 from tests.harness.failover import NAMES, Failover
@@ -93,22 +92,6 @@ def test_second_service_waits_for_a_lost_holder():
     confirm_off(cluster, "alpha")
     assert stays_single(cluster)
     assert mounts(cluster)
-
-
-def test_assignment_stands_in_for_the_claim_of_a_member_of_the_previous_release(monkeypatch):
-    on_report = SharedDisks.on_report
-
-    def without_alpha(self, sender, report):
-        if sender != 1:
-            on_report(self, sender, report)
-
-    monkeypatch.setattr(SharedDisks, "on_report", without_alpha)
-    cluster = Failover(pair(second=""), keys=FENCE)
-    cluster.node("alpha").is_previous_release = True
-    started(cluster).reload(pair())
-    assert stays_single(cluster)
-    assert cluster.order(Operation.LOCK, "db") == "OK"
-    assert cluster.wait(lambda: mounts(cluster) == {"beta"}, 2)
 
 
 def test_edit_that_ends_the_conflict_waits_for_the_unmount():

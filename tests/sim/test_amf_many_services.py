@@ -1,6 +1,5 @@
 """Tests that AMF's work grows linearly with the number of services, and that their state fits its limits."""
 
-import json
 
 import pytest
 
@@ -9,10 +8,7 @@ from aisexec.config.amf.load import build_cluster
 from aisexec.config.limits import SERVICES_TESTED
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
-from aisexec.services.failover.amf.table import admin_state
 from aisexec.services.failover.amf.table.admin_state import (
-    ADMIN_STATE_FILE,
-    PREVIOUS_BYTES_MAX,
     pack_admin_state,
     restore_admin_state,
 )
@@ -84,56 +80,13 @@ def lock_each(table):
 
 
 @pytest.mark.tier("ci")
-def test_a_lock_on_every_service_and_unit_is_restored_unless_a_member_would_ignore_it():
+def test_a_lock_on_every_service_and_unit_is_restored():
     cluster = described(services(SERVICES_TESTED), 3)
-    locked, restored, mixed = Table(cluster), Table(cluster), Table(cluster, has_previous_release=True)
+    locked, restored = Table(cluster), Table(cluster)
     lock_each(locked)
     content = pack_admin_state(locked)
-    assert len(content) > PREVIOUS_BYTES_MAX
     assert restore_admin_state(restored, content)
     assert restored.admin == locked.admin
-    assert not restore_admin_state(mixed, content)
-
-
-@pytest.fixture
-def mixed_cluster(monkeypatch):
-    """A cluster with a member of the previous release, for which any state file is too large."""
-    monkeypatch.setattr(admin_state, "PREVIOUS_BYTES_MAX", 10)
-    cluster = ManyServices(2)
-    cluster.node("gamma").is_previous_release = True
-    cluster.start_all()
-    return cluster
-
-
-def test_large_state_file_stays_current_during_an_upgrade(mixed_cluster):
-    cluster = mixed_cluster
-    assert cluster.order(Operation.MAINTENANCE_ON, "beta") == "OK"
-    cluster.pass_time(1)
-    assert cluster.order(Operation.MAINTENANCE_OFF, "beta") == "OK"
-    cluster.node("beta").power_off()
-    cluster.pass_time(10)
-    assert cluster.order(Operation.LOCK, "s0") == "OK"
-    cluster.node("beta").start()
-    cluster.pass_time(10)
-    for name in ("alpha", "beta"):
-        stored = json.loads(cluster.engine(name).context.machine.load(ADMIN_STATE_FILE))
-        assert (len(stored["states"]), stored.get("unleased")) == (1, None)
-
-
-def test_large_state_file_is_ignored_whole_until_the_upgrade_ends(mixed_cluster):
-    cluster = mixed_cluster
-    assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
-    cluster.pass_time(1)
-    for node in cluster.nodes.values():
-        node.power_off()
-    cluster.start_all()
-    alpha = cluster.engine("alpha")
-    assert not alpha.table.maintenance
-    assert not alpha._maintenance.is_stored_as_on
-    assert any("finish the upgrade" in str(line) for line in cluster.log(1))
-    cluster.node("gamma").is_previous_release = False
-    cluster.node("gamma").restart(0.05)
-    assert cluster.wait(lambda: alpha.table.maintenance == {1}, 15)
 
 
 @pytest.mark.tier("all")

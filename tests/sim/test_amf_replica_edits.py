@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import patch
+
 import pytest
 
 from aisexec.config.types.findings import Finding
@@ -9,6 +11,7 @@ from aisexec.config.types.options import ConfigResult
 from aisexec.services.configuration.definitions.engine import Definitions
 from aisexec.services.configuration.distribution.messages import Result
 from aisexec.services.configuration.reload import Reload
+from aisexec.services.failover.amf.table import data_updates
 from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import Operation
@@ -179,34 +182,36 @@ def test_power_loss_after_each_write_of_a_rename(lost):
     assert 4 < writes < 99
 
 
-@pytest.mark.parametrize("is_absent", [False, True])
-def test_rename_is_refused_until_all_nodes_are_upgraded(is_absent):
-    cluster, _, _ = started(3, previous="beta")
-    if is_absent:
-        cluster.node("beta").power_off()
-        cluster.pass_time(3 * SETTLING)
+def without_descriptions():
+    """Make the nodes store their records as release 1.6.0 did."""
+    return patch.object(data_updates, "assign_records", lambda table, time: None)
+
+
+def test_rename_is_refused_while_an_absent_node_has_an_undescribed_record():
+    with without_descriptions():
+        cluster, _, _ = started(3)
+    cluster.node("beta").power_off()
+    cluster.pass_time(3 * SETTLING)
     outcome, answers = apply(cluster, PG), []
     assert outcome.result is Result.REFUSED
-    assert "beta may still run release 1.6.0" in outcome.nodes[0].errors[0]
+    assert "beta may still have a replica record from before" in outcome.nodes[0].errors[0]
     cluster.conf(PG)
     cluster.node("alpha").executive.services[Reload.id].request(answers.append)
     cluster.node("alpha").carry_out()
     assert cluster.wait(lambda: answers, 10)
     assert answers != [CsError.OK]
     cluster.conf(DB)
-    cluster.node("beta").is_previous_release = False
     reboot(cluster, "beta")
     assert edit(cluster, PG) == ""
     assert promoted(cluster)
 
 
-@pytest.mark.parametrize("is_upgraded", [False, True])
-def test_rename_by_a_restart_during_the_upgrade_is_unclear(is_upgraded):
-    cluster, primary, replica = started(previous="beta")
-    leave_only_a_stale_replica(cluster, primary, replica)
+def test_rename_by_a_restart_with_undescribed_records_is_unclear():
+    with without_descriptions():
+        cluster, primary, replica = started()
+        leave_only_a_stale_replica(cluster, primary, replica)
     for node in cluster.nodes.values():
         write(node, PG)
-    cluster.node("beta").is_previous_release = not is_upgraded
     reboot(cluster, "alpha", "beta")
     assert_operator_chooses(cluster, "pg", replica)
 
@@ -267,9 +272,9 @@ def test_unreplicated_service_with_a_former_name_has_its_own_attributes(in_one_e
 
 
 @pytest.mark.parametrize("previous", ["beta", None])
-def test_findings_travel_as_sentences_only_while_a_member_needs_that(previous):
+def test_findings_keep_their_positions(previous):
     cluster, _, _ = started(3, previous=previous)
     error = Finding("amf.conf", 2, "run: no such program", is_missing=True)
     definitions = cluster.node("alpha").executive.services[Definitions.id]
     definitions.review = lambda result: ConfigResult((error,), None)
-    assert apply(cluster, DB).nodes[0].errors == (str(error) if previous else error,)
+    assert apply(cluster, DB).nodes[0].errors == (error,)

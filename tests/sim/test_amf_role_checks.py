@@ -289,21 +289,13 @@ def test_failback_waits_for_the_takeover_check():
 
 
 @pytest.mark.parametrize("is_absent", [False, True])
-def test_options_are_refused_while_a_node_may_run_the_previous_release(is_absent):
+def test_options_are_accepted_while_a_node_may_run_the_previous_release(is_absent):
     cluster = Failover("service web {\n run = /bin/web\n}\n")
     cluster.node("gamma").is_previous_release = True
     assert cluster.start().runs("web", "alpha")
     if is_absent:
         cluster.node("gamma").power_off()
         cluster.pass_time(3)
-    with pytest.raises(AssertionError):
-        cluster.reload(WEB % "")
-    assert not cluster.engine().table.cluster.groups[0].role_checks
-    cluster.node("gamma").power_off()
-    cluster.node("gamma").is_previous_release = False
-    cluster.conf("service web {\n run = /bin/web\n}\n")
-    cluster.node("gamma").start()
-    cluster.pass_time(5)
     cluster.reload(WEB % "")
     assert cluster.wait(lambda: cluster.engine().table.cluster.groups[0].role_checks, 2)
 

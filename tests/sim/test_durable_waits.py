@@ -11,6 +11,7 @@ from aisexec_tools.aisctl import state as aisctl_state
 from aisexec_tools.compat import state as compat_state
 from aisexec_tools.sim.checkers.standing import must_have_durable_state
 from aisexec_tools.sim.cluster.run import Simulation, run
+from aisexec_tools.sim.durable import two_disks
 from aisexec_tools.sim.plans.plan import parse
 from libais import cmap
 
@@ -36,10 +37,11 @@ def test_nodes_that_cannot_know_may_wait(plan):
 def test_one_of_two_disks_may_lack_an_acknowledged_change(monkeypatch):
     """Node 1 ends with the same view as after NEW_DISK alone, but node 2 has committed a later one.
 
-    It does so on one disk because it runs the previous release, which node 1 cannot know afterwards.
+    It does so on one disk, as release 1.6.0 did, whose journals may still be in use. Node 1 cannot know that.
     """
-    mixed = TWO.replace("0 start 2", "0 release 2 previous\n0 start 2")
-    plan = mixed.replace("seed 1", "seed 2") + (  # with this seed, the power cut loses the unsynced write
+    monkeypatch.setattr(agreement, "needs_second_disk", lambda *_: False)
+    monkeypatch.setattr(two_disks, "_needs_two_disks", lambda history: False)
+    plan = TWO.replace("seed 1", "seed 2") + (  # with this seed, the power cut loses the unsynced write
         "1 use 2 11 ckpt\n1 ckpt.open 2 11 one end\n1 ckpt.create 2 11 a 20 end\n"
         "2 stall 1 0.9\n2.1 ckpt.overwrite 2 11 a 1 20\n2.5 unplug 1\n3 start 1\n3 stall 1 4.5\n"
         "5.5 use 2 13 ckpt\n5.5 ckpt.open 2 13 one end\n5.5 ckpt.create 2 13 b 20 end\n"

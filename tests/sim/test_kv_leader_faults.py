@@ -40,7 +40,7 @@ def keeps_lease(simulation):
         (THREE, "3 partition 1/2,3 15\n", STORAGE, True),
         (TWO, "3 leave 1\n", POWER, True),
         (TWO, "3 leave 1\n5 unplug 1\n6 confirm-off 2 1\n", "", False),
-        ("0 release 3 previous\n" + THREE, "3 unplug 1\n", POWER, True),
+        ("0 release 3 previous\n" + THREE, "3 unplug 1\n", POWER, False),
         (THREE, "3 unplug 1\n7 crash 2\n7 crash 3\n8 start 2\n8 start 3\n15 confirm-off 2 1\n", "", True),
         (TWO, "3 kv.renew 2 12 7\n4 unplug 1\n15 start 1\n19 use 1 14 kv\n19 kv.renew 1 14 7\n", POWER, True),
     ],

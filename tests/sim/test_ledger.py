@@ -114,15 +114,15 @@ def test_damaged_ledger_file_is_replaced_from_the_other_nodes():
 
 def test_cluster_publishes_its_protocol_level():
     cluster = running()
-    assert ledger(cluster, "beta").context.map.number(LEVEL_KEY) == 4
+    assert ledger(cluster, "beta").context.map.number(LEVEL_KEY) == 5
     node = cluster.node("alpha")
-    for is_previous, level in (True, 3), (False, 4):
+    for is_previous, level in (True, 4), (False, 5):
         node.is_previous_release = is_previous
         node.end("crash")
         node.start()
         cluster.pass_time(10.0)
         assert ledger(cluster, "beta").context.map.number(LEVEL_KEY) == level
-        assert bool(ledger(cluster, "alpha").context.previous_release) is is_previous
+        assert {cluster.engine(name).table.protocol_level for name in ("alpha", "beta")} == {level}
 
 
 def test_cron_job_runs_on_the_survivor_of_two_nodes_after_fencing():

@@ -272,19 +272,18 @@ def test_announced_restart_outlasts_new_rings_and_counts_from_the_exit():
 
 
 @pytest.mark.parametrize("behind", [LOADS, COPIES], ids=["loading", "copying"])
-@pytest.mark.parametrize(("previous", "loser"), [(None, 1), (1, 2), (2, 1)])
-def test_current_store_wins_a_fence_race_unless_a_node_cannot_know_that(monkeypatch, behind, previous, loser):
+@pytest.mark.parametrize(("unaware", "loser"), [(None, 1), (1, 2), (2, 1)])
+def test_current_store_wins_a_fence_race_unless_a_node_cannot_know_that(monkeypatch, behind, unaware, loser):
     def may_be_behind(durable, *nodeids, current=Durable.may_be_behind):
-        """Ignore a catch-up on the node that stands for release 1.6.0."""
-        return durable.context.nodeid != previous and current(durable, *nodeids)
+        """Ignore a catch-up on one node, so that the two nodes disagree about it."""
+        return durable.context.nodeid != unaware and current(durable, *nodeids)
 
     monkeypatch.setattr(Durable, "may_be_behind", may_be_behind)
-    head = TWO.replace("0 start 1", f"0 release {previous} previous\n0 start 1") if previous else TWO
-    simulation = simulate(head + STORE + behind + "6.2 partition 1/2 12\nheal 19\n")
+    simulation = simulate(TWO + STORE + behind + "6.2 partition 1/2 12\nheal 19\n")
     found = data_at(simulation, 17, 2)
     checked(simulation)
     assert fenced(simulation) == {loser}
-    assert previous or found[0][0]
+    assert unaware or found[0][0]
 
 
 @pytest.mark.parametrize(

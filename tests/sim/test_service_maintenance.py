@@ -198,7 +198,6 @@ def test_failed_node_check_does_not_move_the_service_that_it_runs_with(has_previ
     stop_by_hand(cluster)
     cluster.node("alpha").guard.software.failing_checks.add("disk")
     cluster.pass_time(15)
-    if not has_previous_release:  # otherwise all members must place as that release does
-        assert (cluster.running("base"), cluster.running("web", "unit")) == (["alpha"], [])
-        assert cluster.order(Operation.MAINTENANCE_OFF, "web") == "OK"
+    assert (cluster.running("base"), cluster.running("web", "unit")) == (["alpha"], [])
+    assert cluster.order(Operation.MAINTENANCE_OFF, "web") == "OK"
     assert cluster.runs("base", "beta")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import difflib
 import os
-import re
 from collections.abc import Callable, Container, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -52,7 +51,7 @@ class Proposal:
         nodes: dict[str, list[str]] = {}
         for node, findings in by_node.items():
             for finding in findings:
-                nodes.setdefault(unlabelled(self._with_source(_positioned(finding))), []).append(node)
+                nodes.setdefault(unlabelled(self._with_source(finding)), []).append(node)
         return [f"{', '.join(names)}: {line}" for line, names in nodes.items()]
 
     def _with_source(self, finding: Finding | str) -> Finding | str:
@@ -90,7 +89,7 @@ class Proposal:
         keys = {
             report.node: [
                 change if isinstance(change, str) else change.text
-                for change in map(_positioned, report.changes)
+                for change in report.changes
             ]
             for report in outcome.nodes
         }
@@ -103,13 +102,6 @@ class Proposal:
         if own:
             yield "\n".join(["The nodes' files differ, so these keys change on some nodes only:", *own])
         yield service_table(outcome) or "No service starts, stops or restarts."
-
-
-def _positioned(finding: Finding | str) -> Finding | str:
-    """Split off the position of a finding that came as a sentence, because a member runs release 1.6.0."""
-    if isinstance(finding, str) and (parts := re.fullmatch(r"(\S+):(\d{1,9}): (warning: )?(.*)", finding)):
-        return Finding(parts[1], int(parts[2]), parts[4], bool(parts[3]))
-    return finding
 
 
 def unlabelled(finding: Finding | str) -> str:

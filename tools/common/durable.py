@@ -60,8 +60,6 @@ def kept_state(keys: cmap.Handle) -> KeptState | None:
     while published := read_text(keys, KEPT_KEY):
         fields = json.loads(published)
         kept = KeptState._make(map(fields.get, KeptState._fields))
-        if kept.outdated:
-            raise stored.Failure(kept.describe())
         if not kept.loading:
             return kept
         if time.monotonic() > deadline:

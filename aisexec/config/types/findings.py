@@ -24,4 +24,4 @@ class Finding:
 
 
 Findings = tuple[Finding | str, ...]
-"""A plain sentence stands for a finding without a position, or for one in the format of release 1.6.0."""
+"""A plain sentence stands for a finding without a position."""

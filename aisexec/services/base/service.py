@@ -91,8 +91,12 @@ class Context(Protocol):
         """The members that run aisexec and not corosync, this node included."""
 
     @property
-    def previous_release(self) -> frozenset[int]:
-        """The members that run release 1.6.0. They must not be sent the messages of later releases."""
+    def protocol_level(self) -> int:
+        """The lowest protocol level of the aisexec members. Compare it with a name such as LEVEL_1_8_0.
+
+        All members have the same value from `sync_process` until the next `sync_init`. In between, it is the
+        oldest supported level. It says nothing about absent nodes, and falls when an older node joins.
+        """
 
     def members_with(self, service: int) -> frozenset[int]:
         """Return the aisexec members that run this service and take part in its synchronisation."""

@@ -50,8 +50,6 @@ class Agreement:
     """
     loading: frozenset[int] = NO_NODES
     """Members that were still loading their journals when the ring began. They are not `present`."""
-    has_previous_release: bool = False
-    """True if a member runs release 1.6.0. The ring then decides by the rules of that release."""
     sources: frozenset[int] = NO_NODES
     """The nodes whose state replaces that of the others. Empty if no node has a complete one in memory."""
     newer_on_disk: int | None = None
@@ -123,7 +121,7 @@ class Agreement:
         """Choose the state that the ring takes over. If it may not resume, take the newest complete one."""
         decision = self.decide()
         self.sources, self.awaited = decision.sources, decision.awaited
-        if not (decision.may_resume or self.has_previous_release):
+        if not decision.may_resume:
             states = {nodeid: status.states for nodeid, status in self.statuses.items()}
             self.newer_on_disk, holders = node_to_reload(states), newest_holders(states)
             if holders and not holders & self.sources:
@@ -202,7 +200,6 @@ class Agreement:
         assert self.view is None or self.view_committed, "only a committed view is renewed"
         behind = self.loading | self.statuses.keys() - view.members
         awaits = needs_second_disk(view, self.present, behind, self._configured)
-        awaits &= not self.has_previous_release
         resumes = self.view is None or (self.awaits_second_disk and not awaits)
         self.view, self.view_committed, self.awaits_second_disk = view, False, awaits
         self.newer_on_disk = None
@@ -221,7 +218,7 @@ class Agreement:
             return
         if not self.view_committed:
             self.view_committed = is_view_committed(view, self.recorded_by, frozenset(self.statuses))
-            if view.is_first and not self.has_previous_release:
+            if view.is_first:
                 self.view_committed &= is_first_view_safe(view, self.recorded_by)
         if not self.view_committed:
             return

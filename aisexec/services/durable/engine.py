@@ -290,10 +290,7 @@ class Durable(Service):
         nodes = self.context.map.text(FORCE_RESUME_KEY)
         self._publish(FORCE_RESUME_KEY, "")  # otherwise repeating the command would not change the key
         if nodes and nodes == self._awaited:
-            kept = self._kept_state()
-            self.context.log(LOG_WARNING, kept.describe())
-            if kept.outdated:
-                return
+            self.context.log(LOG_WARNING, self._kept_state().describe())
             self._forced = True
             given_up = format_given_up(nodes, _listed(self._agreement.lost))
             line = f"Resuming durable state without {given_up} (forced by aisctl state go-on)"
@@ -500,15 +497,13 @@ class Durable(Service):
         return agreement.loading if self.context.quorate and agreement.view is None else NO_NODES
 
     def _kept_state(self) -> KeptState:
-        sources, previous = self._agreement.sources, self.context.previous_release
+        sources = self._agreement.sources
         name_of = self._ledger.fences.name_of
         if self._awaited_loaders:
             return KeptState(loading=name_of(min(self._awaited_loaders)))
         if not sources:
-            return KeptState(outdated=name_of(min(previous)) if previous else None)
-        if sources <= previous:
-            return KeptState(name_of(min(sources)))
-        source = min(sources - previous)
+            return KeptState()
+        source = min(sources)
         return KeptState(name_of(source), *self._agreement.statuses[source].contents)
 
     def _report(self) -> None:
@@ -582,7 +577,7 @@ class Durable(Service):
         unconfigured, loading = context.aisexec_members - with_service, with_service - self._statuses.keys()
         self._agreement = Agreement(
             self._ring_seq, frozenset(context.members) - loading, self._statuses, position, self._on_view,
-            unconfigured, loading, bool(context.previous_release),
+            unconfigured, loading,
         )  # fmt: skip
         self.behind |= loading
         self._agreement.choose_sources()

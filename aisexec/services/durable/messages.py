@@ -41,7 +41,7 @@ class Status(NamedTuple):
     """True if the sender's last synchronised ring ended with a view."""
     states: CompleteStates = CompleteStates()
     contents: Contents = Contents()
-    """What the sender has in memory. Release 1.6.0 neither sends nor reads the last two fields."""
+    """What the sender has in memory."""
 
 
 class DiskProgress(NamedTuple):

@@ -32,12 +32,6 @@ FUNCTION: Final = 7
 FILE_FORMAT: Final = 3
 """Format 2 differs only in that its charters have no `scope` and no `removed`."""
 
-_STATUS_FIELDS: Final = Status._fields.index("is_intact")
-"""The number of fields in a `Status` from release 1.6.0, if the others have their defaults."""
-_STATUS_DEFAULTS: Final = plain(
-    tuple(Status._field_defaults[field] for field in Status._fields[_STATUS_FIELDS:])
-)
-
 _HEAD: Final = struct.Struct("<QB")
 """The header: the ring's sequence number, and the index of the message type in `_KINDS`. JSON follows."""
 _KINDS: Final = (Hello, Status, BeginTerm, EndTerm, Change, ConfirmOff)
@@ -57,11 +51,6 @@ def encode(ring_seq: int, message: LedgerMessage) -> bytes:
     return header + _HEAD.pack(ring_seq, _KINDS.index(type(message))) + body
 
 
-def _status_in(kind: type, fields: Any) -> Any:
-    """Return the list of the `Status` among a message's plain fields, or an empty list."""
-    return fields[0] if kind is Hello else fields if kind is Status else []
-
-
 def decode(data: bytes) -> tuple[int, LedgerMessage]:
     """Return the ring's sequence number and the message. Raise AnomalyError if it is invalid."""
     try:
@@ -73,10 +62,7 @@ def decode(data: bytes) -> tuple[int, LedgerMessage]:
 
 @lru_cache(maxsize=64)  # most members send the same hello
 def _decode(kind: int, body: bytes) -> LedgerMessage:
-    fields = _parse(body)
-    if len(status := _status_in(_KINDS[kind], fields)) == _STATUS_FIELDS:
-        status.extend(_STATUS_DEFAULTS)
-    message: LedgerMessage = typed(_KINDS[kind], fields)
+    message: LedgerMessage = typed(_KINDS[kind], _parse(body))
     if isinstance(message, Change):
         _check(message.charters)
     if isinstance(message, Hello | Status):

@@ -12,7 +12,6 @@ from typing import Final
 
 from aisexec.config.types.failover_time import Loss
 from aisexec.icmap import text, u32
-from aisexec.services.base.messages import PROTOCOL_LEVEL
 from aisexec.services.base.programs import RELEASE_WITHOUT_HANDOVER
 from aisexec.services.base.service import Context
 from aisexec.services.corosync.quorum import Forecast
@@ -67,8 +66,7 @@ class Explanations:
         """Update the cmap keys. If the ring has quorum but must wait, log the reason once."""
         context, ring = self._context, self._facts.ring
         names = " ".join(map(self._fences.name_of, decision.awaited(Use.ALL))) if decision.term else "quorum"
-        level = PROTOCOL_LEVEL - bool(context.previous_release)
-        for key, value in ((WAITING_KEY, text(names)), (LEVEL_KEY, u32(level))):
+        for key, value in ((WAITING_KEY, text(names)), (LEVEL_KEY, u32(context.protocol_level))):
             if context.map.get(key) != value:
                 context.map.set(key, value)
         if not decision.is_deciding:

@@ -335,8 +335,8 @@ class Fences:
     def _place_in_race(self, fencer: int, target: int) -> int:
         """Return how many fence delays `fencer` waits.
 
-        Between nodes of equal rank, the higher id always waits for one delay, as in release 1.6.0. The lower
-        id goes before or after it. So the delays differ even if the nodes disagree about a catch-up.
+        Between nodes of equal rank, the higher id always waits for one delay. The lower id goes before or
+        after it. So the delays differ even if the nodes disagree about a catch-up.
         """
         own, other = self._rank(fencer), self._rank(target)
         if own != other:

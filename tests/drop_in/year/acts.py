@@ -127,5 +127,5 @@ def draw(page: str, seed: int, count: int) -> list[Act]:
 
 
 def begins_with_previous_release(page: str, seed: int) -> bool:
-    """The previous Patroni setup has no services to act on, so test_patroni_migration.py upgrades it."""
+    """For Patroni, test_patroni_migration.py upgrades from the previous release."""
     return page == "postgresql" and seed % 2 == 0

@@ -270,18 +270,21 @@ def test_service_list_marks_aisexec_nodes_in_unused_entries() -> None:
     assert host.sync.aisexec_members == frozenset()
 
 
-def test_aisexec_node_at_protocol_level_3_runs_the_previous_release() -> None:
-    host = FakeHost(0, 14)
+@pytest.mark.parametrize(("sent", "level", "refused"), [(3, 4, [2]), (4, 4, []), (5, 5, []), (6, 5, [])])
+def test_ring_has_the_lowest_level_once_all_lists_have_arrived(sent, level, refused):
+    host, found = FakeHost(0, 14), []
+    host.refuse_outdated = found.append
     host.ring((1, 2, 3), (1,))
     build = SERVICE_BUILD.unpack(host.sent[0])
-    tail = 3, HAS_CHARTERS, 0, *AISEXEC_MARK
-    old = build._replace(service_list=build.service_list[: -len(tail)] + tail)
+    tail = sent, HAS_CHARTERS, 0, *AISEXEC_MARK
+    other = build._replace(service_list=build.service_list[: -len(tail)] + tail)
     host.sync.deliver(1, host.sent[0])
-    host.sync.deliver(2, SERVICE_BUILD.pack(old))
-    host.build(3, 0)
-    assert (host.sync.aisexec_members, host.sync.previous_release) == ({1, 2}, {2})
+    host.sync.deliver(2, SERVICE_BUILD.pack(other))
+    assert host.sync.protocol_level == 4
+    host.build(3, 0)  # corosync has no level
+    assert (host.sync.aisexec_members, host.sync.protocol_level, found) == ({1, 2}, level, refused)
     host.ring((1, 3), (1,), NEXT)
-    assert not host.sync.previous_release
+    assert host.sync.protocol_level == 4
 
 
 def test_services_of_a_round_send_together_and_are_activated_in_order() -> None:
@@ -311,7 +314,7 @@ def test_change_in_the_middle_aborts_all_services_of_the_round() -> None:
     ("tail", "rounds"),
     [
         pytest.param((HAS_CHARTERS, 0, *AISEXEC_MARK), 4, id="aisexec"),
-        pytest.param((3, HAS_CHARTERS, 0, *AISEXEC_MARK), 4, id="1.6.0"),
+        pytest.param((4, HAS_CHARTERS, 0, *AISEXEC_MARK), 4, id="1.7.0"),
         pytest.param((0, 0, 0, 0), 13, id="corosync"),
     ],
 )

@@ -8,6 +8,7 @@ from aisexec.config.types.options import ConfigResult, ExecutiveOptions, Reconfi
 from aisexec.icmap import Icmap
 from aisexec.services.base.links import Links
 from aisexec.services.base.machine import Machine, NoMachine
+from aisexec.services.base.messages import PROTOCOL_LEVEL
 from aisexec.services.base.newest_quorum import NewestQuorum
 from aisexec.services.base.timers import Alarm, Alarms
 from aisexec_ipc._event_batch import Batches, EventBatch
@@ -48,7 +49,7 @@ class StageContext:
         self.options = ExecutiveOptions()
         self.members: tuple[int, ...] = (nodeid,)
         self.aisexec_members = frozenset({nodeid})
-        self.previous_release = frozenset()
+        self.protocol_level = PROTOCOL_LEVEL
         self.reached: set[int] = {nodeid}
         self.quorate = False
         self.ring_ended_at = self.last_rotation_at = 0.0

@@ -74,7 +74,7 @@ def test_apply_says_whether_to_try_again(result, expected):
     [
         (Finding("/my: files/amf.conf", 3, "reworded", is_missing=True), "beta: draft:3: reworded\nIf it"),
         (Finding("/etc/amf.conf", 3, "key 'there is no unit'"), "beta: draft:3: key 'there is no unit'$"),
-        ("/etc/amf.conf:3: from release 1.6.0", "beta: draft:3: from release 1.6.0$"),
+        ("a plain sentence", "beta: a plain sentence$"),
     ],
 )
 def test_a_refusal_does_not_depend_on_the_wording_of_its_errors(error, expected):
@@ -91,9 +91,6 @@ def test_keys_that_change_on_some_nodes_are_listed():
     nodes = NodeReport("alpha", (), (), (token,)), NodeReport("beta", (), (), (replace(token, line=4), debug))
     paragraphs = list(Proposal(STATE, {}).effects(Outcome(Result.VALID, nodes=nodes)))
     assert paragraphs[1].splitlines()[1:] == ["beta: logging.debug: on -> off"]
-    nodes = tuple(report._replace(changes=tuple(map(str, report.changes))) for report in nodes)
-    paragraphs = list(Proposal(STATE, {}).effects(Outcome(Result.VALID, nodes=nodes)))
-    assert paragraphs[1].splitlines()[1:] == ["beta: logging.debug: on -> off: in force now"]
 
 
 def wait(monkeypatch, readings, *options):

@@ -12,7 +12,7 @@ from aisexec.services import registry
 from aisexec.services.base.messages import (
     AISEXEC_MARK,
     EXEC_HEADER,
-    PREVIOUS_LEVEL,
+    OLDEST_LEVEL,
     SERVICE_BUILD,
     SyncMessage,
 )
@@ -105,12 +105,12 @@ class CorosyncExecutive(WatchedExecutive):
 class PreviousExecutive(WatchedExecutive):
     """An executive whose service list has the protocol level of the previous release.
 
-    It runs today's code. All members, this one included, find it in `Context.previous_release`.
+    It runs today's code. All members, this one included, find that level in `Context.protocol_level`.
     """
 
     def multicast_sync(self, message: bytes) -> bool:
         if EXEC_HEADER.unpack(message).id == SyncMessage.SERVICE_BUILD:
             build = SERVICE_BUILD.unpack(message)
-            words = (*build.service_list[:LEVEL_AT], PREVIOUS_LEVEL, *build.service_list[LEVEL_AT + 1 :])
+            words = (*build.service_list[:LEVEL_AT], OLDEST_LEVEL, *build.service_list[LEVEL_AT + 1 :])
             message = SERVICE_BUILD.pack(build._replace(service_list=words))
         return super().multicast_sync(message)

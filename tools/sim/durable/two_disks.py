@@ -29,8 +29,6 @@ def _may_have(disk: DiskImage, write: Acknowledged, at: float) -> bool:
 
 
 def _needs_two_disks(history: History) -> bool:
-    if any(verb == "release" and arguments[1] == "previous" for _, verb, arguments in history.steps):
-        return False
     votes, weights = history.votes, history.weights
     heaviest = max(weight for nodeid, weight in weights.items() if nodeid not in history.corosync)
     with_one_disk = heaviest + sum(weights[nodeid] for nodeid in history.corosync) + int(votes.device)

@@ -304,7 +304,7 @@ class KeyValue(KeyValueSocket):
 
     def _origin(self, sender: int, reader: Reader) -> int:
         """Return the node on whose machine a client runs, or UNKNOWN. `reader` is behind its request."""
-        return sender if reader.rest() == LOCAL_CLIENT and not self.context.previous_release else UNKNOWN
+        return sender if reader.rest() == LOCAL_CLIENT else UNKNOWN
 
     def _on_followed_work(self, function: Function, sender: int, reader: Reader, size: int) -> None:
         """Handle work whose positions follow from the messages, which nodes without the store also get.

@@ -480,7 +480,6 @@ def pack_entry(entry: m.Entry) -> bytes:
         case m.HeadsEntry(key, priority, body):
             kind = Kind.HEADS
         case m.SharedEntry(key, priority, ids):
-            # If this is delivered in a later ring, the previous release must not find it malformed.
             kind, body, detail = Kind.HEADS, b"".join(ids), 1
         case m.DelaysEntry(key, body):
             kind = Kind.DELAYS

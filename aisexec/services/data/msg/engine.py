@@ -320,8 +320,7 @@ class Msg(Service):
             if self._persistence is not None and not merger.is_authoritative:
                 self._persistence.on_replaced(merger.authority_applied)
             self._to_send, self._transfer.lacking = merger.to_send, merger.lacking
-            if not context.previous_release:
-                self._transfer.donors = merger.donors
+            self._transfer.donors = merger.donors
         elif self._transfer.lacking:
             # All members lack the same contents, so none of them can supply any.
             table.mark_absent_lost()

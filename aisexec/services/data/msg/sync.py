@@ -104,7 +104,7 @@ class Sync:
                 return False
             if len(self._exchange.versions()) == 1:
                 return True
-            if codec.all_offer_blocks(self._exchange) and not context.previous_release:
+            if codec.all_offer_blocks(self._exchange):
                 self._steps = self._blocks.exchange(self._table, self.ring_seq, members, context.multicast)
             self._phase = Phase.COMPARING
         if self._phase is Phase.COMPARING:

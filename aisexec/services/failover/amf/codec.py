@@ -389,7 +389,7 @@ def _unpack_text(payload: bytes) -> str:
 
 
 def _pack_reasons(fitness: Fitness) -> bytes:
-    """Encode a fitness report's texts. Without role checks, the result is what release 1.6.0 expects."""
+    """Encode a fitness report's texts."""
     texts = fitness.reason, fitness.not_leading, fitness.not_ready
     return _TEXT_SEPARATOR.join(map(_pack_text, texts)).rstrip(_TEXT_SEPARATOR)
 

@@ -630,8 +630,7 @@ class Amf(Service):
         awaited = table.present | table.mismatched if may_be_stale else set()
         self._handshake.start(awaited)
         events.on_new_ring(table, all_report=status.all_report)
-        # Release 1.6.0 would run a repeated notification twice.
-        self.local.host.notifier.on_new_table(table, repeats=merged and not self.context.previous_release)
+        self.local.host.notifier.on_new_table(table, repeats=merged)
         self._replicas.on_new_ring()
         if not status.participates:
             events.on_mismatch(table)

@@ -338,7 +338,7 @@ class ComponentPresence(NamedTuple):
     component: int
     registered: bool
     serial: int = 0
-    """Lets a sender with release 1.6.0 recognise its latest report. The table ignores it."""
+    """Only keeps its place in the wire format. The table ignores it."""
 
 
 class UnitFailed(NamedTuple):

@@ -100,12 +100,6 @@ def test_file_has_the_format_that_the_previous_release_reads(more):
     assert (json.loads(content)["format"], codec.decode_file(content, 1)[0]) == (3, charters)
 
 
-def test_status_of_the_previous_release_may_have_only_seven_fields():
-    data = codec.encode(8, Status(THREE))
-    head, fields = data[: codec.MESSAGE_SIZE], json.loads(data[codec.MESSAGE_SIZE :])
-    assert codec.decode(head + json.dumps(fields[:7]).encode()) == (8, Status(THREE))
-
-
 @pytest.mark.parametrize("content", [LEASED, FORMAT_2], ids=["1", "2"])
 def test_truncated_file_is_refused(content):
     for size in range(len(content) - 2, 0, -7):

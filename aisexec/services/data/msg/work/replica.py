@@ -155,9 +155,7 @@ class Replica:
     def say_hello(self, *, is_needed: bool = False) -> None:
         """Send this node's record of holds, if work queues are in use and the ring is ready for them."""
         self._is_needed |= is_needed
-        # The previous release cannot pause a single queue.
-        awaits_contents = self._transfer.lacking and self._context.previous_release
-        is_ready = self._table.synchronised and self.has_quorum and not awaits_contents
+        is_ready = self._table.synchronised and self.has_quorum
         if self._is_needed and is_ready and not self._has_said_hello:
             self._has_said_hello, version = True, m.Version(self._agreed_in, self._changes)
             for worker, idents in self.holds.by_worker().items():

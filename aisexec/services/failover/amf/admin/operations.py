@@ -189,7 +189,7 @@ def _validate_promotion(table: Table, command: AdminCommand) -> Verdict:
 
 def confirms_setting(table: Table, command: AdminCommand) -> bool:
     """Return True if a command changes nothing here, but can overrule what an absent node has stored."""
-    if not (is_setting(command) and table.all_have_ledger) or table.has_previous_release:
+    if not (is_setting(command) and table.all_have_ledger):
         return False
     return validate(table, command).error == NO_OP
 

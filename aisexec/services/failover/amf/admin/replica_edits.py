@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Set
+from collections.abc import Iterator
 from dataclasses import replace
 
 from aisexec.config.types.cluster import Cluster
@@ -12,19 +12,19 @@ from aisexec.services.failover.amf.table.data_sets import match_records, stored_
 from aisexec.services.failover.amf.table.state import Table, wanted_data
 
 
-def review(table: Table, previous_release: Set[int], result: ConfigResult) -> ConfigResult:
+def review(table: Table, result: ConfigResult) -> ConfigResult:
     """Return the result of a configuration check, with the refusals and warnings that concern replicas."""
     new = result.reconfiguration
     if new is None or not table.all_have_ledger:
         return result
-    if refusals := tuple(_early_renames(table, previous_release, new.options.amf)):
+    if refusals := tuple(_early_renames(table, new.options.amf)):
         return ConfigResult(refusals, None)
     warnings = [
         f"it is unclear whose data {data.service} has, so none of its replicas will be"
         f" promoted until you choose one with: aisctl service promote {data.service} NODE --accept-data-loss."
         " To keep a service's record, change its name and its parameters in separate edits."
         for name, data, candidates in match_records(table.attributes, wanted_data(new.options.amf)).values()
-        if candidates or (previous_release and name != data.service)
+        if candidates
     ]
     if not warnings:
         return result
@@ -32,8 +32,8 @@ def review(table: Table, previous_release: Set[int], result: ConfigResult) -> Co
     return result._replace(reconfiguration=replace(new, warnings=(*new.warnings, *findings)))
 
 
-def _early_renames(table: Table, previous_release: Set[int], cluster: Cluster) -> Iterator[str]:
-    """Yield a refusal for each renamed service whose record a node might still look up by name."""
+def _early_renames(table: Table, cluster: Cluster) -> Iterator[str]:
+    """Yield a refusal for each renamed service of which an absent node may have an undescribed record."""
     stored, names = stored_data_sets(table.attributes), {node.nodeid: node.name for node in cluster.nodes}
     before = {match.wanted.service: match for match in table.record_matches().values()}
     after = {data.service: data for data in wanted_data(cluster).values()}
@@ -42,11 +42,11 @@ def _early_renames(table: Table, previous_release: Set[int], cluster: Cluster) -
         for new in (data for service, data in after.items() if service not in kept):
             is_replaced = old.service not in after and new.service not in before and old.may_be(new)
             known = stored.get(name, old).upgraded | table.present
-            awaited = (new.nodes - known) | previous_release
+            awaited = new.nodes - known
             if awaited and (is_replaced or old.is_same(new)):
                 nodes = ", ".join(names.get(nodeid, f"node {nodeid}") for nodeid in sorted(awaited))
                 yield (
                     f"amf.conf: {old.service} cannot be renamed to {new.service} yet, because {nodes} may"
-                    " still run release 1.6.0, which could then promote a stale replica. First let all"
-                    " nodes join the cluster with release 1.7.0 or later."
+                    " still have a replica record from before release 1.7.0, which could promote a stale"
+                    " replica. First let all nodes join the cluster."
                 )

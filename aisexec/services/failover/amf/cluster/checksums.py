@@ -41,7 +41,7 @@ class Checksums:
             self._own = None
         elif own is None or (own.epoch, own.checksum) != (epoch, status.table.checksum):
             self._own = TableChecksum(epoch, self._sync.position, status.table.checksum)
-            status.disagreeing &= status.table.present - self._context.previous_release
+            status.disagreeing &= status.table.present
             if len(status.table.present) > 1 and (status.table.last_serial or status.table.cluster.units):
                 self._send_soon()
 

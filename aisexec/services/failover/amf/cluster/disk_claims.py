@@ -32,7 +32,7 @@ class SharedDisks:
     """The members' claims in one ring and under one amf.conf."""
 
     def __init__(self, host: Host, status: NodeStatus, users: Mapping[Disk, Sequence[Group]]) -> None:
-        self._context, self._reports, self._status = host.context, host.reports, status
+        self._reports, self._status = host.reports, status
         self.users = {disk: groups for disk, groups in users.items() if len(groups) > 1}
         """The disks that several services name. A claim refers to one by its position."""
         self._queues: dict[Disk, dict[int, Claimant]] = {disk: {} for disk in self.users}
@@ -75,10 +75,10 @@ class SharedDisks:
         return None if nodeid in queue and is_current else Claimant(nodeid)
 
     def _unreported(self, disk: Disk) -> Iterator[Claimant]:
-        """Yield the nodes whose report is due, and those that send none and may run one of the services."""
+        """Yield the nodes whose report is due, and the absent ones that may run one of the services."""
         table = self._status.table
         for nodeid in sorted(disk.hosts - self._reported):
-            if nodeid in table.present and nodeid not in self._context.previous_release:
+            if nodeid in table.present:
                 yield Claimant(nodeid)
                 continue
             for group in self.users[disk]:

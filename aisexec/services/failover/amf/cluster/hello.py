@@ -59,7 +59,7 @@ class Handshake:
             members = {*members, *(status.awaited & (table.present | table.mismatched))}
             # A member that is shutting down repeats `NodeStopping` before its hello. An earlier `Go` could
             # move services back to it.
-            members = {*members, *(table.stopping & table.present) - self._context.previous_release}
+            members = {*members, *(table.stopping & table.present)}
             if not table.may_assign:
                 members = {*members, *(table.present & ledger.members), *table.mismatched}
         # A member without a quorum provider runs services regardless of other partitions, so waiting for its

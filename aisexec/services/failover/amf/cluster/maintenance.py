@@ -12,11 +12,11 @@ from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.messages import AdminState, LeaseConfirmed
 from aisexec.services.failover.amf.reports import Reports
 from aisexec.services.failover.amf.table.admin_state import (
+    ADMIN_STATE_BYTES_MAX,
     ADMIN_STATE_FILE,
     has_news,
     maintenance_by_file,
     pack_admin_state,
-    size_limit,
 )
 from aisexec.services.failover.amf.table.events import lease_confirmation
 from aisexec.totem.types import LOG_WARNING
@@ -65,15 +65,6 @@ class Maintenance:
         content = self._context.machine.load(ADMIN_STATE_FILE)
         if has_news(self._status.table, content):
             self._reports.post(AdminState, lambda: AdminState(content))
-            if self._status.synchronised:  # only then does the table know the members' releases
-                self._check_size(content)
-
-    def _check_size(self, content: bytes) -> None:
-        """Stop relying on this node's state file if the members will ignore it because of its size."""
-        if len(content) > (limit := size_limit(self._status.table)):
-            text = f"{ADMIN_STATE_FILE} exceeds {limit} bytes, so its locks and maintenance do not apply"
-            self._context.log(LOG_WARNING, f"{text} until all members are upgraded; finish the upgrade")
-            self.read()
 
     @property
     def _version(self) -> object:
@@ -88,7 +79,7 @@ class Maintenance:
         if problem := machine.store(ADMIN_STATE_FILE, content):
             text = f"Cannot write {ADMIN_STATE_FILE}: {problem}; locks and maintenance are not saved here"
             self._context.log(LOG_WARNING, text)
-        if len(content) > (limit := size_limit(self._status.table)):
+        if len(content) > (limit := ADMIN_STATE_BYTES_MAX):
             text = f"{ADMIN_STATE_FILE} exceeds {limit} bytes, so a restart of all nodes would lose the locks"
             self._context.log(LOG_WARNING, f"{text} and maintenance; remove stopped services from amf.conf")
         self.read()

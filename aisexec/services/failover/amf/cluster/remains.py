@@ -3,9 +3,6 @@
 In each ring and after each reload, a member sends `ReloadApplied` if it has no leftovers, and otherwise a
 `LeftoverReport`. Its `CopyReport` comes first, if it has anything to say. A new step waits until every node
 has reported or is released, and then only for what matches it (runner/leftovers.py).
-
-Release 1.6.0 does not read `LeftoverReport`. Beside such a member, a node with leftovers stays silent until
-they have stopped, so that every new step waits for it.
 """
 
 from __future__ import annotations
@@ -226,7 +223,7 @@ class Remains:
     def can_report(self) -> bool:
         """True if a `LeftoverReport` can tell all members about this node's leftovers."""
         fits = len(self._inventory.leftovers) <= REMAINS_MAX
-        return fits and self._status.participates and not self._context.previous_release
+        return fits and self._status.participates
 
     @property
     def is_all_named(self) -> bool:
@@ -247,9 +244,7 @@ class Remains:
 
     def _report_copies(self) -> None:
         unchecked, found = self._local.sweeper.groups()
-        # After a reload, release 1.6.0 waits for every member to answer its report.
-        must_answer = self._status.copies and self._context.previous_release
-        if unchecked or found or must_answer or self._reports.sent(CopyReport) is not None:
+        if unchecked or found or self._reports.sent(CopyReport) is not None:
             self._reports.send(CopyReport, CopyReport(self._status.ring_seq, unchecked, found))
 
     def _report_leftovers(self) -> None:

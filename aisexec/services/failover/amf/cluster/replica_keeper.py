@@ -17,9 +17,8 @@ from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import RecordStatus, ReplicaReport, RestoreAttribute
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
-from aisexec.services.failover.amf.table.attributes import ATTRIBUTES_FILE, AttributeKey, unpack_attributes
+from aisexec.services.failover.amf.table.attributes import ATTRIBUTES_FILE, unpack_attributes
 from aisexec.services.failover.amf.table.data_sets import identity_of
-from aisexec.services.failover.amf.table.data_updates import for_previous_release, has_all_records
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
 from aisexec.services.failover.amf.table.replica_record import DataState, ReplicaRecord
 from aisexec.services.failover.amf.table.state import Table, has_one_primary
@@ -83,7 +82,6 @@ class ReplicaKeeper:
         cluster = self._status.table.cluster
         self._groups = [group for group in cluster.groups if has_one_primary(cluster, group)]
         self._local.host.recorded_primaries.clear()
-        self._has_adapted_records = False
 
     def on_new_ring(self) -> None:
         """Start collecting reports again: a new member may bring a newer record."""
@@ -130,7 +128,6 @@ class ReplicaKeeper:
         status, table = self._status, self._status.table
         if self._groups and status.synchronised and status.participates:
             if table.all_have_ledger:
-                self._adapt_to_previous_release()
                 self._note_disk()
                 self._send_report()
             else:
@@ -298,13 +295,6 @@ class ReplicaKeeper:
             key = table.record_key(group)
             self._reports.send(key, RestoreAttribute(*key, advanced.text, advanced.version))
         return advanced == record
-
-    def _adapt_to_previous_release(self) -> None:
-        table = self._status.table
-        if table.has_previous_release and not self._has_adapted_records and has_all_records(table):
-            self._has_adapted_records = True
-            for message in for_previous_release(table, self._context.wall_time):
-                self._reports.send(AttributeKey(0, message.name, persistent=True), message)
 
     def _withdraw_records(self) -> None:
         """Delete the records while some member has no quorum provider, and therefore no ledger.

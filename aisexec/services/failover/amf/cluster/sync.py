@@ -136,7 +136,7 @@ class TableSync:
     def finish(self) -> None:
         """End the exchange. A participating node now has the same table as the rest of the ring."""
         status = self._status
-        events.on_releases(status.table, has_previous_release=bool(self._context.previous_release))
+        events.on_protocol_level(status.table, self._context.protocol_level)
         self.quorate_ring = self._exchange.quorate_ring if status.participates else 0
         self.position = self._reloads = 0
         self._trans = None

@@ -23,9 +23,6 @@ ADMIN_STATE_FILE: Final = "amf_orders"
 ADMIN_STATE_BYTES_MAX: Final = 960 * 1024
 """The size limit of the file, which has to fit into one message. A locked entity takes 50 to 150 bytes."""
 
-PREVIOUS_BYTES_MAX: Final = 64 * 1024
-"""Release 1.6.0 ignores a larger file. Beside it, all members have to, or their tables would differ."""
-
 TIME_MAX: Final = 2**63 - 2**32
 """The highest timestamp that is accepted in a file.
 
@@ -80,15 +77,7 @@ def pack_admin_state(table: Table, stored: bytes = b"") -> bytes:
         for setting, time in sorted(state.stamps.recent.items())
     ]
     content = json.dumps({**saved, "stamps": {"floor": state.stamps.floor, "recent": recent}}).encode()
-    # A file without stamps looks newer than the table until it is restored, so they go only if that helps.
-    unstamped = json.dumps(saved).encode()
-    limit = size_limit(table) if len(unstamped) <= size_limit(table) else ADMIN_STATE_BYTES_MAX
-    return content if len(content) <= limit else unstamped
-
-
-def size_limit(table: Table) -> int:
-    """Return the size of the largest state file that the members restore."""
-    return PREVIOUS_BYTES_MAX if table.has_previous_release else ADMIN_STATE_BYTES_MAX
+    return content if len(content) <= ADMIN_STATE_BYTES_MAX else json.dumps(saved).encode()
 
 
 def has_news(table: Table, content: bytes) -> bool:
@@ -132,7 +121,7 @@ def _state_of(table: Table) -> _State:
 
 def _restored(table: Table, content: bytes) -> _State | None:
     """Return the result of `_merge`, or None if the members ignore a file of this size."""
-    return _merge(table, content) if len(content) <= size_limit(table) else None
+    return _merge(table, content) if len(content) <= ADMIN_STATE_BYTES_MAX else None
 
 
 def _merge(table: Table, content: bytes) -> _State | None:

@@ -81,8 +81,7 @@ def carry_out(table: Table, command: AdminCommand, time: int) -> None:
         note_operator_move(table, table.cluster.units[destination])
     elif operation is Operation.PROMOTE_WITH_DATA_LOSS:
         group = table.cluster.groups[table.cluster.instances[target.number].group]
-        if not table.has_previous_release:
-            data_updates.assign_records(table, time)
+        data_updates.assign_records(table, time)
         record = table.replica_record(group).overridden(command.destination, time)
         table.attributes.put(table.record_key(group), record.text, record.version)
         table.mark_group(group.number)

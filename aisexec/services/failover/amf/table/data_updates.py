@@ -12,7 +12,7 @@ from typing import Final
 
 from aisexec.config.types.cluster import Group, Kind
 from aisexec.config.types.resources import resource_key
-from aisexec.services.failover.amf.messages import Leftover, RestoreAttribute
+from aisexec.services.failover.amf.messages import Leftover
 from aisexec.services.failover.amf.names import resource_name
 from aisexec.services.failover.amf.table.attributes import Attribute, AttributeKey
 from aisexec.services.failover.amf.table.data_sets import (
@@ -45,7 +45,7 @@ def has_all_records(table: Table) -> bool:
 
 def on_report(table: Table, sender: int, leftovers: Sequence[Leftover], time: int) -> None:
     """Update the records after a member has reported on its records or its leftovers."""
-    if table.all_have_ledger and not table.has_previous_release:
+    if table.all_have_ledger:
         _note_leftover_primaries(table, sender, leftovers)
         _retire_unmaintained_records(table, time)
         if has_all_records(table):
@@ -179,28 +179,3 @@ def _agent_attributes(
         is_record = key.name.startswith((RECORD_PREFIX, DESCRIPTION_PREFIX))
         if not is_record and (found := pattern.search(key.name)):
             yield found[0], key, attribute
-
-
-def for_previous_release(table: Table, time: int) -> Iterator[RestoreAttribute]:
-    """Yield the writes after which each service has an undescribed record of its name, as 1.6.0 expects.
-
-    A member of that release changes its table only by such messages. The records come first, so that an
-    interruption leaves no service with another's record.
-    """
-    attributes, stored = table.attributes, stored_data_sets(table.attributes)
-    matches, undecided = table.record_matches().values(), ReplicaRecord.undecided(time)
-    services = {match.wanted.service for match in matches}
-    unclear = [match for match in matches if match.candidates or match.name != match.wanted.service]
-
-    def write(key: AttributeKey, value: str | None, version: int) -> RestoreAttribute:
-        known = attributes[key].time if key in attributes else 0
-        return RestoreAttribute(*key, value, max(version, known + 1))
-
-    for match in unclear:
-        yield write(record_key(match.wanted.service), undecided.text, undecided.version)
-    doubted = {name for match in unclear for name in (match.name, *match.candidates)}
-    for name in sorted(doubted & stored.keys() - services):
-        yield write(description_key(name), stored[name]._replace(is_retired=True).text, time)
-    for key in map(description_key, sorted(services)):
-        if attributes.value(key) is not None:
-            yield write(key, None, time)

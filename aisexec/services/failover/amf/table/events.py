@@ -167,9 +167,9 @@ def on_merge(table: Table) -> None:
     table.troubles.clear()
 
 
-def on_releases(table: Table, *, has_previous_release: bool) -> None:
+def on_protocol_level(table: Table, level: int) -> None:
     """Record which release's placement rules apply in the new ring."""
-    table.has_previous_release = has_previous_release
+    table.protocol_level = level
 
 
 def on_new_ring(table: Table, *, all_report: bool) -> None:

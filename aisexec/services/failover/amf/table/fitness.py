@@ -113,7 +113,7 @@ def _frozen(table: Table, group: Group, offered: set[int], active: set[int]) -> 
     units = table.cluster.units
     frozen = {unit for unit in offered if table.is_in_maintenance(units[unit].nodeid)}
     frozen |= {unit for unit in active if table.is_left_to_owner(units[unit])}
-    if not table.has_previous_release and group.number in with_dependencies(table.cluster, table.maintained):
+    if group.number in with_dependencies(table.cluster, table.maintained):
         # A move would stop the service in maintenance that needs this one, and then start it.
         frozen |= active
     return frozen

@@ -103,7 +103,7 @@ def decide(table: Table, group: Group, units: Sequence[int], before: Plan) -> De
 
 def _cannot_take_over(table: Table, plan: Plan) -> set[int]:
     """Return the standbys that a plan would activate, although their own node is in maintenance."""
-    if not table.maintenance or 0 in table.maintenance or table.has_previous_release:
+    if not table.maintenance or 0 in table.maintenance:
         return set()
     return {
         unit

@@ -26,7 +26,7 @@ def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
     new = Table(cluster, present=old.present, mismatched=old.mismatched, may_assign=old.may_assign)
     new.attributes, new.all_have_ledger = old.attributes, old.all_have_ledger
     new.is_splitting, new.checksum = old.is_splitting, old.checksum
-    new.has_previous_release = old.has_previous_release
+    new.protocol_level = old.protocol_level
     new.phase, new.last_serial, new.admin_time = old.phase, old.last_serial, old.admin_time
     new.maintenance, new.failovers, new.switchovers = old.maintenance, old.failovers, old.switchovers
     new.nodes = {node.nodeid: old.nodes.get(node.nodeid) or NodeState() for node in cluster.nodes}

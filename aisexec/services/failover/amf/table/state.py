@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from aisexec.config.types.cluster import Cluster, Group, Redundancy, Unit
+from aisexec.services.base.messages import PROTOCOL_LEVEL
 from aisexec.services.failover.amf.messages import FIT, Fitness, RecordStatus, ReplicaReport
 from aisexec.services.failover.amf.names import in_words, resource_name
 from aisexec.services.failover.amf.table.attributes import AttributeKey, Attributes
@@ -87,8 +88,8 @@ class Table:
     In that case node fitness, placement preferences and replica records are disabled. Administrative state
     files are not merged setting by setting either: the newest file replaces all others.
     """
-    has_previous_release: bool = False
-    """True if a member runs release 1.6.0, so that all members must place services as that release does."""
+    protocol_level: int = PROTOCOL_LEVEL
+    """The ring's `Context.protocol_level`. All members must place services as that level's release does."""
     maintenance: set[int] = field(default_factory=set)
     """The nodes on which nothing may be started, stopped or moved. Node 0 stands for the whole cluster."""
     maintained: frozenset[int] = frozenset()
@@ -387,17 +388,14 @@ class Table:
         matches: Mapping[int, Match] = attributes.derived[1]
         return matches
 
-    def _record_match(self, group: Group) -> Match | None:
-        return None if self.has_previous_release else self.record_matches().get(group.number)
-
     def record_key(self, group: Group) -> AttributeKey:
-        """Return the key of a group's record. Beside release 1.6.0, the group's name alone decides."""
-        match = self._record_match(group)
+        """Return the key of a group's record."""
+        match = self.record_matches().get(group.number)
         return record_key(group.label if match is None else match.name)
 
     def replica_record(self, group: Group) -> ReplicaRecord:
         """Return the record of the group's current replicas, in the newest version that any member has."""
-        if (match := self._record_match(group)) is not None and match.candidates:
+        if (match := self.record_matches().get(group.number)) is not None and match.candidates:
             return ReplicaRecord.undecided(0)
         return read_record(self.attributes, self.record_key(group), self.nodes_of(group))
 

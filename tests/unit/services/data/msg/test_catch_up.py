@@ -4,7 +4,6 @@ import sys
 
 import pytest
 
-from aisexec.services.data.msg.codec import Function
 from aisexec.services.data.msg.records import load_queues
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
@@ -173,18 +172,6 @@ def test_returning_node_learns_of_failed_deliveries():
     node = started(2, node.durable.entries)
     finish(merge({1}, source, node))
     assert [job[2] for job in Worker(node).take()] == [2]
-
-
-def test_members_compare_no_blocks_beside_the_previous_release():
-    (source, node), _ = filled(2, 2000)
-    finish(merge({1}, source))
-    node = started(2, node.durable.entries)
-    for member in source, node:
-        member.context.previous_release = frozenset({2})
-        del member.handlers[Function.BLOCKS], member.handlers[Function.SUPPLIED]
-    ring = merge({1}, source, node)
-    assert node.msg.table.absent == 2000
-    finish(ring)
 
 
 def test_transfer_pauses_only_its_own_queue_and_keeps_the_holds():
