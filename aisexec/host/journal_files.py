@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import errno
 import os
+import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
 from aisexec.exit_codes import ExitCode
 from aisexec.host.state import JOURNAL_FOLDER, StateError
+from aisexec.journal.limits import DAMAGED_COPIES_MAX
 from aisexec.journal.records import SECTOR, FormatError, segment_header
 from aisexec.journal.steps import DropSegments, KeepSegments, NewSegment, ReadSegment, Stored
 
@@ -116,10 +118,23 @@ class JournalFiles:
             _remove(kept)  # an earlier attempt may have been interrupted
             try:
                 os.link(self._name(number), kept)
+            except FileNotFoundError:
+                continue  # the loss of this file may be the damage
             except OSError:  # some file systems have no hard links
                 _copy(self._name(number), kept)
         _sync_folder(folder)
+        if step.is_damaged:
+            self._number_copy(step.folder)
         _sync_folder(self.path)
+
+    def _number_copy(self, name: str) -> None:
+        """Give a finished folder the next number. The oldest copies stay, as later ones may have no data."""
+        folder = os.path.join(self.path, name)
+        parts = (entry.partition("-") for entry in os.listdir(self.path))
+        suffixes = sorted((end for start, _, end in parts if start == name and end.isdecimal()), key=int)
+        os.rename(folder, f"{folder}-{max(map(int, suffixes), default=0) + 1}")
+        for suffix in suffixes[DAMAGED_COPIES_MAX - 1 :]:
+            shutil.rmtree(f"{folder}-{suffix}", ignore_errors=True)  # a failure must not block the recovery
 
     def segment(self, number: int) -> int:
         """Return a file descriptor for writing commits to the segment."""
@@ -211,7 +226,7 @@ def _write(file: int, data: bytes, offset: int) -> None:
 def _copy(source: str, target: str) -> None:
     file = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL | _FLAGS, _FILE_MODE)
     try:
-        _write(file, b"".join(_read(source, 0, _size(source), syncs=False)), 0)
+        _write(file, _read_until_error(source, 0, _size(source), syncs=False)[0], 0)
         os.fsync(file)
     finally:
         os.close(file)

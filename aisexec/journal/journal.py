@@ -197,9 +197,9 @@ class Journal:
         if self._backlog.is_provisional:
             self.end_batch()
 
-    def keep_files(self) -> str:
+    def keep_files(self, *, is_damaged: bool = False) -> str:
         """Preserve the present files before anything is written. Return the name of their folder."""
-        self._to_keep = KeepSegments(tuple(self._segments))
+        self._to_keep = KeepSegments(tuple(self._segments), is_damaged)
         return self._to_keep.folder
 
     # Disk steps.

@@ -28,5 +28,8 @@ READ_BYTES: Final = 1024 * 1024
 RECORDS_PER_SLICE: Final = 2000
 """Recovery handles this many records at a time, which takes a few milliseconds."""
 
+DAMAGED_COPIES_MAX: Final = 3
+"""The copies of damaged journals that a node keeps. A further one replaces the newest."""
+
 KEY_BYTES_MAX: Final = 65535
 VALUE_BYTES_MAX: Final = 2**32 - 1

@@ -44,11 +44,12 @@ class KeepSegments(NamedTuple):
     """Preserve segment files for an operator, in a folder that the journal never touches again."""
 
     numbers: tuple[int, ...]
+    is_damaged: bool = False
 
     @property
     def folder(self) -> str:
-        """The name of that folder, which lies in the journal's."""
-        return f"incomplete-{max(self.numbers)}"
+        """The name of that folder, which lies in the journal's. The disk numbers those of damaged files."""
+        return "damaged" if self.is_damaged else f"incomplete-{max(self.numbers)}"
 
 
 @dataclass(slots=True)

@@ -19,6 +19,9 @@ VERSION_MARKER: Final = 0
 WAS_WRITABLE: Final = 2
 """The value of the field `wanted` for `Status.was_writable`, which implies it."""
 
+DAMAGED: Final = 2
+"""The value of the field `complete` for `ReplicaStatus.is_damaged`. Release 1.7.0 must not be sent it."""
+
 VOTER_SETS_MAX: Final = 64
 """Maximum number of voter sets that are decoded for one view."""
 
@@ -64,7 +67,7 @@ def pack_status(ring_seq: int, status: Status) -> bytes:
     replica, wanted = status.replica, WAS_WRITABLE if status.was_writable else status.wanted
     numbers = [
         status.time, status.quorate, wanted, status.forced, status.failing,
-        replica.complete, replica.position, replica.kept_quorum,
+        DAMAGED if replica.is_damaged else replica.complete, replica.position, replica.kept_quorum,
         *_listed(sorted(replica.off | {VERSION_MARKER})),
         *_voter_numbers(status.voters),
         *(() if replica.view is None else _view_numbers(replica.view)),
@@ -82,10 +85,10 @@ def unpack_status(message: bytes) -> tuple[int, Status]:
     ring_seq = DURABLE_STATUS.unpack(message).ring_seq
     read = _Reader(memoryview(message)[DURABLE_STATUS.size :])
     time, quorate, wanted, forced, failing, complete, position, kept_quorum = read.some(8)
-    off = frozenset(read.list())
+    off = frozenset(read.list()) - {VERSION_MARKER}
     voters = _read_voters(read)
     view = _read_view(read) if read.more else None
-    replica = ReplicaStatus(view, bool(complete), position, bool(kept_quorum), off - {VERSION_MARKER})
+    replica = ReplicaStatus(view, complete == 1, position, bool(kept_quorum), off, complete == DAMAGED)
     flags = bool(quorate), bool(wanted), bool(forced), bool(failing), wanted == WAS_WRITABLE
     if not read.more:
         return ring_seq, Status(replica, voters, time, *flags)

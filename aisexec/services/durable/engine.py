@@ -22,7 +22,7 @@ from typing import ClassVar, cast
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.icmap import Change, text
 from aisexec.services.base.machine import Writes
-from aisexec.services.base.messages import EXEC_HEADER
+from aisexec.services.base.messages import EXEC_HEADER, LEVEL_1_8_0
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.corosync.votequorum.view import KEYS as VOTER_KEYS
@@ -351,19 +351,24 @@ class Durable(Service):
 
     # ------------------------------------------------------------- sending
 
+    @property
+    def _is_ring_upgraded(self) -> bool:
+        return self.context.protocol_level >= LEVEL_1_8_0
+
     def _own_status(self) -> Status:
         writer, decision = self._writer, self._ledger.decision
         # No other node can have formed a view since this node's, and none can do so now.
         is_current = self._lineage == decision.lineage and decision.is_sole
         is_current &= not self._is_leaving  # the others may have resumed without this node
         off = frozenset(decision.absences) - {UNLISTED} if is_current else NO_NODES
-        replica = ReplicaStatus(writer.view, writer.complete, writer.position, is_current, off)
+        is_damaged = self._loader.found_damage and writer.view is None and self._is_ring_upgraded
+        replica = ReplicaStatus(writer.view, writer.complete, writer.position, is_current, off, is_damaged)
         return Status(
             replica,
             current_voters(self.context),
             self.context.wall_time // 1_000_000_000,
             self.context.quorate,
-            self._wanted or any(owner.needs_journal for owner in self._owners),
+            self._wanted or is_damaged or any(owner.needs_journal for owner in self._owners),
             self._forced,
             bool(writer.failure),
             self._was_writable,
@@ -501,7 +506,7 @@ class Durable(Service):
         name_of = self._ledger.fences.name_of
         if self._awaited_loaders:
             return KeptState(loading=name_of(min(self._awaited_loaders)))
-        if not sources:
+        if not sources or any(self._agreement.statuses[nodeid].replica.is_damaged for nodeid in sources):
             return KeptState()
         source = min(sources)
         return KeptState(name_of(source), *self._agreement.statuses[source].contents)

@@ -60,6 +60,8 @@ class Loader:
         """The work that is in progress."""
         self.is_loading = False
         """True from the daemon's start until the owners have their state."""
+        self.found_damage = False
+        """True if the journal was damaged at the daemon's start. It stays so until a view is recorded."""
         self._reloaded: Install | None = None
         """The result of `reload`, until the next sync."""
 
@@ -137,7 +139,10 @@ class Loader:
             install()
             yield None
         journal = Journal(self._writer.value_of, found.start)
-        if record.state == NO_STATE and any(key not in OWN_KEYS for key in keys):
+        if found.damage:
+            self.found_damage = True
+            self._keep_damaged(journal)
+        elif record.state == NO_STATE and any(key not in OWN_KEYS for key in keys):
             self._context.log(
                 LOG_WARNING,
                 "The journal has no complete state, because an earlier release was interrupted during a copy."
@@ -157,6 +162,8 @@ class Loader:
             found = Recovered({}, str(error), Start())
         keys = list(found.entries)
         record, own, installs = yield from self._convert(found, keys)
+        if found.damage:
+            self._keep_damaged(old)
 
         def install_all() -> None:
             for install in installs:
@@ -166,6 +173,13 @@ class Loader:
 
         self._reloaded = self._writer.forget_disk_state if record.state == NO_STATE else install_all
         self._steps = None
+
+    def _keep_damaged(self, journal: Journal) -> None:
+        self._context.log(
+            LOG_WARNING,
+            f"The damaged files are kept in journal/{journal.keep_files(is_damaged=True)}-N before the"
+            " journal changes. Delete that folder once the cluster has its data",
+        )
 
     def _convert(
         self, found: Recovered, keys: list[bytes]

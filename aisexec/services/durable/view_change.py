@@ -74,6 +74,8 @@ class ReplicaStatus(NamedTuple):
     """
     off: frozenset[int] = NO_NODES
     """Nodes that have left cleanly or been fenced, and so have done nothing since that view."""
+    is_damaged: bool = False
+    """True if the node has no view because its journal is damaged. The cluster is then not a new one."""
 
 
 class Decision(NamedTuple):
@@ -98,7 +100,7 @@ def decide(
     recorded = {voter_set for view in views if view.number == newest for voter_set in view.voter_sets}
     voter_sets = recorded | set(configured)
     if newest is None:
-        return _first_view(frozenset(replicas), present, voter_sets)
+        return _first_view(replicas, present, voter_sets)
     members = frozenset[int]().union(*(view.members for view in views if view.number == newest))
     previous = frozenset[int]().union(*(view.previous for view in views if view.number == newest))
     current = {
@@ -126,16 +128,21 @@ def decide(
         )
     )
     if not may_resume and all(view.is_first for view in views):
-        return _first_view(frozenset(replicas), present, voter_sets)
+        return _first_view(replicas, present, voter_sets)
     return Decision(sources, NO_NODES if may_resume else missing, may_resume)
 
 
-def _first_view(nodes: frozenset[int], present: Nodes, configured: Collection[VoterSet]) -> Decision:
+def _first_view(
+    replicas: Mapping[int, ReplicaStatus], present: Nodes, configured: Collection[VoterSet]
+) -> Decision:
     """Decide for a ring that knows of no committed state. It waits for all nodes, since any could have some.
+
+    A damaged journal may have had some, too, and only an operator can give that up.
     """
     complete = all(voter_set.total - voter_set.device <= voter_set.of(present) for voter_set in configured)
     missing = frozenset[int]().union(*(voter_set.nodes for voter_set in configured)) - present
-    return Decision(nodes, NO_NODES if complete else missing, complete)
+    damaged = frozenset(nodeid for nodeid, replica in replicas.items() if replica.is_damaged)
+    return Decision(frozenset(replicas), damaged if complete else missing | damaged, complete and not damaged)
 
 
 def _rules_out_newer_view(replica: ReplicaStatus, missing: Nodes, voter_sets: Iterable[VoterSet]) -> bool:

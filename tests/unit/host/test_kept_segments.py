@@ -24,3 +24,13 @@ def test_kept_segment_is_not_reused(tmp_path, monkeypatch, link):
     files.new_segment(NewSegment(2, b"b" * 512, 512))
     assert (tmp_path / "journal" / "incomplete-1" / "1").read_bytes() == b"a" * 512
     assert list(files.open().sizes) == [2]
+
+
+def test_the_oldest_damaged_journals_and_the_newest_are_kept(tmp_path):
+    files = JournalFiles(str(tmp_path))
+    for count in range(1, 12):
+        files.new_segment(NewSegment(1, bytes([count]) * 512, 512))
+        files.keep(KeepSegments((1, 2), is_damaged=True))  # segment 2 is missing
+        files.drop(DropSegments((1,)))
+    kept = {path.parent.name: path.read_bytes()[0] for path in tmp_path.glob("journal/*/*")}
+    assert kept == {"damaged-1": 1, "damaged-2": 2, "damaged-11": 11}
