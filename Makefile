@@ -1,7 +1,7 @@
 # make             build the commands in .venv/bin, the C library and the examples; installs no system package
 # make demo        run three nodes on this machine: the ring forms, splits and heals, and a web page fails over
 # make quick       the fast tests; needs no root
-# make test        tests of every feature; as root also with real nodes in network namespaces
+# make test        tests of every feature, as far as this machine allows; installs no server
 # make test-all    every test that needs no virtual machine, also with Pacemaker and the packages (root)
 # make test-vm     DRBD, GFS2, watchdogs, RDMA and power cuts in virtual machines (root; many minutes)
 # make release-check  the tests that gate a release (root; about an hour)
@@ -55,15 +55,18 @@ demo: bootstrap-demo $(VENV)/.libraries
 TIER ?= test
 # Arguments for pytest, as in: make test TESTS="tests/unit -k ring"
 TESTS ?=
+# Options for pytest that keep the workers, as in: make test OPTIONS=-rs
+OPTIONS =
 # Tests with real nodes mostly wait, so there are more workers than cores: see tests/harness/scheduling.py.
 WORKERS ?= 4
 parallel = -n $(1) --dist loadgroup --no-loadscope-reorder
 # $(call tier,NAME,WORKERS) is the command that runs a tier.
-tier = $(bin)/python -m pytest --tier $(1) $(options_$(1)) $(or $(strip $(TESTS)),$(call parallel,$(2)))
+tier = $(bin)/python -m pytest --tier $(1) $(options_$(1)) $(or $(strip $(TESTS)),$(call parallel,$(2))) $(OPTIONS)
 options_quick = -q
 # Tests with other cluster software start slow servers.
 options_all = --timeout 300
 needs_quick = bootstrap-lint
+needs_ci = bootstrap-ci
 needs_all = bootstrap-drop-in bootstrap-deb $(VENV)/.docs
 
 quick: $(needs_quick) $(VENV)/.stamp $(library)
@@ -117,7 +120,8 @@ fuzz: bootstrap-lint $(VENV)/.stamp
 	$(bin)/python -m tests.fuzz.run --seconds $(SECONDS) $(TARGETS)
 
 programs = $(filter-out testamf,$(basename $(notdir $(wildcard libais/examples/*.c)))) $(addprefix testamf,1 2 3 4 5 6)
-compile = $(CC) -O2 $$($(bin)/python -m libais --cflags) -o $@ $< $$($(bin)/python -m libais --libs) -pthread
+# The flags are quoted for a shell, and xargs reads such quotes.
+compile = $(bin)/python -m libais --cflags --libs | xargs $(CC) -O2 -pthread -o $@ $<
 
 examples: libais $(addprefix build/examples/,$(programs))
 
@@ -132,7 +136,7 @@ build/examples/testamf%: libais/examples/testamf.c $(wildcard libais/examples/*.
 # Example: make bench BENCH="--quick --only one latency"
 BENCH ?=
 
-bench: bootstrap-test $(VENV)/.stamp
+bench: bootstrap-ci $(VENV)/.stamp
 	$(bin)/python -m tests.bench $(BENCH)
 
 libais: bootstrap-lint $(VENV)/.stamp $(library)
@@ -155,10 +159,10 @@ docs: bootstrap-docs $(VENV)/.stamp $(VENV)/.docs
 PREFIX ?= /usr/local
 
 install: bootstrap-lint
-	@PYTHON=$(PYTHON) PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) tools/install
+	@PYTHON=$(PYTHON) PREFIX="$(PREFIX)" DESTDIR="$(DESTDIR)" tools/install
 
 uninstall:
-	@PYTHON=$(PYTHON) PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) tools/install remove
+	@PYTHON=$(PYTHON) PREFIX="$(PREFIX)" DESTDIR="$(DESTDIR)" tools/install remove
 
 # Packages are built from a copy, so that they contain no build products of this checkout and leave none.
 copy_sources = tar -c --exclude='*.so' --exclude='_*.c' --exclude=__pycache__ --exclude=.venv \
@@ -188,7 +192,7 @@ wheels: bootstrap-lint
 	@tools/wheel
 	@ls dist/*.whl
 
-bootstraps = $(addprefix bootstrap-,demo test lint docs drop-in deb rpm vm)
+bootstraps = $(addprefix bootstrap-,demo test ci lint docs drop-in deb rpm vm)
 .PHONY: $(bootstraps)
 $(bootstraps): bootstrap-%:
 	@PYTHON=$(PYTHON) tools/bootstrap $(strip $(bootstrap_options) $*)

@@ -7,6 +7,7 @@ import gc
 import itertools
 import os
 import signal
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -15,7 +16,7 @@ import pytest
 from hypothesis import settings
 
 import libais.kv  # noqa: F401  # Its warnings for the store's types must not depend on the test order.
-from tests.harness import forking, sandbox, stalls
+from tests.harness import abilities, forking, sandbox, stalls
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.needs import missing
@@ -34,6 +35,7 @@ ENVIRONMENT = pytest.StashKey[dict[str, str]]()
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--tier", choices=TIERS, default="test", help="run this tier and the ones before it")
     parser.addoption("--seeds-below", type=int, help="skip cases whose parameter `seed` is this or higher")
+    parser.addoption("--all-abilities", action="store_true", help="fail if the machine lacks an ability")
 
 
 def pytest_configure(config):
@@ -49,6 +51,8 @@ def pytest_configure(config):
     # An activated virtual environment would hide the stock corosync-* tools behind ours.
     folders = os.environ["PATH"].split(os.pathsep)
     os.environ["PATH"] = os.pathsep.join(each for each in folders if not Path(each, "../pyvenv.cfg").exists())
+    if config.getoption("--all-abilities"):
+        abilities.insist_on_all()
     config.stash[ENVIRONMENT] = forking.environment()
     if hasattr(config, "workerinput"):
         config.pluginmanager.register(WorkerLock(config))
@@ -96,7 +100,7 @@ def pytest_pyfunc_call(pyfuncitem):
     done = sandbox.run_test(nodeid, pyfuncitem.config.getoption("--tier"))
     assert done.returncode == 0, done.stdout + done.stderr
     if "1 skipped" in done.stdout:
-        pytest.skip(done.stdout.partition("SKIPPED [1] ")[2].partition("\n")[0])
+        pytest.skip(done.stdout.partition("SKIPPED [1] ")[2].partition("\n")[0].partition(": ")[2])
     return True
 
 
@@ -124,8 +128,20 @@ def pytest_collection_finish(session):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item):
+    for mark in item.iter_markers("needs"):
+        abilities.require(*mark.args)
     is_executed = item.get_closest_marker("executed") is not None
     forking.usual_environment = None if is_executed else item.config.stash[ENVIRONMENT]
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_terminal_summary(terminalreporter):
+    """Count the skipped tests by reason, in one line."""
+    reports = terminalreporter.stats.get("skipped", ())
+    reasons = Counter(report.longrepr[2].removeprefix("Skipped: ") for report in reports)
+    if reasons:
+        counts = "; ".join(f"{reason} ({count})" for reason, count in reasons.most_common())
+        terminalreporter.write_line(f"Skipped: {counts}")
 
 
 def variant(*values: object, tier: str = "all") -> pytest.ParameterSet:

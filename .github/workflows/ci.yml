@@ -13,8 +13,8 @@ jobs:
         debian: [12, 13]
     container:
       image: debian:${{ matrix.debian }}
-      # Test clusters need network namespaces.
-      options: --privileged
+      # Test clusters need network namespaces, and room for their clients' rings.
+      options: --privileged --shm-size=2g
     timeout-minutes: 40
     steps:
       - name: Install git, because the upgrade test builds an earlier release

@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import os
 import re
+import shlex
 import shutil
 import signal
 import subprocess
@@ -198,7 +199,7 @@ def running(keys, journal=None):
     with tempfile.TemporaryDirectory(dir="/var/tmp") as name, Cluster("aaa", Path(name)) as cluster:
         initialise(cluster, Path(name))
         for node in cluster.nodes.values():
-            run = f"{sys.executable} -I -S {ACTIVE} {notes(cluster)}"
+            run = shlex.join([sys.executable, "-I", "-S", str(ACTIVE), str(notes(cluster))])
             service = f"service job {{\n    run = {run}\n    nodes = node{SUBJECT}\n}}\n"
             (node.directory / "amf.conf").write_text(service)
             if journal:

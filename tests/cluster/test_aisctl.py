@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 import subprocess
 import sys
 import tarfile
@@ -35,7 +36,7 @@ service off {
 
 def aisctl(node: Node, words: str, status: int | None = 0) -> str:
     """Run aisctl, check its exit status unless that is None, and return its standard output."""
-    program = node.popen([COMMAND, *words.split()], stderr=subprocess.PIPE)
+    program = node.popen([COMMAND, *shlex.split(words)], stderr=subprocess.PIPE)
     shown, errors = program.communicate(timeout=2 * TIMEOUT)
     assert status in (None, program.returncode), f"{words}: {program.returncode}\n{shown}{errors}"
     return shown
@@ -81,7 +82,7 @@ def test_an_operators_day(tmp_path: Path) -> None:
 
         assert "--yes" in ask(first, "node confirm-off node2", 64)["error"]
         assert "still a member" in ask(first, "node confirm-off node2 --yes", 1)["error"]
-        held = json.loads(aisctl(first, f"lock run job -- {COMMAND} lock --json"))["locks"]
+        held = json.loads(aisctl(first, f"lock run job -- '{COMMAND}' lock --json"))["locks"]
         assert [(one["name"], one["state"]) for one in held] == [("job", "held")]
         aisctl(first, "lock run job -- /nowhere/program", 127)
         assert ask(first, "queue") == {"queues": [], "groups": []}

@@ -6,6 +6,7 @@ The virtual IP and the nodes' own addresses are polled every 10 ms, so two activ
 from __future__ import annotations
 
 import os
+import shlex
 import signal
 import sys
 import time
@@ -25,7 +26,7 @@ from tests.harness.stalls import bound
 from tests.harness.wait import wait_until
 
 PORT = 8000
-WEB = f"{sys.executable} -I -S {Path(__file__).parents[1] / 'harness' / 'web.py'}"
+WEB = shlex.join([sys.executable, "-I", "-S", str(Path(__file__).parents[1] / "harness/web.py")])
 VIRTUAL = "10.77.0.100"
 TIMEOUT = 30.0
 

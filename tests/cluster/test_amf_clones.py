@@ -11,14 +11,14 @@ from tests.conftest import need
 from tests.harness.agents import replace_agent, seen_by
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
-from tests.harness.disk import can_mount, is_free, made_disk
+from tests.harness.disk import is_free, made_disk
 from tests.harness.wait import wait_until
 
 AGENTS = Path("/usr/lib/ocf/resource.d/heartbeat")
 
 pytestmark = [
     pytest.mark.sandboxed,
-    pytest.mark.skipif(not can_mount(), reason="needs root and a loop device"),
+    pytest.mark.needs("loop devices"),
     pytest.mark.skipif(not (AGENTS / "Filesystem").exists(), reason="needs the package resource-agents"),
     pytest.mark.skipif(shutil.which("modprobe") is None, reason="needs modprobe, as Filesystem does"),
 ]

@@ -29,7 +29,7 @@ safAmfCluster = demo {{
     safApp = paint {{
         safSg = painters {{
             saAmfCompInstantiateCmd = {python}
-            saAmfCompInstantiateCmdArgv = {program} {notes}
+            saAmfCompInstantiateCmdArgv = '{program}' {notes}
             safHealthcheckKey = alive {{
                 saAmfHealthcheckPeriod = 500ms
             }}

@@ -15,13 +15,13 @@ import pytest
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
-from tests.harness.disk import can_mount, is_free, made_disk
+from tests.harness.disk import is_free, made_disk
 from tests.harness.power import lose_power
 from tests.harness.wait import wait_until
 
 pytestmark = [
     pytest.mark.sandboxed,
-    pytest.mark.skipif(not can_mount(), reason="needs root and a loop device"),
+    pytest.mark.needs("loop devices"),
 ]
 
 TIMEOUT = 40.0

@@ -36,7 +36,7 @@ def test_only_the_daemon_in_the_directory_is_reached(monkeypatch, tmp_path_facto
 
 
 @pytest.mark.tier("ci")
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.needs("namespaces", "other users")
 @pytest.mark.skipif(os.path.exists(FORCE_FILE), reason=f"needs a machine without {FORCE_FILE}")
 def test_setgid_program_ignores_the_directory(tmp_path):
     program = shutil.copy(compiled("socket_directory"), tmp_path)

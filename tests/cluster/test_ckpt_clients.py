@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shlex
 import subprocess
 import sys
 import threading
@@ -169,9 +170,9 @@ def test_c_examples(ring: Cluster, name: str, tmp_path: Path) -> None:
     """Each example is compiled with the command in its header comment."""
     source = (EXAMPLES / f"{name}.c").read_text()
     compile_it = source.partition(" *     cc ")[2].partition("\n *     ./")[0].partition("\n */")[0]
-    command = "cc " + compile_it.replace("\\\n *", "").replace("python3", sys.executable)
+    command = "eval cc " + compile_it.replace("\\\n *", "").replace("python3", shlex.quote(sys.executable))
     subprocess.run(
-        ["sh", "-ec", command.replace(f" {name}.c", f" {EXAMPLES}/{name}.c")],
+        ["sh", "-ec", command.replace(f" {name}.c", f""" '"$0"'/{name}.c"""), EXAMPLES],
         cwd=tmp_path,
         env={**os.environ, "PYTHONPATH": str(ROOT)},
         check=True,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -12,7 +13,7 @@ from tests.cluster.test_amf import TIMEOUT, WebCluster
 from tests.conftest import need
 from tests.harness.wait import wait_until
 
-RELOAD = f"{sys.executable} -m aisexec_tools.corosync.cfgtool -R 2>&1; echo status $?"
+RELOAD = f"{shlex.quote(sys.executable)} -m aisexec_tools.corosync.cfgtool -R 2>&1; echo status $?"
 
 
 @pytest.fixture

@@ -21,7 +21,7 @@ SERVICE = "service locking {\ncopies = all\nagent = ocf:aisexec:dlm\n}\n"
 def test_agent_starts_and_stops_dlm_and_waits_for_the_clusters_fence(tmp_path, monkeypatch):
     need("aa")
     (tools := tmp_path / "bin").mkdir()
-    controld = CONTROLD.format(python=sys.executable, place="/run/dlm_controld")
+    controld = CONTROLD.format(python=os.path.realpath(sys.executable), place="/run/dlm_controld")
     scripts = {
         "controld": controld.replace("/pid", "/dlm_controld.pid"),
         "dlm_controld": "#!/bin/sh\nmkdir -p /run/dlm_controld\nexport -p >/run/inherited\nexec controld\n",

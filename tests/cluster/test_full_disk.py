@@ -12,7 +12,7 @@ import pytest
 from tests.cluster.test_power_cut import TOTEM, state
 from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
-from tests.harness.disk import can_mount, made_disk
+from tests.harness.disk import made_disk
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.outage import CONFIGURATION, NAME, connect
 from tests.harness.wait import wait_until
@@ -20,7 +20,7 @@ from tests.harness.wait import wait_until
 # A node of another test would copy the mount into its namespace and keep the device busy.
 pytestmark = [
     pytest.mark.tier("ci"),
-    pytest.mark.skipif(not can_mount(), reason="needs root and a loop device"),
+    pytest.mark.needs("loop devices"),
     pytest.mark.alone,
 ]
 

@@ -66,7 +66,7 @@ def test_c_and_python_commands_give_the_same_output(tmp_path: Path) -> None:
     python = tmp_path / "bin"
     python.mkdir()
     for command in ("crm_attribute", "crm_master", "attrd_updater", "crm_mon"):
-        start = f'exec {sys.executable} -I -S {FOLDER}/start.py {command} "$@"'
+        start = f'exec "{sys.executable}" -I -S "{FOLDER}/start.py" {command} "$@"'
         (python / command).write_text(f"#!/bin/sh\n{start}\n")
         (python / command).chmod(0o755)
     assert os.access(FOLDER / "../../lib/ocf", os.X_OK), "make libais builds it"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import signal
 import sys
 from collections.abc import Callable, Iterator
@@ -21,7 +22,7 @@ from tests.harness.answers import longest_outage
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.executed]
 
-PROGRAM = f"{sys.executable} -I -S {Path(__file__).parents[1] / 'harness' / 'slow_server.py'}"
+PROGRAM = shlex.join([sys.executable, "-I", "-S", str(Path(__file__).parents[1] / "harness/slow_server.py")])
 START = 2.0
 """The program's start-up time, in seconds."""
 SERVICE = f"""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import signal
 import subprocess
 from contextlib import suppress
@@ -19,7 +18,7 @@ from tests.harness.wait import wait_until
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.executed]
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root to mount a small tmpfs")
+@pytest.mark.needs("mounts")
 def test_services_run_on_a_node_that_starts_with_a_full_disk(new_cluster: NewCluster, tmp_path: Path) -> None:
     cluster = new_cluster("a", Settings(totem={"token": 1000}))
     node, started = cluster[1], tmp_path / "started"

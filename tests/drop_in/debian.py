@@ -12,6 +12,7 @@ from pathlib import Path
 
 from aisexec_tools.lab import Host
 from tests.drop_in.package_root import clean_environment
+from tests.harness import abilities
 from tests.harness.wait import wait_until
 
 ROOT = Path(__file__).parents[2]
@@ -113,10 +114,8 @@ def control_groups() -> Path | None:
 
 def missing() -> str:
     """Return why such machines cannot run here, or "" if they can."""
-    if os.geteuid() != 0:
-        return "needs root, to boot machines"
-    if control_groups() is None:
-        return "needs control groups of version 2 (mount -t cgroup2)"
+    if reason := abilities.missing("namespaces", "mounts", "cgroups"):
+        return reason
     packages = {package for command, package in COMMANDS.items() if shutil.which(command) is None}
     return f"needs packages: {' '.join(sorted(packages))}" if packages else ""
 

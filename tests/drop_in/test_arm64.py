@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import platform
 import re
 import shutil
@@ -17,6 +16,7 @@ from aisexec_tools.lab import Host, Network
 from tests.drop_in import debian
 from tests.drop_in.package_root import clean_environment
 from tests.drop_in.test_wheels import INDEX, wheel_for
+from tests.harness import abilities
 from tests.harness.cluster import prefix
 from tests.harness.wait import wait_until
 
@@ -96,8 +96,8 @@ with cpg.Handle(retry_for=300) as handle:
 
 
 def missing() -> str:
-    if os.geteuid() != 0:
-        return "needs root, to make a Debian for arm64"
+    if reason := abilities.missing("namespaces", "mounts"):
+        return reason
     if platform.machine() == "aarch64":
         return "this machine is arm64 itself"
     commands = {"debootstrap": "debootstrap", EMULATOR: "qemu-user-static"}

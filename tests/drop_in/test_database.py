@@ -20,14 +20,13 @@ from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
 from tests.harness.power import lose_power
 from tests.harness.wait import wait_until
-from tests.unit.guard.test_mounts import can_mount
 
 FAILOVERS = int(os.environ.get("AISEXEC_FAILOVERS", "2"))
 
 pytestmark = [
     pytest.mark.sandboxed,
     pytest.mark.skipif(not (PROGRAMS / "postgres").exists(), reason="PostgreSQL is not installed"),
-    pytest.mark.skipif(not can_mount(), reason="needs root and a loop device"),
+    pytest.mark.needs("loop devices"),
     pytest.mark.timeout(120 + 30 * FAILOVERS),
 ]
 

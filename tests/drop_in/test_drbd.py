@@ -16,7 +16,7 @@ from tests.conftest import need
 from tests.harness.agents import replace_agent, seen_by
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
-from tests.harness.disk import can_mount, made_disk
+from tests.harness.disk import made_disk
 from tests.harness.fence import Fence
 from tests.harness.node import ROOT
 from tests.harness.power import lose_power
@@ -25,7 +25,7 @@ AGENT = Path("/usr/lib/ocf/resource.d/linbit/drbd")
 
 pytestmark = [
     pytest.mark.sandboxed,
-    pytest.mark.skipif(not can_mount(), reason="needs root and a loop device"),
+    pytest.mark.needs("loop devices"),
     pytest.mark.skipif(not AGENT.exists(), reason="needs the package drbd-utils"),
 ]
 

@@ -20,7 +20,7 @@ from tests.harness.wait import wait_until
 
 pytestmark = [
     pytest.mark.skipif(not (PROGRAMS / "postgres").exists(), reason="PostgreSQL is not installed"),
-    pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
+    pytest.mark.needs("other users"),
 ]
 
 SETTINGS = "listen_addresses = ''\nwal_keep_size = 64MB\nshared_buffers = 1MB\nfsync = off\n"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import configparser
-import os
 import re
 import shutil
 import subprocess
@@ -14,7 +13,7 @@ import pytest
 from aisexec.version import VERSION
 from tests.drop_in import package_root
 from tests.drop_in.deb import package_for, this_release
-from tests.harness import needs
+from tests.harness import abilities
 
 pytestmark = pytest.mark.timeout(1200)
 """The timeout includes building the package."""
@@ -86,8 +85,7 @@ def package() -> Path:
 @pytest.fixture
 def work(tmp_path: Path) -> Path:
     """Return the mount point for the overlay root, which is mounted in a private namespace."""
-    if os.geteuid() != 0:
-        pytest.skip(needs.missing("a"))
+    abilities.require("namespaces", "mounts")
     path = tmp_path / "root"
     path.mkdir()
     return path

@@ -16,7 +16,7 @@ from tests.harness.wait import wait_until
 
 pytestmark = [
     pytest.mark.skipif(not (PROGRAMS / "postgres").exists(), reason="needs the package postgresql"),
-    pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to become postgres"),
+    pytest.mark.needs("other users"),
 ]
 
 

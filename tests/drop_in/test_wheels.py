@@ -16,6 +16,7 @@ import pytest
 from aisexec.version import VERSION
 from tests.drop_in.package_root import clean_environment
 from tests.drop_in.sources import ROOT, is_newer
+from tests.harness import abilities
 
 pytestmark = pytest.mark.timeout(1200)
 """The timeout includes the build."""
@@ -127,8 +128,7 @@ def environment(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPat
 
 
 def test_program_with_its_own_ipc_module_works(environment: Path, tmp_path: Path) -> None:
-    if os.geteuid() != 0:
-        pytest.skip("needs root, to make network namespaces")
+    abilities.require("namespaces")
     configuration = tmp_path / "corosync.conf"
     configuration.write_text(f"{CONFIGURATION}system {{\n    state_dir: {tmp_path}\n}}\n")
     (tmp_path / "ipc.py").write_text(OWN_MODULE)

@@ -5,6 +5,7 @@ The machines, network, program, fence agent and client are the same for both clu
 
 from __future__ import annotations
 
+import shlex
 import signal
 import sys
 import time
@@ -23,7 +24,7 @@ from tests.harness.wait import wait_until
 
 PORT = 8000
 VIRTUAL = "10.77.0.100"
-WEB = f"{sys.executable} -I -S {Path(__file__).parents[1] / 'harness' / 'web.py'}"
+WEB = shlex.join([sys.executable, "-I", "-S", str(Path(__file__).parents[1] / "harness/web.py")])
 START = 60.0
 """The timeout for both nodes to be ready, in seconds."""
 WATCHED = 10.0

@@ -21,8 +21,6 @@ KEY = {"key": "YQ=="}
 NAMED, UNNAMED = 61001, 61002
 TLS_FILES = "tls_certificate: {0}/server.crt\ntls_key: {0}/server.key\ntls_client_ca: {0}/ca.crt\n"
 
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to connect as other users")
-
 
 def errors_of(tmp_path, section):
     path = tmp_path / "corosync.conf"
@@ -77,7 +75,7 @@ def as_user(uid):
         os.seteuid(0)
 
 
-@needs_root
+@pytest.mark.needs("other users")
 def test_only_named_users_are_admitted_without_tls(node, tmp_path):
     with gateway(node, tmp_path, f"kv {{\nlisten: {LOOPBACK}\n}}\nrights {{\nstore: {NAMED}\n}}\n") as url:
         for kind in (JsonClient, GrpcClient):

@@ -6,6 +6,7 @@ As with docker, a container outlives the client that has started it. The client 
 from __future__ import annotations
 
 import os
+import shlex
 import socket
 import socketserver
 import sys
@@ -21,7 +22,7 @@ class Runtime(socketserver.ThreadingUnixStreamServer):
 
     def __init__(self, path: Path) -> None:
         super().__init__(str(path), _Request)
-        self.command = f"{sys.executable} -I -S {__file__} {path}"
+        self.command = shlex.join([sys.executable, "-I", "-S", __file__, str(path)])
         self.running: set[str] = set()
         self.starts = 0
         self.most = 0

@@ -10,12 +10,6 @@ SIZE = 16 << 20
 TIMEOUT = 20
 
 
-def can_mount():
-    """Return true if this process is root and a loop device is free."""
-    asked = subprocess.run(["losetup", "-f"], capture_output=True, check=False)
-    return os.geteuid() == 0 and asked.returncode == 0
-
-
 def is_free(device):
     """Return true if the device is unused. The kernel releases a dead process's mounts with a delay."""
     try:

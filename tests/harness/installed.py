@@ -41,13 +41,14 @@ class InstalledMachine(Machine):
         self._environment = {name: value for name, value in os.environ.items() if name.startswith("PYTHON")}
         self._environment["PATH"] = PATH
         for unit in ROOT.glob("etc/*.service"):
-            text = unit.read_text().replace("@SBINDIR@", str(PROGRAMS)).replace("@SYSCONFDIR@", "/etc")
+            text = unit.read_text().replace("@SBINDIR@", shlex.quote(str(PROGRAMS)))
+            text = text.replace("@SYSCONFDIR@", "/etc")
             self.write(f"/etc/systemd/system/{unit.name}", text.replace("@LOCALSTATEDIR@", "/var"))
         settings = "".join(f"{name}={shlex.quote(value)}\n" for name, value in self._environment.items())
         self.write("/etc/default/aisexec", (ROOT / "etc/aisexec.default").read_text() + settings)
         self.path("/var/lib/corosync").mkdir()
         systemctl = ROOT / "tests/drop_in/systemctl.py"
-        self.add_program("/run/bin/systemctl", f'exec {sys.executable} -IS {systemctl} "$@"')
+        self.add_program("/run/bin/systemctl", f'exec "{sys.executable}" -IS "{systemctl}" "$@"')
         self.add_program("/run/bin/journalctl", "tail -n 40 /run/units/*.log")
         self.add_program("/run/systemctl", "")  # the machine never reboots, so `enable` has nothing to do
 

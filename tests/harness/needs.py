@@ -6,6 +6,8 @@ import os
 import shutil
 from pathlib import Path
 
+from tests.harness import abilities
+
 COMMANDS = {
     "ip": "iproute2",
     "nft": "nftables",
@@ -26,8 +28,8 @@ CPG_HEADER = Path("/usr/include/corosync/cpg.h")
 
 def missing(mix: str) -> str:
     """Return why this mix of nodes (`tests.harness.node.KINDS`) cannot run here, or "" if it can."""
-    if os.geteuid() != 0:
-        return "needs root, to make network namespaces"
+    if reason := abilities.missing("namespaces", "mounts"):
+        return reason
     packages = {package for command, package in COMMANDS.items() if shutil.which(command) is None}
     if not CPG_HEADER.exists():
         packages.add("libcpg-dev")

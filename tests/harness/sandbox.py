@@ -10,6 +10,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from tests.harness import abilities
 from tests.harness.wait import wait_until
 
 TIMEOUT = 20
@@ -50,6 +51,7 @@ class Sandbox:
     """The sandbox's files appear under the same paths as on this machine; see `path`."""
 
     def __init__(self, directory, devices=()):
+        abilities.require("namespaces", "mounts")
         place = directory / "sandbox"
         place.mkdir()
         needed = {ROOT, Path(sys.prefix), Path(sys.base_prefix)}
@@ -80,7 +82,8 @@ def run_test(nodeid, tier):
     with tempfile.TemporaryDirectory() as directory:
         sandbox = Sandbox(Path(directory), ["/dev/loop-control"])
         try:
-            pytest = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--tier", tier, nodeid]
+            options = "-q", "-ra", "-p", "no:cacheprovider", "--tier", tier
+            pytest = [sys.executable, "-m", "pytest", *options, nodeid]
             command = [*sandbox.enter, "sh", "-c", f'{LOOP_DEVICES}; cd "$0" && exec "$@"', ROOT, *pytest]
             env = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
             return subprocess.run(command, env={**env, VARIABLE: "1"}, capture_output=True, text=True)

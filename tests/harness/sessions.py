@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -121,7 +122,8 @@ def running(directory, settings, mix="aaa"):
         address = f"{cluster.network.subnets[0]}.100"
         service = SERVICE.replace("192.0.2.10", address).replace("/srv/sessions.py", str(program))
         for node in cluster.nodes.values():
-            (node.directory / "amf.conf").write_text(service.replace("/usr/bin/python3", sys.executable))
+            text = service.replace("/usr/bin/python3", shlex.quote(sys.executable))
+            (node.directory / "amf.conf").write_text(text)
         host = cluster.network.add_host(len(mix) + 1)
         cluster.start()
         command = host.enter([sys.executable, str(EXAMPLES / "sessions_client.py"), address])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import shutil
 import signal
@@ -301,7 +300,7 @@ TIMINGS = [
 ]
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="starting corosync in a network namespace needs root")
+@pytest.mark.needs("namespaces")
 @pytest.mark.parametrize(("nodes", "totem"), TIMINGS)
 def test_derived_timeouts_match_corosync(nodes: int, totem: str, tmp_path: Path) -> None:
     log = tmp_path / "corosync.log"

@@ -22,6 +22,7 @@ import pytest
 
 from aisexec_ipc.waiting import GeventWaiter, ThreadWaiter, Waiter
 from libais import cpg, errors
+from tests.harness import abilities
 from tests.harness.inside import inside_namespace
 from tests.harness.wait import wait_until
 
@@ -55,8 +56,8 @@ def missing() -> str:
         return "corosync is not installed (apt install corosync)"
     if shutil.which("ip") is None or shutil.which("unshare") is None:
         return "ip and unshare are needed (apt install iproute2 util-linux)"
-    if os.geteuid() != 0:
-        return "only root can make network namespaces"
+    if reason := abilities.missing("namespaces"):
+        return reason
     return ""
 
 

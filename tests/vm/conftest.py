@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import platform
 import shutil
 from collections.abc import Callable, Iterator
@@ -10,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.harness import abilities
 from tests.vm.image import image
 from tests.vm.lab import Lab
 
@@ -22,8 +22,10 @@ _running: list[Lab] = []
 
 
 def _missing() -> str:
-    if os.geteuid() != 0 or not Path("/dev/net/tun").exists():
-        return "needs root and /dev/net/tun, to make the guests' image and network"
+    if reason := abilities.missing("namespaces", "mounts"):
+        return reason
+    if not Path("/dev/net/tun").exists():
+        return "needs /dev/net/tun, to make the guests' network"
     if platform.machine() != "x86_64" or not Path("/etc/debian_version").exists():
         return "needs Debian on x86-64, because the guests run the package that is built here"
     absent = [command for command in COMMANDS if shutil.which(command) is None]

@@ -80,7 +80,7 @@ def test_check_warns_if_the_gateway_may_not_use_the_store(tmp_path, sections, wa
     assert "to rights.store" not in str(all_messages(loaded_with(sections, tmp_path), without_user))
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to give a file to another group")
+@pytest.mark.needs("other users")
 @pytest.mark.parametrize(
     ("folder", "mode", "has_group", "blocked"),
     [(0o755, 0o640, True, None), (0o755, 0o640, False, "key"), (0o711, 0o644, False, None),

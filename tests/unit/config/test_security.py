@@ -386,7 +386,7 @@ def test_key_file_accessible_to_others_is_reported(keyfile: Path, mode: int) -> 
     assert f"'chmod 0400 {keyfile}'" in write
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="giving a file away needs root")
+@pytest.mark.needs("other users")
 def test_key_file_of_another_user_is_reported(keyfile: Path) -> None:
     os.chown(keyfile, 65534, 0)
     assert read_key(str(keyfile)) == KEY

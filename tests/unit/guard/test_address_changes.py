@@ -1,7 +1,6 @@
 """Virtual IPs stay reachable, and the node keeps its own addresses, while its network devices change."""
 
 import json
-import os
 import random
 import subprocess
 import sys
@@ -30,7 +29,7 @@ from tests.unit.guard.client import TIMEOUT, GuardClient, soon
 
 pytestmark = [
     pytest.mark.tier("ci"),
-    pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to make network namespaces"),
+    pytest.mark.needs("namespaces"),
 ]
 
 OWN = ("10.77.0.1/24", "fd00:77::1/64")

@@ -1,6 +1,5 @@
 """Tests of virtual IPs on hosts in network namespaces, as their neighbours see them."""
 
-import os
 import re
 import subprocess
 import uuid
@@ -26,7 +25,7 @@ from tests.unit.guard.client import TIMEOUT, GuardClient, soon
 
 pytestmark = [
     pytest.mark.tier("test"),
-    pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to make network namespaces"),
+    pytest.mark.needs("namespaces"),
 ]
 
 VIRTUAL = {4: "10.77.0.100", 6: "fd00:77::100"}

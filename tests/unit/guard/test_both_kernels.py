@@ -42,8 +42,9 @@ from aisexec_guard.protocol import (
 from aisexec_tools.lab import Network
 from tests.conftest import variant
 from tests.drop_in import debian
+from tests.harness import abilities
 from tests.harness.cluster import prefix
-from tests.harness.disk import can_mount, made_disk
+from tests.harness.disk import made_disk
 from tests.unit.guard.kernels import NEVER, InContainer, InSandbox, OnFakeKernel
 
 SHORT = 0.2
@@ -62,8 +63,7 @@ EACH_RELEASE = pytest.mark.parametrize("cause", ["request", "lease", "crash"])
 
 @pytest.fixture(scope="module")
 def hardware(tmp_path_factory):
-    if not can_mount():
-        pytest.skip("needs root and a loop device")
+    abilities.require("namespaces", "loop devices")
     with made_disk(tmp_path_factory.mktemp("disk")) as disk, Network(prefix()) as network:
         for number in (1, 2):
             network.add_host(number).ip("address", "add", f"fd00:77::{number}/64", "dev", "eth0", "nodad")
@@ -73,8 +73,8 @@ def hardware(tmp_path_factory):
 @pytest.fixture(params=["fake", variant("real", tier="ci")])
 def machine(request, tmp_path):
     has_cgroups = "cgroups" in request.param
-    if has_cgroups and debian.control_groups() is None:
-        pytest.skip("needs control groups of version 2 (mount -t cgroup2)")
+    if has_cgroups:
+        abilities.require("cgroups")
     with ExitStack() as cleanup:
         if request.param == "fake":
             machine = OnFakeKernel()

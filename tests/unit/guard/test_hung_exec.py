@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from aisexec_guard.protocol import Clean, Lease, Start, Started
-from tests.harness.disk import can_mount, made_disk
+from tests.harness.disk import made_disk
 from tests.harness.sandbox import inner_pid, only_child
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, alive, soon
@@ -17,9 +17,10 @@ from tests.unit.guard.machine import Machine
 
 pytestmark = [
     pytest.mark.tier("ci"),
+    pytest.mark.needs("loop devices"),
     pytest.mark.skipif(
-        not (can_mount() and shutil.which("bindfs") and os.path.exists("/dev/fuse")),
-        reason="needs root, a loop device, /dev/fuse and the package bindfs",
+        not (shutil.which("bindfs") and os.path.exists("/dev/fuse")),
+        reason="needs /dev/fuse and the package bindfs",
     ),
 ]
 

@@ -1,6 +1,5 @@
 """Tests of running programs with another user, working directory and resource limits."""
 
-import os
 import pwd
 import uuid
 from pathlib import Path
@@ -13,7 +12,7 @@ from tests.unit.guard.client import TIMEOUT, GuardClient, alive
 
 pytestmark = [
     pytest.mark.tier("test"),
-    pytest.mark.skipif(os.geteuid() != 0, reason="needs root: it takes on other users"),
+    pytest.mark.needs("other users"),
 ]
 
 

@@ -25,7 +25,7 @@ from aisexec_guard.protocol import (
     StopPlan,
     Unmount,
 )
-from tests.harness.disk import can_mount, made_disk
+from tests.harness.disk import made_disk
 from tests.harness.sandbox import only_child
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, alive, soon
@@ -33,7 +33,7 @@ from tests.unit.guard.machine import Machine
 
 pytestmark = [
     pytest.mark.tier("test"),
-    pytest.mark.skipif(not can_mount(), reason="needs root and a loop device"),
+    pytest.mark.needs("loop devices"),
 ]
 
 

@@ -18,6 +18,7 @@ from aisexec_guard.kernel.handles import ProcessHandle
 from aisexec_guard.kernel.loop import Loop
 from aisexec_guard.kernel.watches import Watches
 from aisexec_guard.protocol import HUNG_BEFORE_EXEC, Ended, Ran, Run, Start, Started, StartTimeout, Watch
+from tests.harness import abilities
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, GuardClient, alive
 
@@ -154,8 +155,7 @@ def test_exit_of_a_watched_process_is_reported(other):
 @pytest.fixture
 def guard(tmp_path):
     """Provide a guard whose user database never answers: its /etc/passwd is a FIFO without a writer."""
-    if os.geteuid() != 0:
-        pytest.skip("needs root, to make a mount namespace")
+    abilities.require("mounts")
     os.mkfifo(tmp_path / "passwd")
     script = 'mount --bind "$0" /etc/passwd && exec "$@"'
     enter = ["unshare", "--mount", "sh", "-c", script, tmp_path / "passwd"]

@@ -34,6 +34,7 @@ from aisexec_guard.protocol import (
     Unwatch,
     Watch,
 )
+from tests.harness import abilities
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, GuardClient, alive, processes_with, soon
 
@@ -46,9 +47,8 @@ def record(request, tmp_path):
     path = tmp_path / "record.json"
     groups = "/proc/none"
     if request.param == "cgroups":
-        groups = next(filter(cgroups.create, cgroups.own_cgroup(f"test-{uuid.uuid4()}")), "")
-        if not groups:
-            pytest.skip("needs cgroup v2 that we may write")
+        abilities.require("cgroups")
+        groups = next(filter(cgroups.create, cgroups.own_cgroup(f"test-{uuid.uuid4()}")))
         cgroups.remove(groups)
     path.write_text(json.dumps({"groups": groups, "addresses": [], "endings": {}}))
     return path

@@ -19,7 +19,7 @@ def stop(settings, *argv):
     return subprocess.run(launch("stopper", *argv), env=env, capture_output=True, text=True, check=False)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.needs("other users")
 def test_command_runs_as_its_step_does():
     settings = StopSettings({"HOME": "/own"}, "nobody", "/usr", {"nofile": [77, 77]}, is_strict=True)
     script = f"echo $(id -un) $USER $HOME $(pwd) $(ulimit -n) ${STOP_SETTINGS} ${DECLARED_TIMEOUT}"

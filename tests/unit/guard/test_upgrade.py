@@ -30,7 +30,7 @@ from aisexec_guard.protocol import (
     Upgrade,
     Watch,
 )
-from tests.harness.disk import can_mount, made_disk
+from tests.harness.disk import made_disk
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, GuardClient, alive, soon
 from tests.unit.guard.machine import Machine
@@ -157,7 +157,7 @@ def test_guard_of_the_same_build_does_nothing(guard, tmp_path):
 
 
 @pytest.mark.tier("ci")
-@pytest.mark.skipif(not can_mount(), reason="needs root and a loop device")
+@pytest.mark.needs("loop devices")
 def test_upgraded_guard_still_watches_and_releases_a_disk(tmp_path):
     with made_disk(tmp_path) as disk:
         machine = Machine(tmp_path, disk)

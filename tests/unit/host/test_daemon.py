@@ -19,6 +19,7 @@ from aisexec.exit_codes import ExitCode
 from aisexec.host.lock import LOCK_FILE, LockError, NodeLock
 from aisexec.host.realtime import OPEN_FILES_WANTED, parse_priority
 from aisexec.host.systemd import Notifier
+from tests.harness import abilities
 
 pytestmark = pytest.mark.tier("test")
 
@@ -229,10 +230,6 @@ def test_notifier_does_not_block_on_full_socket(tmp_path: Path) -> None:
 
 # Scheduling and memory
 
-needs_root = pytest.mark.skipif(
-    os.geteuid() != 0, reason="needs root for real-time priority and locked memory"
-)
-
 REPORT = """
 import os, sys
 sys.path.insert(0, '.')
@@ -252,7 +249,7 @@ def memory(key):
 """
 
 
-@needs_root
+@pytest.mark.needs("priority")
 def test_real_time_scheduling_is_not_inherited() -> None:
     done = run(
         REPORT
@@ -270,7 +267,7 @@ os.execvp("sh", ["sh", "-c", "chrt -p $$; sh -c 'chrt -p $$' || true"])
     assert "SCHED_OTHER" in policies[1]
 
 
-@needs_root
+@pytest.mark.needs("priority")
 def test_nice_value_is_applied_without_real_time() -> None:
     done = run(
         REPORT
@@ -282,7 +279,7 @@ print(os.sched_getscheduler(0) == os.SCHED_OTHER, os.getpriority(os.PRIO_PROCESS
     assert done.stdout == "True -7 []\n", done
 
 
-@needs_root
+@pytest.mark.needs("locked memory")
 def test_memory_is_locked_and_stays_small() -> None:
     done = run(
         REPORT
@@ -302,7 +299,7 @@ print(memory('VmRSS'))
 
 
 def test_missing_privileges_only_cause_warnings() -> None:
-    drop = "os.setgroups([]); os.setgid(65534); os.setuid(65534)" if os.geteuid() == 0 else "pass"
+    drop = "os.setgroups([]); os.setgid(65534); os.setuid(65534)" if abilities.has("other users") else ""
     done = run(
         REPORT
         + f"""

@@ -139,11 +139,9 @@ def test_thread_has_the_nice_value_of_the_loop(start):
     assert scheduling_of_new_thread(start) == (os.getpriority(os.PRIO_PROCESS, 0), 0, os.SCHED_OTHER)
 
 
+@pytest.mark.needs("priority")
 def test_thread_has_a_lower_real_time_priority_than_the_loop(start):
-    try:
-        os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(2))
-    except PermissionError:
-        pytest.skip("no right to real-time scheduling")
+    os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(2))
     try:
         assert scheduling_of_new_thread(start)[1:] == (1, os.SCHED_RR)
     finally:

@@ -25,6 +25,7 @@ from aisexec.host.state import (
     enter_state_directory,
 )
 from aisexec.totem.limits import RING_SEQ_BEGIN_MAX
+from tests.harness import abilities
 
 pytestmark = pytest.mark.tier("test")
 
@@ -166,8 +167,7 @@ def test_start_that_waits_for_the_disk_names_it(monkeypatch) -> None:
 
 @pytest.fixture
 def full_disk(tmp_path: Path) -> Iterator[Path]:
-    if os.geteuid() != 0:
-        pytest.skip("needs root to mount a small tmpfs")
+    abilities.require("mounts")
     disk = tmp_path / "disk"
     disk.mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=16k", "none", disk], check=True, timeout=20)

@@ -15,6 +15,7 @@ from aisexec_ipc import semaphores
 from aisexec_ipc._ring import Ring, RingError, recorded_semaphore_id
 from aisexec_ipc.ringset import Credentials, RingSet, create_ring
 from aisexec_ipc.server.sweep import sweep
+from tests.harness import abilities
 
 SIZE = 12328
 OWN = Credentials(os.getpid(), os.getuid(), os.getgid())
@@ -37,7 +38,7 @@ def semaphore_ids(run_dir: Path) -> set[int]:
 
 
 def test_semaphores_belong_to_the_client_and_are_removed_with_the_rings(tmp_path: Path) -> None:
-    creds = Credentials(1, 4711, 4712) if os.geteuid() == 0 else OWN
+    creds = Credentials(1, 4711, 4712) if abilities.has("other users") else OWN
     rings = RingSet.create(str(tmp_path), "cpg", creds, 5, SIZE, sysv=True)
     ids = semaphore_ids(tmp_path)
     client = Ring.open(rings.base("request"), SIZE)

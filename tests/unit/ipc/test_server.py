@@ -49,6 +49,7 @@ from aisexec_ipc.server.server import Server
 from aisexec_ipc.server.stats import CutOff, Refusal
 from aisexec_ipc.server.sweep import sweep
 from aisexec_ipc.zerocopy import PREFIX, BufferCount, BufferTable
+from tests.harness import abilities
 from tests.harness.descriptors import descriptors_left, settled_descriptors
 
 ROOT = Path(__file__).parents[3]
@@ -306,7 +307,7 @@ def test_handshake_answer_and_files(world: World) -> None:
     assert conn.stats.procname == process_name(os.getpid()) != ""
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="needs root to become another user")
+@pytest.mark.needs("other users")
 def test_files_belong_to_the_client(world: World) -> None:
     code = f"""
 import os, socket, sys
@@ -1381,7 +1382,7 @@ print(cpg.cpg_finalize(handle))
 
 def network_namespace() -> list[str]:
     """Return a command prefix that runs a process in its own network namespace."""
-    prefix = ["unshare", "-n"] if os.getuid() == 0 else ["unshare", "-rn"]
+    prefix = ["unshare", "-n"] if abilities.has("namespaces") else ["unshare", "-rn"]
     if shutil.which("unshare") is None or subprocess.run([*prefix, "true"], capture_output=True).returncode:
         pytest.skip("cannot make a network namespace (needs unshare and root or user namespaces)")
     return prefix
@@ -1399,7 +1400,7 @@ def test_debians_libcpg_connects_calls_and_leaves(tmp_path: Path) -> None:
     try:
         assert server.stdout.readline() == "ready\n"
         inside = ["nsenter", f"--net=/proc/{server.pid}/ns/net"]
-        if os.getuid() != 0:
+        if not abilities.has("namespaces"):
             inside = ["nsenter", "-U", "--preserve-credentials", f"-t{server.pid}", "-n"]
         for ending, output in (("polite", "1 1 77\n1\n"), ("killed", "1 1 77\n")):
             done = subprocess.run(

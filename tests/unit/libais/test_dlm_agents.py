@@ -16,6 +16,7 @@ from libais.errors import CsError, CsException
 from libais.ocf import dlm, dlm_stonith
 from tests.harness.wait import wait_until
 
+# The first line cannot quote a space, so it names the real interpreter and not the link in the checkout.
 CONTROLD = """\
 #!{python} -IS
 import fcntl, os, signal
@@ -56,7 +57,7 @@ ROWS = [
 def node(tmp_path, monkeypatch):
     """Provide a folder whose `kernel` has the lockspaces, and whose `status` is what dlm_tool prints."""
     scripts = {
-        "dlm_controld": CONTROLD.format(python=sys.executable, place=tmp_path),
+        "dlm_controld": CONTROLD.format(python=os.path.realpath(sys.executable), place=tmp_path),
         "dlm_tool": f"#!/bin/sh\ncat {tmp_path}/status\n",
     }
     for name, script in scripts.items():

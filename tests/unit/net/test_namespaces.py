@@ -24,10 +24,8 @@ PORT = 5405
 
 pytestmark = [
     pytest.mark.tier("test"),
-    pytest.mark.skipif(
-        os.geteuid() != 0 or shutil.which("ip") is None,
-        reason="network namespaces need root and the ip command (package iproute2)",
-    ),
+    pytest.mark.needs("namespaces"),
+    pytest.mark.skipif(shutil.which("ip") is None, reason="needs packages: iproute2"),
 ]
 
 _libc = ctypes.CDLL(None, use_errno=True)

@@ -20,6 +20,7 @@ from aisexec.services.failover.alerts.messages import Event
 from aisexec_guard.notifier import format_time
 from aisexec_tools.aisctl import alert
 from aisexec_tools.aisctl.main import main
+from tests.harness import abilities
 from tests.harness.webhook import serving
 
 pytestmark = pytest.mark.tier("test")
@@ -144,7 +145,7 @@ def test_command_gets_the_event_as_data_and_runs_as_its_user(send, tmp_path):
     text, body = out.read_text().splitlines()
     assert text == json.loads(body)["text"] == HOSTILE
     assert not (tmp_path / "pwned").exists()
-    if os.getuid() == 0:
+    if abilities.has("other users"):
         errors = send("alert a {\n run = /bin/sh -c 'id -un; exit 2'\n user = nobody\n}")[1]
         assert errors == ["exited with status 2: nobody"]
 

@@ -2,6 +2,7 @@
 
 import os
 import pty
+import shlex
 import signal
 import socket
 import subprocess
@@ -16,6 +17,7 @@ import pytest
 
 from aisexec_guard.foreground import ReportKind
 from aisexec_tools.common.lck_run import Command
+from tests.harness import abilities
 from tests.harness.process import state
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, processes_with
@@ -72,8 +74,7 @@ def user(request):
     """Start the wrapper, passing any options on to Popen."""
     if not hasattr(request, "param"):
         return {}
-    if os.geteuid() != 0:
-        pytest.skip("needs root, to become somebody else")
+    abilities.require("other users")
     options = {"user": NOBODY, "group": NOBODY, "extra_groups": []}
     for python in (sys.executable, "/usr/bin/python3"):
         with suppress(OSError):
@@ -207,7 +208,7 @@ def test_command_controls_the_terminal():
     """The command reads the terminal's input, Ctrl-Z suspends it with the shell's job, and Ctrl-C stops it.
     """
     read, write = socket.socketpair()
-    holder = f"{sys.executable} -m tests.unit.tools.lock_holder {read.fileno()}"
+    holder = f"{shlex.quote(sys.executable)} -m tests.unit.tools.lock_holder {read.fileno()}"
     pid, terminal = pty.fork()
     if not pid:
         os.chdir(ROOT)

@@ -41,10 +41,10 @@ def test_other_packets_are_ignored() -> None:
 
 
 @pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6])
+@pytest.mark.needs("raw sockets")
 def test_closed_port_is_reported(family: socket.AddressFamily) -> None:
     errors = error_socket(family)
-    if errors is None:
-        pytest.skip("needs CAP_NET_RAW")
+    assert errors is not None
     host = "127.0.0.1" if family == socket.AF_INET else "::1"
     with errors, socket.socket(family, socket.SOCK_DGRAM) as sender:
         sender.bind((host, 0))
