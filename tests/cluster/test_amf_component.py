@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import sys
 from pathlib import Path
 
@@ -29,7 +30,7 @@ safAmfCluster = demo {{
     safApp = paint {{
         safSg = painters {{
             saAmfCompInstantiateCmd = {python}
-            saAmfCompInstantiateCmdArgv = '{program}' {notes}
+            saAmfCompInstantiateCmdArgv = {program} {notes}
             safHealthcheckKey = alive {{
                 saAmfHealthcheckPeriod = 500ms
             }}
@@ -53,7 +54,7 @@ def test_component_receives_its_roles_and_the_stop_request(tmp_path: Path) -> No
     notes.touch()
     text = SERVICE.format(
         python=sys.executable,
-        program=PROGRAM,
+        program=shutil.copy(PROGRAM, tmp_path),  # An argument cannot contain a space, but our path may.
         notes=notes,
         units="".join(UNIT.format(name=f"node{number}") for number in (1, 2)),
     )
