@@ -238,10 +238,14 @@ $(VENV)/.modules: $(sources) $(VENV)/.libraries
 	@$(bin)/python setup.py -q build_ext --inplace
 	@touch $@
 
+# pip writes the interpreter's path into these scripts without quotes, which fails if it contains a space.
+scripts = $(addprefix $(bin)/,$(notdir $(wildcard tools/*/scripts/*)))
+
 # The editable installation adds the commands, and finds the modules already built.
 $(VENV)/.stamp: setup.py $(VENV)/.libraries | $(VENV)/.modules
 	@echo "installing aisexec's commands and the test tools into $(VENV)"
 	@$(pip_install) --no-build-isolation --editable '.[dev]'
+	@sed -i '1s|^#!\(/.* .*/python[0-9.]*\)$$|#!/usr/bin/env -S "\1"|' $(scripts)
 	@touch $@
 
 clean:

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from aisexec_ipc.addresses import DIRECTORIES, FORCE_FILE
-from tests.conftest import NewCluster
+from tests.conftest import NewCluster, need
 from tests.harness.node import ROOT, Node
 
 PRIVATE = """
@@ -60,6 +60,7 @@ CLIENTS: dict[str, Callable[[Node], str]] = {
 
 
 def test_programs_connect_through_paths(node: Node) -> None:
+    need("s")  # for its corosync-cmapctl
     for end in (node.kill, node.stop):  # The second start finds stale sockets.
         node.start()
         node.run([sys.executable, "-c", PYTHON])

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.wait import wait_until
@@ -40,6 +41,11 @@ with cpg.Handle() as handle:
 def semaphore_sets() -> set[int]:
     """Return the ids of all System V semaphore sets on this machine."""
     return {int(line.split()[1]) for line in Path("/proc/sysvipc/sem").read_text().splitlines()[1:]}
+
+
+@pytest.fixture(autouse=True)
+def _needs_nodes() -> None:
+    need("a")
 
 
 def hello(size: int) -> list[str | Path]:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 
@@ -54,6 +55,7 @@ with cpg.Handle() as handle:
 
 @pytest.mark.parametrize("transport", ["udpu", "udp"])
 def test_message_interrupted_by_a_joining_node_arrives_intact(tmp_path: Path, transport: str) -> None:
+    need("ass")
     with Cluster("ass", tmp_path, Settings(transport=transport)) as cluster:
         cluster[1].start()
         cluster[2].start()

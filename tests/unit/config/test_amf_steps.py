@@ -235,6 +235,7 @@ def test_missing_user_directory_and_program_give_warnings(tmp_path: Path) -> Non
     (tmp_path / "corosync.conf").write_text(
         "totem {\n version: 2\n transport: udpu\n}\nquorum {\n provider: corosync_votequorum\n}\n"
         "nodelist {\n node {\n ring0_addr: 127.0.0.1\n name: alpha\n nodeid: 1\n }\n}\n"
+        f"system {{\n state_dir: {tmp_path}\n}}\n"
     )
     loaded, _, config = read_configuration(str(tmp_path / "corosync.conf"))
     assert config is not None

@@ -60,5 +60,6 @@ def test_config_check_refuses_it(tmp_path, allow_missing):
     fence = device("a", f"{PDU} plug=1")
     text = f"totem {{\nversion: 2\ncluster_name: c\n}}\nnodelist {{\n{nodes}}}\namf {{\n{fence}}}\n"
     text = text.replace("version: 2", "version: 2\ntransport: udpu")
+    text += f"system {{\nstate_dir: {tmp_path}\n}}\n"
     with pytest.raises(CommandError, match="same plug of the same device for n1 and n2"):
         changing.checked_here(str(tmp_path / "corosync.conf"), {"corosync.conf": text}, {}, allow_missing)
