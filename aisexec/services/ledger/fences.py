@@ -80,6 +80,10 @@ class Fences:
         self._confirmed_early: set[int] = set()
         """The nodes that an operator has confirmed off here, for this ring's next term."""
         self._restart_deadlines: dict[int, float] = {}
+        self._awaits_quorum = False
+        """True from a ring that has no term until this node's next term."""
+        self._return_deadlines: dict[int, float] = {}
+        """The time by which each node has to appear that was absent when quorum returned."""
         self._names: dict[int, str] = {}
         self._term: Term | None = None
         self._term_members = frozenset[int]()
@@ -137,6 +141,7 @@ class Fences:
         self._confirmed_early.clear()
         for nodeid in members:
             self.lost_at.pop(nodeid, None)
+            self._return_deadlines.pop(nodeid, None)
             self.fencing.cancel(nodeid)
 
     def on_term(self, *, continues: bool) -> None:
@@ -254,6 +259,7 @@ class Fences:
     def update(self, decision: Decision) -> float:
         """Start or cancel fencing according to the decision. Return the time at which to call this again."""
         self.decision, context, statuses = decision, self._context, self._facts.ring.statuses
+        self._follow_quorum(decision)
         self.unfencing.update(self._term if decision.term else None, self._unfencing_obstacle())
         self._note_failed_stops(
             {member for member in statuses if decision.term and statuses[member].has_failed_stop}
@@ -273,6 +279,19 @@ class Fences:
             if self.can_power_off(nodeid):
                 self._member_fences.ensure(nodeid, self.name_of(nodeid))
         return min((start for start in (starts or {}).values() if start > context.now), default=inf)
+
+    def _follow_quorum(self, decision: Decision) -> None:
+        """Give the absent nodes one lease to appear when quorum returns, as they get at boot.
+
+        The fault that took the quorum away has probably cut them off too, and the ports of a switch do not
+        return together. This only delays their fences, and releases nothing.
+        """
+        if decision.term is None:
+            self._awaits_quorum |= not decision.is_deciding
+        elif self._awaits_quorum:
+            self._awaits_quorum = False
+            deadline = self._context.now + takeover_time(self._facts.memory.charters.awaited_lease)
+            self._return_deadlines = dict.fromkeys(decision.absences, deadline)
 
     def _fencer(self, without: Set[int]) -> int | None:
         """Return the lowest id among the members that can fence and are not in `without`, or None."""
@@ -298,7 +317,8 @@ class Fences:
             is_useful = self.fencing.config.has_device(nodeid) or absence.needs_proof & ~wait.released
             if is_useful and not (is_fenced or is_spared):
                 # A node that has not joined yet may just be slow to boot, so it gets one lease to appear.
-                start = self._grace_end(nodeid) if self.has_joined(nodeid) else wait.until
+                boot_end = max(wait.until, self._return_deadlines.get(nodeid, -inf))
+                start = self._grace_end(nodeid) if self.has_joined(nodeid) else boot_end
                 yield nodeid, max(start, self._restart_deadlines.get(nodeid, -inf))
 
     def waits_for_lease(self, nodeid: int) -> bool:
@@ -311,7 +331,12 @@ class Fences:
         return bool(separate_lease(self._context)) and not is_unleased
 
     def _grace_end(self, nodeid: int) -> float:
-        if not self.waits_for_lease(nodeid) or self.power_status.is_reported_off(nodeid):
+        if self.power_status.is_reported_off(nodeid):
+            return -inf
+        return max(self._lease_end(nodeid), self._return_deadlines.get(nodeid, -inf))
+
+    def _lease_end(self, nodeid: int) -> float:
+        if not self.waits_for_lease(nodeid):
             return -inf
         # `wait.until` includes time for the node to stop its clients. Subtract that time, because a fence
         # stops them.
