@@ -53,7 +53,7 @@ logging {{
 def missing() -> str:
     """Return why these tests cannot run on this machine, or "" if they can."""
     if shutil.which("corosync") is None:
-        return "corosync is not installed (apt install corosync)"
+        return "needs packages: corosync"
     if shutil.which("ip") is None or shutil.which("unshare") is None:
         return "ip and unshare are needed (apt install iproute2 util-linux)"
     if reason := abilities.missing("namespaces"):

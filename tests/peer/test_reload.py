@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
@@ -16,6 +17,8 @@ from tests.harness.wait import wait_until
 
 INVALID_PARAM = 7
 RESTART = "takes effect when the daemon is restarted"
+
+pytestmark = pytest.mark.skipif(shutil.which("corosync-cfgtool") is None, reason="needs packages: corosync")
 
 
 def reload(node: Node) -> tuple[int, str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import re
+import shutil
 import subprocess
 import sys
 import threading
@@ -26,6 +27,8 @@ CFG = "corosync-cfgtool"
 CPG = "corosync-cpgtool"
 LONG = "k" * 255
 NOBODY = 65534
+
+pytestmark = pytest.mark.skipif(shutil.which("corosync-cfgtool") is None, reason="needs packages: corosync")
 
 
 class Result(NamedTuple):

@@ -89,12 +89,12 @@ def environment(reports: Path) -> dict[str, str]:
     common = f"halt_on_error=1:exitcode={STATUS}"
     # Leak detection is off because Python does not free all memory at exit. SIGBUS is left to ipc/guard.c,
     # which handles clients that truncate their rings.
-    address = f"log_path={reports}:detect_leaks=0:handle_sigbus=0:allocator_may_return_null=1"
+    address = f"log_path='{reports}':detect_leaks=0:handle_sigbus=0:allocator_may_return_null=1"
     return {
         **os.environ,
         # greenlet throws C++ exceptions, so libstdc++ must be loaded when the sanitizer starts.
         "LD_PRELOAD": f"{_runtime('libasan.so')} {_runtime('libstdc++.so.6')}",
-        "ASAN_OPTIONS": f"{common}:{address}:suppressions={SUPPRESSIONS}",
+        "ASAN_OPTIONS": f"{common}:{address}:suppressions='{SUPPRESSIONS}'",
         "UBSAN_OPTIONS": f"{common}:print_stacktrace=1",
         # For tests that compile a program over the client library.
         "AISEXEC_CORE_FLAGS": " ".join(FLAGS),

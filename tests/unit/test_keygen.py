@@ -37,6 +37,7 @@ def test_generated_key_is_usable(key: Path, capsys: pytest.CaptureFixture[str]) 
 def test_keys_differ(key: Path) -> None:
     main(["-k", str(key), "-s", "128"])
     first = key.read_bytes()
+    key.chmod(0o600)  # Only root may overwrite a read-only key.
     main(["-k", str(key), "-s", "128"])
     assert len(first) == len(key.read_bytes()) == 128
     assert first != key.read_bytes()
@@ -77,15 +78,12 @@ def test_short_random_source_is_an_error(
     assert not key.exists()
 
 
-def test_full_disk_is_an_error(capsys: pytest.CaptureFixture[str]) -> None:
+def test_full_disk_is_an_error(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     if not os.access("/dev/full", os.W_OK):
         pytest.skip("there is no /dev/full to write to")
-    mode = stat.S_IMODE(os.stat("/dev/full").st_mode)
-    try:
-        assert main(["-k", "/dev/full"]) in (3, 4)  # 3 if the user does not own the device
-        assert "/dev/full: No space left" in capsys.readouterr().err
-    finally:
-        os.chmod("/dev/full", mode)
+    monkeypatch.setattr(os, "fchmod", lambda descriptor, mode: None)  # The device belongs to the machine.
+    assert main(["-k", "/dev/full"]) == 4
+    assert "/dev/full: No space left" in capsys.readouterr().err
 
 
 SAME = [
@@ -108,7 +106,7 @@ SAME = [
 
 
 @pytest.mark.tier("ci", after=1)
-@pytest.mark.skipif(STOCK is None, reason="corosync is not installed (apt install corosync)")
+@pytest.mark.skipif(STOCK is None, reason="needs packages: corosync")
 @pytest.mark.parametrize("arguments", SAME, ids=" ".join)
 def test_behaviour_matches_corosync_keygen(arguments: list[str], tmp_path: Path) -> None:
     results = []

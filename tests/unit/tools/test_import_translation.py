@@ -4,6 +4,7 @@ import json
 import random
 import re
 import shlex
+import tempfile
 from dataclasses import replace
 from pathlib import Path
 from xml.sax.saxutils import quoteattr
@@ -47,7 +48,7 @@ def checked(result):
     base = "totem {\nversion: 2\ncluster_name: demo\n}\nquorum {\nprovider: corosync_votequorum\n}\n"
     files = {"corosync.conf": f"{base}nodelist {{\n{nodes}}}\n{amf}", "amf.conf": result.amf}
     loaded = load("/nowhere/corosync.conf", {}, files)
-    effective(loaded, replace(this_machine(()), hostname="alpha"))
+    effective(loaded, replace(this_machine(()), hostname="alpha", state_dir=tempfile.gettempdir()))
     assert not [str(one) for one in loaded.errors if "authkey" not in str(one)]
     topology, targets = fence_topology(loaded.values)
     return {target.name: topology.levels(target) for target in targets}
