@@ -98,6 +98,7 @@ def test_an_operators_day(tmp_path: Path) -> None:
         assert not [name for name, data in files.items() if b"Zq-secret" in data]
 
 
+@pytest.mark.tier("ci")
 def test_lock_that_waits_for_an_absent_node_names_it_and_the_advised_command_ends_the_wait(
     tmp_path: Path,
 ) -> None:

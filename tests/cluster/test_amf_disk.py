@@ -116,6 +116,7 @@ def test_mount_follows_the_service(env: ServiceCluster) -> None:
     wait_until(lambda: len(env.writers()) == 4, TIMEOUT, env.logs)
 
 
+@pytest.mark.tier("ci")
 def test_disk_of_a_lost_node_is_mounted_only_after_confirm_off(env: ServiceCluster) -> None:
     assert "self_fence" in env.aisctl(3, "service", "why", "db")
     assert "No automatic failover: db mounts a disk" in env.aisctl(3, "config", "check", "--local")

@@ -62,6 +62,7 @@ def started(directory, *with_disk):
         yield pair
 
 
+@pytest.mark.tier("ci")
 def test_disk_in_two_services_is_mounted_on_one_node(tmp_path):
     with started(tmp_path, "db", "web") as pair:
         (holder,) = pair.mounted_on()
@@ -72,6 +73,7 @@ def test_disk_in_two_services_is_mounted_on_one_node(tmp_path):
         pair.wait(lambda: pair.mounted_on() == [3 - holder])
 
 
+@pytest.mark.tier("ci")
 def test_moved_mount_waits_until_its_old_service_has_unmounted_it(tmp_path):
     with started(tmp_path, "db") as pair:
         for name in ("db", "web"):

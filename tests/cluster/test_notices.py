@@ -51,6 +51,7 @@ def follow(notice, **values):
     assert (program, main([*(values.get(word, word) for word in words), "--yes"])) == ("aisctl", 0)
 
 
+@pytest.mark.tier("ci")
 def test_work_queue_is_named_until_it_is_purged(status):
     with msg.Handle() as messages, messages.work_queue("my jobs", size=1000) as jobs:
         jobs.put_many([bytes(100)] * 8)

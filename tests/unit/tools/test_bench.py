@@ -120,6 +120,7 @@ def no_others() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(systems, "missing", lambda kind: "a real cluster")
         patch.setattr("tests.bench.services.KINDS", {})
+        patch.setattr("tests.bench.rounds.MOVES", {})
         yield
 
 
