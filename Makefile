@@ -96,7 +96,7 @@ test-vm: bootstrap-vm bootstrap-deb $(VENV)/.stamp
 coverage: bootstrap-lint $(VENV)/.stamp $(library)
 	@mkdir -p build/coverage
 	@$(bin)/python -m pytest -q --cov --cov-report=term --cov-report=html:build/coverage/html --timeout 600 \
-		$(or $(strip $(TESTS)),$(call parallel,2) tests/unit tests/golden tests/wire tests/fuzz tests/sim)
+		--tier $(TIER) $(or $(strip $(TESTS)),$(call parallel,2) tests/unit tests/golden tests/wire tests/fuzz tests/sim)
 
 # Example: make sim SEEDS=20000-30000
 SEEDS ?= 10000

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ctypes
 import fcntl
 import gc
 import itertools
@@ -154,6 +155,14 @@ def need(mix: str) -> None:
     reason = missing(mix)
     if reason:
         pytest.skip(reason)
+
+
+def need_nghttp2() -> None:
+    """Skip the test if the library of the etcd gateway is not installed."""
+    try:
+        ctypes.CDLL("libnghttp2.so.14")
+    except OSError:
+        pytest.skip("needs packages: libnghttp2-14")
 
 
 @pytest.fixture(scope="module")

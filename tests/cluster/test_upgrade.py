@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import shlex
 import signal
 import subprocess
 import sys
@@ -197,7 +198,7 @@ def start_with_service(cluster: Cluster, notes: Path) -> None:
     """Start all nodes with one service, which records its starts and stops in `notes`."""
     notes.touch()
     for node in cluster.nodes.values():
-        run = f"{sys.executable} -I -S {ACTIVE} {notes}"
+        run = shlex.join([sys.executable, "-I", "-S", str(ACTIVE), str(notes)])
         (node.directory / "amf.conf").write_text(f"service job {{\n    run = {run}\n}}\n")
     cluster.start()
     wait_until(notes.read_text, TIMEOUT, "the service starts")

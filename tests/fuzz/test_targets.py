@@ -7,7 +7,7 @@ import random
 import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 
-from tests.conftest import variant
+from tests.conftest import need_nghttp2, variant
 from tests.fuzz.target import load, names, regressions
 
 EXAMPLES = {
@@ -27,6 +27,12 @@ MUTATIONS = 9
 SLOW = ("config_files", "executive_ring", "ledger_service")
 """The targets that get only a third of the seeds and mutations."""
 LONG = ("ledger_service", "totem_operational", "totem_recovery")
+
+
+@pytest.fixture(autouse=True)
+def _needs_library(name: str) -> None:
+    if name == "gateway_grpc":
+        need_nghttp2()
 
 
 @pytest.mark.parametrize("name", [variant(name) if name in LONG else name for name in names()])

@@ -1,19 +1,16 @@
 """A one-node daemon with a gateway, which the tests of a module share."""
 
-import ctypes
 
 import pytest
 
 from aisexec_tools.testing import dev_node
+from tests.conftest import need_nghttp2
 from tests.gateway.servers import gateway
 
 
 @pytest.fixture(scope="package", autouse=True)
 def _needs_nghttp2():
-    try:
-        ctypes.CDLL("libnghttp2.so.14")
-    except OSError:
-        pytest.skip("needs packages: libnghttp2-14")
+    need_nghttp2()
 
 
 @pytest.fixture(scope="module")

@@ -23,7 +23,11 @@ TIERS = ("quick", "test", "ci", "all")
 LOWEST = {"unit": "quick", "golden": "quick", "wire": "quick", "drop_in": "all"}
 """The lowest tier in each folder of tests/, which unmarked tests have. In the other folders it is `test`."""
 
+SIMULATION_SAMPLE = 2
+"""How many unmarked cases of each file in tests/sim/ have the tier `test`. The later ones have `ci`."""
+
 TESTS = Path(__file__).parents[1]
+SIMULATIONS = TESTS / "sim"
 MARK = re.compile(r'\btier[(=]"(\w+)"')
 MODULE_MARK = re.compile(r'^pytestmark = (?:\[\n)?.*?\btier\("(\w+)"\)', re.M)
 
@@ -44,6 +48,7 @@ def rank_of_file(path: Path) -> int:
 def ranks(items: Iterable[pytest.Item]) -> Iterator[int]:
     """Yield the position in `TIERS` of each test. The tests must be in the order of collection."""
     cases: Counter[str] = Counter()
+    unmarked: Counter[Path] = Counter()
     folders: dict[Path, int] = {}
     for item in items:
         function = item.nodeid.partition("[")[0]
@@ -51,7 +56,12 @@ def ranks(items: Iterable[pytest.Item]) -> Iterator[int]:
             folders[item.path] = rank_of_folder(item.path)
         own: list[int] = []
         inherited: list[int] = []
-        for node, mark in item.iter_markers_with_node("tier"):
+        marks = list(item.iter_markers_with_node("tier"))
+        if item.path.parent == SIMULATIONS and not any(node is item for node, _ in marks):
+            unmarked[item.path] += 1
+            if unmarked[item.path] > SIMULATION_SAMPLE:
+                inherited.append(TIERS.index("ci"))
+        for node, mark in marks:
             if _applies(item, cases[function], *mark.args, **mark.kwargs):
                 (own if node is item else inherited).append(TIERS.index(mark.args[0]))
         yield max([folders[item.path], *(own or inherited)])

@@ -45,6 +45,7 @@ def outcomes(scenario):
 @pytest.mark.tier("test")
 @pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("at", ["beta", "gamma"])
+@pytest.mark.tier("ci")
 def test_service_never_runs_twice_if_its_daemon_pauses_as_maintenance_ends(at):
     def scenario(moment):
         cluster = maintained()

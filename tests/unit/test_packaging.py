@@ -147,6 +147,7 @@ runpy.run_path("setup.py", run_name="__main__")
     assert not any(tmp_path.iterdir())
 
 
+@pytest.mark.tier("ci")
 def test_demo_build_stays_apart_and_is_repeated_only_after_a_change(tmp_path: Path) -> None:
     pytest.importorskip("Cython")
     shutil.copy(ROOT / "setup.py", tmp_path)

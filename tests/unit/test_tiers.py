@@ -32,6 +32,13 @@ def test_the_folder_gives_the_tier_of_an_unmarked_test() -> None:
     assert [tiers_of(folder) for folder in ("unit", "sim", "drop_in")] == [["quick"], ["test"], ["all"]]
 
 
+def test_only_a_sample_of_the_unmarked_simulations_has_the_tier_test() -> None:
+    assert tiers_of("sim", seeds=range(3)) == ["test", "test", "ci"]
+    assert tiers_of("sim", tier("test"), seeds=range(3)) == ["test"] * 3
+    assert tiers_of("sim", module=[tier("all")], seeds=range(3)) == ["all"] * 3
+    assert tiers_of("cluster", seeds=range(3)) == ["test"] * 3
+
+
 def test_the_highest_tier_wins() -> None:
     assert tiers_of("unit", tier("test"), tier("all"), tier("ci")) == ["all"]
     assert tiers_of("cluster", tier("quick")) == ["test"]

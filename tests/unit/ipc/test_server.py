@@ -938,6 +938,7 @@ def test_client_without_progress_is_resumed_first(world: World) -> None:
     assert order == [[1] * 10, [2] + [1] * 9, [1] * 10]
 
 
+@pytest.mark.needs("shared memory")
 def test_resume_stops_after_a_few_refusals(world: World) -> None:
     count = limits.REFUSALS_PER_TURN * 3
     clients = [world.client() for _ in range(count)]
