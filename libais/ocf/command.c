@@ -219,7 +219,7 @@ static int crm_attribute(const char **found)
         exec_python();
     if (found[PROMOTION] != NULL) {
         /* This rare write may have to be ignored: see is_late_election in command.py. */
-        if (strcmp(variable("OCF_RESOURCE_TYPE"), "pgsql") == 0 &&
+        if ((strcmp(variable("OCF_RESOURCE_TYPE"), "pgsql") == 0 || *variable("OCF_RESKEY_rep_mode") != 0) &&
             strcmp(variable("OCF_RESKEY_CRM_meta_name"), "monitor") == 0)
             exec_python();
         snprintf(promotion, sizeof promotion, "master-%s", *found[PROMOTION] ? found[PROMOTION] : resource());

@@ -104,7 +104,9 @@ def is_late_election(options: Options) -> bool:
     Its monitor action does so if it saw no primary when it began.  The score could overwrite the one with
     which the new primary has barred the replica meanwhile.  Other agents' standbys always score themselves.
     """
-    is_election = os.environ.get("OCF_RESOURCE_TYPE") == "pgsql" and os.environ.get(ACTION) == "monitor"
+    # A copy of the agent can have any name, but it needs the parameter `rep_mode` to replicate.
+    is_pgsql = os.environ.get("OCF_RESOURCE_TYPE") == "pgsql" or bool(os.environ.get("OCF_RESKEY_rep_mode"))
+    is_election = is_pgsql and os.environ.get(ACTION) == "monitor"
     if not is_election or "update" not in options or options["update"].startswith("-"):
         return False
     with Executive() as executive:

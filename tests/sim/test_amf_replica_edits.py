@@ -27,6 +27,7 @@ def service(name, agent="pgsql port=1"):
 
 
 DB, PG = service("db"), service("pg")
+COPY, RENAMED_COPY = DB.replace("heartbeat", "local"), service("db", "mine port=1")
 WEB = "service web {\n run = /bin/web\n}\n"
 SETTLING = 3
 
@@ -104,12 +105,54 @@ def test_rollback_of_a_rename_finds_the_newest_record():
     assert_waits_for(cluster, new)
 
 
-def test_another_agent_does_not_inherit_the_record_of_its_name():
-    cluster, primary, replica = started(text=service("db", "redis"))
+@pytest.mark.parametrize("texts", [[COPY], [WEB, RENAMED_COPY], [PG.replace("heartbeat", "local")]])
+def test_copied_agent_promotes_no_stale_replica(texts):
+    cluster, primary, replica = started()
     leave_only_a_stale_replica(cluster, primary, replica)
-    edit(cluster, WEB)
-    assert edit(cluster, service("db", "mariadb")) == ""
+    warnings = [edit(cluster, text) for text in texts]
+    name = texts[-1].split()[1]
+    assert f"unclear whose data {name} has" in warnings[-1]
+    assert_operator_chooses(cluster, name, replica)
+
+
+@pytest.mark.parametrize("text", [COPY, RENAMED_COPY], ids=["copy", "renamed"])
+def test_primary_keeps_its_role_under_a_copied_agent(text):
+    cluster, _, primary = started()
+    order(cluster, Operation.SI_SWAP, "db", primary)
+    assert "only its primary will count as current" in edit(cluster, text)
+    assert promoted(cluster) == [primary]
+    order(cluster, Operation.LOCK, primary)
+    assert cluster.wait(lambda: promoted(cluster) not in ([], [primary]), 20)
+
+
+def test_copied_agent_gets_a_new_record_and_a_warning_beside_the_previous_release():
+    cluster, primary, replica = started(previous="beta")
+    leave_only_a_stale_replica(cluster, primary, replica)
+    assert "Upgrade all nodes first" in edit(cluster, COPY)
     assert promoted(cluster) == [replica]
+
+
+@pytest.mark.tier("all")
+@pytest.mark.parametrize("has_primary", [False, True])
+def test_power_loss_after_each_write_of_a_change_of_the_agent(has_primary):
+    for writes in range(1, 100):
+        cluster, primary, replica = started()
+        order(cluster, Operation.LOCK, replica)
+        if not has_primary:
+            order(cluster, Operation.LOCK, primary)
+        stored = []
+        for node in cluster.nodes.values():
+            node.disk.store = lambda *file, save=node.disk.store, log=stored: log.append(file) or save(*file)
+        request(cluster.node("alpha"), COPY)
+        is_interrupted = cluster.wait(lambda log=stored, count=writes: len(log) >= count, SETTLING)
+        reboot(cluster, "alpha", "beta")
+        if has_primary:
+            order(cluster, Operation.LOCK, primary)
+        order(cluster, Operation.UNLOCK, replica)
+        assert not cluster.wait(lambda cluster=cluster: promoted(cluster), SETTLING)
+        if not is_interrupted:
+            break
+    assert 4 < writes < 99
 
 
 def test_operator_chooses_after_an_unclear_edit_and_after_each_rollback():

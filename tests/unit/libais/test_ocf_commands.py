@@ -106,6 +106,7 @@ def test_membership_and_promotion_are_reported(capsys):
         ("pgsql", "monitor", "1000", ("web", 2), True),
         ("pgsql", "monitor", "-INFINITY", ("db", 2), True),
         ("pgsql", "promote", "1000", ("db", 2), True),
+        ("copy", "monitor", "1000", ("db", 2), False),
         ("redis", "monitor", "1000", ("db", 2), True),
     ],
 )
@@ -115,6 +116,8 @@ def test_late_election_of_pgsql_is_ignored(monkeypatch, kept, agent, action, sco
     rows = [*FakeExecutive().rows()[:-1], assignment]
     monkeypatch.setattr(FakeExecutive, "rows", lambda _: rows)
     monkeypatch.setenv("OCF_RESOURCE_TYPE", agent)
+    if agent == "copy":
+        monkeypatch.setenv("OCF_RESKEY_rep_mode", "sync")
     monkeypatch.setenv(command.ACTION, action)
     assert run(f"crm_attribute -p -v {score}") == 0
     assert bool(kept) == is_written

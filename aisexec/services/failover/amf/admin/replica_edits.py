@@ -8,7 +8,9 @@ from dataclasses import replace
 from aisexec.config.types.cluster import Cluster
 from aisexec.config.types.findings import Finding
 from aisexec.config.types.options import AMF_CONF, ConfigResult
+from aisexec.services.base.messages import LEVEL_1_8_0
 from aisexec.services.failover.amf.table.data_sets import match_records, stored_data_sets
+from aisexec.services.failover.amf.table.data_updates import continuing_primary
 from aisexec.services.failover.amf.table.state import Table, wanted_data
 
 
@@ -19,17 +21,38 @@ def review(table: Table, result: ConfigResult) -> ConfigResult:
         return result
     if refusals := tuple(_early_renames(table, new.options.amf)):
         return ConfigResult(refusals, None)
-    warnings = [
-        f"it is unclear whose data {data.service} has, so none of its replicas will be"
-        f" promoted until you choose one with: aisctl service promote {data.service} NODE --accept-data-loss."
-        " To keep a service's record, change its name and its parameters in separate edits."
-        for name, data, candidates in match_records(table.attributes, wanted_data(new.options.amf)).values()
-        if candidates
-    ]
+    warnings = list(_unclear_data(table, new.options.amf))
     if not warnings:
         return result
     findings = (Finding(AMF_CONF, 0, text, is_warning=True) for text in warnings)
     return result._replace(reconfiguration=replace(new, warnings=(*new.warnings, *findings)))
+
+
+def _unclear_data(table: Table, cluster: Cluster) -> Iterator[str]:
+    """Yield a warning for each service that may have the data of a record which it does not continue."""
+    wanted = wanted_data(cluster)
+    in_effect = match_records(table.attributes, wanted, table.protocol_level)
+    for number, match in match_records(table.attributes, wanted, LEVEL_1_8_0).items():
+        if not match.candidates:
+            continue
+        service = match.wanted.service
+        command = f"aisctl service promote {service} NODE --accept-data-loss"
+        if not in_effect[number].candidates:
+            yield (
+                f"{service} gets another agent while a member runs release 1.7.0, so the cluster will forget"
+                " which replicas are stale, and may promote one. Upgrade all nodes first."
+            )
+        elif continuing_primary(table, match):
+            yield (
+                f"{service} gets another agent, so only its primary will count as current at first."
+                f" If the primary is lost during the change, choose a replica with: {command}."
+            )
+        else:
+            yield (
+                f"it is unclear whose data {service} has, so none of its replicas will be promoted until you"
+                f" choose one with: {command}. To keep a service's record, change its name and its parameters"
+                " in separate edits, and its agent only while it has a primary."
+            )
 
 
 def _early_renames(table: Table, cluster: Cluster) -> Iterator[str]:

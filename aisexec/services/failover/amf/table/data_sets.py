@@ -6,6 +6,7 @@ A record keeps the name under which it was created. A second attribute describes
 from __future__ import annotations
 
 import json
+import posixpath
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from itertools import chain, count
@@ -14,6 +15,7 @@ from typing import Final, NamedTuple
 from aisexec.config.types.cluster import Cluster, Component, Group
 from aisexec.config.types.disks import source_of
 from aisexec.config.types.resources import resource_key, short_hash
+from aisexec.services.base.messages import LEVEL_1_8_0
 from aisexec.services.failover.amf.names import resource_name
 from aisexec.services.failover.amf.table.attributes import AttributeKey, Attributes
 from aisexec.services.failover.amf.table.replica_record import RECORD_PREFIX, record_key
@@ -50,6 +52,12 @@ class DataSet(NamedTuple):
     def may_be(self, wanted: DataSet) -> bool:
         """Return True if this could be the `wanted` data, with its parameters spelt differently."""
         return not self.agent or (self.agent == wanted.agent and bool(self.nodes & wanted.nodes))
+
+    def may_have_new_agent(self, wanted: DataSet) -> bool:
+        """Return True if this could be the `wanted` data under another agent, such as a copy of this one."""
+        is_copy = posixpath.basename(self.agent) == posixpath.basename(wanted.agent)
+        is_similar = is_copy or self.service == wanted.service
+        return self.agent != wanted.agent and is_similar and bool(self.nodes & wanted.nodes)
 
     def is_same(self, wanted: DataSet) -> bool:
         """Return True if the agent, parameters and mounts are equal, and the nodes overlap."""
@@ -121,8 +129,11 @@ def _parse(name: str, text: str | None) -> DataSet:
         return DataSet(name)
 
 
-def match_records(attributes: Attributes, wanted: Mapping[int, DataSet]) -> dict[int, Match]:
-    """Return the record of each group, given the data that each one wants. No two groups get the same."""
+def match_records(attributes: Attributes, wanted: Mapping[int, DataSet], level: int) -> dict[int, Match]:
+    """Return the record of each group, given the data that each one wants. No two groups get the same.
+
+    `level` is the protocol level whose rules apply.
+    """
     stored = stored_data_sets(attributes)
     continued = _continued(attributes, stored, wanted)
     found = {number: Match(name, wanted[number]) for number, name in continued.items()}
@@ -132,7 +143,10 @@ def match_records(attributes: Attributes, wanted: Mapping[int, DataSet]) -> dict
         candidates = tuple(
             name
             for name, old in stored.items()
-            if old.was_same(data) or old.has_name_of(data) or (name not in in_use and old.may_be(data))
+            if old.was_same(data)
+            or old.has_name_of(data)
+            or (name not in in_use and old.may_be(data))
+            or (name not in in_use and level >= LEVEL_1_8_0 and old.may_have_new_agent(data))
         )
         reusable = (name for name in candidates if stored[name].is_same(data))
         numbered = chain([data.service], (f"{data.service}#{serial}" for serial in count(2)))

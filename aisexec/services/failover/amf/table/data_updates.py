@@ -19,6 +19,7 @@ from aisexec.services.failover.amf.table.data_sets import (
     DESCRIPTION_PREFIX,
     FORMER_IDENTITIES_MAX,
     DataSet,
+    Match,
     description_key,
     stored_data_sets,
 )
@@ -90,8 +91,25 @@ def _retire_unmaintained_records(table: Table, time: int) -> None:
             table.attributes.put(description_key(name), data._replace(is_retired=True).text, time)
 
 
+def continuing_primary(table: Table, match: Match) -> int:
+    """Return the node of the primary of a service that is unclear only because of a new agent, or 0.
+
+    If the data is the same, that node has the newest. If the data is new, any node will do.
+    """
+    stored = stored_data_sets(table.attributes)
+    if not all(stored[name].may_have_new_agent(match.wanted) for name in match.candidates):
+        return 0
+    names = [name for name in match.candidates if not stored[name].is_retired]
+    if [stored[name].service for name in names] != [match.wanted.service]:
+        return 0
+    primary = read_record(table.attributes, record_key(names[0]), frozenset()).primary
+    groups = (group for group in table.cluster.groups if group.label == match.wanted.service)
+    active = {table.cluster.units[n].nodeid for group in groups for n in table.actives(group.instances[0])}
+    return primary if primary in active & table.present & match.wanted.nodes else 0
+
+
 def assign_records(table: Table, time: int) -> None:
-    """Store which service has which record. If that is unclear, none of the service's replicas is current."""
+    """Store which service has which record. If that is unclear, at most a running primary is current."""
     attributes, stored = table.attributes, stored_data_sets(table.attributes)
     matches = {match.name: match for match in table.record_matches().values()}
     services = {match.wanted.service: match.wanted for match in matches.values()}
@@ -110,8 +128,10 @@ def assign_records(table: Table, time: int) -> None:
         old = stored.get(name, data)
         former = old.former_resource
         if candidates:
-            undecided = ReplicaRecord.undecided(time)
-            attributes.put(record_key(name), undecided.text, undecided.version)
+            record = ReplicaRecord.undecided(time)
+            if primary := continuing_primary(table, matches[name]):
+                record = ReplicaRecord(record.version, primary, frozenset({primary}), frozenset({primary}))
+            attributes.put(record_key(name), record.text, record.version)
         elif old.agent and old.resource != data.resource:
             former = renamed[data.resource] = old.resource
         identities = [key for key in (old.identity, *old.former_identities) if key not in ("", data.identity)]

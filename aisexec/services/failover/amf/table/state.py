@@ -384,7 +384,8 @@ class Table:
         """Return the record that belongs to the data of each group with one primary."""
         attributes = self.attributes
         if attributes.derived is None or attributes.derived[0] is not self.cluster:
-            attributes.derived = self.cluster, match_records(attributes, wanted_data(self.cluster))
+            wanted = wanted_data(self.cluster)
+            attributes.derived = self.cluster, match_records(attributes, wanted, self.protocol_level)
         matches: Mapping[int, Match] = attributes.derived[1]
         return matches
 
