@@ -6,7 +6,7 @@ A service must run unless it has a reason to wait, or a service that `with` or `
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import product
+from itertools import pairwise, product
 from typing import Final
 
 from aisexec_tools.sim.cluster.history import History, Violation
@@ -19,6 +19,8 @@ PROPERTY = "unrelated services"
 
 WAIT_MAX: Final = 60.0
 """The seconds for which a service may be down without a reason. They cover a lease and several stops."""
+
+_PROCESSES: Final = ("program", "unit", "vm")
 
 
 def check(history: History) -> None:
@@ -146,4 +148,21 @@ def _may_be_the_same(history: History, at: float, name: str, step: str, holding:
     own = (held for held in seen.holdings if (held.service, held.resource) == (name, resource_of(step)))
     recent = seen.editions_between(max((held.since for held in own if held.since <= at), default=0.0), at)
     is_new = any(step not in edition.get(name, Service()).steps for edition in recent)
-    return is_lost and is_new and kind_of(step) == kind_of(holding.resource)
+    kinds = {kind_of(step), kind_of(holding.resource)}
+    may_replace = kinds.issubset(_PROCESSES) and name in _successors(history, at, holding)
+    return is_lost and is_new and (len(kinds) == 1 or may_replace)
+
+
+def _successors(history: History, at: float, holding: Holding) -> set[str]:
+    """Return the services added by an edit that took a process from the holder's service, or from these."""
+    seen = history.edits
+    editions = seen.editions_between(holding.since, at)
+    # A node sees all the edits that it has missed as one.
+    was_absent = any(holding.nodeid not in one.members for one in seen.samples if holding.since < one.at < at)
+    found: set[str] = set()
+    for old, new in pairwise(editions):
+        names = old.keys() & {holding.service, *found}
+        lost = (step for name in names for step in set(old[name].steps) - set(new.get(name, Service()).steps))
+        if was_absent or any(kind_of(step) in _PROCESSES for step in lost):
+            found |= new.keys() - old.keys()
+    return found

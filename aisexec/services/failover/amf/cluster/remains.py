@@ -44,6 +44,7 @@ class Remains:
         self._load()
         self._outlook.new = set(self._groups)
         self._note = ResourceNote(local)
+        self._note.replacements.on_definitions(self._groups)
         self._old = self._note.old_among(self._groups)
         """The uses that have had their wait, and have been in all of this node's definitions since.
 
@@ -84,6 +85,7 @@ class Remains:
         status, outlook = self._status, self._outlook
         digest, before, of_node = self._digest, self._groups, self._of_node
         self._load()
+        self._note.replacements.on_definitions(self._groups)
         added = (self._groups.keys() - before.keys()).union(self._left_by_others(of_node))
         outlook.new = (outlook.new & self._groups.keys()) | added
         if self._old is not None:
@@ -200,6 +202,9 @@ class Remains:
             }
         if self._old is not None or (self._groups and not outlook.new):
             self._old = (self._groups.keys() - outlook.new).union(self._old or ())
+        if self._local.is_known and self._note.replacements.edits:
+            services = {service_of(record.component.name) for record in self._inventory.leftovers}
+            self._note.replacements.keep_only(services)
         self._note.update(self._old)
 
     def _learn_old_uses(self) -> None:
@@ -260,6 +265,7 @@ class Remains:
             is_known = self._old is not None and len(uses) <= REMAINS_MAX
             new = tuple(sorted(use.checksum for use in uses)) if is_known else None
             leftovers = tuple(sorted(self._leftovers()))
+            leftovers += tuple(self._note.replacements.entries(leftovers, {use.key for use in self._groups}))
             self._reports.send(LeftoverReport, LeftoverReport(status.ring_seq, leftovers, new))
 
     def _leftovers(self) -> Iterator[Leftover]:

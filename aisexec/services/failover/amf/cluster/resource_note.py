@@ -5,12 +5,17 @@ from __future__ import annotations
 import json
 import zlib
 from collections.abc import Iterable, Set
+from typing import Final
 
 from aisexec.config.types.cluster import Component
 from aisexec.config.types.resources import resource_key, resource_label, unpack_key
+from aisexec.services.failover.amf.cluster.replacements import Replacements
 from aisexec.services.failover.amf.runner.inventory import Resource
 from aisexec.services.failover.amf.runner.leftovers import Use
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
+
+_FORMAT: Final = 1
+"""The initial value of the CRC, so that a release with another format ignores the note."""
 
 
 class ResourceNote:
@@ -26,13 +31,16 @@ class ResourceNote:
         self._checksums: list[int] | None = None
         self._old: Set[Use] | None = None
         self._cluster: object = None
+        self.replacements = Replacements()
+        self._written_replacements: object = ({}, [])
         self._read()
         local.neighbours.on_start.append(self._on_start)
 
     def _read(self) -> None:
         content = self._programs.read_note()
         if content[:8] == _crc(content[8:]) and content[8:]:
-            steps, self._checksums = json.loads(content[8:])
+            steps, self._checksums, replacements = json.loads(content[8:])
+            self.replacements = Replacements(*replacements)
             for name, (key, label) in steps.items():
                 self._steps[name] = key, label
                 self._local.inventory.remembered[name] = Resource(unpack_key(bytes.fromhex(key)), label)
@@ -56,7 +64,8 @@ class ResourceNote:
                 record.component.name: (record.key.pack().hex(), record.label)
                 for record in (*configured, *local.inventory.leftovers)
             }
-        if has_new_steps or old != self._old:
+        replacements = self.replacements.steps, self.replacements.edits
+        if has_new_steps or old != self._old or replacements != self._written_replacements:
             self._old = None if old is None else frozenset(old)
             self._checksums = None if old is None else sorted(use.checksum for use in old)
             self._write()
@@ -69,9 +78,10 @@ class ResourceNote:
             self._write()
 
     def _write(self) -> None:
-        content = json.dumps([self._steps, self._checksums]).encode()
+        self._written_replacements = self.replacements.steps, self.replacements.edits
+        content = json.dumps([self._steps, self._checksums, self._written_replacements]).encode()
         self._programs.write_note(_crc(content) + content)
 
 
 def _crc(content: bytes) -> bytes:
-    return b"%08x" % zlib.crc32(content)
+    return b"%08x" % zlib.crc32(content, _FORMAT)

@@ -14,6 +14,15 @@ from aisexec.services.failover.amf.names import service_label, service_of
 _SHAREABLE: Final = (ResourceKind.PROGRAM, ResourceKind.MOUNT)
 """The kinds of resource that several services can use side by side."""
 
+PROCESS_KINDS: Final = (ResourceKind.PROGRAM, ResourceKind.UNIT, ResourceKind.AGENT)
+"""The kinds of resource that can be one server under different definitions."""
+
+
+def replacement_key(service: str) -> ResourceKey:
+    """Return the key of a leftover that an added service may replace. No step has a key of this family."""
+    identity = int.from_bytes(short_hash(service.encode(errors="surrogatepass")), "big")
+    return ResourceKey(ResourceKind.PROGRAM, 1, identity)
+
 
 class Use(NamedTuple):
     """A service's use of a resource. It is the same for that step on all nodes."""
@@ -67,6 +76,8 @@ class LeftoverIndex:
         same = [use.key] if is_new or use.key.kind not in _SHAREABLE else []
         # A new step may be a moved one whose resource is spelt differently.
         similar = [use.key.family, UNKNOWN_KEY] if is_new else []
+        if is_new and self._index and use.key.kind in PROCESS_KINDS:
+            similar.append(replacement_key(use.service))
         for heading in (*same, *similar):
             # The table keeps a service from overtaking its own changed steps.
             yield from (found for found in self._index.get(heading, ()) if found[1].service != use.service)

@@ -1,0 +1,62 @@
+"""Remembers which services an edit has added while it took programs, units or agents from others.
+
+A program, a unit and an agent can all run the same server, and their keys do not show that. The node that
+still has the old step therefore reports it once more for each such service, under `replacement_key`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Set
+from dataclasses import dataclass, field
+
+from aisexec.config.types.resources import ResourceKey
+from aisexec.services.failover.amf.messages import Leftover
+from aisexec.services.failover.amf.runner.leftovers import PROCESS_KINDS, Use, replacement_key
+
+
+@dataclass(slots=True)
+class Replacements:
+    """The edits that still matter on this node. The fields are stored as JSON for the next daemon."""
+
+    steps: dict[str, list[int]] = field(default_factory=dict)
+    """The checksums of the programs, units and agents of each service in the latest definitions."""
+    edits: list[tuple[list[str], list[str]]] = field(default_factory=list)
+    """For each edit, the services that have lost such a step, and the services that it has added."""
+
+    def on_definitions(self, uses: Iterable[Use]) -> None:
+        """Note the edit that has led to these uses."""
+        steps: dict[str, list[int]] = {}
+        for use in uses:
+            checksums = steps.setdefault(use.service, [])
+            if use.key.kind in PROCESS_KINDS:
+                checksums.append(use.checksum)
+        reduced = {name for name, old in self.steps.items() if set(old).difference(steps.get(name, ()))}
+        added = steps.keys() - self.steps.keys()
+        edits = [(sorted(reduced), sorted(added))]
+        for earlier, waiting in self.edits:
+            # A service that is renamed again passes its wait on.
+            heirs = added if reduced.intersection(waiting) else set()
+            edits.append((earlier, sorted((steps.keys() & waiting) | heirs)))
+        self.steps = steps
+        self.edits = [edit for index, edit in enumerate(edits) if all(edit) and edit not in edits[:index]]
+
+    def keep_only(self, services: Set[str]) -> None:
+        """Forget the lost steps of all services but these, which still have leftovers here."""
+        edits = ((sorted(services & set(reduced)), added) for reduced, added in self.edits)
+        self.edits = list(filter(all, edits))
+
+    def entries(self, leftovers: Iterable[Leftover], configured: Set[ResourceKey]) -> Iterator[Leftover]:
+        """Yield at most one more entry of the report for each added service.
+
+        A leftover whose key is still `configured` has merely moved, and its new step waits for that key.
+        """
+        processes = (leftover for leftover in leftovers if leftover.key.kind in PROCESS_KINDS)
+        removed = {leftover.service: leftover for leftover in processes if leftover.key not in configured}
+        awaited: dict[str, Leftover] = {}
+        for reduced, added in self.edits:
+            remaining = [removed[name] for name in reduced if name in removed]
+            for service in added:
+                if leftover := next((other for other in remaining if other.service != service), None):
+                    awaited[service] = leftover
+        for service, leftover in awaited.items():
+            yield leftover._replace(key=replacement_key(service), blocks_service=False)
