@@ -423,14 +423,15 @@ class Clean(NamedTuple):
 class StopFailed(NamedTuple):
     """The guard has failed to stop everything. It keeps trying, and sends Clean only after a success.
 
-    A new executive first gets one Held for each remaining component, if the guard can name them all.
+    One Held for each remaining component comes first, if the guard can name them all. The guard of release
+    1.7.0 sends those only once, to a new executive, and includes components that have stopped.
     """
 
     problem: str
 
 
 class Held(NamedTuple):
-    """Tells a reconnected executive that the guard may still hold resources of this component."""
+    """Tells the executive that the guard may still hold resources of this component."""
 
     component: str
     key: str

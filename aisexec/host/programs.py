@@ -151,6 +151,7 @@ class GuardedPrograms(GuardRequests):
         self._allowed_pause = protocol.AllowPause(0.0)
         self._incoming = b""
         self._unsent = bytearray()
+        self._unstopped: list[protocol.Held] = []
         self._held: list[protocol.Held] = []
         self._unanswered: float | None = None
         """When the oldest unanswered lease renewal was sent to the guard."""
@@ -335,6 +336,8 @@ class GuardedPrograms(GuardRequests):
             self._send(protocol.Lease(self._lease, self._outlives))
             why, self._lost_because = self._lost_because, ""
             report = protocol.Clean(why or report.reason)
+        if isinstance(report, protocol.StopFailed):
+            self._unstopped, self._held = self._held, []
         if isinstance(report, protocol.Stopped | protocol.StopFailed):
             report = report._replace(problem=_readable(report.problem))
         self._deliver(report)
@@ -402,7 +405,7 @@ class GuardedPrograms(GuardRequests):
 
     @property
     def unstopped(self) -> list[str]:
-        return [held.component for held in self._held]
+        return [held.component for held in self._unstopped]
 
     def lease(self, until: float, *, outlives: bool = False) -> None:
         self._outlives, self._has_inherited_lease = outlives, False

@@ -123,8 +123,6 @@ class Guard:
         self._reason = ""
         """Why the guard stops everything."""
         self._reported_failures = 0
-        self._owes_inventory = False
-        """True while the executive has been told neither what the guard holds nor that it is clean."""
         self._outlives = False
         """True if the lease lets kept components run on while no executive is connected."""
         self._lease_length = 0.0
@@ -156,7 +154,6 @@ class Guard:
         """Release what the record of an earlier guard lists, and the processes that this guard has left."""
         context = self.context
         context.now, self._has_executive = now, has_executive
-        self._owes_inventory = True
         context.named_units = records.member(record, "named_units", dict)
         resources = [context.add(resource) for resource in records.resources_after_crash(record)]
         add_missing_disks(context)
@@ -404,13 +401,11 @@ class Guard:
             assert not any(map(_is_leased, context.resources.values())), "Clean would be a lie"
             context.emit(ResetDropIns())  # not earlier: systemd stops nothing while it reloads
             context.send(Clean(self._reason))
-            self._owes_inventory = False
         elif context.failures != self._reported_failures and (problem := self._stops.problem):
             self._reported_failures = context.failures
             # The processes that an earlier guard has left may belong to any component.
-            if self._owes_inventory and LEFTOVERS not in self._stops:
-                self._owes_inventory = False
-                for component in sorted(requests.components):
+            if LEFTOVERS not in self._stops:
+                for component in self._stops.components:
                     context.send(Held(component, "", 0))
             context.send(StopFailed(problem))
 
@@ -456,7 +451,7 @@ class Guard:
 
     def _on_connected(self, event: Connected) -> None:
         """Send the inventory to a new executive. During and after `_stop_all` it gets Clean instead."""
-        self._has_executive, self._owes_inventory = True, self.mode is not Mode.SERVING
+        self._has_executive = True
         self._handover.on_executive_connected(self.context.now)
         if self.mode is Mode.SERVING:
             for report in self._requests.inventory():

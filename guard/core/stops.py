@@ -78,6 +78,11 @@ class Stops:
     def __bool__(self) -> bool:
         return bool(self._stops)
 
+    @property
+    def components(self) -> list[str]:
+        """The components whose stop has not ended."""
+        return sorted(self._stops)
+
     def resources(self, component: str) -> list[Resource]:
         """Return the resources that a stop of the component must release."""
         resources = self._context.components.get(component, ())

@@ -105,7 +105,7 @@ def is_late_election(options: Options) -> bool:
     which the new primary has barred the replica meanwhile.  Other agents' standbys always score themselves.
     """
     # A copy of the agent can have any name, but it needs the parameter `rep_mode` to replicate.
-    is_pgsql = os.environ.get("OCF_RESOURCE_TYPE") == "pgsql" or bool(os.environ.get("OCF_RESKEY_rep_mode"))
+    is_pgsql = os.environ.get("OCF_RESOURCE_TYPE") == "pgsql" or "OCF_RESKEY_rep_mode" in os.environ
     is_election = is_pgsql and os.environ.get(ACTION) == "monitor"
     if not is_election or "update" not in options or options["update"].startswith("-"):
         return False

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.conftest import need
+from tests.conftest import need, variant
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
@@ -48,7 +48,7 @@ os.open = lambda path, flags, *a, **k: real_open(path, flags | os.O_CREAT * (pat
 
 
 @contextmanager
-def running(directory: Path, extra: str, options: str) -> Iterator[Cluster]:
+def running(directory: Path, extra: str, options: str, others: str = "") -> Iterator[Cluster]:
     """Provide three nodes whose service `db` is active on node 1."""
     need("aaa")
     provider = Path("/usr/lib/ocf/resource.d") / f"aisexec-test-{os.getpid()}"
@@ -59,7 +59,7 @@ def running(directory: Path, extra: str, options: str) -> Iterator[Cluster]:
     try:
         for node in cluster.nodes.values():
             step = f"agent = ocf:{provider.name}:Stuck place={directory}"
-            (node.directory / "amf.conf").write_text(f"service db {{\n {step}\n {options}\n}}\n")
+            (node.directory / "amf.conf").write_text(f"service db {{\n {step}\n {options}\n}}\n{others}")
         cluster.start()
         cluster[1].log.wait_for("db on node1: active", TIMEOUT)
         yield cluster
@@ -78,6 +78,30 @@ def test_node_whose_stop_hangs_is_fenced_while_it_is_a_member(tmp_path: Path) ->
         assert not (tmp_path / "node2.running").exists()
         lose_power(cluster, cluster[1])
         cluster[2].log.wait_for("db on node2: active", TIMEOUT)
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize("fault", ["cut", variant("crash")])
+def test_node_that_returns_with_a_failed_stop_blocks_no_other_failover(tmp_path: Path, fault: str) -> None:
+    web = "service web {\n nodes = node3 node2\n run = /bin/sleep 1000\n}\n"
+    with running(tmp_path, "", "stop = 2s\n every = 10min\n nodes = node1 node2", web) as cluster:
+        cluster[2].log.wait_for("web on node3: active", TIMEOUT)
+        (tmp_path / "node1.stuck").touch()
+        if fault == "cut":
+            cluster.network.unplug(1)
+        else:
+            cluster[1].kill()
+        cluster[2].log.wait_for("db on node2: active", TIMEOUT)
+        if fault == "cut":
+            cluster.network.plug_in(1)
+        else:
+            cluster[1].start()
+        why = [sys.executable, "-m", "aisexec_tools.amf.command", "why", "node1"]
+        wait_until(lambda: "gets no services" in cluster[2].run(why), TIMEOUT, lambda: cluster[1].log.text(0))
+        lose_power(cluster, cluster[3])
+        cluster[2].log.wait_for("web on node2: active", TIMEOUT)
+        (tmp_path / "node1.stuck").unlink()
+        wait_until(lambda: not (tmp_path / "node1.running").exists(), TIMEOUT, "the stop on node1")
 
 
 @pytest.mark.tier("all")

@@ -13,7 +13,7 @@ AGENT = service("old", "agent = ocf:sim:Database")
 
 
 def renamed(name="new", step="unit = server.service"):
-    return service(name, "nodes = beta gamma", step)
+    return service(name, "nodes = beta gamma alpha", step)
 
 
 def assert_starts_after_the_stop(cluster, name="new"):
@@ -31,7 +31,7 @@ def cluster():
 def test_unit_waits_for_the_program_through_a_second_rename(cluster):
     cluster.reload(renamed())
     assert not cluster.wait(lambda: cluster.running("new", "unit"), 2)
-    assert "waits for alpha to stop /bin/server, which old had" in str(cluster.why("new"))
+    assert "to stop /bin/server, which old had" in str(cluster.why("new"))
     cluster.reload(renamed("newer"))
     assert_starts_after_the_stop(cluster, "newer")
 

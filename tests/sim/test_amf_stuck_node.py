@@ -6,6 +6,7 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
 from tests.conftest import variant
+from tests.harness.failover import Failover
 from tests.sim.test_amf_edits import FENCE, order, restart_daemon, service, started
 
 pytestmark = pytest.mark.tier("ci")
@@ -71,7 +72,7 @@ def test_service_without_a_free_node_names_the_cause_and_starts_after_the_stop(c
     assert cluster.runs("web", "alpha", within=100)
 
 
-def test_service_on_a_stuck_node_that_quorum_needs_names_the_failed_stop():
+def test_stopped_service_leaves_a_stuck_node_that_quorum_needs():
     cluster = started(DB + service("ip", "address = 192.0.2.100/24"), FENCE)
     cluster.node("alpha").guard.inject("wedged", "db", 60)
     cluster.node("gamma").power_off()
@@ -80,11 +81,85 @@ def test_service_on_a_stuck_node_that_quorum_needs_names_the_failed_stop():
     cluster.pass_time(12)
     cluster.heal()
     cluster.pass_time(5)
-    why = str(cluster.why("ip", "beta"))
-    assert "is stopping" not in why
-    assert "On alpha, a failed stop holds all of the node's services" in why
+    assert cluster.running("ip", "address") == ["beta"]
+    assert cluster.running("db", "Database") == ["alpha"]
+    why = str(cluster.why("db", "beta"))
+    assert "cannot be stopped" in why
     assert "Next step" in why
-    assert cluster.wait(lambda: cluster.running("ip", "address"), 100)
+
+
+def released_while_stuck(fault, previous=""):
+    """Return a cluster that has taken over from alpha, which cannot stop db and is about to return."""
+    db = service("db", "nodes = alpha beta", "agent = ocf:sim:Database", "stop = 3s")
+    ip = service("ip", "nodes = alpha gamma beta", "address = 192.0.2.100/24")
+    cluster = Failover(db + ip + service("web", "nodes = gamma beta", "run = /bin/web"), 3)
+    if previous:
+        cluster.node(previous).is_previous_release = True
+    cluster.start().pass_time(4)
+    alpha = cluster.node("alpha")
+    alpha.guard.inject("wedged", "db", 70)
+    if fault == "cut":
+        cluster.partition([1], [2, 3])
+        cluster.pass_time(25)
+        cluster.heal()
+    else:
+        alpha.end("crash")
+        cluster.pass_time(25)
+        alpha.start()
+    return cluster
+
+
+def assert_others_fail_over(cluster):
+    cluster.node("gamma").power_off()
+    assert cluster.runs("web", "beta"), cluster.why("web", "beta")
+    assert cluster.wait(lambda: cluster.running("ip", "address") == ["beta"], 5), cluster.why("ip", "beta")
+
+
+@pytest.mark.parametrize("fault", ["cut", "crash"])
+def test_released_node_that_returns_stuck_blocks_only_its_service(fault):
+    cluster = released_while_stuck(fault)
+    cluster.pass_time(6)
+    assert_others_fail_over(cluster)
+    assert cluster.running("db", "Database") == ["alpha", "beta"]
+    health = cluster.health("beta")
+    assert health.nodes[0].next_step == "Remove the cause on alpha."
+    assert "running twice" in health.services[0].reason
+    assert all(action.node != "alpha" for action in health.services[1].actions)
+    order(cluster, Operation.LOCK, "db")
+    order(cluster, Operation.UNLOCK, "db")
+    assert not cluster.wait(lambda: "beta" in cluster.running("db", "Database"), 3)
+    order(cluster, Operation.LOCK, "beta")
+    assert cluster.wait(lambda: cluster.running("ip", "address") == ["alpha"], 60)
+
+
+def test_stuck_node_reports_once_the_previous_release_has_left():
+    cluster = released_while_stuck("cut", previous="gamma")
+    cluster.pass_time(6)
+    assert not cluster.engine("gamma").table.nodes[1].ready
+    assert_others_fail_over(cluster)
+
+
+@pytest.mark.parametrize("moment", [variant("joined"), variant("sent"), "delivered"])
+@pytest.mark.parametrize("fault", [*map(variant, ["alpha", "beta", "guard", "reload"]), "alpha beta gamma"])
+def test_interrupted_return_of_a_stuck_node(fault, moment):
+    cluster = released_while_stuck("cut")
+    status = cluster.engine().status
+    conditions = {
+        "joined": lambda: len(cluster.engine().context.members) == 3,
+        "sent": lambda: status.synchronised and len(status.table.present) == 3,
+        "delivered": lambda: cluster.engine("beta").table.is_stuck(1),
+    }
+    assert cluster.wait(conditions[moment], 10)
+    if fault == "guard":
+        cluster.node("alpha").guard.kill_guard()
+    elif fault == "reload":
+        cluster.reload(DB + WEB + service("ip", "address = 192.0.2.100/24"))
+    else:
+        for name in fault.split():
+            cluster.node(name).guard.restart("kill")
+    cluster.pass_time(10)
+    assert_others_fail_over(cluster)
+    assert cluster.engine("beta").table.unit_assignments[0][0].may_be_active
 
 
 RESTART_WHILE_STUCK = """

@@ -189,7 +189,7 @@ class Programs(Protocol):
 
     @property
     def unstopped(self) -> list[str]:
-        """At a `StopFailed` before the first `Clean`: all that the guard holds, or [] if it has not said."""
+        """At a `StopFailed`: all that the guard may still hold, or [] if it has not said."""
 
     def lease(self, until: float, *, outlives: bool = False) -> None:
         """Let components run until `until`. After that the guard stops them itself and sends `Clean`.

@@ -74,6 +74,7 @@ class SimulatedPrograms(GuardRequests):
         """The events on their way to the guard, with the times at which they were sent."""
         self._unread: list[protocol.Report] = []
         """The reports to an executive that is still starting."""
+        self._unstopped: list[protocol.Held] = []
         self._held: list[protocol.Held] = []
         self._is_attached = self._is_connected = self._is_ready = self._is_late = False
         """The stages of a connection: the executive has a guard, reads from it, and knows what it holds."""
@@ -277,7 +278,7 @@ class SimulatedPrograms(GuardRequests):
 
     @property
     def unstopped(self) -> list[str]:
-        return [held.component for held in self._held]
+        return [held.component for held in self._unstopped]
 
     def lease(self, until: float, *, outlives: bool = False) -> None:
         self._lease = protocol.Lease(self._node.common(until), outlives)
@@ -308,11 +309,14 @@ class SimulatedPrograms(GuardRequests):
             case protocol.AllHeld():
                 self._is_ready, self._has_inherited_lease = True, not self._has_sent_lease
                 self._deliver_soon(Resumed(tuple(self._held), self._is_late))
+                self._held = []
             case protocol.Clean(reason):
                 self._is_ready, why, self._lost_because = True, self._lost_because, ""
                 self._has_inherited_lease = False
                 self._deliver_soon(protocol.Clean(why or reason))
             case protocol.Stopped() | protocol.StopFailed():
+                if isinstance(report, protocol.StopFailed):
+                    self._unstopped, self._held = self._held, []
                 self._deliver_soon(report._replace(problem=without_wrappers(report.problem)))
             case _:
                 self._deliver_soon(report)

@@ -108,11 +108,12 @@ def _may_wait(history: History, sample: Sample, name: str) -> bool:
     paused = _on_maintained_nodes(history, sample)
     maintained.update(*paused.values())
     failing = [holding for holding in seen.held_at(at) if holding.resource in sample.failing]
-    # A stop that has failed after the lease holds the services that ran on that node when the lease expired.
+    # A stop that has failed after the lease holds its own service, and keeps all others off that node.
     unfenced = [held for held in failing if not history.has_fence or _is_spared(history, sample, held.nodeid)]
     blocked = {held.nodeid: held.abandoned_at for held in unfenced if held.abandoned_at <= at}
-    unreleased = [held for held in seen.holdings if held.abandoned_at == blocked.get(held.nodeid)]
-    stuck = {holding.service for holding in failing + unreleased}
+    stuck = {holding.service for holding in failing}
+    abandoned = (held for held in seen.holdings if held.abandoned_at == blocked.get(held.nodeid))
+    unreleased = [held for held in abandoned if held.service in stuck]
     if name in maintained | stuck:
         return True
     if name not in edition:

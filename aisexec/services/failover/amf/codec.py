@@ -206,7 +206,9 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
     ),
     NodeIdle: lambda m: _Fields(Function.CLEAN, m.ring, payload=_pack_text(m.reason)),
     NodeLeaving: lambda m: _Fields(Function.CLEAN, m.ring, _LEAVING, payload=_pack_text(m.reason)),
-    NodeRunning: lambda m: _Fields(Function.HOLDS, m.ring, _TRACKS_CONFLICTS, payload=_pack_units(m.units)),
+    NodeRunning: lambda m: _Fields(
+        Function.HOLDS, m.ring, _TRACKS_CONFLICTS, m.is_stuck, payload=_pack_units(m.units)
+    ),
     DaemonRestarting: lambda m: _Fields(Function.RETURNS),
     TableChecksum: lambda m: _Fields(Function.CONTINUE, m.position, _CHECKSUM, m.epoch, m.checksum),
     RenewLease: lambda m: _Fields(Function.RENEW, m.serial),
@@ -364,7 +366,7 @@ _DECODERS: Final[Mapping[Function, Callable[[AmfOp, bytes], AmfMessage]]] = {
     Function.ATTRIBUTE: _decode_attribute,
     Function.NOTIFY: _decode_notify,
     Function.NOTIFIED: lambda op, _: AgentNotified(op.unit, op.number),
-    Function.HOLDS: lambda op, payload: NodeRunning(op.number, _unpack_units(payload)),
+    Function.HOLDS: lambda op, payload: NodeRunning(op.number, _unpack_units(payload), bool(op.unit)),
     Function.RETURNS: lambda op, _: DaemonRestarting(),
 }
 

@@ -132,6 +132,8 @@ class NodeRunning(NamedTuple):
 
     ring: int
     units: tuple[RunningUnit, ...]
+    is_stuck: bool = False
+    """True if the guard has failed to stop these units instead. The sender takes no work until it is idle."""
 
 
 class DaemonRestarting(NamedTuple):

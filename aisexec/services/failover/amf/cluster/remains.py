@@ -255,7 +255,8 @@ class Remains:
     def _report_leftovers(self) -> None:
         """Report local leftovers. While any node may have some, tell restarted daemons what is new."""
         status = self._status
-        inputs = self._outlook_inputs, self._version, self._inventory.leftovers_version
+        has_guard_failed = self._local.host.guard_stop_failure is not None
+        inputs = self._outlook_inputs, self._version, self._inventory.leftovers_version, has_guard_failed
         if inputs == self._report_inputs:
             return
         self._report_inputs = inputs
@@ -274,7 +275,7 @@ class Remains:
             service = service_of(step.name)
             if record.is_detached or record.remembered or Use(service, record.key) not in self._groups:
                 may_be_active = unit is None or not record.policy.is_owned or unit.is_active
-                is_stuck = record.state is State.STUCK
+                is_stuck = record.state is State.STUCK or self._local.host.guard_stop_failure is not None
                 blocks_service = record.is_detached and may_be_active
                 yield Leftover(record.key, service, record.label, blocks_service, is_stuck)
 

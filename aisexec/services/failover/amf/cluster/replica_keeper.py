@@ -206,6 +206,8 @@ class ReplicaKeeper:
         for number, assignment in table.assignments[instance].items():
             unit = table.cluster.units[number]
             if unit.nodeid == self._status.nodeid and assignment.role is ACTIVE:
+                if assignment.done and not table.has_rightful_conflict(instance, number):
+                    return unit  # a primary goes on writing beside a stuck one, so its record must follow
                 return None if table.conflicts(instance, number) else unit
         return None
 

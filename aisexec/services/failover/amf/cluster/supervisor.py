@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from aisexec.services.base.lease import RENEWAL
+from aisexec.services.base.messages import LEVEL_1_8_0
 from aisexec.services.base.programs import Clean, GuardLost, ProgramEvent, Resumed, StopFailed
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.config_mismatch import ConfigMismatch
@@ -79,7 +80,7 @@ class Supervisor:
         """
         self._idle_reason = RESTARTED
         self._unstopped: list[str] = []
-        """The components of an earlier daemon that the guard cannot stop, until it reports `Clean`."""
+        """The components that the guard cannot stop, if it has named them, until it reports `Clean`."""
         self._left_in_ring: int | None = None
         """The ring in which this node's `NodeLeaving` was delivered.
 
@@ -105,6 +106,7 @@ class Supervisor:
         is_readopting = status.has_units and not self._must_report_idle and self.readoption.is_pending
         before = host.mode, host.is_supervising, host.keeps_removed
         host.unfencing_problem, host.keeps_removed = self._unfencing.problem, self._keeps_removed
+        host.reports_stuck_units = self._can_report_stuck_units
         if not (is_ready or is_readopting) or not status.participates:
             host.mode = Mode.STOP
         elif self._unfencing.is_pending:
@@ -322,10 +324,37 @@ class Supervisor:
             return
         if not (is_due or self.readoption.has_unreported):
             return
-        if not local.runs_nothing:
+        if self._can_report_stuck_units:
+            self._report_stuck_units()
+        elif not local.runs_nothing:
             self._claim_running_units()
         else:
             self._report((NodeLeaving if status.is_leaving else NodeIdle)(status.ring_seq, self._idle_reason))
+
+    @property
+    def _can_report_stuck_units(self) -> bool:
+        status = self._status
+        if self._local.host.guard_stop_failure is None or status.table.protocol_level < LEVEL_1_8_0:
+            return False
+        return status.has_units and self.remains.is_all_named and not status.is_leaving
+
+    def _report_stuck_units(self) -> None:
+        """Have the table show what the guard cannot stop, so that only those services wait for this node."""
+        status, local = self._status, self._local
+        units = local.neighbours.units
+        # The report must be complete, and it cannot name a unit that has no fixed node.
+        is_unnamed = any(unit.is_busy and not unit.config.nodeid for unit in units.values())
+        if local.inventory.is_searching or is_unnamed:
+            return
+        stuck = {running.unit: running for running in local.running_units if not running.standby}
+        is_shown = all(
+            (number in stuck) == any(assignment.may_be_active for assignment in unit.assignments.values())
+            for number, unit in units.items()
+            if unit.config.nodeid and unit.group.instances
+        )
+        if not (is_shown and status.table.is_stuck(status.nodeid)):
+            self.remains.report(at_once=True)
+            self._report(NodeRunning(status.ring_seq, tuple(stuck.values()), is_stuck=True))
 
     def _claim_running_units(self) -> None:
         local = self._local
@@ -387,15 +416,19 @@ class Supervisor:
     def on_guard_stop_failed(self) -> None:
         """Note that the guard is stopping everything. A restarted daemon has no lease that would show it."""
         self.void_assignments("stopped by the guard")
-        if not self._status.is_guard_ready:
-            self._unstopped = self._context.machine.programs.unstopped
+        unstopped = self._context.machine.programs.unstopped
+        if unstopped and unstopped != self._unstopped:
+            self._unstopped = unstopped
+            # The mode must change first, or the stopped units would start again.
+            self.update_mode()
+            self._local.on_guard_stopped_others(unstopped)
 
     def _inherit_failed_stop(self) -> None:
-        """Continue the earlier daemon's stop, once this node has a table that records that daemon's work."""
+        """Continue the earlier daemon's stop, once this node has the cluster's definitions."""
         status = self._status
         if not self._unstopped or status.lifecycle is not Lifecycle.STARTING:
             return
-        if status.synchronised and status.is_ready and self.remains.can_report:
+        if status.synchronised and self.remains.can_report:
             self.update_mode()
             self._local.inherit_unstopped(self._unstopped)
             self._are_all_units_due = True
@@ -403,7 +436,7 @@ class Supervisor:
 
     def on_guard_clean(self, event: Clean) -> None:
         """Handle the guard's report that nothing runs: it has just started, or it has stopped everything."""
-        is_first = not self._status.is_guard_ready or bool(self._unstopped)
+        is_first = not self._status.is_guard_ready
         self._unstopped = []
         self.service_lease.pause_recovery.cancel()
         if not is_first:

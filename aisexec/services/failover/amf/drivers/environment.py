@@ -76,6 +76,8 @@ class Host:
     """For a systemd unit with other members, those that its last probe has found running."""
     guard_stop_failure: str | None = None
     """Why the guard cannot stop all services, while it keeps trying. The text names the components."""
+    reports_stuck_units: bool = False
+    """True if the node tells the table what the guard cannot stop, which frees its other units."""
     unfencing_problem: str = ""
     """The reason why this node cannot unfence itself, or an empty string.
 

@@ -40,7 +40,7 @@ def problems(view: View, ledger: Ledger) -> Iterator[Problem]:
 def stuck_members(status: NodeStatus, ledger: Ledger) -> dict[int, Obstacle]:
     """Return the members that cannot stop a service, with the cause if their unit's state does not show it.
 
-    A node that rejoins with such a service cannot report that it is idle, and all starts wait for that.
+    A node that rejoins with such a service holds up all starts until it has reported which one that is.
     """
     table, fences = status.table, ledger.fences
     found = {nodeid: fences.describe_failed_stop(nodeid) for nodeid in sorted(fences.failed_stops)}

@@ -410,10 +410,12 @@ class _Service:
         if any(map(self._is_reported_running, self.active)):
             return None
         for unit in self.holders:
-            if unit.nodeid in self.view.stuck and has_trouble(self.table, unit, HELD_BY_FAILED_STOP):
+            trouble = self.table.troubles.get(unit.number)
+            is_held = self.table.is_stuck(unit.nodeid) or has_trouble(self.table, unit, HELD_BY_FAILED_STOP)
+            if unit.nodeid in self.view.stuck and trouble and is_held:
                 what, advice = self.view.stuck[unit.nodeid]
-                reason = f"On {unit.label}, {HELD_BY_FAILED_STOP}. A takeover waits for {what}."
-                since = _seconds([self.table.troubles[unit.number].since])
+                reason = f"On {unit.label}, {trouble.reason}. A takeover waits for {what}."
+                since = _seconds([trouble.since])
                 return Verdict(Health.FAILED, reason, NOT_BY_HAND | advice, since)
         return None
 

@@ -252,6 +252,11 @@ class ActionRecorder:
             context = self._context
             self._history.add(Entry(context.wall_time, EventKind.NODE, text, nodeid=context.nodeid))
 
+    def on_guard_stopped(self, components: Iterable[str]) -> None:
+        """End the requests for components that the guard has stopped by itself."""
+        for name in components:
+            self._interrupt(name)
+
     def _interrupt(self, component: str, *, only_first_check: bool = False) -> None:
         """End the unfinished actions of a component, whose results will not arrive or no longer matter."""
         first_check, ended = self._first_checks.pop(component, None), list[_Action]()

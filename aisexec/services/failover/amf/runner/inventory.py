@@ -343,14 +343,6 @@ class Inventory:
         self.apply(record, Input.FOUND, Origin.ORPHAN)
         self._due[record] = None
 
-    def presume(self, steps: Iterable[Component]) -> None:
-        """Take the resources of steps that the guard does not hold from amf.conf, if the note lacks them.
-
-        The earlier daemon had nothing under such a name. Without a note, that is unknown.
-        """
-        for step in steps if self.remembered else ():
-            self.remembered.setdefault(step.name, Resource(resource_key(step), resource_label(step)))
-
     def _recall(self, record: Record) -> None:
         name = record.component.name
         record.remembered = self.remembered.get(name) or Resource(UNKNOWN_KEY, short_name(name))

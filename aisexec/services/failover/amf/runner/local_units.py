@@ -363,6 +363,10 @@ class LocalUnits:
 
         Components that amf.conf no longer has on this node (orphans) are stopped.
         """
+        self._adopt(held)
+        self._check(self.inventory.probed)  # an earlier daemon may not have finished its first probes
+
+    def _adopt(self, held: Collection[Held]) -> None:
         self.host.has_guard_report = True
         names = {without_node(resource.component): resource.component for resource in held}
         unknown = [resource for resource in held if resource.component not in self.components]
@@ -398,26 +402,25 @@ class LocalUnits:
                 self.inventory.add_orphan(resource.component, by_service.get(service_of(resource.component)))
         for unit, components in by_unit.items():
             self.runners[unit].on_guard_resumed(components)
-        self._check(self.inventory.probed)  # an earlier daemon may not have finished its first probes
 
     def inherit_unstopped(self, names: Collection[str]) -> None:
-        """Count the components that the guard cannot stop as running, until it has stopped everything.
-
-        All units that the table shows as active here count too, because one may have a stray that only the
-        earlier daemon knew. Any replica among them may be a primary.
-        """
-        steps = {
-            step.name: step
-            for unit in self.neighbours.units.values()
-            if any(assignment.may_be_active for assignment in unit.assignments.values())
-            for step in filter(unit.controls, unit.components)
-        }
-        self.inventory.presume(steps[name] for name in steps if name not in names)
+        """Count the components that the guard cannot stop as running. Any replica may be a primary."""
         replicas = {without_node(name) for name, found in self.components.items() if found.component.promotes}
-        held = {without_node(name): name for name in (*steps, *names)}
-        self.on_guard_resumed(
-            [Held(name, PROMOTED_SUFFIX if step in replicas else "", 0) for step, name in held.items()]
-        )
+        self._adopt([Held(name, PROMOTED_SUFFIX * (without_node(name) in replicas), 0) for name in names])
+        self.sweeper.search()  # only the earlier daemon knew the strays
+
+    def on_guard_stopped_others(self, unstopped: Collection[str]) -> None:
+        """Reset the units of all services but those of which the guard cannot stop a component."""
+        stuck = set(map(service_of, unstopped))
+        for unit in list(self.inventory.occupied):
+            records = *unit.configured.values(), *unit.running.values(), *unit.unowned
+            if any(service_of(record.component.name) in stuck for record in records):
+                continue
+            if unit in self._runner_of:
+                self._recorder.on_guard_stopped(unit.running)
+                self._runner_of[unit].on_guard_stopped_all()
+            else:
+                self.inventory.on_guard_stopped(unit)
 
     def on_guard_stopped_all(self) -> None:
         """Reset all units after the guard has stopped everything."""

@@ -94,7 +94,7 @@ class UnitRunner:
         meanwhile, so a unit that ran when the guard began to stop everything stays busy.
         """
         unit, host = self.unit, self._env.host
-        if host.guard_stop_failure is None or not host.has_guard_report:
+        if host.guard_stop_failure is None or not host.has_guard_report or host.reports_stuck_units:
             return
         is_awaited = any(assignment.may_be_active for assignment in unit.assignments.values())
         is_idle = not (unit.running or unit.is_busy or unit.held or unit.records.has_unowned_work)

@@ -52,8 +52,10 @@ def _has_conflict(unit: LocalUnit) -> bool:
         if assignment.done and assignment.may_be_active and table.conflicts(instance, number):
             # The scheduler never activates a unit while another may be active for the same instance. Yet
             # this unit has confirmed its role, and the table shows such a conflict. The unit's assignment
-            # must therefore be out of date.
-            return True
+            # must therefore be out of date. The exception is a unit that has taken over from a stuck one.
+            is_successor = bool(unit.held) and not table.has_rightful_conflict(instance, number)
+            if not is_successor:
+                return True
         if assignment.done or not assignment.may_be_active:
             continue
         if assignment.role is ACTIVE and unit.is_unproven and table.retained is not None:

@@ -107,6 +107,8 @@ def _on_ring_message(table: Table, ring: Ring, sender: int, message: _RingMessag
             updates.set_node_idle(table, sender, time, message.reason or RESTARTED)
         case NodeLeaving():
             updates.release_node(table, sender, time, "node left")
+        case NodeRunning() if message.is_stuck:
+            updates.set_node_stuck(table, sender, message.units, time)
         case NodeRunning():
             updates.adopt_running(table, sender, message.units, time, retains=not ring.all_report)
         case NodeStopping():

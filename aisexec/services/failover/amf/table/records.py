@@ -58,6 +58,9 @@ class PendingStep(NamedTuple):
 IS_BUSY: Final = " is still busy: "
 """Follows a step's name in the reason of a `Trouble` while the step's stop waits for something."""
 
+CANNOT_STOP: Final = "it cannot stop a service"
+"""The fault of a node whose guard has failed to stop everything, and starts nothing until it succeeds."""
+
 HELD_BY_FAILED_STOP: Final = "a failed stop holds all of the node's services"
 """The trouble of a unit that ran when its guard began to stop everything, which it has failed to do."""
 

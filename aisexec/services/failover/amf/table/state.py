@@ -19,6 +19,7 @@ from aisexec.services.failover.amf.table.data_sets import DataSet, Match, descri
 from aisexec.services.failover.amf.table.dependencies import missing_colocations, related_groups, stays_active
 from aisexec.services.failover.amf.table.records import (
     ACTIVE,
+    CANNOT_STOP,
     STANDBY,
     Assignment,
     HistoryEvent,
@@ -312,6 +313,15 @@ class Table:
             return []
         assignments = self.assignments[instance].items()
         return [other for other, assignment in assignments if assignment.may_be_active and other != unit]
+
+    def is_stuck(self, nodeid: int) -> bool:
+        """Return True if a node has given up all its work, and has reported what it cannot stop."""
+        return nodeid in self.nodes and self.nodes[nodeid].fault == CANNOT_STOP
+
+    def has_rightful_conflict(self, instance: int, unit: int) -> bool:
+        """Return True if one of the `conflicts` may be entitled to the instance, unlike a stuck unit."""
+        others = (self.cluster.units[other] for other in self.conflicts(instance, unit))
+        return not all(self.is_stuck(other.nodeid) for other in others)
 
     def is_contested(self, instance: int, unit: int) -> bool:
         """Return True if another unit may be active for the instance, or if cluster startup is unfinished.

@@ -25,6 +25,7 @@ from aisexec.services.failover.amf.table.attributes import SCORE_PREFIX, Attribu
 from aisexec.services.failover.amf.table.preferences import note_failure
 from aisexec.services.failover.amf.table.records import (
     ACTIVE,
+    CANNOT_STOP,
     QUIESCED,
     STANDBY,
     Failback,
@@ -111,6 +112,23 @@ def adopt_running(
             is_active = table.plan[group.instances[0]].get(unit.number) is ACTIVE
             if retains and table.retained is not None and is_active and not running.standby:
                 table.retained |= {group.instances[0]}
+
+
+def set_node_stuck(table: Table, nodeid: int, units: Iterable[RunningUnit], time: int) -> None:
+    """Record that a node has stopped all but these units, and can start nothing until they have stopped."""
+    stuck = [table.cluster.units[running.unit] for running in units]
+    had_leftovers = nodeid in table.leftovers
+    orphaned = [instance for instance, nodes in table.orphans.items() if nodeid in nodes]
+    set_node_idle(table, nodeid, time, "stopped by the guard")
+    set_node_fault(table, nodeid, CANNOT_STOP)
+    # The node's leftovers may be stuck too, and have reports of their own.
+    if had_leftovers:
+        table.leftovers.add(nodeid)
+    for instance in orphaned:
+        table.orphans.setdefault(instance, set()).add(nodeid)
+    for unit in stuck:
+        for instance in table.cluster.groups[unit.group].instances if unit.nodeid == nodeid else ():
+            _stop_conflicting(table, instance, unit.number)
 
 
 def _adopt_unit(
