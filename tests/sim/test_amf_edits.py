@@ -114,6 +114,7 @@ def test_moved_mount_waits_for_the_maintenance_of_its_old_service(device, is_con
 def test_added_service_starts_despite_a_deferred_change(is_control):
     cluster = started(DB)
     order(cluster, Operation.MAINTENANCE_ON, "db")
+    cluster.reload(DB if is_control else CHANGED_DB)
     cluster.reload((DB if is_control else CHANGED_DB) + WEB)
     assert cluster.runs("web", "gamma")
 

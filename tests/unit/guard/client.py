@@ -14,7 +14,7 @@ from aisexec_guard.codec import decode_report, encode
 from aisexec_guard.kernel import cgroups
 from aisexec_guard.kernel.executives import find_guard
 from aisexec_guard.launch import launch
-from aisexec_guard.protocol import Alive, Clean, Heard, Lease, Notice
+from aisexec_guard.protocol import Alive, Clean, Heard, Held, Lease, Notice, StopFailed
 from tests.harness import process
 from tests.harness.wait import wait_until
 
@@ -61,6 +61,8 @@ class GuardClient:
             report = decode_report(line)
             if isinstance(report, kind):
                 return report
+            if isinstance(report, Held) and issubclass(StopFailed, kind):  # the list precedes the failure
+                continue
             assert isinstance(report, Alive | Notice), report
             if isinstance(report, Notice):
                 self.notices.append(report.text)

@@ -197,6 +197,7 @@ def test_clean_follows_only_a_successful_retry(guard):
     start_agent(guard, "vm", stop_after(guard, "vm", "obstacle"))
     expire(guard)
     for _ in range(3):
+        assert guard.expect(Held).component == "vm"
         assert guard.expect(StopFailed).problem.startswith("vm cannot be stopped")
     due = after(guard, RETRY_DELAY)
     assert guard.call(Run, "fence=beta", ["true"], {}, [], LONG, False, False, answer=Ran).status == 0

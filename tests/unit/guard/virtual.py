@@ -12,7 +12,7 @@ from math import inf
 
 from aisexec_guard.codec import decode_report, decode_request, encode
 from aisexec_guard.core.events import Connected, Disconnected
-from aisexec_guard.protocol import Alive, Clean, Heard, Lease, Notice
+from aisexec_guard.protocol import Alive, Clean, Heard, Held, Lease, Notice, StopFailed
 from aisexec_tools.sim.guard.driver import GuardDriver
 from aisexec_tools.sim.guard.kernel import FakeKernel
 
@@ -129,6 +129,8 @@ class VirtualGuardClient:
             report = self.reports.popleft()
             if isinstance(report, kind):
                 return report
+            if isinstance(report, Held) and issubclass(StopFailed, kind):  # the list precedes the failure
+                continue
             assert isinstance(report, Alive | Notice), report
             if isinstance(report, Notice):
                 self.notices.append(report.text)

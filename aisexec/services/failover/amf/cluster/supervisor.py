@@ -28,6 +28,7 @@ from aisexec.services.failover.amf.messages import (
     NodeLeaving,
     NodeRunning,
     ReloadApplied,
+    RunningUnit,
     Send,
 )
 from aisexec.services.failover.amf.runner.inventory import Origin, State
@@ -346,15 +347,19 @@ class Supervisor:
         is_unnamed = any(unit.is_busy and not unit.config.nodeid for unit in units.values())
         if local.inventory.is_searching or is_unnamed:
             return
-        stuck = {running.unit: running for running in local.running_units if not running.standby}
-        is_shown = all(
-            (number in stuck) == any(assignment.may_be_active for assignment in unit.assignments.values())
-            for number, unit in units.items()
-            if unit.config.nodeid and unit.group.instances
-        )
-        if not (is_shown and status.table.is_stuck(status.nodeid)):
+        serving = {n: unit for n, unit in units.items() if unit.config.nodeid and unit.group.instances}
+        shown = {
+            number
+            for number, unit in serving.items()
+            if any(assignment.may_be_active for assignment in unit.assignments.values())
+        }
+        # A killed component has no role any more, but its failed cleanup must still hold the assignment.
+        stuck = {n for n in shown if units[n].is_busy or units[n].records.has_unowned_work}
+        stuck |= {running.unit for running in local.running_units if not running.standby} & serving.keys()
+        if stuck != shown or not status.table.is_stuck(status.nodeid):
+            listed = tuple(RunningUnit(number, standby=False, complete=False) for number in sorted(stuck))
             self.remains.report(at_once=True)
-            self._report(NodeRunning(status.ring_seq, tuple(stuck.values()), is_stuck=True))
+            self._report(NodeRunning(status.ring_seq, listed, is_stuck=True))
 
     def _claim_running_units(self) -> None:
         local = self._local
