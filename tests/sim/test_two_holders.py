@@ -363,9 +363,7 @@ def test_no_timeout_overrides_a_member_whose_stop_has_failed(restarted):
     for nodeid in restarted:
         cluster.nodes[nodeid].start()
     assert not cluster.wait(lambda: where(cluster, "db") != ["alpha"], 30)
-    # If gamma's table has survived, it shows what alpha runs, and the wait concerns only that service.
-    cause = "alpha to stop or report" if 3 in restarted else "Database cannot be stopped"
-    assert cause in " ".join(cluster.why("db", at="beta"))
+    assert "Database cannot be stopped" in " ".join(cluster.why("db", at="beta"))
     assert "fencing of alpha" in cluster.why("db", at="beta")[-1]
     cluster.fence_devices.fails = False
     assert cluster.wait(lambda: where(cluster, "db") == ["beta"], 60)
