@@ -60,6 +60,11 @@ class LazyPrograms:
         """What the previous daemon has left with the guard."""
         return "" if self._guard is None else self._guard.handed_over
 
+    @property
+    def unstopped(self) -> list[str]:
+        """The components that the guard cannot stop. `__getattr__` can forward only methods."""
+        return [] if self._guard is None else self._guard.unstopped
+
     def close(self) -> None:
         """Shut the guard down, if it was started."""
         if self._guard is not None:
