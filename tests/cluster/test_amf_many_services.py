@@ -61,9 +61,7 @@ def test_many_services_cost_no_token_and_no_lease(tmp_path):
             wait_running(host, count)
             print(f"{step} after {time.monotonic() - began:.1f} s")
             for node in (node for node in nodes if node.running):
-                # A message in flight at a reload makes AMF ask for a new ring, which the statistic counts.
-                forced = node.log.text().count("Forcing into GATHER state")
-                assert statistic(node, "srp.operational_token_lost") - forced <= tokens_lost, step
+                assert statistic(node, "srp.operational_token_lost") <= tokens_lost, step
                 assert statistic(node, "amf.restarts") == 0, step
                 assert "The guard has stopped all services" not in node.log.text(), step
                 assert "lease expired" not in node.log.text(), step

@@ -160,6 +160,7 @@ def run_scenario(transition, disturbance, nodes, step):
         scenario.step = step
         try:
             transition(scenario, disturbance)
+            assert "forming a new ring to compare" not in str(scenario.cluster.log(2))
         except AssertionError as error:
             raise AssertionError(f"disturbed at step {step}: {scenario.held}") from error
     return scenario.held is not None

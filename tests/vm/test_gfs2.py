@@ -24,9 +24,8 @@ PROOF = "DLM recovery may begin: beta has been off since it failed"
 
 def apply(guest, services):
     guest.write("/root/amf.conf", services)
-    # An emulated node may check the file too slowly, or still be writing it when AMF asks for a new ring.
-    slow = re.compile("The check has not ended|membership has changed after the commit")
-    guest.wait_for(f"{APPLY.strip()} --yes", is_final=lambda output: not slow.search(output))
+    # An emulated node may check the file too slowly.
+    guest.wait_for(f"{APPLY.strip()} --yes", is_final=lambda output: "The check has not ended" not in output)
 
 
 def wait_healthy(guest, script):

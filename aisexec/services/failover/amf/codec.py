@@ -60,6 +60,7 @@ from aisexec.services.failover.amf.messages import (
     ReleaseNode,
     ReleaseUnit,
     ReloadApplied,
+    ReloadPosition,
     RenewLease,
     ReplicaReport,
     RestoreAttribute,
@@ -147,6 +148,7 @@ _MOUNT_SOURCES, _MOUNT_SOURCE = 81, struct.Struct("<IBHH")
 _DISKS_FREE, _OLD_GUARD = 56, 57
 _FAILURES = 58
 _COPIES = 60
+_RELOAD_POSITION = 91
 _LEFTOVERS, _WAITS = 70, 71
 # The entries of those two reports. Each ends with the sizes of the two texts that follow it.
 _LEFTOVER, _WAIT = struct.Struct(f"<{KEY_SIZE}s??HH"), struct.Struct("<IBIHH")
@@ -196,6 +198,7 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
     ),
     WaitReport: lambda m: _Fields(Function.CONTINUE, m.ring, _WAITS, payload=_pack_waits(m)),
     ReloadApplied: lambda m: _Fields(Function.CONTINUE, detail=_RELOAD_APPLIED),
+    ReloadPosition: lambda m: _Fields(Function.CONTINUE, m.ring, _RELOAD_POSITION, m.checksum),
     ReplicaReport: lambda m: _Fields(Function.CONTINUE, m.ring, _REPLICA_REPORT, payload=_pack_report(m)),
     FitnessReport: lambda m: _Fields(
         Function.CONTINUE, m.fitness.weight, _FITNESS, m.unit, m.fitness.shortfall,
@@ -279,6 +282,8 @@ def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
         return _unpack_report(op.number, payload)
     if op.detail == _CHECKSUM:
         return TableChecksum(op.unit, op.number, op.instance)
+    if op.detail == _RELOAD_POSITION:
+        return ReloadPosition(op.number, op.unit)
     if op.detail == _FITNESS:
         reasons = map(_unpack_text, payload.split(_TEXT_SEPARATOR, 2))
         return FitnessReport(op.unit, Fitness(Shortfall(op.instance), op.number, *reasons))

@@ -70,6 +70,7 @@ from aisexec.services.failover.amf.messages import (
     ReleaseNode,
     ReleaseUnit,
     ReloadApplied,
+    ReloadPosition,
     RenewLease,
     RestoreAttribute,
     SetAttribute,
@@ -171,7 +172,7 @@ class Amf(Service):
         )
         self._attributes: AttributeRequests = AttributeRequests(context, status, send, self._replicas)
         self._tracking = Tracking(context, status)
-        self._requests = Requests(context, local, self._tracking, send)
+        self._requests = Requests(context, local, self._tracking)
         self._old_guards = OldGuards(status, local)
         self.health = Observer(
             context, status, takeover, quorum, durable, local, self._old_guards, disks, history, notices
@@ -368,7 +369,9 @@ class Amf(Service):
             self._on_own_file_message(sender, codec.decode(function, data), time)
             return
         elif is_present:
-            self.sync.request_comparison()
+            self.sync.on_dropped()
+            if isinstance(dropped := codec.decode(function, data), ReloadPosition):
+                self.sync.on_reload_position(sender, dropped)
         else:
             idle = codec.decode(function, data)
             if isinstance(idle, MismatchIdle) and self._supervisor.mismatch.on_idle(sender, idle):
@@ -456,6 +459,8 @@ class Amf(Service):
                 self._supervisor.remains.on_report(sender, message)
             case FitnessReport():
                 self._fitness.on_delivered(message)
+            case ReloadPosition():
+                self.sync.on_reload_position(sender, message)
             case TableChecksum():
                 self.checksums.on_checksum(sender, message)
             case AdminCommand():
@@ -548,7 +553,7 @@ class Amf(Service):
         status.table = table = migrate(self.table, cluster, has_all_hellos=has_all_hellos or is_agreed)
         # The reload has renumbered the units. `supervisor.recheck` below re-evaluates all of them.
         self._changed_units.clear()
-        self.sync.on_reload()
+        position = self.sync.on_reload()
         self._takeover.on_reload()
         self._coordinator.on_new_table()
         self._attributes.fail_pending_writes()
@@ -576,8 +581,10 @@ class Amf(Service):
                 # carries the old digest and will be dropped, so send it again.
                 supervisor.send_hello()
             self._attributes.resend()
-            # The scheduler runs only when a message is delivered, so send an empty one. Its digest also shows
-            # the other nodes which amf.conf this node has.
+        # Either message shows the members that this node has reloaded, and makes them run the scheduler.
+        if position is not None:
+            self._send(position)
+        elif status.synchronised:
             self._send(Continue())
 
     # Membership changes and synchronisation.

@@ -176,6 +176,14 @@ class MismatchIdle(NamedTuple):
     ring: int
 
 
+class ReloadPosition(NamedTuple):
+    """The sender has reloaded. Members read this whatever its digest. To the table, it is a `Continue`."""
+
+    ring: int
+    checksum: int
+    """A checksum of the sender's reloads in this ring, and of their positions among the messages."""
+
+
 class ReloadApplied(NamedTuple):
     """The sender has loaded the amf.conf with this message's digest, and runs nothing removed from it."""
 
@@ -543,7 +551,7 @@ AmfMessage = (
     | RenewLease | LeaseConfirmed | MismatchIdle | ReloadApplied | OrphansStopped | UnitReport | AdminCommand
     | AdminState | SetAttribute | RestoreAttribute | NotifyAgents | AgentNotified | TableChecksum
     | LeftoverReport | WaitReport | MountSources
-    | ReplicaReport | CopyReport
+    | ReplicaReport | CopyReport | ReloadPosition
     | FitnessReport | ReleaseUnit | Keep | NodeStopping | DisksFree | DiskClaims | OldGuardMounts
 )  # fmt: skip
 

@@ -13,7 +13,7 @@ from aisexec.services.failover.amf.api.healthchecks import Healthcheck
 from aisexec.services.failover.amf.api.tracking import Tracking
 from aisexec.services.failover.amf.drivers.dispatcher import Answered
 from aisexec.services.failover.amf.drivers.registry import Registration
-from aisexec.services.failover.amf.messages import ErrorCleared, ErrorReported, Send
+from aisexec.services.failover.amf.messages import AmfMessage, ErrorCleared, ErrorReported
 from aisexec.services.failover.amf.names import decode_name
 from aisexec.services.failover.amf.runner.local_units import LocalUnits, Located
 from aisexec_ipc.errors import CsError
@@ -58,11 +58,10 @@ class MonitoredProcess(NamedTuple):
 class Requests:
     """Serves the AMF calls of this node's clients."""
 
-    def __init__(self, context: Context, local: LocalUnits, tracking: Tracking, send: Send) -> None:
+    def __init__(self, context: Context, local: LocalUnits, tracking: Tracking) -> None:
         self._context = context
         self._local = local
         self._tracking = tracking
-        self._send = send
         self._registry = local.host.registry
         self._dispatcher = local.host.dispatcher
         self._healthchecks: dict[tuple[str, str], Healthcheck] = {}
@@ -349,8 +348,8 @@ class Requests:
         if runner is not None and runner.unit.proxied.controls(located.component):
             self._local.on_fault(located, ": an error was reported", request.recovery)
         else:
-            index = located.unit.components.index(located.component)
-            self._send(ErrorReported(located.unit.number, index, request.recovery, "an error was reported"))
+            report = partial(ErrorReported, recovery=request.recovery, reason="an error was reported")
+            self._post(located.component.name, report)
 
     def _error_clear(self, client: Client, message: bytes) -> None:
         located = self._locate(AMF_COMPONENT_REQUEST.unpack(message).component)
@@ -361,7 +360,18 @@ class Requests:
             error = CsError.INVALID_PARAM
         self._respond(client, AmfRequest.ERROR_CLEAR, error)
         if error is CsError.OK and located is not None:
-            self._send(ErrorCleared(located.unit.number, located.unit.components.index(located.component)))
+            self._post(located.component.name, ErrorCleared)
+
+    def _post(self, name: str, build: Callable[[int, int], AmfMessage]) -> None:
+        """Send a message about a component. `build` gets its unit and index, which a reload may change."""
+
+        def current() -> AmfMessage | None:
+            located = self._local.components.get(name)
+            if located is None:
+                return None
+            return build(located.unit.number, located.unit.components.index(located.component))
+
+        self._local.reports.post((self, name), current)
 
 
 def _exit_kind(status: int) -> PmError:

@@ -3,25 +3,29 @@
 from __future__ import annotations
 
 import zlib
+from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from aisexec import icmap
 from aisexec.config.types.cluster import NOTHING
 from aisexec.services.base.exchange import Exchange, Origin, State, Version
-from aisexec.services.base.messages import exec_id
+from aisexec.services.base.messages import LEVEL_1_8_0, exec_id
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.corosync.cmap.runtime_keys import FORCE_GATHER
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.codec import Function, pack_entry, unpack_entries
-from aisexec.services.failover.amf.messages import LOW_32_BITS, SERVICE, SnapshotEntry
+from aisexec.services.failover.amf.messages import LOW_32_BITS, SERVICE, ReloadPosition, SnapshotEntry
 from aisexec.services.failover.amf.table import events
 from aisexec.services.failover.amf.table.snapshot import snapshot
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 
 MISMATCH_GRACE_TIME: Final = 1.0
 """Seconds that nodes get to load the same amf.conf before a new ring is formed to compare their files."""
+
+RECENT_RELOADS_MAX: Final = 16
+"""A `ReloadPosition` that stays in flight during this many further reloads causes a new ring."""
 
 
 class Agreement(NamedTuple):
@@ -51,11 +55,13 @@ class TableSync:
         self._origin = Origin(0, context.nodeid)
         self._has_diverged = False
         self._unconfirmed: set[int] = set()
-        """The members that have not yet sent a message with the digest of this node's latest amf.conf."""
+        """The members that have not yet shown that they have made this node's latest reload."""
         self.position = 0
         """The number of messages delivered since synchronisation, whatever their digest."""
         self._reloads = 0
         """A checksum of the reloads since synchronisation and of their positions among the messages."""
+        self._recent_reloads: deque[int] = deque(maxlen=RECENT_RELOADS_MAX)
+        """The latest values of `_reloads` in this ring."""
         self._ring = 0
         self._trans: Sequence[int] | None = None
         """The members that come from this node's old ring, or None if no exchange is in progress."""
@@ -139,6 +145,7 @@ class TableSync:
         events.on_protocol_level(status.table, self._context.protocol_level)
         self.quorate_ring = self._exchange.quorate_ring if status.participates else 0
         self.position = self._reloads = 0
+        self._recent_reloads.clear()
         self._trans = None
         self._has_diverged, self._unconfirmed = False, set()
         if self._sent_digest != self._digest:  # a reload happened during the exchange
@@ -176,22 +183,51 @@ class TableSync:
             return None
         return (status.ring_seq ^ self._reloads) & LOW_32_BITS
 
-    def on_reload(self) -> None:
-        """Record a reload and its position in the message order.
+    @property
+    def _compares_positions(self) -> bool:
+        """True if every member follows each reload with `ReloadPosition`."""
+        return self._status.table.protocol_level >= LEVEL_1_8_0
+
+    def on_reload(self) -> ReloadPosition | None:
+        """Record a reload and its position in the message order. Return the message to send, if any.
 
         A node drops each message whose digest differs from that of its own amf.conf. Nodes that load the same
         file at different positions therefore drop different messages, and their tables differ.
         """
         self._reloads = zlib.crc32(f"{self.position} {self._digest}".encode(), self._reloads)
         self._unconfirmed = set(self._status.table.present) - {self._context.nodeid}
+        self._recent_reloads.append(self._reloads)
+        is_between_exchanges = self._ring and self._trans is None
+        if is_between_exchanges and self._compares_positions:
+            return ReloadPosition(self._ring, self._reloads)
+        return None
 
     def on_delivered(self, nodeid: int, digest: int) -> bool:
         """Count a delivered message, and return True if its sender has this node's amf.conf."""
         self.position += 1
         if digest != self._digest:
             return False
-        self._unconfirmed.discard(nodeid)
+        if not self._compares_positions:
+            self._unconfirmed.discard(nodeid)
         return True
+
+    def on_dropped(self) -> None:
+        """Handle a participating member's message that has the digest of another amf.conf.
+
+        The message may only have been in flight at a reload that all members have made together. Without
+        `ReloadPosition`, it takes a new ring to tell that from a member that has reloaded differently.
+        """
+        if not self._compares_positions:
+            self.request_comparison()
+
+    def on_reload_position(self, nodeid: int, message: ReloadPosition) -> None:
+        """Check that this node has made the same reloads as a member, and so dropped the same messages."""
+        if message.ring != self._ring or nodeid not in self._status.table.present:
+            return
+        if message.checksum not in self._recent_reloads:
+            self.request_comparison()
+        elif message.checksum == self._reloads:
+            self._unconfirmed.discard(nodeid)
 
     def request_comparison(self) -> None:
         """Force a new ring soon, because the members' amf.conf files differ or did so during this ring."""

@@ -57,6 +57,7 @@ from aisexec.services.failover.amf.messages import (
     ReleaseNode,
     ReleaseUnit,
     ReloadApplied,
+    ReloadPosition,
     RenewLease,
     ReplicaReport,
     RestoreAttribute,
@@ -214,7 +215,7 @@ def test_truncated_entry_is_an_anomaly(message):
     for size in range(AMF_OP.size + 1, len(data)):
         with pytest.raises(AnomalyError):
             decode(Function.CONTINUE, data[:size])
-NEW_MESSAGES += [TableChecksum(8, 2**40, 2**32 - 1)]
+NEW_MESSAGES += [TableChecksum(8, 2**40, 2**32 - 1), ReloadPosition(8, 2**32 - 1)]
 
 
 def test_every_message_type_has_a_released_encoding():
