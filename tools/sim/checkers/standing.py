@@ -104,7 +104,7 @@ def may_take_over(history: History, members: Collection[int]) -> bool:
         return not (history.fences_broken or lacks_required_fence(history, members))
     if history.votes is not None and (history.votes.two_node or history.votes.unlisted):
         return False
-    if _has_had_maintenance(history):
+    if _has_had_maintenance(history) or _was_founded_in_doubt(history):
         return False
     empty = history.disks_lost.intersection(members) | _latecomers(history, members)
     with_ledger = (one for one in _final_tenures(history) if one.incarnation[0] not in history.corosync)
@@ -128,6 +128,23 @@ def _has_lasted(history: History, tenure: Tenure) -> bool:
     members = (one for own in indexed.tenures.values() for one in own if one.ring == tenure.ring)
     ended_at = min(indexed.until(one.incarnation) for one in members)
     return tenure.synchronised_at + TERM_TIME <= min(tenure.left_at, ended_at)
+
+
+def _was_founded_in_doubt(history: History) -> bool:
+    """Return True if the first ring with quorum did not cover, and no ring of all nodes has lasted.
+
+    The other nodes could have had quorum before, with the device's vote. The founders' empty disks look
+    like replaced ones, so rule EMPTY demands proof of every absent node.
+    """
+    if history.votes is None or not (history.votes.provider and history.votes.device):
+        return False
+    tenures = [one for own in index(history).tenures.values() for one in own if one.synchronised_at]
+    quorate = (one for one in tenures if may_have_quorum(history, one))
+    first = min(quorate, key=lambda one: one.at, default=None)
+    if first is None or covers(history, first.members):
+        return False
+    everyone = weights(history).keys()
+    return not any(set(one.members) >= everyone and _has_lasted(history, one) for one in tenures)
 
 
 def _latecomers(history: History, members: Collection[int]) -> set[int]:
