@@ -14,10 +14,23 @@ from aisexec_ipc.status.health import Release as Release
 from aisexec_ipc.status.health import ServiceHealth as ServiceHealth
 from aisexec_ipc.status.health import abbreviate as abbreviate
 from libais import amf_admin
-from libais.errors import AccessError, CsException, InvalidParamError, LibraryError, TryAgainError
+from libais.errors import (
+    AccessError,
+    CsException,
+    InvalidParamError,
+    LibraryError,
+    NoMemoryError,
+    NoSpaceError,
+    TryAgainError,
+)
 
 BUSY_TIMEOUT = 2.0
 """Seconds to retry while the daemon answers TRY_AGAIN."""
+
+NOT_BY_HAND = (
+    "Services may be running here or on other nodes, so do not start them by hand. See `systemctl status"
+    " corosync`"
+)
 
 
 class HealthUnavailable(Exception):
@@ -52,12 +65,20 @@ def read_health(amf: amf_admin.Handle | None = None, *, services: bool = True) -
     except TryAgainError:
         raise HealthUnavailable("the daemon is busy or is still starting; try again") from None
     except CsException as error:
+        if is_refusal(error):
+            raise HealthUnavailable(f"cannot read the status: {error.what}. {NOT_BY_HAND}") from None
         # The library's text for a missing daemon is advice for programmers.
         detail = "" if isinstance(error, LibraryError) else f" ({error})"
         raise HealthUnavailable(
-            f"the aisexec daemon is not running on this node, or does not answer{detail}. Services may be"
-            " running here or on other nodes, so do not start them by hand. See `systemctl status corosync`"
+            f"the aisexec daemon is not running on this node, or does not answer{detail}. {NOT_BY_HAND}"
         ) from None
+
+
+def is_refusal(error: CsException) -> bool:
+    """Return True if a limit has prevented the connection, so that the daemon may well be running."""
+    # As in C, a lack of descriptors has the code of a missing daemon. Only its empty advice tells them apart.
+    lacks_descriptors = isinstance(error, LibraryError) and not error.advice
+    return lacks_descriptors or isinstance(error, NoSpaceError | NoMemoryError)
 
 
 def takeover_delay(row: amf_admin.Row) -> str:

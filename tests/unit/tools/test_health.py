@@ -1,10 +1,12 @@
 """The client side of the health model, and `aisctl state status`."""
 
+import errno
 from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
 
+from aisexec_ipc.client import _refusal_text
 from aisexec_ipc.status.health import (
     ClusterHealth,
     Health,
@@ -15,7 +17,7 @@ from aisexec_ipc.status.health import (
 )
 from aisexec_tools.common.health import HealthUnavailable, read_health
 from aisexec_tools.compat import state
-from libais.errors import AccessError, InvalidParamError, LibraryError
+from libais.errors import AccessError, InvalidParamError, LibraryError, from_os_error
 
 pytestmark = pytest.mark.tier("test")
 
@@ -38,6 +40,17 @@ def failing(error):
 def test_missing_answer_is_explained(error, text):
     with pytest.raises(HealthUnavailable, match=text):
         read_health(SimpleNamespace(health=failing(error)))
+
+
+@pytest.mark.parametrize(
+    ("code", "text"), [(errno.EMFILE, "accepts no more connections"), (errno.ENOSPC, "no room in /dev/shm")]
+)
+def test_refused_connection_has_the_daemons_reason(monkeypatch, code, text):
+    refusal = from_os_error(OSError(code, _refusal_text("amf", code)), "amf_initialize")
+    monkeypatch.setattr("libais.amf_admin.Handle", failing(refusal))
+    with pytest.raises(HealthUnavailable, match=text) as raised:
+        read_health()
+    assert "not running" not in str(raised.value)
 
 
 def test_pages_from_before_a_reload_are_discarded():

@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
+from aisexec_tools.common.health import is_refusal
 from aisexec_tools.monitoring.top.state import Reader
 from aisexec_tools.monitoring.top.timeline import Timeline
 from libais.errors import CsException, LibraryError
@@ -41,7 +42,8 @@ def watch(
                         _follow(reader, timeline, time.monotonic() + interval)
         except CsException as error:
             if timeline.now is not None or not timeline.events:
-                timeline.lost(time.time(), "" if isinstance(error, LibraryError) else str(error))
+                is_down = isinstance(error, LibraryError) and not is_refusal(error)
+                timeline.lost(time.time(), "" if is_down else str(error))
             show(timeline)
             shown += 1
             if shown != count:
