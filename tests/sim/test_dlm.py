@@ -160,7 +160,7 @@ def test_release_by_a_watchdog_is_no_proof_so_the_agent_has_the_node_fenced():
     [
         (FENCE, "the maintenance of alpha"),
         (levels("disk"), "fencing does not power off alpha"),
-        ({"amf.fence_required": text("no")}, "fencing does not power off alpha"),
+        ({"amf.fence_required": text("no")}, "alpha has no fence device"),
     ],
     ids=["maintenance", "storage fencing", "no fencing"],
 )
@@ -175,6 +175,18 @@ def test_only_an_operator_ends_the_wait(keys, reason):
     assert reason in agent.poll(45)  # This outlasts alpha's lease and stop timeouts.
     assert Agent(cluster, "beta", "alpha").ask() == "waiting for quorum"
     assert cluster.node("alpha").powered
+    assert cluster.order(Operation.GONE, "alpha", at="beta") == "OK"
+    assert agent.poll(2) == "OK"
+
+
+@pytest.mark.parametrize("nodes", [2, 3])
+def test_wait_without_a_fence_device_names_the_operator_at_once(nodes):
+    cluster = started({"amf.fence_required": text("no")}, nodes)
+    lose(cluster, "alpha")
+    agent = Agent(cluster, "alpha")
+    answer = agent.poll(0.5)
+    assert answer.startswith("waiting for an operator, because alpha has no fence device")
+    assert "aisctl node confirm-off alpha" in answer
     assert cluster.order(Operation.GONE, "alpha", at="beta") == "OK"
     assert agent.poll(2) == "OK"
 

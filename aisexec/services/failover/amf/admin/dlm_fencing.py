@@ -119,10 +119,13 @@ class DlmFencing:
         if self._status.table.is_in_maintenance(nodeid):
             return f"the maintenance of {name} to end; to recover before that, {confirm}"
         fences = ledger.fences
-        config = fences.fencing.config
-        powers_off = config.is_configured and config.has_device(nodeid) and config.always_powers_off(nodeid)
+        if not fences.with_device([nodeid]):
+            return f"an operator, because {name} has no fence device; {confirm}"
+        powers_off = fences.fencing.config.always_powers_off(nodeid)
+        absence = ledger.decision.absences.get(nodeid)
+        has_cut_no_power = not powers_off and absence is not None and absence.wait.is_cut_off
         is_due = nodeid in ledger.decision.awaited(Use.ALL) and not (powers_off and fences.grace(nodeid))
-        if is_due or nodeid in {*fences.known_off, *fences.failed_stops}:
+        if (is_due and not has_cut_no_power) or nodeid in {*fences.known_off, *fences.failed_stops}:
             return f"fencing of {name}"
         if not powers_off:
             return f"an operator, because fencing does not power off {name}; {confirm}"
