@@ -237,3 +237,12 @@ def test_move_can_be_interrupted_after_each_message(interruption, monkeypatch):
         return True
 
     assert next(messages for messages in count() if not interrupt_after(messages)) > 4
+
+
+def test_status_says_that_a_program_has_not_registered():
+    cluster = Failover("service shop {\n run = /bin/plain\n amf_aware = yes\n}\n", 2).start()
+    assert cluster.runs("shop", "alpha", "beta")
+    for seconds in (0, 10, 55):  # during the cluster's startup, after it, and after the last attempt
+        cluster.pass_time(seconds)
+        assert "has not registered" in cluster.health().services[0].reason
+        assert "has not registered" in next(line for line in cluster.why("shop") if "first choice" in line)

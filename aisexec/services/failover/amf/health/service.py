@@ -463,9 +463,7 @@ class _Service:
         if self.holders:
             return Verdict(Health.FAILED, self._progress(self.holders[0]), self.why, in_transition=True)
         if table.phase is not Phase.WORKING:
-            return Verdict(
-                Health.FAILED, "It is not running: the cluster is starting.", WAIT, in_transition=True
-            )
+            return self._starting()
         if verdict := without_leader(self.view, group):
             return verdict
         if missing := table.missing_dependencies(group):
@@ -485,6 +483,14 @@ class _Service:
             return Verdict(Health.FAILED, f"It is not running: {what} yet.", self.why, since, True)
         reason = f"It is not running, and no node can run it ({self._listed(self.units, obstacles)})."
         return Verdict(Health.FAILED, reason, remedy(self.view, self.units) or self.why, since=since)
+
+    def _starting(self) -> Verdict:
+        problems = {unit.number: self.table.registration_problem(unit) for unit in self.units}
+        if unregistered := [unit for unit in self.units if problems[unit.number]]:
+            reason = f"It is not running yet ({self._listed(unregistered, problems)})."
+        else:
+            reason = "It is not running: the cluster is starting."
+        return Verdict(Health.FAILED, reason, WAIT, in_transition=True)
 
     def _progress(self, unit: Unit) -> str:
         verb = "starting" if self.assignments[unit.number].role is ACTIVE else "stopping"

@@ -273,9 +273,22 @@ class Table:
         if state.fault:
             yield f"it has failed: {state.fault}"
         elif unit.is_sa_aware and state.presence not in _RUNNING:
-            yield f"it is {in_words(state.presence)}"
+            yield self.registration_problem(unit) or f"it is {in_words(state.presence)}"
         if not self.cluster.groups[unit.group].enabled:
             yield "it is disabled in amf.conf"
+
+    def registration_problem(self, unit: Unit) -> str:
+        """Describe an SA-aware unit that should be running on a member and is not, or return ""."""
+        state, node = self.units[unit.number], self.nodes.get(unit.nodeid)
+        is_ready = unit.nodeid in self.present and node is not None and node.ready
+        if not (is_ready and self.should_instantiate(unit)) or self.is_in_maintenance(unit.nodeid):
+            return ""
+        if state.presence is Presence.INSTANTIATION_FAILED:
+            return state.note
+        if state.presence is not Presence.UNINSTANTIATED:
+            return ""
+        has_check = any(component.check for component in unit.components if component.aware)
+        return "its program has not registered with AMF" + (" or not passed its check" if has_check else "")
 
     def is_left_to_owner(self, unit: Unit) -> bool:
         """Return True if the unit has work that its service's maintenance keeps there, however unfit."""
