@@ -6,11 +6,12 @@ from typing import Literal, cast
 
 from aisexec.config.limits import LINKS_MAX
 from aisexec.config.machine import Machine
-from aisexec.config.network import DEFAULT_PORT, link_number
+from aisexec.config.network import link_number
 from aisexec.config.nodes import ResolvedNode
 from aisexec.config.problems import Problems
 from aisexec.config.schema import Values
 from aisexec.config.timing import Timing
+from aisexec.config.types.options import DEFAULT_PORT
 from aisexec.net.knet.settings import COMPRESSIONS, Compression, Crypto, KnetSettings, LinkSettings
 
 PONG_COUNT = 2

@@ -13,10 +13,10 @@ from aisexec.config.problems import Problems, Where
 from aisexec.config.rdma import check_port
 from aisexec.config.resolver import IPAddress
 from aisexec.config.schema import Values, transport_named
+from aisexec.config.types.options import DEFAULT_PORT
 from aisexec.net.knet.settings import KnetSettings
 from aisexec.net.rdma.limits import DATAGRAM_DEFAULT
 
-DEFAULT_PORT = 5405
 BROADCAST = "255.255.255.255"
 
 

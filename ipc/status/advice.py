@@ -30,7 +30,7 @@ class Act(StrEnum):
     LOOK = "look"
     """Like RUN, but the command only shows more about the problem."""
     START = "start"
-    """Start `nodes`, which are known to be off, or their daemons."""
+    """Start `nodes`, which are known to be off, or their daemons. `subject` may name ports and addresses."""
     BRING_BACK = "bring_back"
     """Start or reconnect `nodes`, whichever they need. Without `nodes`, the step is about all absent ones."""
     POWER_OFF = "power_off"
@@ -330,6 +330,8 @@ def _sequence(steps: Sequence[Step]) -> str:
         if not step.argv:
             text += "" if previous is None else "; then " if follows_command else ", and "
             text += _ACTS[step.act].format(**words, subject=step.subject or _SUBJECTS.get(step.act, ""))
+            if step.subject and step.act in (Act.START, Act.BRING_BACK):
+                text += f" (if it is running, check that no firewall blocks {step.subject})"
         elif follows_command:
             text += f"; {shlex.join(step.argv)}" + (f" ({words['on'].lstrip()})" if step.nodes else "")
         else:

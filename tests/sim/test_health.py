@@ -8,7 +8,7 @@ import pytest
 
 from aisexec.config.types.cluster import Kind
 from aisexec.config.types.quorum import DeviceOptions, QuorumOptions
-from aisexec.icmap import text
+from aisexec.icmap import text, u16
 from aisexec.services.failover.amf.limits import HEALTH_UNITS_MAX, QUIET_TIME
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import ClusterHealth, Health, NodeState, Release
@@ -435,3 +435,21 @@ def test_many_services_are_judged_in_bounded_pages(monkeypatch):
     monkeypatch.setattr(observer, "cluster", lambda page: pages.append(len(page)) or judge(page))
     assert [one.name for one in cluster.health().services] == names
     assert max(pages) <= HEALTH_UNITS_MAX // 3 + 1
+
+
+@pytest.mark.parametrize(("has_left", "port"), [(True, 0), (False, 7000)])
+def test_advice_for_an_unreachable_node_names_its_address_and_port(has_left, port):
+    keys = {"totem.interface.0.mcastport": u16(port)} if port else {}
+    cluster = Failover("service web {\n run = /bin/web\n}\n", keys=keys).start()
+    assert cluster.runs("web", "alpha")
+    if has_left:
+        cluster.node("gamma").leave()
+        assert cluster.wait(lambda: not cluster.node("gamma").up, 10)
+    cluster.partition([1, 2], [3])
+    if has_left:
+        cluster.node("gamma").start()
+    cluster.settle([1, 2])
+    cluster.pass_time(1)
+    step = "Start gamma or its daemon" if has_left else "Bring gamma back into the cluster"
+    hint = f"if it is running, check that no firewall blocks UDP port {port or 5405} of 192.0.2.3"
+    assert cluster.health().nodes[2].next_step.startswith(f"{step} ({hint})")

@@ -13,6 +13,9 @@ from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import Value
 from aisexec.totem.settings import Settings
 
+DEFAULT_PORT: Final = 5405
+"""The UDP port of link 0, unless `mcastport` is set."""
+
 COROSYNC_CONF: Final = "corosync.conf"
 AMF_CONF: Final = "amf.conf"
 FILE_NAMES: Final = (COROSYNC_CONF, AMF_CONF)

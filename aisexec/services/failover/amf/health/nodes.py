@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Final
 
 from aisexec.services.failover.amf.health.view import Absence, View
@@ -14,6 +15,7 @@ from aisexec_ipc.status.advice import (
     Advice,
     Condition,
     Fact,
+    Step,
     act,
     aisctl,
     configure,
@@ -37,7 +39,8 @@ _DEPARTURES: Final = {
 def node_health(view: View, nodeid: int) -> NodeHealth:
     """Return the health of a node."""
     if nodeid in view.absences:
-        return _of_absent_node(view, nodeid, view.absences[nodeid])
+        absence = view.absences[nodeid]
+        return _with_endpoints(_of_absent_node(view, nodeid, absence), absence.endpoints)
     table, name = view.table, view.names[nodeid]
     state, reason, advice = NodeState.ONLINE, "", NO_ADVICE
     if table.is_in_maintenance(nodeid):
@@ -75,6 +78,17 @@ def end_maintenance(view: View, nodeid: int) -> Advice:
     """Return the advice for a node that is in maintenance."""
     scope = () if 0 in view.table.maintenance else (view.names[nodeid],)
     return Advice.of(aisctl("maintenance", "off", *scope, given=Condition(Fact.WORK_DONE, scope)))
+
+
+def _with_endpoints(health: NodeHealth, endpoints: str) -> NodeHealth:
+    """Add where an absent node must be reachable, because one behind a firewall seems to be down."""
+
+    def completed(step: Step) -> Step:
+        is_return = step.act in (Act.START, Act.BRING_BACK) and step.nodes == (health.name,)
+        return replace(step, subject=endpoints) if is_return else step
+
+    alternatives = tuple(tuple(map(completed, steps)) for steps in health.advice.alternatives)
+    return replace(health, advice=replace(health.advice, alternatives=alternatives))
 
 
 def _of_absent_node(view: View, nodeid: int, absence: Absence) -> NodeHealth:

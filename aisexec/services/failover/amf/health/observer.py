@@ -8,6 +8,7 @@ from functools import cache
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Instance
+from aisexec.config.types.options import DEFAULT_PORT
 from aisexec.services.base.service import Context
 from aisexec.services.configuration.definitions.warning import WARNING_KEY
 from aisexec.services.corosync.quorum import Quorum
@@ -192,7 +193,16 @@ class Observer:
             disks=disks,
             is_removed=self._ledger.explain.is_removed(nodeid),
             later_release=self._later_release(nodeid),
+            endpoints=" or ".join(self._endpoints(nodeid)),
         )
+
+    def _endpoints(self, nodeid: int) -> Iterator[str]:
+        keys = self._context.map
+        if keys.text("totem.transport") in ("iba", "rdma"):
+            return
+        for link, address in sorted(self._context.options.addresses_of(nodeid).items()):
+            port = keys.number(f"totem.interface.{link}.mcastport") or DEFAULT_PORT + link
+            yield f"UDP port {port} of {address}"
 
     def _later_release(self, nodeid: int) -> Release:
         """Return what services wait for again if the members lose their majority while a node is absent."""

@@ -42,6 +42,8 @@ class Absence(NamedTuple):
     """True if no member's nodelist has the node, so that it cannot return."""
     later_release: Release = Release.TIME
     """What services wait for again if the members lose their majority or restart."""
+    endpoints: str = ""
+    """The node's UDP ports and addresses, as a phrase. It is empty if they are unknown."""
 
 
 class Here(NamedTuple):
