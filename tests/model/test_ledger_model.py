@@ -10,6 +10,7 @@ import pytest
 LEDGER = Path(__file__).parent / "ledger.pml"
 VIEWS = LEDGER.with_name("views.pml")
 CATCHUP = LEDGER.with_name("catchup.pml")
+PAIR = LEDGER.with_name("pair.pml")
 
 pytestmark = [
     pytest.mark.tier("ci"),
@@ -64,7 +65,10 @@ COUNTEREXAMPLES = {
     "RELEASE_CHARTER": "A=THREE_FENCED INSTANT=1",
 }
 
-DURABLE = {VIEWS: "RINGS=2 CHANGES=3", CATCHUP: "RINGS=4"}
+DURABLE = {VIEWS: "RINGS=2 CHANGES=3", CATCHUP: "RINGS=4", PAIR: "RINGS=2"}
+BAD_DISK = "RINGS=2 BAD_DISK=1"
+BAD_DISK_RULES = {"MEMBER_FIRST": r"ring!=7", "PROMOTE": r"is_reported"}
+"""A part of the invariant that fails without the rule. Neither loses a change, but both stop the cluster."""
 
 
 def clauses_of(model):
@@ -127,7 +131,23 @@ def test_durable_state_loses_no_acknowledged_change(model, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("model", "rule"), [pytest.param(model, rule, id=rule) for model in DURABLE for rule in clauses_of(model)]
+    ("model", "rule"),
+    [
+        pytest.param(model, rule, id=rule)
+        for model in DURABLE
+        for rule in clauses_of(model)
+        if rule not in BAD_DISK_RULES
+    ],
 )
 def test_removing_a_rule_of_durable_state_loses_a_change(model, rule, tmp_path):
     assert "assertion violated" in verify(model, f"{DURABLE[model]} WITHOUT={rule}", tmp_path)
+
+
+def test_durable_state_is_safe_and_goes_on_beside_a_bad_disk(tmp_path):
+    assert_holds(verify(CATCHUP, BAD_DISK, tmp_path, is_large=True))
+
+
+@pytest.mark.parametrize("rule", BAD_DISK_RULES)
+def test_removing_a_rule_for_bad_disks_stops_durable_state(rule, tmp_path):
+    report = verify(CATCHUP, f"{BAD_DISK} WITHOUT={rule}", tmp_path)
+    assert re.search(f"assertion violated.*{BAD_DISK_RULES[rule]}", report)
