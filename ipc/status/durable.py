@@ -9,6 +9,7 @@ from aisexec_ipc.state_keys import OTHERS
 from aisexec_ipc.status.advice import Act, Advice, Condition, Fact, act, aisctl, bring_back
 
 SECOND_DISK: Final = "Only one disk has current durable state. Clients wait until a second node has caught up"
+CATCHING_UP: Final = "This node is catching up with durable state. Its clients may have to wait for that."
 
 
 class KeptState(NamedTuple):

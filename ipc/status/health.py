@@ -16,7 +16,7 @@ from typing import Any, Final, Self
 from aisexec_ipc.status.advice import NAMED_MAX as NAMED_MAX
 from aisexec_ipc.status.advice import NO_ADVICE, Act, Advice, act
 from aisexec_ipc.status.advice import abbreviate as abbreviate
-from aisexec_ipc.status.durable import describe_wait
+from aisexec_ipc.status.durable import CATCHING_UP, describe_wait
 
 READ_ATTEMPTS_MAX: Final = 5
 """How often a client starts to read the pages before it gives up on a cluster that keeps changing."""
@@ -332,6 +332,7 @@ class ClusterHealth(_Record):
                 groups.setdefault("cannot be fenced", []).append(node.name)
         problems = [f"{abbreviate(names)}: {word}" for word, names in groups.items()]
         is_impaired = self.durable.state in (Health.DEGRADED, Health.FAILED)
+        is_impaired &= self.durable.reason != CATCHING_UP  # the node's notice says so already
         problems += dict.fromkeys(problem.summary for problem in self.problems)
         return problems + [f"durable state: {self.durable.state}"] * is_impaired
 
@@ -388,7 +389,7 @@ def durable_health(
     """Judge durable state by the values of AWAITED_KEY and DISK_KEY, which release 1.3.4 publishes, too.
 
     `is_open` is False if the daemon knows of any other reason why it accepts no changes. `others` are
-    the other members. For `lost` and `describe`, see `describe_wait`.
+    the other members that cannot write their journals. For `lost` and `describe`, see `describe_wait`.
     """
     disk = f" Cannot write the journal on this node: {disk_error}" if disk_error else ""
     if not quorate:
@@ -399,8 +400,11 @@ def durable_health(
         return DurableHealth(Health.FAILED, reason + disk, advice=advice)
     if disk:
         state = Health.DEGRADED if is_open else Health.FAILED
-        return DurableHealth(state, disk.lstrip(), advice=Advice.of(act(Act.REPAIR_DISK)))
+        reason = disk.lstrip() if is_open else f"Durable state is unavailable.{disk}"
+        return DurableHealth(state, reason, advice=Advice.of(act(Act.REPAIR_DISK)))
     if not is_open:
         reason = "Durable state is unavailable: too few members can store it."
+        if others:
+            reason += f" The journal cannot be written on {', '.join(others)}."
         return DurableHealth(Health.FAILED, reason, advice=Advice.of(act(Act.REPAIR_DISK, *others)))
     return DurableHealth(Health.HEALTHY, "Durable state is available.")

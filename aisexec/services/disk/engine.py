@@ -1,7 +1,7 @@
 """The disk monitor: watches the writes to the state directory, repeats failed ones, and reports faults.
 
-It decides nothing: only the log and the status use its reports. It takes no part in synchronisation, which a
-failover waits for.
+The log and the status use its reports, and durable state learns from it that the journal hangs. It takes no
+part in synchronisation, which a failover waits for.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import ClassVar, Final, cast
 from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.disk import messages
-from aisexec.services.disk.faults import CHECK_INTERVAL, Fault, FaultDetector
+from aisexec.services.disk.faults import CHECK_INTERVAL, Fault, FaultDetector, Kind
 from aisexec.services.durable.engine import Durable
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, Configuration
 
@@ -49,13 +49,26 @@ class DiskMonitor(Service):
         writers = [(machine.state_dir, writes) for writes in machine.writes()]
         if self._durable is not None:  # the journal may be on another disk, and repeats its own writes
             writers.append((f"{machine.state_dir}/journal", self._durable.disk_writes))
-        self._set_own(self._detector.check(writers))
+        fault = self._detector.check(writers)
+        self._set_own(fault)
+        if self._durable is not None:
+            self._check_journal(self._durable, len(writers) - 1, fault)
         machine.retry_writes()
         self._checks += 1
         if self._checks % PROBE_CHECKS == 0:
             machine.probe_disk()
         self._send()
         self.context.call_later(CHECK_INTERVAL, self._check)
+
+    def _check_journal(self, durable: Durable, index: int, fault: Fault | None) -> None:
+        """Report whether the journal, which is the writer with this index, shares a hang."""
+        suspects = self._detector.suspects
+        if suspects:
+            durable.probe_disk()
+        if fault is not None and fault.kind is Kind.HANGING and index in suspects:
+            durable.set_hang(fault.text)
+        else:
+            durable.set_hang("")
 
     def _set_own(self, fault: Fault | None) -> None:
         context, before = self.context, self.faults.get(self.context.nodeid)

@@ -19,6 +19,9 @@ HANG_CHECKS: Final = 10
 Checks are counted instead of seconds, so that a pause of the whole machine is not blamed on the disk.
 """
 
+SUSPECT_CHECKS: Final = 4
+"""A write that has outlasted this many intervals is suspect. If another write hangs, it does, too."""
+
 TEXT_MAX: Final = 256
 """The most characters of a directory or an error that a fault carries."""
 
@@ -61,6 +64,11 @@ class FaultDetector:
     def __init__(self) -> None:
         self._in_flight: dict[tuple[int, int], int] = {}
         """The check intervals that each running write has outlasted, by writer and number of the write."""
+
+    @property
+    def suspects(self) -> set[int]:
+        """The indexes of the writers that had a suspect write at the last check."""
+        return {index for (index, _), checks in self._in_flight.items() if checks >= SUSPECT_CHECKS}
 
     def check(self, writers: Sequence[tuple[str, Writes]]) -> Fault | None:
         """Return the present fault, given each writer's directory and progress. Call it once an interval."""

@@ -26,6 +26,8 @@ from aisexec.services.durable.view_change import (
     next_view,
     number_in_epoch,
     renewed,
+    suffices_in_pair,
+    with_members,
 )
 
 
@@ -50,6 +52,8 @@ class Agreement:
     """
     loading: frozenset[int] = NO_NODES
     """Members that were still loading their journals when the ring began. They are not `present`."""
+    is_upgraded: bool = False
+    """True if all members run release 1.8.0 or a later one, as the rules PROMOTE and RESIGN require."""
     sources: frozenset[int] = NO_NODES
     """The nodes whose state replaces that of the others. Empty if no node has a complete one in memory."""
     newer_on_disk: int | None = None
@@ -68,6 +72,15 @@ class Agreement:
     """True if enough disks are working to commit a change."""
     awaits_second_disk: bool = False
     """True if the view commits no change because of rule SECOND_DISK."""
+    promoted: frozenset[int] = NO_NODES
+    """The members by rule PROMOTE that have the view's state only in memory so far."""
+    resigned: frozenset[int] = NO_NODES
+    """The non-members that have sent RESIGN for the current view."""
+    left_out: frozenset[int] = NO_NODES
+    """The nodes that a view has left out since the ring began, or from its last committed view on.
+
+    Such a node has not kept quorum, even if its status still says so.
+    """
 
     @property
     def wanted(self) -> bool:
@@ -149,6 +162,10 @@ class Agreement:
                 self._stop(self.view)
             elif self.view_committed and needs_renewal(self.view, self._configured):
                 self._begin(renewed(self.view, self.view.members, self._configured))
+            elif self.view_committed and self.is_upgraded:
+                self._commit_view(self.view)  # a disk may have failed, or may work again
+            else:
+                self._remove_failing_member(self.view)
             return
         decision = self.decide()
         self.awaited = decision.awaited
@@ -194,10 +211,15 @@ class Agreement:
                 self.statuses[nodeid] = status._replace(replica=replica)
         self.sources, self.view, self.view_committed = view.members, None, False
         self.awaits_second_disk = False
+        self.left_out = frozenset(self.statuses)
         self._update_disk_quorum()
 
     def _begin(self, view: View) -> None:
-        assert self.view is None or self.view_committed, "only a committed view is renewed"
+        if self.view is not None and not self.view_committed:
+            assert view == with_members(self.view, view.members), "only a committed view is renewed"
+        self.resigned = NO_NODES
+        self.promoted &= view.members
+        self.left_out |= self.statuses.keys() - view.members
         behind = self.loading | self.statuses.keys() - view.members
         awaits = needs_second_disk(view, self.present, behind, self._configured)
         resumes = self.view is None or (self.awaits_second_disk and not awaits)
@@ -205,6 +227,12 @@ class Agreement:
         self.newer_on_disk = None
         self._update_disk_quorum()
         self.on_view(view, resumes)
+        self._remove_failing_member(view)
+
+    def _remove_failing_member(self, view: View) -> None:
+        """Let one of two nodes go on without the other's disk, which every change would otherwise need."""
+        if (survivor := self._survivor(view)) and survivor < view.members:
+            self._begin(with_members(view, survivor))
 
     def on_saved(self, nodeid: int, saved: DiskProgress) -> None:
         """Apply a node's disk progress, which may commit the view or more changes."""
@@ -216,19 +244,79 @@ class Agreement:
             if saved.position > self.stored:  # the common case: only the position has advanced
                 self._advance_stored()
             return
+        if saved.complete:
+            self.promoted -= {nodeid}
+        self._commit_view(view)
+
+    def on_ready(self, nodeid: int, number: ViewNumber) -> None:
+        """Rule PROMOTE: make a node a member if it has the state in memory and waits for the members' disks.
+
+        A member records a view only together with its state, so it need not wait for any other disk.
+        """
+        view = self._view_without(nodeid, number)
+        if view is not None and not self.members_recorded:
+            self.promoted |= {nodeid}
+            self._begin(with_members(view, view.members | {nodeid}))
+
+    def on_resign(self, nodeid: int, number: ViewNumber) -> None:
+        """Rule RESIGN: treat a non-member with a failing disk as if it had left cleanly."""
+        view = self._view_without(nodeid, number)
+        if view is not None and nodeid in self.may_resign:
+            self.resigned |= {nodeid}
+            self._commit_view(view)
+
+    def _view_without(self, nodeid: int, number: ViewNumber) -> View | None:
+        """Return the current view if it has this number and leaves out this node of the ring."""
+        view = self.view
+        if view is None or view.number != number or not self.is_upgraded:
+            return None
+        return view if nodeid in self.statuses.keys() - view.members else None
+
+    def _only_disk_of_pair(self, view: View) -> frozenset[int]:
+        """Return the node with the only working disk of two, if it can have quorum alone. Otherwise none."""
+        working = frozenset(self.statuses) - self.failing
+        if not self.is_upgraded or view.is_first or len(working) != 1 or not self.failing:
+            return NO_NODES
+        voter_sets = (*view.voter_sets, *self._configured)
+        return working if suffices_in_pair(min(working), self.present, voter_sets) else NO_NODES
+
+    def _survivor(self, view: View) -> frozenset[int]:
+        """Rule SURVIVOR: return that node only if it could also go on after the loss of its peer.
+
+        Otherwise the failing disk may hold a view with which its node would resume alone.
+        """
+        nodes = self._only_disk_of_pair(view) - self.left_out
+        return frozenset(nodeid for nodeid in nodes if self.statuses[nodeid].replica.kept_quorum)
+
+    @property
+    def may_resign(self) -> frozenset[int]:
+        """The nodes whose RESIGN would count in place of their record of the view."""
+        view = self.view
+        if view is None or self._only_disk_of_pair(view) != view.members:
+            return NO_NODES
+        return self.failing if self._survivor(view) else self.failing - view.previous
+
+    def _suffices_for_view(self, view: View, nodes: frozenset[int]) -> bool:
+        is_safe = not view.is_first or is_first_view_safe(view, nodes)
+        return is_safe and is_view_committed(view, nodes, frozenset(self.statuses))
+
+    def _commit_view(self, view: View) -> None:
+        """Commit the view if enough nodes know it. Then renew it, or commit its changes."""
         if not self.view_committed:
-            self.view_committed = is_view_committed(view, self.recorded_by, frozenset(self.statuses))
-            if view.is_first:
-                self.view_committed &= is_first_view_safe(view, self.recorded_by)
+            self.view_committed = self._suffices_for_view(view, self.recorded_by | self.resigned)
+            self._update_disk_quorum()
         if not self.view_committed:
             return
+        self.left_out -= view.members
         joined = {
             n for n, replica in self.saved.items() if replica.complete and replica.number == view.number
         }
+        joined -= self.may_resign  # the next view would only remove them again
         if not joined <= view.members or needs_renewal(view, self._configured):
             self._begin(renewed(view, view.members | joined, self._configured))
             return
         self._advance_stored()
+        self._remove_failing_member(view)
 
     @property
     def recorded_by(self) -> frozenset[int]:
@@ -240,18 +328,27 @@ class Agreement:
     @property
     def members_recorded(self) -> bool:
         """True if every member of the view with a working disk has the view on disk."""
-        able = NO_NODES if self.view is None else self.view.members - self._failing
+        able = NO_NODES if self.view is None else self.view.members - self.failing
         return bool(able) and able <= self.recorded_by
 
     @property
-    def _failing(self) -> frozenset[int]:
+    def holders(self) -> frozenset[int]:
+        """The nodes that could pass the state on in another ring."""
+        return self.sources if self.view is None else self.view.members - self.promoted
+
+    @property
+    def failing(self) -> frozenset[int]:
+        """The nodes whose disks are full, failing or hanging."""
         return frozenset(nodeid for nodeid, status in self.statuses.items() if status.failing)
 
     @property
     def catching_up(self) -> frozenset[int]:
         """The nodes that are loading, or that are copying the view's state to a disk that works."""
-        copying = NO_NODES if self.view is None else self.statuses.keys() - self.view.members - self._failing
-        return self.loading | copying
+        if self.view is None:
+            return self.loading
+        if self.view.members <= self.failing and not (self.is_upgraded or self.recorded_by - self.failing):
+            return self.loading  # without rule PROMOTE, no copy can reach a disk
+        return self.loading | self.statuses.keys() - self.holders - self.failing
 
     def _advance_stored(self) -> None:
         """Advance `stored` to the highest position that is on enough disks."""
@@ -275,9 +372,14 @@ class Agreement:
 
     def _update_disk_quorum(self) -> None:
         view = self.view
-        self.has_disk_quorum = view is not None and (
-            view.is_first or is_change_committed(view, view.members & self.statuses.keys() - self._failing)
-        )
+        if view is None:
+            self.has_disk_quorum = False
+            return
+        working = frozenset(self.statuses) - self.failing
+        counted = working | self.recorded_by | self.resigned | self.may_resign
+        commits_view = self.view_committed or self._suffices_for_view(view, counted)
+        commits_changes = view.is_first or is_change_committed(view, view.members & working)
+        self.has_disk_quorum = commits_view and commits_changes
         if self.awaits_second_disk and not self.catching_up:
             self.has_disk_quorum = False
 

@@ -40,6 +40,14 @@ class _Saved(NamedTuple):
     complete: U32
 
 
+class _Reply(NamedTuple):
+    header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
+    ring_seq: U64
+    view_seq: U64
+    view_time: U64
+
+
+DURABLE_REPLY = Layout(_Reply, align=0)
 DURABLE_STATUS = Layout(_StatusHeader, align=0)
 DURABLE_SAVED = Layout(_Saved, align=0)
 LEAVE: Final = EXEC_HEADER.pack(ExecHeader(exec_id(SERVICE, Function.LEAVE), EXEC_HEADER.size))
@@ -60,6 +68,18 @@ def unpack_saved(message: bytes) -> tuple[int, DiskProgress]:
     """Return the ring sequence number and the content of a SAVED message."""
     _, _, ring_seq, view_seq, view_time, position, complete = _unpack_saved(message)
     return ring_seq, _new(DiskProgress, (_new(ViewNumber, (view_seq, view_time)), position, complete != 0))
+
+
+def pack_reply(function: Function, ring_seq: int, number: ViewNumber) -> bytes:
+    """Encode a READY or RESIGN message."""
+    header = ExecHeader(exec_id(SERVICE, function), DURABLE_REPLY.size)
+    return DURABLE_REPLY.pack(_Reply(header, ring_seq, *number))
+
+
+def unpack_reply(message: bytes) -> tuple[int, ViewNumber]:
+    """Return the ring sequence number and the view number of a READY or RESIGN message."""
+    reply = DURABLE_REPLY.unpack(message)
+    return reply.ring_seq, ViewNumber(reply.view_seq, reply.view_time)
 
 
 def pack_status(ring_seq: int, status: Status) -> bytes:

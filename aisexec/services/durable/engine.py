@@ -16,8 +16,8 @@ partition can resume without it. See docs/protocol/services.md.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
-from typing import ClassVar, cast
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import ClassVar, Final, TypeVar, cast
 
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.icmap import Change, text
@@ -51,6 +51,12 @@ from aisexec_ipc.state_keys import (
     OTHERS,
 )
 from aisexec_ipc.status.durable import SECOND_DISK, KeptState, format_given_up, format_nodes
+
+REPLY_INTERVAL: Final = 1.0
+"""The seconds for which a non-member waits for the members' disks before it sends READY, and between tries.
+"""
+
+_Content = TypeVar("_Content")
 
 
 class Durable(Service):
@@ -90,6 +96,8 @@ class Durable(Service):
         """Disk progress that has not been multicast yet."""
         self._redundant_at: tuple[int, bytes] | None = None
         """The commit position that makes the last multicast of disk progress needless, and that message."""
+        self._hang = ""
+        """A description of the journal's write that hangs, if there is one."""
         self._last_warning = ""
         self.reported_wait = "", ""
         """The arguments of `describe_wait` that go with AWAITED_KEY. Both are empty if nothing is awaited."""
@@ -231,6 +239,25 @@ class Durable(Service):
         writes = self._writer.disk_writes
         return writes._replace(error="") if self._synchronised and not self.is_writable else writes
 
+    def probe_disk(self) -> None:
+        """Make a test write, if the journal is in use and idle."""
+        self._writer.probe()
+
+    def set_hang(self, description: str) -> None:
+        """Note that a write of the journal hangs. An empty description means that none does."""
+        if description != self._hang:
+            self._hang = description
+            self._on_disk_changed()
+
+    @property
+    def _disk_error(self) -> str:
+        return self._writer.failure or self._hang
+
+    @property
+    def failing(self) -> frozenset[int]:
+        """The members that cannot write their journals."""
+        return self._agreement.failing
+
     def progress(self) -> None:
         """Report that an owner has received state that this node was missing."""
         self._writer.advance()
@@ -266,13 +293,15 @@ class Durable(Service):
         if self._synchronised and (loader.has_reloaded or (self.is_loading and not loader.is_loading)):
             self.context.form_new_ring()
 
+    @property
+    def _has_state(self) -> bool:
+        return all(owner.is_complete for owner in self._owners)
+
     def _publish_catching_up(self) -> None:
         view = self._agreement.view
-        is_behind = view is not None and self.context.nodeid not in view.members
+        is_behind = view is not None and self.context.nodeid not in self._agreement.holders
         # A node whose disk fails never becomes a member, but serves its clients from memory.
-        is_copying = is_behind and not (
-            self._writer.failure and all(owner.is_complete for owner in self._owners)
-        )
+        is_copying = is_behind and not (self._disk_error and self._has_state)
         is_loading = self.is_loading or self._agreement.reloading == self.context.nodeid
         state = LOADING if is_loading else COPYING if is_copying else ""
         if self.context.map.text(CATCHING_UP_KEY) == LOADING != state:
@@ -302,12 +331,13 @@ class Durable(Service):
             Function.STATUS: Message(self._on_status, codec.DURABLE_STATUS.size),
             Function.SAVED: Message(self._on_saved, codec.DURABLE_SAVED.size),
             Function.LEAVE: Message(self._on_leave, EXEC_HEADER.size),
+            Function.READY: Message(self._on_ready, codec.DURABLE_REPLY.size),
+            Function.RESIGN: Message(self._on_resign, codec.DURABLE_REPLY.size),
         }
 
     def replicas(self) -> Iterator[Replicas]:
         if self._agreement.wanted:
-            holders = self.view_members if self.is_writable else self.sources
-            yield Replicas("durable state", holders, self.catching_up)
+            yield Replicas("durable state", self._agreement.holders, self.catching_up)
 
     @property
     def is_settling(self) -> bool:
@@ -323,7 +353,7 @@ class Durable(Service):
         agreement, writer = self._agreement, self._writer
         return {
             "waits_for_nodes": int(agreement.waits),
-            "disk_failing": int(bool(writer.failure)),
+            "disk_failing": int(bool(self._disk_error)),
             "changes_unsaved": max(0, agreement.position - agreement.stored) if self.is_writable else 0,
             "bytes": writer.size,
         }
@@ -370,7 +400,7 @@ class Durable(Service):
             self.context.quorate,
             self._wanted or is_damaged or any(owner.needs_journal for owner in self._owners),
             self._forced,
-            bool(writer.failure),
+            bool(self._disk_error),
             self._was_writable,
             writer.states,
             Contents(**{owner.counted: owner.count for owner in self._owners}),
@@ -394,10 +424,24 @@ class Durable(Service):
 
     def _on_disk_changed(self) -> None:
         """Publish that the disk has started or stopped failing."""
-        self._publish(DISK_KEY, self._writer.failure)
+        self._publish(DISK_KEY, self._disk_error)
         if self._synchronised:
             self._publish_catching_up()
         self._send_status()
+
+    def _reply_to(self, view: View, *, has_waited: bool = True) -> None:
+        """While the view leaves this node out, send READY or RESIGN if a bad disk holds up the ring."""
+        agreement, nodeid = self._agreement, self.context.nodeid
+        if agreement.view is not view or not self._synchronised:
+            return
+        if not agreement.view_committed and nodeid in agreement.may_resign - agreement.resigned:
+            self.context.multicast([codec.pack_reply(Function.RESIGN, self._ring_seq, view.number)])
+        elif has_waited and not self._writer.members_recorded and self._has_state:
+            # After a power cut, a member without any view would count as a lost disk.
+            is_suitable = self._writer.view is not None and not self._disk_error
+            if is_suitable or view.members <= agreement.failing:
+                self.context.multicast([codec.pack_reply(Function.READY, self._ring_seq, view.number)])
+        self.context.call_later(REPLY_INTERVAL, lambda: self._reply_to(view))
 
     def _send_progress(self) -> None:
         saved, agreement = self._unsent_progress, self._agreement
@@ -437,25 +481,44 @@ class Durable(Service):
         if self._synchronised:
             self._status_in_flight -= nodeid == self.context.nodeid and self._status_in_flight > 0
             self._note_writable()
-            self._agreement.on_status(nodeid, status)
-            self._check_members_recorded()
+            self._apply(self._agreement.on_status, nodeid, ring_seq, status)
+            if self._agreement.failing:
+                self._send_status()  # as in `_apply`
             self._report()
         else:
             self._statuses[nodeid] = status
 
     def _on_saved(self, nodeid: int, message: bytes) -> None:
         ring_seq, progress = codec.unpack_saved(message)
+        self._apply(self._agreement.on_saved, nodeid, ring_seq, progress)
+
+    def _on_ready(self, nodeid: int, message: bytes) -> None:
+        self._apply(self._agreement.on_ready, nodeid, *codec.unpack_reply(message))
+
+    def _on_resign(self, nodeid: int, message: bytes) -> None:
+        self._apply(self._agreement.on_resign, nodeid, *codec.unpack_reply(message))
+
+    def _apply(
+        self, handler: Callable[[int, _Content], None], nodeid: int, ring_seq: int, content: _Content
+    ) -> None:
+        """Give a message of this ring to a handler of the agreement, and act on what that changes."""
         if ring_seq != self._ring_seq or not self._synchronised:
             return
         agreement = self._agreement
         before, known = agreement.stored, agreement.view_committed
-        agreement.on_saved(nodeid, progress)
+        had_disk_quorum, promoted = agreement.has_disk_quorum, agreement.promoted
+        handler(nodeid, content)
+        if promoted:
+            self._publish_catching_up()
         if agreement.view_committed and not known:
             self._on_view_committed()
+            if agreement.failing:
+                self._send_status()  # rule SURVIVOR asks whether this node has kept quorum
             self._report()
         if not self._writer.members_recorded:
             self._check_members_recorded()
-        if agreement.stored > before:
+        # Calls that have waited for working disks are sent now, even if no change was outstanding.
+        if agreement.stored > before or (agreement.has_disk_quorum and not had_disk_quorum):
             self._cancel_progress()
             for owner in self._owners:
                 owner.on_committed()
@@ -480,6 +543,8 @@ class Durable(Service):
         self.behind = (self.behind | self.nodes) - view.members
         if not self.is_loading:
             self._writer.begin(view, self._agreement.position)
+            if self.context.nodeid not in view.members and self._agreement.is_upgraded:
+                self._reply_to(view, has_waited=False)
         self._publish_catching_up()
         if resumes:
             self._pause_retention()
@@ -582,7 +647,7 @@ class Durable(Service):
         unconfigured, loading = context.aisexec_members - with_service, with_service - self._statuses.keys()
         self._agreement = Agreement(
             self._ring_seq, frozenset(context.members) - loading, self._statuses, position, self._on_view,
-            unconfigured, loading,
+            unconfigured, loading, self._is_ring_upgraded,
         )  # fmt: skip
         self.behind |= loading
         self._agreement.choose_sources()

@@ -1,6 +1,7 @@
 """The messages of the durable-state service. Their encodings are in aisexec.services.durable.codec.
 
-Besides the two types here there is LEAVE, which has no fields: its sender is shutting down cleanly.
+Besides the two types here there is LEAVE, which has no fields: its sender is shutting down cleanly. READY
+and RESIGN have only a view number. Release 1.7.0 does not know them.
 """
 
 from __future__ import annotations
@@ -20,6 +21,10 @@ class Function(IntEnum):
     STATUS = 0
     SAVED = 1
     LEAVE = 2
+    READY = 3
+    """The sender has the view's state in memory, and waits for the members' disks. See rule PROMOTE."""
+    RESIGN = 4
+    """The sender knows that the view leaves it out, and cannot record that. See rule RESIGN."""
 
 
 class Status(NamedTuple):
@@ -36,7 +41,7 @@ class Status(NamedTuple):
     forced: bool = False
     """True if an operator has run `aisctl state go-on` on the sender."""
     failing: bool = False
-    """True if the sender cannot write its journal."""
+    """True if the sender cannot write its journal, or if a write hangs."""
     was_writable: bool = False
     """True if the sender's last synchronised ring ended with a view."""
     states: CompleteStates = CompleteStates()

@@ -227,6 +227,22 @@ def renewed(view: View, members: frozenset[int], by: Iterable[VoterSet]) -> View
     return View(number, members, NO_NODES, tuple(sorted(wanted if wanted <= known else wanted | known)))
 
 
+def with_members(view: View, members: frozenset[int]) -> View:
+    """Return a successor in the same ring that keeps all references, because `view` may not be committed.
+
+    Rule REMEMBER: a member that it removes may never learn of that, and so becomes a previous one.
+    """
+    number = view.number._replace(time=view.number.time + 1)
+    return view._replace(number=number, members=members, previous=view.previous | view.members - members)
+
+
+def suffices_in_pair(nodeid: int, ring: Nodes, voter_sets: Iterable[VoterSet]) -> bool:
+    """Return True if the ring is a whole cluster of two nodes, and this one can have quorum alone."""
+    return len(ring) == 2 and all(
+        voters.nodes == ring and voters.of({nodeid}) + voters.device >= voters.needed for voters in voter_sets
+    )
+
+
 def needs_renewal(view: View, by: Iterable[VoterSet]) -> bool:
     """Return True if the view is a first view, or still refers to earlier members or configurations."""
     return view.is_first or not view.previous <= view.members or set(view.voter_sets) != set(by)

@@ -208,6 +208,12 @@ class Writer:
         """Schedule a commit of writes that belong to no change."""
         self._pump()
 
+    def probe(self) -> None:
+        """Write an unchanged entry to an idle journal, which shows whether its disk answers."""
+        if self.is_compared and not (self._busy or self.failure) and POSITION in self._own_entries:
+            self.put(POSITION, self._own_entries[POSITION])
+            self._pump()
+
     def changed(self, position: int) -> None:
         """Note that an owner has written the change at `position`, and schedule a commit."""
         self._latest = position

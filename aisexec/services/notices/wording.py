@@ -54,7 +54,8 @@ def describe(finding: Finding, node: str = "") -> Notice:
         case NoticeKind.CATCHING_UP:
             work = "reading its journal" if subject == LOADING else "copying the store from another node"
             reason = f"{node or 'This node'} is {work}, and does not yet count for durability."
-            advice = Advice(((Step(Act.WAIT),),), "Do not stop or restart another node yet.")
+            note = "Do not stop or restart another node yet, unless its disk is bad."
+            advice = Advice(((Step(Act.WAIT),),), note)
     return Notice(kind, node if kind.is_of_node else "", reason, advice=advice)
 
 

@@ -32,9 +32,9 @@ from aisexec.services.fencing.policy_warning import POLICY_WARNING_KEY
 from aisexec.services.history.engine import History
 from aisexec.services.ledger.charter import Use
 from aisexec.services.notices.engine import Notices
-from aisexec_ipc.state_keys import DISK_KEY
+from aisexec_ipc.state_keys import CATCHING_UP_KEY, DISK_KEY
 from aisexec_ipc.status.advice import WAIT, Act, Advice, act
-from aisexec_ipc.status.durable import SECOND_DISK
+from aisexec_ipc.status.durable import CATCHING_UP, SECOND_DISK
 from aisexec_ipc.status.health import ClusterHealth, DurableHealth, Health, Release, durable_health
 
 WARNING_KEYS: Final = (WARNING_KEY, POLICY_WARNING_KEY)
@@ -239,13 +239,16 @@ class Observer:
         is_open = durable.accepts_changes if durable.is_writable else not durable.is_unavailable
         if is_open and durable.awaits_second_disk:
             return DurableHealth(Health.DEGRADED, f"{SECOND_DISK}.", advice=WAIT)
+        if is_open and keys.text(CATCHING_UP_KEY) and not disk_error:
+            return DurableHealth(Health.DEGRADED, CATCHING_UP, advice=WAIT)
+        failing = durable.failing.intersection(self._context.members) - {view.nodeid}
         return durable_health(
             awaited,
             disk_error,
             quorate=self._context.quorate,
             is_open=is_open,
             lost=lost,
-            others=[view.names[nodeid] for nodeid in sorted(self._context.members) if nodeid != view.nodeid],
+            others=[view.names[nodeid] for nodeid in sorted(failing)],
             describe=self._ledger.explain.describe_durable_wait,
         )
 

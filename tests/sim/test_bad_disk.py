@@ -1,0 +1,167 @@
+"""Durable state serves beside one disk that hangs, is slow or is full, and its status is true meanwhile."""
+
+from functools import cache
+
+import pytest
+
+from aisexec.services.durable.agreement import Agreement
+from aisexec.services.durable.engine import Durable
+from aisexec.services.failover.amf.engine import Amf
+from aisexec_ipc.status.health import Health
+from aisexec_tools.sim.cluster.run import Simulation
+from aisexec_tools.sim.plans.plan import parse
+from aisexec_tools.sim.services.kv.recorded import observed
+
+pytestmark = pytest.mark.tier("ci")
+
+
+def put(at, node, size=0):
+    client = f"{node} {round(at * 100)}"
+    return f"{at} use {client} kv\n{at} kv.put {client} key{round(at * 100)} {size}\n"
+
+
+def each(at, verb, nodes=(1, 2, 3)):
+    return "".join(f"{at} {verb} {node}\n" for node in nodes)
+
+
+HEAD = "seed 1\ntimeouts seqno_unchanged_const=3\n"
+THREE = "nodes 1 2 3\nquorum provider=1\n" + each(0, "start") + put(1, 1, 2000)
+PAIR = "nodes 1 2\nquorum provider=1 two_node=1\nkeys amf.fence=/bin/off\n"
+PAIR += each(0, "start", (1, 2)) + put(1, 1)
+DEVICE = "nodes 1 2\nquorum provider=1 device=1 qnetd=1\n" + each(0, "start", (1, 2)) + put(1, 1)
+PREVIOUS = "0 release 2 previous\n"
+
+HUNG = THREE + "3 stall 3 17\n" + put(5, 2) + "6 leave 1\n7 start 1\n"
+# After the power cut, node 3 needs a new segment. Node 2 leaves while node 1 copies, so only 3 is a member.
+FULL = THREE + each(2, "unplug") + "2.1 full 3 900\n" + each(2.5, "start") + put(5, 2)
+FULL += "5.5 slow-data 1 0.4\n6 leave 1\n7 start 1\n7.5 leave 2\n14 start 2\n"
+
+
+class Run:
+    """Plays a plan with all checkers, and notes what the nodes say just before the faults are healed."""
+
+    def __init__(self, plan, until):
+        simulation = Simulation(parse(f"{HEAD}heal {until}\n{plan}"), trace=False)
+        simulation.network.later(until - 0.01, lambda: self._look(simulation.network.nodes))
+        result = simulation.run()
+        assert not result.what
+        self._calls = observed(result.history).calls
+
+    def _look(self, nodes):
+        services = {nodeid: node.executive.services for nodeid, node in nodes.items() if node.up}
+        self.health = {nodeid: one[Amf.id].health.cluster().durable for nodeid, one in services.items()}
+        durable = services[min(services)][Durable.id]
+        self.members = durable.view_members if durable.is_writable else None
+
+    def has_served(self, at):
+        call = next(call for call in self._calls if at <= call.began < at + 0.5)
+        return bool(call.answers) and not call.error and call.answers[0].at < at + 1
+
+
+@pytest.mark.tier("test")
+def test_restart_beside_a_slow_disk_waits_for_no_detection():
+    assert Run(HUNG + put(10, 1), 12).has_served(10)
+
+
+def test_hung_disk_counts_again_when_it_resumes():
+    run = Run(HUNG + put(18, 3) + "22 leave 2\n" + put(24, 1), 26)
+    assert (run.has_served(18), run.has_served(24), run.members) == (True, True, {1, 3})
+
+
+def test_beside_the_previous_release_a_restart_waits_until_the_hang_is_detected():
+    run = Run(PREVIOUS + HUNG + put(10, 1) + put(18, 1), 19.5)
+    assert (run.has_served(10), run.has_served(18)) == (False, True)
+
+
+def test_only_member_with_a_full_disk_passes_its_state_on_and_stops_at_once():
+    run = Run(FULL + put(30, 2) + "32 leave 3\n" + put(36, 1), 38)
+    assert (run.has_served(30), run.has_served(36), set(run.health)) == (True, True, {1, 2})
+
+
+def test_stop_of_the_only_member_waits_until_another_disk_has_the_state():
+    run = Run(FULL + "14.5 leave 3\n" + put(36, 1), 38)
+    assert (run.has_served(36), set(run.health)) == (True, {1, 2})
+
+
+def test_beside_the_previous_release_the_status_names_the_full_disk_and_the_stop_does_not_wait():
+    plan = "0 release 3 previous\n" + FULL
+    health = Run(plan, 30).health
+    assert {one.state for one in health.values()} == {Health.FAILED}
+    assert health[1].reason.endswith("cannot be written on 3.")
+    assert set(Run(plan + "30 leave 3\n", 35).health) == {1, 2}
+
+
+@cache
+def time_of_first(handler, plan, until):
+    """Return the time in a plan at which a handler of the agreement first runs."""
+    usual, times = getattr(Agreement, handler), []
+    simulation = Simulation(parse(f"{HEAD}heal {until}\n{plan}"), trace=False)
+    began = simulation.network.now
+
+    def spy(*arguments):
+        times.append(simulation.network.now - began)
+        usual(*arguments)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Agreement, handler, spy)
+        simulation.run()
+    return times[0]
+
+
+@pytest.mark.tier("all", after=2)
+@pytest.mark.parametrize("delay", [0, 0.002, 0.004, 0.01, 0.5, 1.5])
+@pytest.mark.parametrize("nodes", [(1, 2, 3), (3,)], ids=["all", "full disk"])
+def test_power_loss_during_a_promotion_needs_no_operator(nodes, delay):
+    at = time_of_first("on_ready", FULL, 20) + delay
+    assert Run(FULL + each(at, "unplug", nodes) + each(25, "start", nodes) + put(45, 2), 47).has_served(45)
+
+
+@pytest.mark.tier("all", after=1)
+@pytest.mark.parametrize("delay", [0, -0.001, -0.0003, 0.001, 0.003, 0.01])
+@pytest.mark.parametrize("nodes", [(1, 2), (1,), (2,)], ids=["both", "good disk", "hung disk"])
+def test_power_loss_during_a_resignation_needs_no_operator(nodes, delay):
+    plan = PAIR + "3 stall 2 15\n" + put(4, 1)
+    at = time_of_first("on_resign", plan, 20) + delay
+    assert Run(plan + each(at, "unplug", nodes) + each(35, "start", nodes) + put(40, 2), 42).has_served(40)
+
+
+@pytest.mark.parametrize("cluster", [PAIR, DEVICE], ids=["fenced", "quorum device"])
+def test_one_of_two_nodes_goes_on_beside_an_idle_disk_that_hangs(cluster):
+    run = Run(cluster + "3 stall 2 25\n" + put(23, 1) + put(24, 2), 26)
+    assert (run.has_served(23), run.has_served(24), run.members) == (True, True, {1})
+    assert [one.state for one in run.health.values()] == [Health.HEALTHY, Health.DEGRADED]
+
+
+def test_second_of_two_disks_takes_over_after_it_has_resumed():
+    run = Run(PAIR + "3 stall 2 15\n" + put(4, 1) + put(16, 1) + "21 leave 1\n" + put(24, 2), 26)
+    assert (run.has_served(16), run.has_served(24)) == (True, True)
+
+
+def test_node_that_has_resigned_does_not_go_on_alone():
+    run = Run(PAIR + "3 stall 2 15\n" + put(4, 1) + put(16, 1) + "17.5 unplug 1\n", 35)
+    assert (run.has_served(16), run.members) == (True, None)
+
+
+def test_two_nodes_restart_in_turn_beside_a_full_disk():
+    plan = PAIR + "3 full 2 900\n4 leave 2\n6 start 2\n" + put(9, 1) + "11 leave 1\n14 start 1\n" + put(18, 2)
+    run = Run(plan, 20)
+    assert (run.has_served(9), run.has_served(18)) == (True, True)
+
+
+@pytest.mark.parametrize(
+    "plan", [PREVIOUS + PAIR, PAIR + "4 leave 1\n7 start 1\n"], ids=["previous release", "was alone"]
+)
+def test_two_nodes_that_need_the_hung_disk_say_so(plan):
+    run = Run(plan + "3 stall 2 25\n" + put(23, 1), 25)
+    assert not run.has_served(23)
+    assert {one.state for one in run.health.values()} == {Health.FAILED}
+    assert run.health[1].reason.endswith("cannot be written on 2.")
+
+
+@pytest.mark.parametrize(
+    "plan",
+    [PREVIOUS + PAIR, PAIR + "4 leave 1\n7 start 1\n29 go-on 1\n"],
+    ids=["previous release", "was alone"],
+)
+def test_two_nodes_that_need_the_hung_disk_go_on_once_its_node_is_stopped(plan):
+    assert Run(plan + "3 stall 2 35\n23 leave 2\n" + put(31, 1), 33).has_served(31)
