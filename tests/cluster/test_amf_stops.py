@@ -83,7 +83,8 @@ def test_node_whose_stop_hangs_is_fenced_while_it_is_a_member(tmp_path: Path) ->
 @pytest.mark.tier("ci")
 @pytest.mark.parametrize("fault", ["cut", variant("crash")])
 def test_node_that_returns_with_a_failed_stop_blocks_no_other_failover(tmp_path: Path, fault: str) -> None:
-    web = "service web {\n nodes = node3 node2\n run = /bin/sleep 1000\n}\n"
+    # `failback` brings web to node3 even if that node starts late.
+    web = "service web {\n nodes = node3 node2\n failback = 1s\n run = /bin/sleep 1000\n}\n"
     with running(tmp_path, "", "stop = 2s\n every = 10min\n nodes = node1 node2", web) as cluster:
         cluster[2].log.wait_for("web on node3: active", TIMEOUT)
         (tmp_path / "node1.stuck").touch()
