@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import errno
 import os
-import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
@@ -134,6 +133,8 @@ class JournalFiles:
         suffixes = sorted((end for start, _, end in parts if start == name and end.isdecimal()), key=int)
         os.rename(folder, f"{folder}-{max(map(int, suffixes), default=0) + 1}")
         for suffix in suffixes[DAMAGED_COPIES_MAX - 1 :]:
+            import shutil  # It would slow down every start of the daemon.
+
             shutil.rmtree(f"{folder}-{suffix}", ignore_errors=True)  # a failure must not block the recovery
 
     def segment(self, number: int) -> int:
