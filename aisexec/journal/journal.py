@@ -200,6 +200,9 @@ class Journal:
     def keep_files(self, *, is_damaged: bool = False) -> str:
         """Preserve the present files before anything is written. Return the name of their folder."""
         self._to_keep = KeepSegments(tuple(self._segments), is_damaged)
+        if is_damaged:  # a commit to these files could not be recovered, and would change their hard links
+            self._tail = None
+            self._start_new_chain()
         return self._to_keep.folder
 
     # Disk steps.
@@ -367,7 +370,9 @@ class Journal:
             self._first = number
         self._current, self._end, self._size = number, 0, 0
         lsn = self.lsn - self._backlog.count
-        oldest = NO_SEGMENT if is_provisional else self._index.oldest(number)
+        # Only a commit may replace the valid chain. A mere header would make a damaged journal look new.
+        replaces_chain = previous == NO_SEGMENT != self._valid_chain[1]
+        oldest = NO_SEGMENT if is_provisional or replaces_chain else self._index.oldest(number)
         self._pending_result = number, lsn, oldest
         salt = self._segment_salt = segment_salt(self._salt, number)
         versions = FORMAT, FORMAT ^ VERSION_BITS

@@ -61,3 +61,31 @@ def test_a_large_value_is_copied_in_parts_while_it_changes():
         owner.sync()
     assert min(owner.disk.files) > 1
     assert Owner(owner.disk).values == owner.values
+
+
+def damaged():
+    owner = Owner()
+    owner.put(b"a", b"one")
+    owner.sync()
+    owner.disk.write(1, 20, b"garbage")
+    return owner
+
+
+def test_a_damaged_journal_never_looks_new_while_it_is_replaced():
+    owner = Owner(damaged().disk)
+    owner.put(b"b", b"two")
+    while (step := owner.journal.take()) is not None:
+        owner.disk.carry_out(step)
+        owner.journal.done()
+        restarted = Owner(owner.disk.copy())
+        assert restarted.damage or restarted.values
+    assert (restarted.damage, restarted.values) == ("", {b"b": b"two"})
+
+
+def test_a_running_journal_neither_changes_nor_needs_its_damaged_files():
+    owner = damaged()
+    link, content = owner.disk.files[1], bytes(owner.disk.files[1])
+    owner.journal.keep_files(is_damaged=True)
+    owner.put(b"b", b"two")
+    owner.sync()
+    assert (link == content, Owner(owner.disk).values) == (True, owner.values)
