@@ -12,6 +12,7 @@
  *
  * A ring with a member of the previous release has no rule PROMOTE. That rule is never forced here, and `resume`
  * is the same in both releases, so the invariants on data cover a node of that release that joins later.
+ * They also cover `Agreement.may_promote`, which allows fewer promotions because real view numbers can fall.
  *
  * Options:  -DRINGS=n (the number of rings after the first)
  *           -DBAD_DISK=1 (add that disk and rule PROMOTE)
@@ -154,10 +155,11 @@ inline promote(i) {
     fi
 }
 
-/* Invariant: if a working disk is outside the view, some working disk has a step that brings it nearer. */
+/* Invariant: if two disks work and one is outside the view, some working disk has a step that brings it nearer. */
 inline check_progress() {
     is_reported = is_stuck; find_disks(view);
-    assert(!(WORKING & ~members[view]) || WORKING & members[view] & ~recorded_by || MEMBERS_RECORDED || MAY_PROMOTE)
+    assert(!COVERS(WORKING) || !(WORKING & ~members[view]) ||
+           WORKING & members[view] & ~recorded_by || MEMBERS_RECORDED || MAY_PROMOTE)
 }
 
 /* `is_change_committed`. */

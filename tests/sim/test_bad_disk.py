@@ -50,6 +50,7 @@ class Run:
     def _look(self, nodes):
         services = {nodeid: node.executive.services for nodeid, node in nodes.items() if node.up}
         self.health = {nodeid: one[Amf.id].health.cluster().durable for nodeid, one in services.items()}
+        self.keys = {one[Durable.id]._own_status().contents.keys for one in services.values()}
         durable = services[min(services)][Durable.id]
         self.members = durable.view_members if durable.is_writable else None
 
@@ -89,6 +90,13 @@ def test_beside_the_previous_release_the_status_names_the_full_disk_and_the_stop
     assert {one.state for one in health.values()} == {Health.FAILED}
     assert health[1].reason.endswith("cannot be written on 3.")
     assert set(Run(plan + "30 leave 3\n", 35).health) == {1, 2}
+
+
+def test_ring_numbers_lost_with_a_hung_disk_do_not_let_an_older_state_win():
+    plan = DEVICE + "3 leave 2\n" + put(5, 1) + "6 stall 1 12\n7 start 2\n9 leave 2\n11 start 2\n"
+    plan += "16 unplug 2\n16 rewind 1 3\n19 start 1\n" + put(22, 1) + "24 start 2\n"
+    run = Run(plan, 27)
+    assert (run.has_served(22), run.keys) == (True, {3})
 
 
 @cache

@@ -254,9 +254,19 @@ class Agreement:
         A member records a view only together with its state, so it need not wait for any other disk.
         """
         view = self._view_without(nodeid, number)
-        if view is not None and not self.members_recorded:
+        if view is not None and not self.members_recorded and self.may_promote(nodeid):
             self.promoted |= {nodeid}
             self._begin(with_members(view, view.members | {nodeid}))
+
+    def may_promote(self, nodeid: int) -> bool:
+        """Return True if every quorum has this node, or another of the ring whose disk is not in doubt.
+
+        A bad disk may lose the ring's number, too. A quorum without a better disk would then commit changes
+        in a view with a lower number, and the promoted node's older state would replace them.
+        """
+        doubtful = (self.failing | self.holders) - self.recorded_by - {nodeid}
+        reliable = self.statuses.keys() - doubtful
+        return self.is_upgraded and self.view is not None and not self.view.others_may_have_quorum(reliable)
 
     def on_resign(self, nodeid: int, number: ViewNumber) -> None:
         """Rule RESIGN: treat a non-member with a failing disk as if it had left cleanly."""
@@ -346,9 +356,10 @@ class Agreement:
         """The nodes that are loading, or that are copying the view's state to a disk that works."""
         if self.view is None:
             return self.loading
-        if self.view.members <= self.failing and not (self.is_upgraded or self.recorded_by - self.failing):
-            return self.loading  # without rule PROMOTE, no copy can reach a disk
-        return self.loading | self.statuses.keys() - self.holders - self.failing
+        copying = self.statuses.keys() - self.holders - self.failing
+        if self.view.members <= self.failing and not self.recorded_by - self.failing:
+            copying = set(filter(self.may_promote, copying))  # no other copy can reach a disk
+        return self.loading | copying
 
     def _advance_stored(self) -> None:
         """Advance `stored` to the highest position that is on enough disks."""

@@ -439,7 +439,7 @@ class Durable(Service):
         elif has_waited and not self._writer.members_recorded and self._has_state:
             # After a power cut, a member without any view would count as a lost disk.
             is_suitable = self._writer.view is not None and not self._disk_error
-            if is_suitable or view.members <= agreement.failing:
+            if (is_suitable or view.members <= agreement.failing) and agreement.may_promote(nodeid):
                 self.context.multicast([codec.pack_reply(Function.READY, self._ring_seq, view.number)])
         self.context.call_later(REPLY_INTERVAL, lambda: self._reply_to(view))
 
