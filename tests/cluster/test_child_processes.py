@@ -135,6 +135,7 @@ def test_child_connects_again_and_leaves_the_parent_what_it_holds(node):
         assert not losses
 
 
+@pytest.mark.needs("shared memory")
 def test_child_cannot_use_or_disturb_a_handle(node):
     with node.selected(), ExitStack() as opened:
         keep = opened.enter_context

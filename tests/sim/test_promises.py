@@ -21,6 +21,7 @@ CHECKERS: dict[str, Checker] = {property_of(checker): checker for checker in ALL
 
 
 @pytest.mark.parametrize("page", MANUAL, ids=lambda page: str(page.relative_to(ROOT)))
+@pytest.mark.tier("test")
 def test_every_guarantee_has_a_marker(page: Path) -> None:
     assert unmarked(page.read_text(encoding="utf-8")) == [], (
         f"End each statement with <!-- promise: IDENTIFIER --> and add its row to {WHERE},"
@@ -28,6 +29,7 @@ def test_every_guarantee_has_a_marker(page: Path) -> None:
     )
 
 
+@pytest.mark.tier("test")
 def test_statements_without_a_final_marker_are_found() -> None:
     page = f"""
 ## {SECTION}
@@ -55,6 +57,7 @@ Ignored.
     assert unmarked(page) == ["Marked. <!-- promise: b --> Appended.", "| plain | row", "* Plain item."]
 
 
+@pytest.mark.tier("test")
 def test_promises_and_rows_match_one_to_one() -> None:
     marked = [(page, name) for page in MANUAL for name in PROMISE.findall(page.read_text(encoding="utf-8"))]
     listed = [(row.page, row.identifier) for row in ROWS]
@@ -64,6 +67,7 @@ def test_promises_and_rows_match_one_to_one() -> None:
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row.identifier)
+@pytest.mark.tier("test")
 def test_row_names_existing_tests_checkers_and_faults(row: Row) -> None:
     where = f"{WHERE}, row '{row.identifier}'"
     assert row.checks, f"{where}: names no checker or test"
