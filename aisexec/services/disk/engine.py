@@ -1,18 +1,18 @@
 """The disk monitor: watches the writes to the state directory, repeats failed ones, and reports faults.
 
-The log and the status use its reports, and durable state learns from it that the journal hangs. It takes no
+The log, the status and replicas use its reports, and it tells durable state that the journal hangs. It has no
 part in synchronisation, which a failover waits for.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import ClassVar, Final, cast
 
 from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.disk import messages
-from aisexec.services.disk.faults import CHECK_INTERVAL, Fault, FaultDetector, Kind
+from aisexec.services.disk.faults import CHECK_INTERVAL, Fault, FaultDetector, Kind, printable
 from aisexec.services.durable.engine import Durable
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, Configuration
 
@@ -34,12 +34,20 @@ class DiskMonitor(Service):
         self._detector = FaultDetector()
         self.faults: dict[int, Fault] = {}
         """The fault of each member that has one, this node included."""
+        self.on_own_change: Callable[[], None] = lambda: None
+        """Called when this node's fault has begun, changed or ended."""
         self._checks = 0
         self._has_news = self._is_synchronised = False
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
         return cls(context, cast("Durable | None", others.get(Durable.id)))
+
+    @property
+    def is_state_dir_writable(self) -> bool:
+        """False while this node cannot write its small files. The journal may be on another disk."""
+        fault = self.faults.get(self.context.nodeid)
+        return fault is None or fault.directory != printable(self.context.machine.state_dir)
 
     def start(self) -> None:
         self.context.call_later(CHECK_INTERVAL, self._check)
@@ -78,6 +86,8 @@ class DiskMonitor(Service):
             context.log(LOG_NOTICE, "The state directory is writable again")
         elif fault is not None and (before is None or before.kind is not fault.kind):
             context.log(LOG_ERR, f"Cannot write to {fault.text}. {fault.advice().text}")
+        if fault != before:
+            self.on_own_change()
 
     def _set(self, nodeid: int, fault: Fault | None) -> None:
         if fault is None:

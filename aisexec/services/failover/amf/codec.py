@@ -402,13 +402,22 @@ def _pack_reasons(fitness: Fitness) -> bytes:
 
 
 def _pack_report(report: ReplicaReport) -> bytes:
-    return _TERM.pack(report.term) + b"".join(_RECORD_STATUS.pack(*record) for record in report.records)
+    return _TERM.pack(report.term) + b"".join(map(_pack_record_status, report.records))
+
+
+def _pack_record_status(status: RecordStatus) -> bytes:
+    # Release 1.7.0 lacks `can_store`, and takes a negative version for one that is too old.
+    stored = status.stored if status.can_store else ~status.stored
+    return _RECORD_STATUS.pack(status.group, stored, status.is_certain, status.remembers)
 
 
 def _unpack_report(ring: int, payload: bytes) -> ReplicaReport:
     if len(payload) % _RECORD_STATUS.size != _TERM.size:
         raise ValueError(f"a replica report cannot have {len(payload)} bytes")
-    records = map(RecordStatus._make, _RECORD_STATUS.iter_unpack(payload[_TERM.size :]))
+    records = (
+        RecordStatus(group, max(stored, ~stored), is_certain, remembers, can_store=stored >= 0)
+        for group, stored, is_certain, remembers in _RECORD_STATUS.iter_unpack(payload[_TERM.size :])
+    )
     return ReplicaReport(ring, _TERM.unpack_from(payload)[0], tuple(records))
 
 

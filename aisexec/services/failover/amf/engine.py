@@ -156,6 +156,7 @@ class Amf(Service):
         self._awaits_ledger = False
         """True from the end of synchronisation until the ledger knows whether the ring has a term."""
         ledger.subscribe(self.settle)
+        disks.on_own_change = self.settle
         self._handshake = handshake = Handshake(context, status, ledger)
         self._supervisor = Supervisor(status, send, local, sync, takeover, handshake, self.settle)
         self._restart_moves = RestartMoves(status, local, takeover)
@@ -167,6 +168,7 @@ class Amf(Service):
             status,
             local,
             ledger,
+            disks,
             lambda: self._attributes.save(),
             lambda: self._attributes.acknowledge(),
         )

@@ -419,6 +419,8 @@ class RecordStatus(NamedTuple):
     """True if no absent node can have a newer record than the members have."""
     remembers: bool
     """False if the node's disk might have lost the record."""
+    can_store: bool = True
+    """False if a promotion on the node needs a write, and its state directory is full, fails or hangs."""
 
 
 class ReplicaReport(NamedTuple):

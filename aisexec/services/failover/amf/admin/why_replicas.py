@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Set
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.failover.amf.health.replicas import BARRED, is_barred
+from aisexec.services.failover.amf.health.replicas import BARRED, NO_DISK, is_barred
 from aisexec.services.failover.amf.table.records import ACTIVE, Phase
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
@@ -23,6 +23,8 @@ def data_note(table: Table, unit: Unit) -> str:
     group = table.cluster.groups[unit.group]
     if unit.nodeid in table.present and is_barred(table, unit):
         return BARRED
+    if table.lacks_disk_for_promotion(unit):
+        return NO_DISK
     is_known = unit.nodeid in table.present and bool(table.record_statuses(group))
     return DATA_NOTES.get(table.data_state(group, unit.nodeid), "") if is_known else ""
 
@@ -48,8 +50,9 @@ def why_not_promoted(table: Table, group: Group) -> Iterator[str]:
         problem = f"{_names(table, awaited)} may have newer data"
     elif any(unit.nodeid in record.current and table.is_in_service(unit) for unit in units):
         if table.may_assign and table.phase is Phase.WORKING and not table.has_primary(group):
-            current = _names(table, record.current & table.present)
-            yield f"The agent has not yet offered {current} for promotion."
+            unable = {unit.nodeid for unit in units if table.lacks_disk_for_promotion(unit)}
+            if current := _names(table, record.current & table.present - unable):
+                yield f"The agent has not yet offered {current} for promotion."
         return
     else:
         awaited = record.current

@@ -11,11 +11,13 @@ from collections.abc import Callable
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.base.messages import LEVEL_1_8_0
 from aisexec.services.base.timers import Alarm
+from aisexec.services.disk.engine import DiskMonitor
 from aisexec.services.durable.voters import current_voters, voters
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.drivers.environment import Mode
-from aisexec.services.failover.amf.messages import RecordStatus, ReplicaReport, RestoreAttribute
+from aisexec.services.failover.amf.messages import RecordStatus, ReplicaReport, RestoreAttribute, WaitReason
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.table.attributes import ATTRIBUTES_FILE, unpack_attributes
 from aisexec.services.failover.amf.table.data_sets import identity_of
@@ -44,6 +46,7 @@ class ReplicaKeeper:
         status: NodeStatus,
         local: LocalUnits,
         ledger: Ledger,
+        disks: DiskMonitor,
         save: Callable[[], None],
         on_progress: Callable[[], None],
     ) -> None:
@@ -52,6 +55,7 @@ class ReplicaKeeper:
         self._reports = local.reports
         self._local = local
         self._ledger = ledger
+        self._disks = disks
         self._save = save
         self._on_progress = on_progress
         stored = unpack_attributes(context.machine.load(ATTRIBUTES_FILE))
@@ -164,9 +168,35 @@ class ReplicaKeeper:
                 self._certain[name] = self._ledger.decision.lineage
                 self._remembered.add(name)
             stored = self._on_disk.get(name, 0)
-            records.append(RecordStatus(group.number, stored, is_certain, name in self._remembered))
+            remembers = name in self._remembered
+            can_store = not self._lacks_disk_for_promotion(group)
+            records.append(RecordStatus(group.number, stored, is_certain, remembers, can_store))
         report = ReplicaReport(self._status.ring_seq, term.time if term else 0, tuple(records))
         self._reports.send(ReplicaReport, report)
+
+    @property
+    def _has_bad_disk(self) -> bool:
+        return not self._disks.is_state_dir_writable and self._status.table.protocol_level >= LEVEL_1_8_0
+
+    def _lacks_disk_for_promotion(self, group: Group) -> bool:
+        """Return True if the local replica could become the primary only by a write that the disk refuses."""
+        if not self._has_bad_disk or self._may_be_promoted(group):
+            return False
+        table, here = self._status.table, self._status.nodeid
+        record = table.replica_record(group)
+        is_stored = self._on_disk.get(self._name(group), 0) >= record.version
+        return not is_stored or record.advanced(here, _followers(table, group) | {here}) != record
+
+    def _may_be_promoted(self, group: Group) -> bool:
+        """Return True if the local replica is the primary, or a restarted daemon may yet find it to be."""
+        unit = self._active_unit(group)
+        if unit is None:
+            return False
+        local = self._local.runners[unit.number].unit
+        wait = local.neighbours.waits.get(local)
+        if wait is not None and wait.reason is WaitReason.REPLICA_RECORD:
+            return False  # a confirmed assignment outlasts a restart of the replica
+        return bool(local.agent.promoted) or unit.number in self._status.table.actives(group.instances[0])
 
     def _is_certain(self, group: Group, term: int) -> bool:
         """Return True if no absent node can have a newer record of this group than the members have."""
@@ -281,7 +311,8 @@ class ReplicaKeeper:
         is_current = is_certain and table.data_state(group, here) is DataState.CURRENT
         is_assigned = self._local.host.mode is Mode.RUN or self._status.is_leaving
         may_act = is_assigned and table.may_assign and self._ledger.decision.term is not None
-        if not may_act or self.may_be_fenced or self._is_proposing(group) or self._active_unit(group) is None:
+        unit = self._active_unit(group)
+        if not may_act or self.may_be_fenced or self._is_proposing(group) or unit is None:
             return False
         if not (is_current or self._is_primary(group)):
             return False
@@ -293,7 +324,9 @@ class ReplicaKeeper:
                 self._start_timer = self._context.call_later(START_POLL_INTERVAL, self._poll_start)
             return False
         advanced = record.advanced(here, _followers(table, group))
-        if advanced != record:
+        # A version that this node cannot store would not promote it, but could make all other replicas stale.
+        is_futile = self._has_bad_disk and not self._local.runners[unit.number].unit.agent.promoted
+        if advanced != record and not is_futile:
             key = table.record_key(group)
             self._reports.send(key, RestoreAttribute(*key, advanced.text, advanced.version))
         return advanced == record

@@ -12,6 +12,7 @@ from aisexec_ipc.status.advice import NO_ADVICE, Act, Advice, act, aisctl
 from aisexec_ipc.status.health import abbreviate
 
 BARRED: Final = "the agent bars its replica with a negative score"
+NO_DISK: Final = "the node cannot store a promotion in its state directory"
 UNSCORED: Final = "the agent has not scored its replica"
 
 
@@ -39,12 +40,16 @@ def replica_problem(table: Table, unit: Unit) -> str:
         return BARRED
     if (data := table.data_state(group, unit.nodeid)) is not DataState.CURRENT:
         return f"its data {'is' if data is DataState.STALE else 'may be'} out of date"
+    if table.lacks_disk_for_promotion(unit):
+        return NO_DISK
     is_unscored = _is_standby(table, unit) and table.score(unit) is None
     return UNSCORED if is_unscored else "its replica cannot be promoted yet"
 
 
 def repair_replica(table: Table, unit: Unit) -> Advice:
-    """Return the advice for a replica that runs but may not replicate. It is empty for other units."""
+    """Return the advice for a replica that runs but may not take over. It is empty for other units."""
+    if table.lacks_disk_for_promotion(unit):
+        return Advice.of(act(Act.REPAIR_DISK, unit.label))
     is_late = has_trouble(table, unit, NOT_FOLLOWING)
     if unit.replica is None or not (is_late or is_barred(table, unit)):
         return NO_ADVICE

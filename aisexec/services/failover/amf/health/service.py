@@ -11,6 +11,7 @@ from aisexec.services.failover.amf.cluster.disks import MOUNT_ONCE
 from aisexec.services.failover.amf.health.nodes import SAME_DEFINITIONS, end_maintenance
 from aisexec.services.failover.amf.health.progress import are_dependencies_coming, with_progress
 from aisexec.services.failover.amf.health.replicas import (
+    NO_DISK,
     UNSCORED,
     has_trouble,
     repair_replica,
@@ -476,6 +477,8 @@ class _Service:
         for unit in self.present:
             if table.is_in_maintenance(unit.nodeid):
                 obstacles[unit.number] = "the node is in maintenance"
+            elif table.lacks_disk_for_promotion(unit):
+                obstacles[unit.number] = obstacles[unit.number] or NO_DISK
         if not all(obstacles.values()):
             if not table.permits(self.instance.number) and (verdict := self._awaits(table.nodes_of(group))):
                 return verdict

@@ -63,6 +63,23 @@ def by_leader(table: Table, group: Group, choice: Choice) -> Choice:
     return choice._replace(units=[unit for unit in choice.units if unit in kept])
 
 
+def by_state_disk(table: Table, group: Group, choice: Choice) -> Choice:
+    """Give up a promotion that its node cannot store, so that another replica can be chosen."""
+    if choice.scores is None:
+        return choice
+    unable = {unit for unit in choice.units if table.lacks_disk_for_promotion(table.cluster.units[unit])}
+    if not unable:
+        return choice
+    return choice._replace(before=_demoted(choice.before, unable - _frozen(table, group, unable, unable)))
+
+
+def _demoted(plan: Plan, units: set[int]) -> Plan:
+    return {
+        instance: {unit: STANDBY if unit in units else role for unit, role in roles.items()}
+        for instance, roles in plan.items()
+    }
+
+
 def by_fitness(table: Table, group: Group, choice: Choice) -> Choice:
     """Narrow the inputs of placement so that only the fittest units become or stay active."""
     units, before, scores = choice
@@ -72,10 +89,7 @@ def by_fitness(table: Table, group: Group, choice: Choice) -> Choice:
     if scores is None:
         return Choice([unit for unit in units if unit not in avoided], before, None)
     # A replica on an unfit node keeps replicating, so that it can take over later.
-    demoted = {
-        instance: {unit: STANDBY if unit in avoided else role for unit, role in roles.items()}
-        for instance, roles in before.items()
-    }
+    demoted = _demoted(before, avoided)
     return Choice(units, demoted, {unit: score for unit, score in scores.items() if unit not in avoided})
 
 

@@ -23,7 +23,7 @@ from typing import Final, NamedTuple
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
 from aisexec.services.failover.amf.table.failures import by_failures, is_exhausted
-from aisexec.services.failover.amf.table.fitness import Choice, by_fitness, by_leader
+from aisexec.services.failover.amf.table.fitness import Choice, by_fitness, by_leader, by_state_disk
 from aisexec.services.failover.amf.table.placement import place
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, Failback, Plan
 from aisexec.services.failover.amf.table.role_checks import doubt_about_move, leader_problem
@@ -117,6 +117,7 @@ def _cannot_take_over(table: Table, plan: Plan) -> set[int]:
 def _decide_among(table: Table, group: Group, units: Sequence[int], before: Plan) -> Decision:
     instances = [table.cluster.instances[number] for number in wanted_instances(table, group)]
     choice = by_leader(table, group, Choice(units, before, table.scores(group)))
+    choice = by_state_disk(table, group, choice)
     units, before, scores = by_failures(table, by_fitness(table, group, choice))
     if not has_preferences(table, group):
         return Decision(place(group, instances, units, before, scores))

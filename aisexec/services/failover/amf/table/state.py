@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from aisexec.config.types.cluster import Cluster, Group, Redundancy, Unit
-from aisexec.services.base.messages import PROTOCOL_LEVEL
+from aisexec.services.base.messages import LEVEL_1_8_0, PROTOCOL_LEVEL
 from aisexec.services.failover.amf.messages import FIT, Fitness, RecordStatus, ReplicaReport
 from aisexec.services.failover.amf.names import in_words, resource_name
 from aisexec.services.failover.amf.table.attributes import AttributeKey, Attributes
@@ -371,6 +371,7 @@ class Table:
             # No replica is promoted yet, because one with a higher score may still be starting.
             return {}
         standbys = [unit for unit, assignment in assigned if assignment.role is STANDBY and assignment.done]
+        standbys = [unit for unit in standbys if not self.lacks_disk_for_promotion(self.cluster.units[unit])]
         if self.guards_replicas(group) and self.replica_record(group).forced:
             # The operator has forced a promotion, which also overrides the agent's scores.
             return dict.fromkeys(standbys, 0)
@@ -437,6 +438,12 @@ class Table:
             for record in report.records
             if record.group == group.number
         }
+
+    def lacks_disk_for_promotion(self, unit: Unit) -> bool:
+        """Return True if the promotion of a unit's replica needs a write that its node's disk cannot do."""
+        group = self.cluster.groups[unit.group]
+        status = self.record_statuses(group).get(unit.nodeid)
+        return status is not None and not status.can_store and self.protocol_level >= LEVEL_1_8_0
 
     def is_record_certain(self, group: Group) -> bool:
         """Return True if no absent node can have a newer replica record for the group than the members."""
