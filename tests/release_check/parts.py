@@ -13,6 +13,8 @@ YEAR_TIMEOUT = 1800
 
 SIMULATION_CPU_SECONDS = 600
 
+PAIRS = "tests/sim/test_pairs.py::test_every_event_while_a_defect_lasts"
+
 UPGRADE = ("test_upgrades.py::test_rolling_upgrade_causes_no_outage",)
 
 INTEGRATIONS = (
@@ -58,6 +60,7 @@ def parts_for(commit):
         "year-postgresql": _year("postgresql", seed),
         "year-patroni": _year("patroni", seed),
         "integrations": _drop_in(INTEGRATIONS),
+        "pairs": Part(_module("pytest", "--tier=all", "-n", 2, PAIRS), is_pytest=True),
         "simulations": Part(_module("tests.release_check.seeds", seed, SIMULATION_CPU_SECONDS)),
     }
 

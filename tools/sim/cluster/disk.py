@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from collections import deque
 from collections.abc import Callable
+from math import inf
 from typing import Protocol
 
 from aisexec.journal.records import SECTOR
@@ -45,6 +46,10 @@ class Disk:
         self.ring_seq = 0
         self.is_corrupted = False
         """True once a fault has changed synced data."""
+        self.latency = 0.0
+        """The seconds that each sync takes beyond those of a healthy disk."""
+        self._hung: list[Callable[[], None]] = []
+        """The completions of the syncs that wait for the end of a stall without a time limit."""
         self._clock = clock
         self._random = random.Random(seed)
         self._synced: dict[int, bytearray] = {}
@@ -75,7 +80,7 @@ class Disk:
     # Faults.
 
     def stall(self, seconds: float) -> None:
-        """Delay all syncs for the given time."""
+        """Delay all syncs for the given time. An infinite stall lasts until `heal`."""
         self._slow_until = self._clock.now + seconds
 
     def fill(self, seconds: float) -> None:
@@ -112,8 +117,23 @@ class Disk:
     def heal(self) -> None:
         """End a stall and free the disk's space. Corrupted data stays corrupted."""
         self._slow_until = self._full_until = float("-inf")
+        self.latency = 0.0
+        while self._hung:
+            self._after_sync(SYNC_TIME, self._hung.pop(0))
         if self._unsynced:
             self._sync_files_later()
+
+    @property
+    def is_hung(self) -> bool:
+        """True during an infinite stall."""
+        return self._slow_until == inf
+
+    def _after_sync(self, seconds: float, complete: Callable[[], None]) -> None:
+        """Call `complete` after a sync that takes `seconds` on a healthy disk."""
+        if self.is_hung:
+            self._hung.append(complete)
+        else:
+            self._clock.later(max(0.0, self._slow_until - self._clock.now) + self.latency + seconds, complete)
 
     def lose_power(self) -> None:
         """Simulate a power cut, which keeps or loses each unsynced sector at random."""
@@ -165,7 +185,7 @@ class Disk:
                 self._synced_files[name] = content
                 self._file_writes_ended += 1
 
-        self._clock.later(max(0.0, self._slow_until - self._clock.now) + SYNC_TIME, sync)
+        self._after_sync(SYNC_TIME, sync)
 
     def sync_files(self) -> None:
         """Sync the small files, as a starting daemon does before it reads them."""
@@ -205,7 +225,7 @@ class Disk:
 
     def perform(self, step: Step, done: Callable[[str | None], None]) -> None:
         """Perform a journal step and then call `done`, unless a power cut or a restart comes first."""
-        delay = max(0.0, self._slow_until - self._clock.now) + self._random.uniform(0.0, SYNC_TIME)
+        delay = self._random.uniform(0.0, SYNC_TIME)
         starts, power_cuts = self._starts, self._power_cuts
         if isinstance(step, Commit):
             self._extend(step.segment, step.offset + len(step.data) + SECTOR)
@@ -215,7 +235,7 @@ class Disk:
             if (self._starts, self._power_cuts) == (starts, power_cuts):
                 done(self._finish(step))
 
-        self._clock.later(delay, finish)
+        self._after_sync(delay, finish)
 
     def _finish(self, step: Step) -> str | None:
         match step:

@@ -20,8 +20,9 @@ FIRST_PID: Final = 400_000
 class Probes:
     """The clients with which the operator tries a cluster out."""
 
-    def __init__(self, site: Site) -> None:
+    def __init__(self, site: Site, answer_time: float = ANSWER_TIME) -> None:
         self._site = site
+        self._answer_time = answer_time
         self._pids = count(FIRST_PID)
         self.services = tuple(group.label for group in site.first.options.amf.groups)
         self.written: list[bytes] = []
@@ -41,22 +42,25 @@ class Probes:
         """Return what the cluster fails to do for the clients of a node, or "" if it serves."""
         if stopped := [one for one in self.services if self.host_of(one) is None]:
             return f"the service {stopped[0]} does not run"
-        if not self._is_lock_granted(node):
+        if not self.is_lock_granted(node):
             return "a free lock is not granted"
-        self.written.append(key := b"probe-%d." % len(self.written))
-        if self._ask_store(node, lambda client: client.want_put(key.decode(), "8")) is None:
+        if not self.is_write_accepted(node):
             return "the store accepts no write"
         return ""
+
+    def is_write_accepted(self, node: ConfiguredNode) -> bool:
+        self.written.append(key := b"probe-%d." % len(self.written))
+        return self._ask_store(node, lambda client: client.want_put(key.decode(), "8")) is not None
 
     def keys(self, node: ConfiguredNode) -> frozenset[bytes]:
         """Return the keys in the store."""
         found = self._ask_store(node, lambda client: client.want_read())
         return frozenset(entry.key for entry in found.entries) if found is not None else frozenset()
 
-    def _is_lock_granted(self, node: ConfiguredNode) -> bool:
+    def is_lock_granted(self, node: ConfiguredNode) -> bool:
         def begin(client: Any) -> None:
             client.want_open(f"probe-{client.pid}")
-            client.want_lock("exclusive", str(ANSWER_TIME))
+            client.want_lock("exclusive", str(self._answer_time))
 
         answers = (one for one in self._records(node, "lck", begin) if isinstance(one, Answered))
         return [one.result[0] == LckStatus.GRANTED for one in answers if one.result] == [True]
@@ -67,7 +71,7 @@ class Probes:
         return next((one for one in results if isinstance(one, kv.Found)), None)
 
     def _records(self, node: ConfiguredNode, service: str, begin: Callable[[Any], None]) -> list[Record]:
-        """Run a client until it has a result or ANSWER_TIME has passed, and return its answers and events."""
+        """Run a client until it has a result or its time is up, and return its answers and events."""
         site, pid, first = self._site, next(self._pids), len(self._site.history.records)
 
         def own() -> Iterator[Answered | Notified]:
@@ -75,7 +79,7 @@ class Probes:
             return (one for one in records if isinstance(one, Answered | Notified) and one.pid == pid)
 
         site.do(lambda: site.connect(node.nodeid, pid, service, begin))
-        until = site.now + ANSWER_TIME
+        until = site.now + self._answer_time
         while site.now < until and not any(isinstance(one, Notified) or one.result for one in own()):
             site.wait(ANSWER_TIME / 15)
         site.do(lambda: node.clients.exit(pid))
