@@ -36,6 +36,15 @@ def test_unit_waits_for_the_program_through_a_second_rename(cluster):
     assert_starts_after_the_stop(cluster, "newer")
 
 
+def test_unit_waits_for_a_program_whose_command_another_service_runs_too():
+    other = service("other", "nodes = gamma", "run = /bin/server")
+    cluster = started(OLD + other, FENCE)
+    assert cluster.running("old") == ["alpha"]
+    slow_down(cluster, "/bin/stop-server")
+    cluster.reload(renamed() + other)
+    assert_starts_after_the_stop(cluster)
+
+
 def test_program_waits_for_the_agent_but_other_services_do_not():
     cluster = started(AGENT + renamed("web", "unit = web.service"), FENCE)
     order(cluster, Operation.MAINTENANCE_ON, "alpha")

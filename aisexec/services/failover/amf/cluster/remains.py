@@ -266,7 +266,7 @@ class Remains:
             is_known = self._old is not None and len(uses) <= REMAINS_MAX
             new = tuple(sorted(use.checksum for use in uses)) if is_known else None
             leftovers = tuple(sorted(self._leftovers()))
-            leftovers += tuple(self._note.replacements.entries(leftovers, {use.key for use in self._groups}))
+            leftovers += tuple(self._note.replacements.entries(leftovers, self._groups.keys()))
             self._reports.send(LeftoverReport, LeftoverReport(status.ring_seq, leftovers, new))
 
     def _leftovers(self) -> Iterator[Leftover]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Set
 from dataclasses import dataclass, field
 
-from aisexec.config.types.resources import ResourceKey
+from aisexec.config.types.resources import ResourceKind
 from aisexec.services.failover.amf.messages import Leftover
 from aisexec.services.failover.amf.runner.leftovers import PROCESS_KINDS, Use, replacement_key
 
@@ -45,15 +45,19 @@ class Replacements:
         edits = ((sorted(services & set(reduced)), added) for reduced, added in self.edits)
         self.edits = list(filter(all, edits))
 
-    def entries(self, leftovers: Iterable[Leftover], configured: Set[ResourceKey]) -> Iterator[Leftover]:
+    def entries(self, leftovers: Iterable[Leftover], configured: Set[Use]) -> Iterator[Leftover]:
         """Yield at most one more entry of the report for each added service.
 
         A leftover whose key is still `configured` has merely moved, and its new step waits for that key.
+        Services can run one command side by side, so an existing service's program shows no such move.
         """
-        processes = (leftover for leftover in leftovers if leftover.key.kind in PROCESS_KINDS)
-        removed = {leftover.service: leftover for leftover in processes if leftover.key not in configured}
+        lost = (leftover for leftover in leftovers if Use(leftover.service, leftover.key) not in configured)
+        processes = [leftover for leftover in lost if leftover.key.kind in PROCESS_KINDS]
         awaited: dict[str, Leftover] = {}
         for reduced, added in self.edits:
+            new = set(added)
+            moved = {key for name, key in configured if name in new or key.kind is not ResourceKind.PROGRAM}
+            removed = {leftover.service: leftover for leftover in processes if leftover.key not in moved}
             remaining = [removed[name] for name in reduced if name in removed]
             for service in added:
                 if leftover := next((other for other in remaining if other.service != service), None):
