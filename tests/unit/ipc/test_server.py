@@ -781,20 +781,26 @@ def test_lagging_client_must_read_before_it_multicasts(
     client = world.client()
     event = bytes(300_000)
 
-    def send_and_get(events: int) -> None:
-        seen = len(world.toy.seen)
-        client.send(request(SILENT, b"to all"))
-        until(lambda: len(world.toy.seen) > seen)
-        for _ in range(events):
+    class Delivering(list):
+        """Queues the event together with its request, so that no timer can lend a credit in between."""
+
+        def append(self, seen: object) -> None:
+            super().append(seen)
             world.connection().event(event)
 
+    def send_and_get() -> None:
+        with monkeypatch.context() as patch:
+            patch.setattr(world.toy, "seen", Delivering())
+            client.send(request(SILENT, b"to all"))
+            until(lambda: world.toy.seen)
+
     for _ in range(7):  # three of them fit into its ring
-        send_and_get(1)
+        send_and_get()
     assert client.requests.flow_level == 0
     for _ in range(3):
         # Its ring is full, so it is lent one credit for each message although it has not read.
         until(lambda: client.requests.flow_level == 0)
-        send_and_get(1)
+        send_and_get()
     assert client.requests.flow_level == 2
     assert client.call(b"a question") == b"a question"
     until(lambda: world.server._retry_after == limits.EVENT_RETRY_MAX)
