@@ -53,9 +53,9 @@ def first_detection(name: str, checkers: Sequence[Checker], expected: Collection
 
 
 def tier_of(name: str) -> str:
-    """Return `test` for one fault of each property, `ci` for the ledger's other faults, or else `all`."""
+    """Return `ci` for one fault of each property and for the ledger's other faults, or else `all`."""
     if small_plan(name) and name in FIRST.values():
-        return "test"
+        return "ci"
     return "ci" if name in ledger_faults.MUTATIONS or name in MASKS else "all"
 
 
