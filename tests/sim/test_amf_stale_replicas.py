@@ -83,7 +83,7 @@ class Database:
             raise RowsLostError(f"{primary} lacks {len(lost)} of {len(self.acknowledged)} rows")
         following = set() if self.is_cut else set(self.cluster.running("db", "pgsql")) - {primary}
         synchronous = self._synchronous[primary]
-        synchronous -= {name for name in sorted(synchronous - following) if self._disconnect(primary, name)}
+        synchronous -= {name for name in sorted(synchronous - following) if self.disconnect(primary, name)}
         synchronous |= following
         if synchronous == following:
             row = len(self.acknowledged)
@@ -91,7 +91,7 @@ class Database:
             self.rows |= {name: set(self.rows[primary]) for name in following}
             self.acknowledged.add(row)
 
-    def _disconnect(self, primary, replica):
+    def disconnect(self, primary, replica):
         """Return True if the primary's agent could mark the replica, which needs a ring without it."""
         if NAMES.index(replica) + 1 in self.cluster.engine(primary).table.present:
             return False

@@ -132,6 +132,15 @@ def test_released_node_that_returns_stuck_blocks_only_its_service(fault):
     assert cluster.wait(lambda: cluster.running("ip", "address") == ["alpha"], 60)
 
 
+def test_successor_of_a_stuck_unit_restarts_in_place():
+    cluster = released_while_stuck("cut")
+    assert cluster.wait(lambda: cluster.engine("beta").table.is_stuck(1), 10)
+    cluster.pass_time(1)
+    cluster.node("beta").guard.kill("db")
+    assert cluster.wait(lambda: cluster.running("db", "Database") == ["alpha"], 1)
+    assert cluster.wait(lambda: cluster.running("db", "Database") == ["alpha", "beta"], 20), cluster.why("db")
+
+
 def test_stuck_node_reports_once_the_previous_release_has_left():
     cluster = released_while_stuck("cut", previous="gamma")
     cluster.pass_time(6)

@@ -18,6 +18,7 @@ from aisexec.services.durable.voters import current_voters, voters
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import RecordStatus, ReplicaReport, RestoreAttribute, WaitReason
+from aisexec.services.failover.amf.runner.inventory import State
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.table.attributes import ATTRIBUTES_FILE, unpack_attributes
 from aisexec.services.failover.amf.table.data_sets import identity_of
@@ -110,11 +111,13 @@ class ReplicaKeeper:
         """
         table = self._status.table
         for group in filter(table.guards_replicas, self._groups):
-            if self._active_unit(group) is not None:
+            is_stuck = self._is_stuck_primary(group)
+            if is_stuck or self._active_unit(group) is not None:
                 record, committed = table.replica_record(group), self._committed.get(self._name(group))
                 if committed is None or self._is_proposing(group):
                     return False
-                if not record.current | committed.current <= _followers(table, group):
+                following = _possible_followers(table, group) if is_stuck else _followers(table, group)
+                if not record.current | committed.current <= following:
                     return False
         return True
 
@@ -241,6 +244,18 @@ class ReplicaKeeper:
                 return None if table.conflicts(instance, number) else unit
         return None
 
+    def _is_stuck_primary(self, group: Group) -> bool:
+        """Return True if the record's primary is on this node, and may go on writing after a failed stop."""
+        table, here = self._status.table, self._status.nodeid
+        unit = table.ties.units.get((group.number, here))
+        if unit is None or table.replica_record(group).primary != here:
+            return False
+        assignment = table.assignments[group.instances[0]].get(unit.number)
+        if assignment is None or not assignment.may_be_active or assignment.role is ACTIVE:
+            return False
+        steps = self._local.runners[unit.number].unit.records.running.values()
+        return table.is_stuck(here) or any(step.state is State.STUCK for step in steps)
+
     def _is_primary(self, group: Group) -> bool:
         unit, table = self._active_unit(group), self._status.table
         is_valid = self._local.host.mode is Mode.RUN
@@ -307,6 +322,9 @@ class ReplicaKeeper:
         if not self._is_committed(group, record):
             return False
         self._committed[self._name(group)] = record
+        if self._is_stuck_primary(group):
+            self._drop_lost_replicas(group, record)
+            return False
         is_certain = self._certain.get(self._name(group)) == self._ledger.decision.lineage
         is_current = is_certain and table.data_state(group, here) is DataState.CURRENT
         is_assigned = self._local.host.mode is Mode.RUN or self._status.is_leaving
@@ -331,6 +349,20 @@ class ReplicaKeeper:
             self._reports.send(key, RestoreAttribute(*key, advanced.text, advanced.version))
         return advanced == record
 
+    def _drop_lost_replicas(self, group: Group, record: ReplicaRecord) -> None:
+        """Send a version without the replicas that cannot follow a stuck primary.
+
+        The contenders stay, because this node may have missed a promotion of one of them.
+        """
+        table = self._status.table
+        may_act = self._ledger.decision.term is not None and table.protocol_level >= LEVEL_1_8_0
+        if not may_act or self.may_be_fenced or self._is_proposing(group):
+            return
+        reduced = record._replace(current=record.current & _possible_followers(table, group))
+        if reduced != record:
+            key = table.record_key(group)
+            self._reports.send(key, RestoreAttribute(*key, reduced.text, record.version + 1))
+
     def _withdraw_records(self) -> None:
         """Delete the records while some member has no quorum provider, and therefore no ledger.
 
@@ -344,6 +376,16 @@ class ReplicaKeeper:
             if table.attributes.value(key) is not None and not self._is_proposing(group):
                 version = table.replica_record(group).version + 1
                 self._reports.send(key, RestoreAttribute(*key, None, version))
+
+
+def _possible_followers(table: Table, group: Group) -> frozenset[int]:
+    """Return the members that may stay current beside a stuck primary: all but the barred replicas.
+
+    A stopped replica counts, because it may have been stopped together with the primary.
+    """
+    units = (table.cluster.units[number] for number in group.units)
+    barred = {unit.nodeid for unit in units if table.is_barred_by_agent(unit)}
+    return table.present - barred | {table.replica_record(group).primary}
 
 
 def _followers(table: Table, group: Group) -> set[int]:
