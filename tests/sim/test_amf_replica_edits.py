@@ -125,6 +125,26 @@ def test_primary_keeps_its_role_under_a_copied_agent(text):
     assert cluster.wait(lambda: promoted(cluster) not in ([], [primary]), 20)
 
 
+def test_primary_of_other_data_is_not_current_under_a_copy_of_an_earlier_agent():
+    cluster, primary, replica = started()
+    leave_only_a_stale_replica(cluster, primary, replica)
+    edit(cluster, service("db", "mine port=2"))
+    assert_operator_chooses(cluster, "db", replica)
+    warning = edit(cluster, COPY)
+    assert_operator_chooses(cluster, "db", replica)
+    assert "even if db has a primary now" in warning
+
+
+def test_preview_says_that_the_rollback_of_an_agent_needs_the_operator():
+    cluster, primary, _ = started()
+    edit(cluster, COPY)
+    assert promoted(cluster) == [primary]
+    warning = edit(cluster, DB)
+    assert_operator_chooses(cluster, "db", primary)
+    assert "only while it has a primary" not in warning
+    assert "even if db has a primary now" in warning
+
+
 def test_copied_agent_gets_a_new_record_and_a_warning_beside_the_previous_release():
     cluster, primary, replica = started(previous="beta")
     leave_only_a_stale_replica(cluster, primary, replica)

@@ -30,7 +30,7 @@ def review(table: Table, result: ConfigResult) -> ConfigResult:
 
 def _unclear_data(table: Table, cluster: Cluster) -> Iterator[str]:
     """Yield a warning for each service that may have the data of a record which it does not continue."""
-    wanted = wanted_data(cluster)
+    wanted, stored = wanted_data(cluster), stored_data_sets(table.attributes)
     in_effect = match_records(table.attributes, wanted, table.protocol_level)
     for number, match in match_records(table.attributes, wanted, LEVEL_1_8_0).items():
         if not match.candidates:
@@ -48,10 +48,20 @@ def _unclear_data(table: Table, cluster: Cluster) -> Iterator[str]:
                 f" If the primary is lost during the change, choose a replica with: {command}."
             )
         else:
+            advice = (
+                "To keep a service's record, change its name and its parameters in separate edits, and its"
+                " agent only while it has a primary."
+            )
+            earlier = [stored[name] for name in match.candidates]
+            has_new_agent = any(data.may_have_new_agent(match.wanted) for data in earlier)
+            if has_new_agent and (len(earlier) > 1 or earlier[0].is_retired):
+                advice = (
+                    f"You have to choose even if {service} has a primary now, because the data may be that of"
+                    " an earlier definition."
+                )
             yield (
                 f"it is unclear whose data {service} has, so none of its replicas will be promoted until you"
-                f" choose one with: {command}. To keep a service's record, change its name and its parameters"
-                " in separate edits, and its agent only while it has a primary."
+                f" choose one with: {command}. {advice}"
             )
 
 

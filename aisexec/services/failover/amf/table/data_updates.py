@@ -94,15 +94,16 @@ def _retire_unmaintained_records(table: Table, time: int) -> None:
 def continuing_primary(table: Table, match: Match) -> int:
     """Return the node of the primary of a service that is unclear only because of a new agent, or 0.
 
-    If the data is the same, that node has the newest. If the data is new, any node will do.
+    If the data is the same, that node has the newest. If the data is new, any node will do. A retired
+    record among the candidates may be about a third set of data, of which that node has a stale copy.
     """
     stored = stored_data_sets(table.attributes)
-    if not all(stored[name].may_have_new_agent(match.wanted) for name in match.candidates):
+    if [stored[name].service for name in match.candidates] != [match.wanted.service]:
         return 0
-    names = [name for name in match.candidates if not stored[name].is_retired]
-    if [stored[name].service for name in names] != [match.wanted.service]:
+    (name,) = match.candidates
+    if stored[name].is_retired or not stored[name].may_have_new_agent(match.wanted):
         return 0
-    primary = read_record(table.attributes, record_key(names[0]), frozenset()).primary
+    primary = read_record(table.attributes, record_key(name), frozenset()).primary
     groups = (group for group in table.cluster.groups if group.label == match.wanted.service)
     active = {table.cluster.units[n].nodeid for group in groups for n in table.actives(group.instances[0])}
     return primary if primary in active & table.present & match.wanted.nodes else 0
