@@ -99,6 +99,14 @@ def test_ring_numbers_lost_with_a_hung_disk_do_not_let_an_older_state_win():
     assert (run.has_served(22), run.keys) == (True, {3})
 
 
+@pytest.mark.parametrize("cluster", [PAIR, DEVICE], ids=["fenced", "quorum device"])
+def test_two_disks_that_hang_in_turn_do_not_let_an_older_state_win(cluster):
+    plan = cluster + "3 stall 2 15\n" + put(4, 1) + "17 stall 1 12\n20 crash 2\n20.5 start 2\n"
+    plan += "22 rewind 2 1\n22.5 start 2\n24 rewind 2 1\n24.5 start 2\n27 unplug 2\n27 rewind 1 3\n"
+    run = Run(plan + "30 start 1\n32 confirm-off 1 2\n" + put(35, 1) + "37 start 2\n", 41)
+    assert (run.has_served(35), run.keys) == (True, {3})
+
+
 @cache
 def time_of_first(handler, plan, until):
     """Return the time in a plan at which a handler of the agreement first runs."""

@@ -76,6 +76,8 @@ class Agreement:
     """The members by rule PROMOTE that have the view's state only in memory so far."""
     resigned: frozenset[int] = NO_NODES
     """The non-members that have sent RESIGN for the current view."""
+    alone: frozenset[int] = NO_NODES
+    """The one of two nodes that was the only member, until a view with both is committed."""
     left_out: frozenset[int] = NO_NODES
     """The nodes that a view has left out since the ring began, or from its last committed view on.
 
@@ -219,6 +221,9 @@ class Agreement:
             assert view == with_members(self.view, view.members), "only a committed view is renewed"
         self.resigned = NO_NODES
         self.promoted &= view.members
+        if self.is_upgraded and len(view.members) == 1:
+            may_be_alone = suffices_in_pair(min(view.members), self.present, view.voter_sets)
+            self.alone = view.members if may_be_alone else NO_NODES
         self.left_out |= self.statuses.keys() - view.members
         behind = self.loading | self.statuses.keys() - view.members
         awaits = needs_second_disk(view, self.present, behind, self._configured)
@@ -318,6 +323,8 @@ class Agreement:
         if not self.view_committed:
             return
         self.left_out -= view.members
+        if view.members != self.alone:
+            self.alone = NO_NODES
         joined = {
             n for n, replica in self.saved.items() if replica.complete and replica.number == view.number
         }
@@ -336,9 +343,17 @@ class Agreement:
         return frozenset(n for n, replica in self.saved.items() if replica.number == self.view.number)
 
     @property
+    def first_to_record(self) -> frozenset[int]:
+        """Rule MEMBER_FIRST: the members that record the view before the other nodes do.
+
+        Until then, a node that was alone can resume alone, and with a lower ring number after a power cut.
+        """
+        return NO_NODES if self.view is None else self.alone or self.view.members
+
+    @property
     def members_recorded(self) -> bool:
-        """True if every member of the view with a working disk has the view on disk."""
-        able = NO_NODES if self.view is None else self.view.members - self.failing
+        """True if every working disk of `first_to_record` has the view, and at least one."""
+        able = self.first_to_record - self.failing
         return bool(able) and able <= self.recorded_by
 
     @property

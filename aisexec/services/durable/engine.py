@@ -542,7 +542,8 @@ class Durable(Service):
             self._lineage = None  # the members would not wait for this node
         self.behind = (self.behind | self.nodes) - view.members
         if not self.is_loading:
-            self._writer.begin(view, self._agreement.position)
+            waits = self.context.nodeid not in self._agreement.first_to_record
+            self._writer.begin(view, self._agreement.position, waits=waits)
             if self.context.nodeid not in view.members and self._agreement.is_upgraded:
                 self._reply_to(view, has_waited=False)
         self._publish_catching_up()

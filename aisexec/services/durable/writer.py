@@ -107,6 +107,8 @@ class Writer:
         self._recorded: tuple[View, bool] | None = None
         self.members_recorded = False
         """True once the members of the target view have recorded it."""
+        self._waits = False
+        """True if this node may record the target view only then."""
         self._latest = 0
         """The ring's position, which is ahead of `position` while this node catches up."""
 
@@ -255,10 +257,12 @@ class Writer:
             self._in_memory = StateVersion(self._recorded[0].number, self._latest)
         self._recorded = self._urgent_progress = None
 
-    def begin(self, view: View, position: int) -> None:
-        """Start recording a new view that begins at `position`."""
+    def begin(self, view: View, position: int, *, waits: bool = False) -> None:
+        """Start recording a view that begins at `position`. A member that `waits` does so after the others.
+        """
         self._end_view()
         self._target = view
+        self._waits = waits or self._context.nodeid not in view.members
         self.members_recorded = False
         self._latest = position
         if self._context.nodeid not in view.members:
@@ -285,12 +289,11 @@ class Writer:
         view = self._target
         if view is None or (self._recorded is not None and self._recorded == (view, True)):
             return
-        if self._context.nodeid not in view.members:
-            if not self.members_recorded:
-                return
-            if self._recorded is None:
-                self.view, self.position = view, self._latest
-                self._record(view, complete=False)
+        if self._waits and not self.members_recorded:
+            return
+        if self._context.nodeid not in view.members and self._recorded is None:
+            self.view, self.position = view, self._latest
+            self._record(view, complete=False)
         if all(owner.is_complete for owner in self._owners):
             self._catch_up(view)
         elif self._context.nodeid in view.members:
