@@ -27,6 +27,8 @@ RING_SEQ_MAX: Final = 2**63 - 1
 DISK_FULL: Final = (errno.ENOSPC, errno.EDQUOT)
 """The errors with which the daemon starts nevertheless, because they pass when the operator frees space."""
 
+RING_ID_PREFIX: Final = "ringid_"
+
 _SEQ = struct.Struct("=Q")  # host byte order, as in corosync's file
 _VOTES = struct.Struct("=I")
 _MODE: Final = 0o600
@@ -63,7 +65,7 @@ class RingIdFile:
     Its eight bytes are overwritten in place, so the file is never empty or short, and a full disk does not
     matter. There is no fsync, which can take seconds while the ring waits. The number therefore survives a
     crash of the process but perhaps not a power cut. Other nodes then ignore this node's JOINs as stale for
-    at most one token timeout.
+    at most one token timeout. The next test write of the disk syncs the file (`StoredFiles.probe`).
 
     Views of durable state are ordered by these numbers, so a node with a journal skips those that it may have
     lost in a power cut. It does not skip with a quorum device, where the numbers also measure time
@@ -71,7 +73,7 @@ class RingIdFile:
     """
 
     def __init__(self, state_dir: str, nodeid: int) -> None:
-        self.path = os.path.join(state_dir, f"ringid_{nodeid}")
+        self.path = os.path.join(state_dir, f"{RING_ID_PREFIX}{nodeid}")
         self._journal = os.path.join(state_dir, JOURNAL_FOLDER)
         self._marker: str | None = None
         """The file of `mark_new_disk`. Invariant: it is created before the ring id file."""

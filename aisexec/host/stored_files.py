@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Final
 
 from aisexec.host.background_writer import BackgroundWriter
-from aisexec.host.state import JOURNAL_FOLDER
+from aisexec.host.state import JOURNAL_FOLDER, RING_ID_PREFIX
 from aisexec.services.base.machine import DiskProbe
 
 PROBE: Final = ".probe"
@@ -69,7 +69,8 @@ class StoredFiles:
         self.writer.store(name, content)
 
     def probe(self) -> None:
-        """Queue a test write, which leaves no file."""
+        """Queue a test write, which leaves no file. It also syncs the ring id, which its writer does not.
+        """
         self.writer.store(PROBE, b"")
 
     def is_synced(self, name: str) -> bool:
@@ -89,6 +90,7 @@ class StoredFiles:
             _probe()
         finally:
             self.last_probe = DiskProbe(serial, time.monotonic() - began, *_space())
+        _sync_ring_id()
 
 
 def _space() -> tuple[int, int, int]:
@@ -119,6 +121,13 @@ def _probe() -> None:
         file.write(os.urandom(PROBE_BYTES))  # zeros would be compressed away
         file.flush()
         os.fsync(descriptor)
+
+
+def _sync_ring_id() -> None:
+    for name in os.listdir():
+        if name.startswith(RING_ID_PREFIX) and os.path.isfile(name) and os.access(name, os.R_OK):
+            with suppress(FileNotFoundError), open(name, "rb") as file:
+                os.fsync(file.fileno())
 
 
 def _replace(name: str, content: bytes) -> None:

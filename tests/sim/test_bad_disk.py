@@ -107,6 +107,14 @@ def test_two_disks_that_hang_in_turn_do_not_let_an_older_state_win(cluster):
     assert (run.has_served(35), run.keys) == (True, {3})
 
 
+def test_node_is_not_promoted_beside_two_hung_disks_that_lose_their_ring_numbers():
+    plan = THREE + "2.5 leave 1\n" + put(3, 3) + "3.5 leave 2\n4 stall 3 18\n4 stall 2 18\n5.5 start 1\n"
+    plan += "6 rewind 1 1\n6.5 start 1\n7 rewind 1 1\n7.5 start 1\n9 start 2\n"
+    plan += "13 unplug 1\n13 rewind 2 9\n13 rewind 3 9\n23 start 2\n23 start 3\n"
+    run = Run(plan + put(28, 3) + "30 start 1\n", 34)
+    assert (run.has_served(28), run.keys) == (True, {3})
+
+
 @cache
 def time_of_first(handler, plan, until):
     """Return the time in a plan at which a handler of the agreement first runs."""

@@ -136,7 +136,7 @@ class Machine(Protocol):
         """Repeat the failed writes of those writers."""
 
     def probe_disk(self) -> None:
-        """Start a test write to the state directory. `writes` shows how it ends."""
+        """Start a test write to the state directory, and sync the ring id. `writes` shows how it ends."""
 
     def disk_probe(self) -> DiskProbe | None:
         """Return the result of the last test write, or None if none has ended."""

@@ -74,6 +74,8 @@ class Agreement:
     """True if the view commits no change because of rule SECOND_DISK."""
     promoted: frozenset[int] = NO_NODES
     """The members by rule PROMOTE that have the view's state only in memory so far."""
+    ready: frozenset[int] = NO_NODES
+    """The nodes that have sent READY, and so have synced this ring's number."""
     resigned: frozenset[int] = NO_NODES
     """The non-members that have sent RESIGN for the current view."""
     alone: frozenset[int] = NO_NODES
@@ -259,16 +261,17 @@ class Agreement:
         A member records a view only together with its state, so it need not wait for any other disk.
         """
         view = self._view_without(nodeid, number)
-        if view is not None and not self.members_recorded and self.may_promote(nodeid):
+        if view is None or self.members_recorded:
+            return
+        self.ready |= {nodeid}
+        # Every quorum must have a disk that remembers this ring. Otherwise it could commit changes in a view
+        # with a lower number after a power cut, and the promoted node's older state would replace them.
+        if not view.others_may_have_quorum(self.ready | self.recorded_by):
             self.promoted |= {nodeid}
             self._begin(with_members(view, view.members | {nodeid}))
 
     def may_promote(self, nodeid: int) -> bool:
-        """Return True if every quorum has this node, or another of the ring whose disk is not in doubt.
-
-        A bad disk may lose the ring's number, too. A quorum without a better disk would then commit changes
-        in a view with a lower number, and the promoted node's older state would replace them.
-        """
+        """Return True if the ring seems to have enough working disks to promote this node."""
         doubtful = (self.failing | self.holders) - self.recorded_by - {nodeid}
         reliable = self.statuses.keys() - doubtful
         return self.is_upgraded and self.view is not None and not self.view.others_may_have_quorum(reliable)

@@ -96,6 +96,8 @@ class Durable(Service):
         """Disk progress that has not been multicast yet."""
         self._redundant_at: tuple[int, bytes] | None = None
         """The commit position that makes the last multicast of disk progress needless, and that message."""
+        self._probed_ring_seq: int | None = None
+        """The last ring in which `_send_ready` has started a test write, which syncs the ring's number."""
         self._hang = ""
         """A description of the journal's write that hangs, if there is one."""
         self._last_warning = ""
@@ -440,8 +442,19 @@ class Durable(Service):
             # After a power cut, a member without any view would count as a lost disk.
             is_suitable = self._writer.view is not None and not self._disk_error
             if (is_suitable or view.members <= agreement.failing) and agreement.may_promote(nodeid):
-                self.context.multicast([codec.pack_reply(Function.READY, self._ring_seq, view.number)])
+                self._send_ready(view)
         self.context.call_later(REPLY_INTERVAL, lambda: self._reply_to(view))
+
+    def _send_ready(self, view: View) -> None:
+        """Send READY if the ring's number is on this disk. Otherwise have it synced for the next try."""
+        machine = self.context.machine
+        if any(writes.is_busy or writes.error for writes in machine.writes()):
+            return
+        if self._probed_ring_seq == self._ring_seq:
+            self.context.multicast([codec.pack_reply(Function.READY, self._ring_seq, view.number)])
+        else:
+            self._probed_ring_seq = self._ring_seq
+            machine.probe_disk()
 
     def _send_progress(self) -> None:
         saved, agreement = self._unsent_progress, self._agreement

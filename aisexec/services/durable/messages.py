@@ -22,7 +22,7 @@ class Function(IntEnum):
     SAVED = 1
     LEAVE = 2
     READY = 3
-    """The sender has the view's state in memory, and waits for the members' disks. See rule PROMOTE."""
+    """The sender has the view's state in memory, and the ring's number on disk. See rule PROMOTE."""
     RESIGN = 4
     """The sender knows that the view leaves it out, and cannot record that. See rule RESIGN."""
 

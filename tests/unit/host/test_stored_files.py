@@ -72,6 +72,16 @@ def test_probe_syncs_a_block_and_leaves_no_file(tmp_path, monkeypatch, has_tmpfi
     assert (files.writer.writes(), synced, list(tmp_path.iterdir())) == ((1, False, ""), [4096], [])
 
 
+def test_test_write_syncs_the_ring_id(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "ringid_2").write_bytes(bytes(8))
+    files, synced = StoredFiles(), []
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.append(os.fstat(descriptor).st_ino))
+    files.probe()
+    files.close()
+    assert (tmp_path / "ringid_2").stat().st_ino in synced
+
+
 def test_file_is_read_only_once(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "a").write_bytes(b"one")
