@@ -69,7 +69,9 @@ def test_takeover_waits_for_the_operator_and_other_services_do_not():
         assert (files.state, files.in_transition, files.may_lose_data) == (Health.FAILED, False, True)
         assert "waits for an operator, because alpha may still have its disk mounted" in files.reason
         assert "may still have the disk of files mounted" in alpha.reason
-        assert "aisctl node confirm-off alpha" in alpha.next_step in files.next_step
+        firewall = " (if it is running, check that no firewall blocks UDP port 5405 of 192.0.2.1)"
+        assert firewall in alpha.next_step
+        assert "aisctl node confirm-off alpha" in alpha.next_step.replace(firewall, "") in files.next_step
         assert any("aisctl node confirm-off alpha" in line for line in cluster.why("files", name))
     confirm_off(cluster, "alpha", at="gamma")
     assert cluster.runs("files", "beta", within=1)
