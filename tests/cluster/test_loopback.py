@@ -1,4 +1,4 @@
-"""Three real daemons on loopback addresses provide every service. No test here needs a privilege."""
+"""Three real daemons on loopback addresses provide every service. They need no privilege."""
 
 import os
 import shlex
@@ -13,8 +13,10 @@ import pytest
 
 import libais
 from aisexec.host.guard_files import name_of
+from aisexec_tools.lab import why_no_network
 from aisexec_tools.testing import Cluster
 from libais import cfg, ckpt, cpg, lck, msg
+from tests.conftest import need
 from tests.harness.wait import wait_until
 
 TIMEOUT = 60.0
@@ -157,3 +159,9 @@ def test_the_fixture_falls_back_to_loopback(tmp_path):
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
     assert "needs network namespaces to isolate a node: command not found: ip" in done.stdout
+
+
+def test_loopback_is_no_fallback_where_namespaces_work():
+    """A broken probe would otherwise skip every test that isolates a node."""
+    need("aaa")
+    assert why_no_network() == ""
