@@ -97,20 +97,21 @@ def test_only_the_bad_history_is_rejected(name, monkeypatch):
         checker.check(bad)
 
 
-def failed_unmount(members, web_node=2, lease_end=10):
+def failed_unmount(members, web_nodes=(2,), lease_end=10):
     """Return a history with fencing in which node 2 cannot unmount a disk, and web stays down."""
-    edition = {"db": Service(("disk1",)), "web": Service(("ip1",))}
+    edition = {"db": Service(("disk1",)), "web": Service(("ip1",), nodes=web_nodes)}
     holdings = [
         Holding(2, "disk1", "db", 1, failed_at=5, abandoned_at=lease_end),
-        Holding(web_node, "ip1", "web", 1, 10, abandoned_at=lease_end),
+        Holding(2, "ip1", "web", 1, 10, abandoned_at=lease_end),
     ]
     samples = [Sample(at, members, frozenset({"disk1"})) for at in range(20, 100)]
     keys = {"amf.fence": text("/bin/fence")}
     return three_nodes(keys=keys, edits=Observations([(0, edition)], holdings, [], samples))
 
 
-def test_failed_stop_after_the_lease_excuses_only_the_services_of_a_node_that_quorum_needs():
+def test_failed_stop_after_the_lease_excuses_only_services_that_have_no_other_node():
     unrelated.check(failed_unmount((2, 3)))
-    for bad in failed_unmount(NODES), failed_unmount((2, 3), 3), failed_unmount((2, 3), lease_end=inf):
+    with_other_node = failed_unmount((2, 3), web_nodes=(2, 3))
+    for bad in failed_unmount(NODES), with_other_node, failed_unmount((2, 3), lease_end=inf):
         with pytest.raises(Violation, match="web is down"):
             unrelated.check(bad)
