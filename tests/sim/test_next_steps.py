@@ -19,6 +19,7 @@ from aisexec_ipc.status.advice import (
     Advice,
     Condition,
     Fact,
+    Step,
     act,
     bring_back,
     confirm_off,
@@ -170,7 +171,8 @@ def test_status_warns_that_a_node_which_has_left_could_not_be_fenced_again():
         assert (health.state, gamma.state) == (Health.DEGRADED, NodeState.OFF)
         assert "gamma: cannot be fenced" in health.summary
         assert "services wait until it is fenced again, but it cannot be fenced" in gamma.reason
-        assert gamma.advice == Advice.of(act(Act.START, "gamma")) | repair_fence("gamma")
+        start = Step(Act.START, ("gamma",), subject="UDP port 5405 of 192.0.2.3")
+        assert gamma.advice == Advice.of(start) | repair_fence("gamma")
     assert cluster.what_if("beta")[0].note.endswith("nobody until gamma returns or is confirmed off")
     cluster.node("beta").power_off()
     cluster.pass_time(30)
@@ -206,9 +208,11 @@ def test_rejoined_node_that_cannot_free_its_disk_is_named_on_every_node(way):
     for name in NAMES[:3]:
         health = cluster.health(name)
         assert "alpha: cannot stop a service" in health.summary
-        for one in (*health.problems, *health.services):
-            assert "No service starts" in one.reason
-            assert "(files on alpha: mount cannot be stopped: /srv is used by bash)" in one.reason
+        files = next(one for one in health.services if one.name == "files")
+        assert "mount cannot be stopped: /srv is used by bash" in files.reason
+        assert cluster.running("web") == ["beta"]
+        for one in (*health.problems, files):
+            assert "alpha to stop a service" in one.reason
             assert one.advice.alternatives[0] == (act(Act.REMOVE_CAUSE, "alpha"),)
     if way == "power off":
         steps = cluster.health("alpha").problems[0].advice.alternatives[1]

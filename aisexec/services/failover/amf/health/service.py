@@ -348,6 +348,9 @@ class _Service:
     def _runs_twice(self) -> Verdict | None:
         if len(self.holders) < 2 or not has_single_active(self.group):
             return None
+        others = [unit for unit in self.holders if not self.table.is_stuck(unit.nodeid)]
+        if len(self.holders) == 2 and len(others) == 1 and others[0] not in self.active:
+            return None  # The successor of a stuck unit can be assigned, and still wait for its disk.
         reason = f"It may be running twice, on {self._where(self.holders)}, which can corrupt its data."
         planned = self.table.plan[self.instance.number]
         extra = [unit for unit in self.holders if planned.get(unit.number) is not ACTIVE] or self.holders[1:]
