@@ -309,7 +309,7 @@ def test_halves_never_choose_the_same_delay_during_a_catch_up(behind):
 @pytest.mark.parametrize("ms", [ms if ms in (7, 12) else variant(ms, tier="all") for ms in range(14)])
 def test_link_failure_during_a_rejoin_fences_at_most_one_node_and_keeps_the_store(ms, wait_for_all):
     head = TWO.replace("two_node=1", f"two_node=1 wait_for_all={wait_for_all}")
-    simulation = simulate(head + STORE + COPIES + "22 start 1\n22 start 2\nheal 27\n")
+    simulation = simulate(head + STORE + COPIES + "32 start 1\n32 start 2\nheal 37\n")
     network, expected = simulation.network, []
     returning, peer = network.nodes[1], network.nodes[2]
 
@@ -318,11 +318,11 @@ def test_link_failure_during_a_rejoin_fences_at_most_one_node_and_keeps_the_stor
         expected.append({1} if has_returned else {2} if returning.executive.quorate else set())
 
     def cut_link():
-        simulation.conductor.do(Step(network.now, "partition", ("1/2", "14")))
+        simulation.conductor.do(Step(network.now, "partition", ("1/2", "24")))
         network.later(3, note_loser)
 
     when(simulation, lambda: peer.executive.sync.running, lambda: network.later(ms / 1000, cut_link), 5.7)
-    found = [data_at(simulation, 26.9, nodeid) for nodeid in (1, 2)]
+    found = [data_at(simulation, 36.9, nodeid) for nodeid in (1, 2)]
     checked(simulation)
     assert [fenced(simulation)] == expected
     assert found == [[(3, 0, 0)]] * 2
