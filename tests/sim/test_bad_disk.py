@@ -115,6 +115,11 @@ def test_node_is_not_promoted_beside_two_hung_disks_that_lose_their_ring_numbers
     assert (run.has_served(28), run.keys) == (True, {3})
 
 
+def test_second_node_records_a_view_that_its_peer_has_committed_with_most_votes():
+    plan = "nodes 1 2\nquorum provider=1\n0 votes 1 3\n" + each(0, "start", (1, 2)) + put(1, 1)
+    assert Run(plan + "2 leave 2\n" + put(4, 1) + "5 start 2\n" + put(8, 2), 10).has_served(8)
+
+
 @cache
 def time_of_first(handler, plan, until):
     """Return the time in a plan at which a handler of the agreement first runs."""

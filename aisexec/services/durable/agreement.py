@@ -79,7 +79,7 @@ class Agreement:
     resigned: frozenset[int] = NO_NODES
     """The non-members that have sent RESIGN for the current view."""
     alone: frozenset[int] = NO_NODES
-    """The one of two nodes that was the only member, until a view with both is committed."""
+    """The one of two nodes that was the only member, until both have recorded a view with both."""
     left_out: frozenset[int] = NO_NODES
     """The nodes that a view has left out since the ring began, or from its last committed view on.
 
@@ -326,7 +326,7 @@ class Agreement:
         if not self.view_committed:
             return
         self.left_out -= view.members
-        if view.members != self.alone:
+        if view.members != self.alone and view.members <= self.recorded_by:
             self.alone = NO_NODES
         joined = {
             n for n, replica in self.saved.items() if replica.complete and replica.number == view.number
