@@ -15,6 +15,7 @@ from typing import Final
 from aisexec.config.development import CONFIG_FILE, FOREIGN_VARIABLES, provide_key, write_configuration
 from aisexec.exit_codes import ExitCode
 from aisexec.host.early_signals import defer_stop_signals
+from aisexec.host.guard_files import remove_guard_files
 from aisexec.host.lock import LockError, NodeLock
 from aisexec.options import Options
 from aisexec_ipc.addresses import DIRECTORY_BYTES_MAX, DIRECTORY_VARIABLE
@@ -33,6 +34,7 @@ def run_dev(options: Options, run_daemon: Callable[[Options], int]) -> int:
         try:
             if options.dev_directory is None:
                 temporary = tempfile.mkdtemp(prefix="aisexec-dev-")
+                remove_guard_files(temporary)
             directory = Path(temporary or options.dev_directory or "").absolute()
             configuration = _prepare(directory)
         except LockError:

@@ -17,6 +17,7 @@ import pytest
 from hypothesis import settings
 
 import libais.kv  # noqa: F401  # Its warnings for the store's types must not depend on the test order.
+from aisexec.host.guard_files import remove_guard_files
 from tests.harness import abilities, forking, sandbox, stalls
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
@@ -163,6 +164,13 @@ def need_nghttp2() -> None:
         ctypes.CDLL("libnghttp2.so.14")
     except OSError:
         pytest.skip("needs packages: libnghttp2-14")
+
+
+@pytest.fixture
+def tmp_path(tmp_path: Path) -> Path:
+    """Many tests use this as a state directory, whose inode an earlier run may have used too."""
+    remove_guard_files(str(tmp_path))
+    return tmp_path
 
 
 @pytest.fixture(scope="module")

@@ -22,6 +22,16 @@ def record_of(state_dir: str) -> Path:
     return Path(place, f"{name_of(state_dir)}.json")
 
 
+def remove_guard_files(state_dir: str) -> None:
+    """Remove the files of a temporary state directory that has no guard.
+
+    They are named after its inode, so a new directory could take those of a deleted one for its own.
+    """
+    record = record_of(state_dir)
+    for path in record.parent.glob(f"{record.stem}.*"):
+        path.unlink(missing_ok=True)
+
+
 class NoteFile:
     """Holds the latest note, or none. It is only ever in /run, because a disk could hold up the token."""
 

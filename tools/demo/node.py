@@ -22,7 +22,7 @@ from aisexec.config.paths import PATH_VARIABLES
 from aisexec_ipc.addresses import DIRECTORY_VARIABLE
 from aisexec_tools.demo.history import History, Message
 from aisexec_tools.lab import Host, Loopback, LoopbackHost, Network
-from aisexec_tools.testing.cleanup import clean_up_node, remove_rings
+from aisexec_tools.testing.cleanup import clean_up_node, make_state_directory, remove_rings
 
 ROOT = Path(__file__).resolve().parents[2]
 """The directory that contains the packages: the checkout, its build/demo or site-packages."""
@@ -94,7 +94,7 @@ class DemoNode:
         self.number = number
         self.host = hosts[number]
         self.directory = directory
-        (directory / "state").mkdir(parents=True)
+        make_state_directory(directory / "state")
         keyfile = directory.parent / "authkey"
         if not keyfile.exists():
             keyfile.touch(0o600)

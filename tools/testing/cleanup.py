@@ -10,7 +10,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
 
-from aisexec.host.guard_files import record_of
+from aisexec.host.guard_files import record_of, remove_guard_files
 from aisexec.host.number_file import copy_of
 from aisexec_guard.kernel.executives import find_guard
 from aisexec_guard.kernel.handles import ProcessHandle
@@ -28,6 +28,12 @@ def temporary_directory() -> tempfile.TemporaryDirectory[str]:
     return tempfile.TemporaryDirectory(prefix="aisexec-", dir=parent)
 
 
+def make_state_directory(state_dir: Path) -> None:
+    """Create a state directory that inherits nothing from a node whose test was killed."""
+    state_dir.mkdir(parents=True)
+    remove_guard_files(str(state_dir))
+
+
 def remove_rings(pid: int) -> None:
     """Remove the rings of the clients of a daemon that has just been killed."""
     for rings in Path("/dev/shm").glob(f"qb-{pid}-*"):
@@ -39,11 +45,8 @@ def clean_up_node(state_dir: Path) -> None:
     Path(ring_path(str(state_dir))).unlink(missing_ok=True)
     if not state_dir.exists():
         return
-    record = record_of(str(state_dir))
-    _stop_guard(record)
-    # These files are named after the directory's inode, so a later node could take them for its own.
-    for path in record.parent.glob(f"{record.stem}.*"):
-        path.unlink(missing_ok=True)
+    _stop_guard(record_of(str(state_dir)))
+    remove_guard_files(str(state_dir))
     for path in state_dir.resolve().iterdir():
         Path(copy_of(str(path))).unlink(missing_ok=True)
 

@@ -22,7 +22,12 @@ from aisexec.config.development import FOREIGN_VARIABLES, provide_key, write_con
 from aisexec.config.machine import NAME_VARIABLE
 from aisexec_ipc.addresses import DIRECTORY_VARIABLE, using_directory
 from aisexec_tools.lab import Loopback, Network, dying_with_caller, why_no_network
-from aisexec_tools.testing.cleanup import clean_up_node, remove_rings, temporary_directory
+from aisexec_tools.testing.cleanup import (
+    clean_up_node,
+    make_state_directory,
+    remove_rings,
+    temporary_directory,
+)
 from libais import quorum
 from libais.errors import CsException
 
@@ -195,7 +200,7 @@ class Cluster:
             port = self._network.port
             for nodeid, host in enumerate(hosts, start=1):
                 directory = top / f"node{nodeid}"
-                directory.mkdir()
+                make_state_directory(directory)
                 configuration = write_configuration(directory, addresses, port, CLUSTER_TOKEN_MS)
                 command = host.enter([*DAEMON, "-f", "-c", str(configuration), "-l", str(directory / "pid")])
                 node = Node(nodeid, directory, command, provide_key(top) | {NAME_VARIABLE: f"node{nodeid}"})

@@ -24,6 +24,7 @@ from aisexec.services.base.programs import (
     Stopped,
 )
 from aisexec_guard.protocol import HUNG_BEFORE_EXEC, Start, StartTimeout
+from aisexec_tools.testing.cleanup import clean_up_node
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import alive, processes_with
 
@@ -63,6 +64,7 @@ def service(tmp_path):
     service = Service(tmp_path)
     yield service
     service.programs.close()
+    clean_up_node(tmp_path)
 
 
 def shell(script, **more):
