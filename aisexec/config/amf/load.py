@@ -75,6 +75,7 @@ def build_cluster(
     from aisexec.config.amf.groups import add_group
     from aisexec.config.amf.node_checks import add_node_check, warn_of_unused
     from aisexec.config.amf.relations import relate
+    from aisexec.config.amf.route_sources import check_route_sources
     from aisexec.config.amf.services import add_service
 
     if not root.items and not root.blocks and not problems.errors:
@@ -99,6 +100,7 @@ def build_cluster(
                 block.where, f"{block.word!r} is not allowed at the top level", "write 'service NAME {'"
             )
     relate(builder)
+    check_route_sources(root, builder)
     warn_of_unused(root, builder)
     if builder.alerts and not builder.groups and not problems.errors:
         problems.warning(root.where, "alerts are sent only if the file defines a service", "add one")

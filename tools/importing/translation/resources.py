@@ -108,6 +108,10 @@ class Resources:
             for one in (tag, *tag.all("obj_ref")):
                 claim(one, "id")
             self.collections[tag.get("id")] = [one.get("id") for one in tag.all("obj_ref")]
+        primitives = (primitive for resource in self.all for primitive in resource.primitives)
+        self._route_sources = {
+            one.parameters.peek("ipaddress") for one in primitives if one.type == "IPsrcaddr"
+        }
         for resource in self.all:
             if resource.kind is Kind.SERVICE:
                 self._add_services(resource)
@@ -208,7 +212,8 @@ class Resources:
 
     def _add_services(self, resource: Resource) -> None:
         cluster, element = self._cluster, resource.element
-        steps = [step_of(one, is_clone=resource.clone is not None) for one in resource.primitives]
+        is_clone = resource.clone is not None
+        steps = [step_of(one, self._route_sources, is_clone=is_clone) for one in resource.primitives]
         running = self._read_meta(resource)
         resource.is_enabled = running > 0
         blocks: list[Block] = []

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -99,8 +99,11 @@ class Step:
     options: list[Line] = field(default_factory=list)
 
 
-def step_of(primitive: Primitive, *, is_clone: bool) -> Step:
-    """Return the step that replaces a primitive, still without its operations."""
+def step_of(primitive: Primitive, route_sources: Container[str], *, is_clone: bool) -> Step:
+    """Return the step that replaces a primitive, still without its operations.
+
+    An address among `route_sources` keeps its agent, because IPsrcaddr must stop before it is removed.
+    """
     agent, name, step = primitive.agent, primitive.type, None
     if primitive.standard in ("systemd", "service", "lsb") and _WORD.fullmatch(name.replace("\\", "")):
         return _unit(primitive)
@@ -115,7 +118,8 @@ def step_of(primitive: Primitive, *, is_clone: bool) -> Step:
     elif agent.get("provider") == "heartbeat" and name in ("IPaddr2", "IPaddr", "IPv6addr"):
         if is_clone:
             primitive.element.refuse("an address can be on only one node")
-        step = _address(primitive)
+        if primitive.parameters.peek(_address_key(primitive)) not in route_sources:
+            step = _address(primitive)
     elif (agent.get("provider"), name, is_clone) == ("heartbeat", "Filesystem", False):
         step = _mount(primitive)
     if step is not None:
@@ -144,9 +148,13 @@ def _dlm(primitive: Primitive) -> Step:
     return Step(primitive, "agent", "ocf:aisexec:dlm")
 
 
+def _address_key(primitive: Primitive) -> str:
+    return "ipv6addr" if primitive.type == "IPv6addr" else "ip"
+
+
 def _address(primitive: Primitive) -> Step | None:
     given = primitive.parameters
-    key = "ipv6addr" if primitive.type == "IPv6addr" else "ip"
+    key = _address_key(primitive)
     device = given.peek("nic")
     if not set(given) <= {key, "cidr_netmask", "nic"} or not re.fullmatch(r"([A-Za-z][\w.-]*)?", device):
         return None
