@@ -175,6 +175,8 @@ def test_sync_group_keeps_its_check_interface_and_scripts():
             "failback = yes",
             "on_active = /usr/local/bin/become-primary", "on_active_user = root",
             "on_standby = /usr/local/bin/become-backup", "on_standby_user = root",
+            "on_stopped = /bin/sh -c 'case $AISEXEC_STOP_CAUSE in fault) ;;"
+            " operator) /usr/local/bin/become-backup;; *) ;; esac' notify", "on_stopped_user = root",
             "node_checks = link-eth0 link-eth1 link-eth2 proxy_alive",
         ],
     }  # fmt: skip
@@ -199,7 +201,8 @@ def test_every_convertible_keyword():
         "address = 192.0.2.10/25 eth0", "address = 192.0.2.11/32 eth3", "address = 2001:db8::1/64 eth1",
         "failback = 30s",
         "on_active = /usr/local/bin/up", "on_active_user = nobody:nogroup",
-        "on_change = /bin/sh -c '/usr/local/bin/log group GROUP both \"$3\" 0' notify",
+        "on_change = /bin/sh -c 'case $AISEXEC_STOP_CAUSE in fault) state=FAULT;; operator) state=BACKUP;;"
+        " *) state=$3;; esac; /usr/local/bin/log group GROUP both \"$state\" 0' notify",
         "on_change_user = root:adm", "node_checks = link-eth0 link-eth3 link-eth1 proxy drain web link-eth2",
     ]  # fmt: skip
     assert found["node_check proxy"][1:] == [
@@ -559,3 +562,31 @@ def test_script_that_cannot_be_read_gets_a_note(tmp_path):
     os.mkfifo(tmp_path / "check")
     result = imported(tracking(f"script {tmp_path}/check"))
     assert "A tracked script must fail by its exit status" in result.amf
+
+
+def test_tracked_script_is_warned_that_its_daemon_would_be_killed(tmp_path):
+    (tmp_path / "check").write_text("#!/bin/sh\npidof nginx || /usr/sbin/nginx || exit 1\n")
+    warning = "is killed after each run, so start daemons with systemctl"
+    assert warning in report(imported(tracking(f"script {tmp_path}/check")))
+    assert warning in report(imported(tracking(f"script {tmp_path}/only-on-the-nodes")))
+    assert warning not in report(imported(tracking('script "/usr/bin/killall -0 nginx"')))
+
+
+def stop_outputs(result: Result) -> list[str]:
+    """Return what on_stopped prints for each cause, and under a daemon that gives none."""
+    hook = command(result, "service web", "on_stopped")
+    environments = [{"AISEXEC_STOP_CAUSE": cause} for cause in ("fault", "operator", "shutdown")]
+    return [subprocess.check_output(hook, text=True, env=env).strip() for env in (*environments, {})]
+
+
+def test_stop_runs_only_the_script_of_its_cause():
+    assert stop_outputs(imported(instance("notify_fault \"/bin/echo 'a;; $b'\""))) == ["a;; $b", "", "", ""]
+    assert stop_outputs(imported(instance('notify_stop "/bin/echo stop"'))) == ["", "", "stop", "stop"]
+
+
+@pytest.mark.needs("other users")
+def test_scripts_of_a_stop_keep_their_different_users():
+    text = 'notify_fault "/usr/bin/id -un" nobody\nnotify_backup "/usr/bin/id -gn" nobody daemon\n'
+    result = imported(instance(text + 'notify_stop "/usr/bin/id -un" root'))
+    assert "on_stopped_user = root" in blocks(result)["service web"]
+    assert stop_outputs(result) == ["nobody", "daemon", "root", "root"]

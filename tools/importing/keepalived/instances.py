@@ -90,7 +90,7 @@ class Converter:
             " 'nodes = ...' in order of priority"
         )
         self._add_checks(service, links, preempts=preempts)
-        hooks = hook_lines(service.block.name, service.owners, self._users)
+        hooks = hook_lines(service.owners, self._users)
         service.block.lines += hooks
         if not any(one.entries(keyword) for one in service.instances for keyword in _ADDRESS_LISTS):
             if hooks:

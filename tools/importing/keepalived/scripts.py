@@ -16,6 +16,9 @@ DEFAULT_USER: Final = "keepalived_script"
 SCRIPT_SIZE_MAX: Final = 1 << 16
 """How many bytes of a tracked script are searched for a command that stops keepalived."""
 
+_PLAIN_TESTS: Final = ("test", "[", "true", "false", "killall", "pkill", "pgrep", "pidof", "ping", "curl")
+"""The commonly tracked programs that start no other process."""
+
 _STOPS_KEEPALIVED: Final = re.compile(
     r"\bkeepalived(?:\.service)?[\"']?\s+(?:stop|restart)\b"
     r"|\b(?:stop|restart|disable\s+--now|p?kill|killall)\s(?!\s*-0\b)[^;&|]{0,200}\bkeepalived\b"
@@ -96,6 +99,12 @@ def warn_if_it_stops_keepalived(statement: Statement, command: list[str]) -> Non
                 " status 1 instead"
             )
             return
+
+
+def warn_of_killed_processes(statement: Statement, command: list[str]) -> None:
+    """Report that a tracked script cannot start a daemon. Its text may not show whether it does."""
+    if command and os.path.basename(command[0]) not in _PLAIN_TESTS:
+        statement.differ("what it leaves behind is killed after each run, so start daemons with systemctl")
 
 
 def _script_text(path: str) -> str:

@@ -12,7 +12,12 @@ from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
 from aisexec.config.amf.check_options import COUNT_MAX, SECONDS_MAX, SECONDS_MIN
-from aisexec_tools.importing.keepalived.scripts import Users, command_of, warn_if_it_stops_keepalived
+from aisexec_tools.importing.keepalived.scripts import (
+    Users,
+    command_of,
+    warn_if_it_stops_keepalived,
+    warn_of_killed_processes,
+)
 from aisexec_tools.importing.keepalived.statements import Statement
 
 DEFINITIONS: Final = {
@@ -191,6 +196,7 @@ def _script(block: Statement, users: Users) -> Check:
         script.refuse("the block has several scripts")
     command = command_of(script, 0)[0] if script else []
     warn_if_it_stops_keepalived(script or block, command)
+    warn_of_killed_processes(script or block, command)
     user = users.of(named, named.arguments or [""]) if named else users.of(script or block, [])
     every = _seconds(block, "interval") or 1.0
     timeout = _seconds(block, "timeout") or every

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
-from aisexec.config.types.cluster import Alert, EventKind, Hook, LocalState, WebhookFormat
+from aisexec.config.types.cluster import Alert, EventKind, Hook, LocalState, StopCause, WebhookFormat
 from aisexec.services.base.programs import Command, Ran, describe_failure
 from aisexec.services.failover.alerts.alertmanager import alerts_for
 from aisexec.services.failover.alerts.chat import chat_request
@@ -149,7 +149,9 @@ def _pacemaker_variables(event: Event) -> dict[str, object]:
     return found | {"kind": "attribute", "attribute_name": "quorum", "attribute_value": value}
 
 
-def hook_command(hook: Hook, service: str, state: LocalState, priority: int, origin: Origin) -> Command:
+def hook_command(
+    hook: Hook, service: str, state: LocalState, cause: StopCause | None, priority: int, origin: Origin
+) -> Command:
     """Return the command that runs a hook. `on_change` gets the arguments of keepalived's `notify`."""
     arguments = ["INSTANCE", service, _KEEPALIVED_STATES[state], str(priority)] if hook.state is None else []
     env = {
@@ -157,6 +159,7 @@ def hook_command(hook: Hook, service: str, state: LocalState, priority: int, ori
         "AISEXEC_SERVICE": service,
         "AISEXEC_NODE": origin.node,
         "AISEXEC_STATE": state.value,
+        "AISEXEC_STOP_CAUSE": cause.value if cause else "",
     }
     return _command(Notification([*hook.argv, *arguments], env, hook.user, hook.timeout))
 

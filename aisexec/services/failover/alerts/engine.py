@@ -55,7 +55,7 @@ class Alerts(Service):
         self.history = AlertHistory()
         self._observer = Observer(context, amf, ledger, self.history)
         self._deliveries = Deliveries(context, self.history, self._origin, self._publish)
-        self._hooks = Hooks(context, self._origin)
+        self._hooks = Hooks(context, amf.status, self._origin)
         amf.on_units_changed, amf.on_unit_failed = self._on_units_changed, self._hooks.on_unit_failed
         self._unsent: deque[Entry] = deque()
         """Bounded by the history: nothing is reported while entries wait, and a new ring drops them."""

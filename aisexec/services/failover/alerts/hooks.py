@@ -8,16 +8,18 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from aisexec.config.types.cluster import Hook, LocalState
+from aisexec.config.types.cluster import Hook, LocalState, StopCause
 from aisexec.services.base.programs import Command, Ran
 from aisexec.services.base.service import Context
 from aisexec.services.failover.alerts.commands import Origin, hook_command, problem_of
 from aisexec.services.failover.alerts.limits import HOOKS_QUEUED_MAX, HOOKS_RUNNING_MAX
 from aisexec.services.failover.alerts.runner import Runner
+from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import FIT
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, Phase
+from aisexec.services.failover.amf.table.state import scopes
 from aisexec.totem.types import LOG_ERR
 
 LOWEST_PRIORITY: Final = 100
@@ -46,6 +48,16 @@ def local_state(unit: LocalUnit) -> LocalState | None:
     return LocalState.STANDBY if config.replica is None or STANDBY in confirmed else None
 
 
+def stop_cause(unit: LocalUnit, *, is_leaving: bool) -> StopCause:
+    """Return why a service is stopped on this node. `is_leaving` is True while the daemon shuts down."""
+    if is_leaving:
+        return StopCause.SHUTDOWN
+    if unit.records.is_removed or not unit.group.enabled:
+        return StopCause.OPERATOR
+    is_locked = any(scope in unit.env.host.table.admin for scope in scopes(unit.config))
+    return StopCause.OPERATOR if is_locked else StopCause.FAULT
+
+
 @dataclass(slots=True)
 class _Watched:
     unit: LocalUnit
@@ -58,8 +70,9 @@ class _Watched:
 class Hooks:
     """Queues a service's hooks whenever its state on this node changes, and runs them in order."""
 
-    def __init__(self, context: Context, origin: Callable[[], Origin]) -> None:
+    def __init__(self, context: Context, status: NodeStatus, origin: Callable[[], Origin]) -> None:
         self._context = context
+        self._status = status
         self._origin = origin
         self.runner = Runner(context, "hook")
         self._watched: dict[int, _Watched] = {}
@@ -115,9 +128,12 @@ class Hooks:
             return
         watched.state, watched.is_silent, group = state, False, watched.unit.group
         priority = LOWEST_PRIORITY + group.units[::-1].index(watched.unit.config.number)
+        cause = None
+        if state is LocalState.STOPPED:
+            cause = stop_cause(watched.unit, is_leaving=self._status.is_leaving)
         for hook in (hook for hook in group.hooks if hook.state in (state, None)):
             queue = self._queues.setdefault(group.label, deque())
-            queue.append((hook, hook_command(hook, group.label, state, priority, self._origin())))
+            queue.append((hook, hook_command(hook, group.label, state, cause, priority, self._origin())))
             if len(queue) > HOOKS_QUEUED_MAX:
                 self._log_failure(group.label, queue.popleft()[0], f"{len(queue)} newer hooks are waiting")
 
