@@ -160,8 +160,13 @@ SERVICE: Final = {
         "SERVICE ...",
         "Starts the service after these services, and stops it before them (ordering)."
         " If a listed service uses `copies` and has a copy on the same node, this service waits for that"
-        " copy. It keeps running while a failed step of a listed service restarts in place. To restart both,"
-        " make them steps of one service.",
+        " copy. It keeps running while a failed step of a listed service restarts in place, unless"
+        " `restart_with` names that service.",
+    ),
+    "restart_with": Key(
+        "SERVICE ...",
+        "[Restarts the service](../operating/amf.md#services-that-restart-together) whenever one of these"
+        " services restarts. Each must also be in its `after` line.",
     ),
     "apart": Key(
         "SERVICE ...",

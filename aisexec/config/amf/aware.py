@@ -16,7 +16,7 @@ from aisexec.config.types.cluster import Component, Kind, Recovery
 REFUSED_KEYS: Final = {
     "copies": "one program is active at a time",
     "cleanup": "the program keeps running when it gives up its role",
-    "after": "the program starts before it has a role",
+    **dict.fromkeys(("after", "restart_with"), "the program starts before it has a role"),
     **dict.fromkeys(("with", "optional", "leader_check"), "no other node could be its standby"),
     **dict.fromkeys(SEPARATIONS, "the program runs on all of the service's nodes"),
     **dict.fromkeys(FAILURE_KEYS, "the standby takes over at the first failure"),

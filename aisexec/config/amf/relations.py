@@ -11,7 +11,7 @@ from aisexec.config.amf.grammar import Item
 from aisexec.config.amf.placement import SEPARATIONS, separate
 from aisexec.config.types.cluster import ALL, Group
 
-MEMBERS: Final = {"with": "beside", "after": "needs"}
+MEMBERS: Final = {"with": "beside", "after": "needs", "restart_with": "restarts_with"}
 """The field of Group that each keyword sets."""
 
 
@@ -33,6 +33,8 @@ def relate(builder: Builder) -> None:
             builder.groups[group.number] = group
             if key == "with":
                 _check_nodes(group, items[service], builder)
+            elif key == "restart_with":
+                _check_restarts(group, items[service], builder)
     lines = [
         (item, numbers[service], [numbers[other] for other in _others(item, numbers, builder)])
         for item, service in builder.relations
@@ -64,6 +66,13 @@ def _find_cycle(first: str, others: Mapping[str, list[str]]) -> list[str]:
                 seen.add(other)
                 paths.append([*path, other])
     return []
+
+
+def _check_restarts(group: Group, item: Item, builder: Builder) -> None:
+    """Check that a service restarts only with services that it starts after."""
+    for other in (builder.groups[number] for number in group.restarts_with if number not in group.needs):
+        what = f"restart_with: {group.label} does not start after {other.label}"
+        builder.problems.error(item.where, what, f"name {other.label} in an 'after' line too")
 
 
 def _check_nodes(group: Group, item: Item, builder: Builder) -> None:

@@ -32,7 +32,7 @@ from aisexec.config.types.disks import may_be_disk
 
 SERVICE_KEYS: Final = (
     "nodes", "copies", "cleanup", "with", "after", "node_checks", "address_probe", "unfenced_takeover",
-    "leader_check", "takeover_check", "amf_aware", *PLACEMENT_KEYS, *FAILURE_KEYS, *HOOK_KEYS,
+    "leader_check", "takeover_check", "amf_aware", "restart_with", *PLACEMENT_KEYS, *FAILURE_KEYS, *HOOK_KEYS,
 )  # fmt: skip
 
 
@@ -90,7 +90,7 @@ def add_service(block: Block, builder: Builder) -> None:
     group = replace(group, node_checks=node_checks_of(items.get("node_checks"), builder))
     group = with_role_checks(group, items, builder, has_replicas=any(step.standby for step in components))
     group = replace(group, hooks=hooks_of(items, builder, is_here=is_here))
-    for key in ("with", "after", *SEPARATIONS):
+    for key in ("with", "after", "restart_with", *SEPARATIONS):
         if key in items:
             builder.relations.append((items[key], name))
     units = [_unit(node, f"safSu={node.name},{group.name}", components) for node in nodes]

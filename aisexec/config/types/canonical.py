@@ -99,6 +99,7 @@ FORMS: Final[Mapping[type, Form]] = {
             "leader_check": None,
             "switchover": "",
             "takeover_check": None,
+            "restarts_with": (),
         },
     ),
     model.Node: Form("Node", "name nodeid failovers"),

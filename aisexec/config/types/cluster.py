@@ -461,6 +461,8 @@ class Group:
     """The command with which an operator changes that leader. It is shown, and never run."""
     takeover_check: NodeCheck | None = None
     """Passes on the nodes that could take over. It affects reports and planned moves, but no failover."""
+    restarts_with: tuple[int, ...] = ()
+    """The groups among `needs` whose restart also restarts this one (`restart_with` in amf.conf)."""
 
     @property
     def role_checks(self) -> tuple[NodeCheck, ...]:

@@ -216,6 +216,7 @@ service db {
     migration_threshold = 2
     with = disk-clone
     after = disk-clone
+    restart_with = disk-clone
 }
 
 service disk-clone {

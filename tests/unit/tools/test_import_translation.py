@@ -70,11 +70,10 @@ def case(name):
     return crm((CASES / name).read_text(), "")
 
 
-def test_order_reports_that_the_later_service_does_not_restart_and_names_the_form_that_does():
+def test_mandatory_order_restarts_the_later_service_as_a_group_does():
     result = crm(UNITS + "order first Mandatory: a b\ncolocation together inf: b a\n")
-    (remark,) = result.remarks
-    assert result.verdict is Verdict.DIFFERENT
-    assert re.search("keeps running .* restarts in place.* steps of one service", remark.reason)
+    assert result.verdict is Verdict.EXACT
+    assert blocks(result)["b"] == "unit = b.service; with = a; after = a; restart_with = a"
     grouped = crm(UNITS + "group both a b\n")
     assert (grouped.verdict, blocks(grouped)["both"]) == (Verdict.EXACT, "unit = a.service; unit = b.service")
 
@@ -116,7 +115,7 @@ def test_sorted_set_of_pcs_asks_for_the_cib():
                               " mount = /dev/data/lv /srv xfs"}),
         ("paf.crm", {"db": "agent = ocf:heartbeat:pgsqlms bindir=/usr/lib/postgresql/15/bin pgdata=/srv/data"
                            " pghost=/run/postgresql; meta = notify=true; standby = all",
-                     "vip": "address = 192.0.2.10/24; with = db; after = db"}),
+                     "vip": "address = 192.0.2.10/24; with = db; after = db; restart_with = db"}),
         ("never-together.crm",
          {"dns1": "address = 192.0.2.51/24; apart = dns2", "dns2": "address = 192.0.2.52/24"}),
     ],
@@ -147,8 +146,8 @@ def test_services_of_the_cases(name, expected):
         ("property symmetric-cluster=false\nlocation l { a b c } 0: beta", "; nodes = beta", "exact"),
         ("colocation x -100: a b", "; prefer_apart = b", "different"),
         ("order o Optional: b a", "; after = b", "different"),
-        ("order o Mandatory: a:stop b:stop", "; after = b", "different"),
-        ("tag t b c\norder o Mandatory: t a", "; after = b c", "different"),
+        ("order o Mandatory: a:stop b:stop", "; after = b; restart_with = b", "different"),
+        ("tag t b c\norder o Mandatory: t a", "; after = b c; restart_with = b c", "exact"),
         ("rsc_defaults target-role=Stopped", "; enabled = no", "exact"),
         ("rsc_defaults critical=false\ncolocation x inf: a b", "; optional = yes; with = b", "exact"),
         ("rsc_defaults migration-threshold=1", "; migration_threshold = 1", "different"),
@@ -228,8 +227,8 @@ def test_a_group_is_split_where_one_service_would_change_its_meaning():
     disabled = "primitive d systemd:d meta target-role=Stopped\n"
     assert blocks(crm(f"primitive a systemd:a\n{VIP}{disabled}group g a vip d\n")) == {
         "g": "unit = a.service",
-        "vip": "address = 192.0.2.10/24; with = g; after = g",
-        "d": "unit = d.service; enabled = no; with = vip; after = vip",
+        "vip": "address = 192.0.2.10/24; with = g; after = g; restart_with = g",
+        "d": "unit = d.service; enabled = no; with = vip; after = vip; restart_with = vip",
     }
 
 
@@ -344,7 +343,7 @@ def test_templates_defaults_and_alerts_are_converted():
     times = "start = 60s; stop = 60s"
     assert blocks(result) == {
         "g": f"agent = ocf:heartbeat:Dummy state=plain; check_timeout = 60s; every = 5s; {times};"
-        " nodes = alpha beta; with = k; after = k",
+        " nodes = alpha beta; with = k; after = k; restart_with = k",
         "k": f"unit = b.service; check_timeout = 60s; {times}; copies = 2; nodes = alpha beta gamma",
         "mail": "run = /bin/true; user = hacluster; events = node_lost node_left node_returned node_fenced"
         " service; recipient = plain; environment = sender=plain",

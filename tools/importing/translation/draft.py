@@ -24,7 +24,7 @@ ROUNDS_MAX: Final = 20
 
 ANY_NODES: Final = ("node 1", "node 2", "node 3")
 
-RELATIONS: Final = ("with", "after", "apart", "prefer_apart", "node_checks")
+RELATIONS: Final = ("with", "after", "restart_with", "apart", "prefer_apart", "node_checks")
 """The keys that name other blocks."""
 
 _PLACE: Final = re.compile(r",? (?:\(first defined )?at amf\.conf:\d+\)?")

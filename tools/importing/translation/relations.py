@@ -234,8 +234,15 @@ class Relations:
                 element.refuse("aisexec cannot order stops without ordering the starts")
             return
         service.relate("after", needed)
+        if _passes_restart_on(order) and then.state == "start":
+            service.relate("restart_with", needed)
         for reason in _order_differences(order, first, then):
             element.differ(reason)
+
+
+def _passes_restart_on(order: Order) -> bool:
+    """Return True if Pacemaker repeats the later action when it repeats the earlier one."""
+    return order.kind != "optional" and order.is_symmetrical
 
 
 def _order_differences(order: Order, first: End, then: End) -> list[str]:
@@ -250,7 +257,7 @@ def _order_differences(order: Order, first: End, then: End) -> list[str]:
             order.first.state in INVERSE,
             "the service that stops first does not run without the other, although Pacemaker may start it",
         ),
-        (order.kind != "optional" and order.is_symmetrical and first.state == "start", NO_RESTART),
+        (_passes_restart_on(order) and (first.state, then.state) == ("start", "promote"), NO_RESTART),
         (not order.is_symmetrical, "the services also stop in the reverse order"),
         (before.is_promotable and first.state == "start", "the later service also waits for the promotion"),
         (

@@ -230,6 +230,7 @@ class Resources:
         for before, block in pairwise(blocks):
             block.relate("with", before)
             block.relate("after", before)
+            block.relate("restart_with", before)
 
     def _read_meta(self, resource: Resource) -> int:
         """Read the primitives' meta attributes. Return how many come before the first disabled one."""

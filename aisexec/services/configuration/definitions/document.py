@@ -93,6 +93,7 @@ def _is_consistent(cluster: Cluster) -> bool:
         and all(unit.nodeid in nodeids for unit in units)
         and all([one.number for one in some] == list(range(len(some))) for some in (groups, units, instances))
         and all(0 <= to < len(groups) for one in groups for to in (*one.beside, *one.needs, *one.avoided))
+        and all(set(one.restarts_with) <= set(one.needs) for one in groups)
         and sorted((one, group.number) for group in groups for one in group.units)
         == [(one.number, one.group) for one in units]
         and sorted((one, group.number) for group in groups for one in group.instances)

@@ -25,6 +25,7 @@ from aisexec.services.failover.amf.runner.action_results import without_secrets
 from aisexec.services.failover.amf.runner.trouble import trouble_of
 from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
+from aisexec.services.failover.amf.table.restarts import remote_dependents
 from aisexec.totem.types import LOG_WARNING
 from aisexec_ipc.layouts.amf import Presence
 
@@ -44,6 +45,8 @@ class UnitReporter:
         self._failures_expiry: Alarm | None = None
         self._has_trouble_lasted = False
         self._failure: Current = lambda: None
+        self._restarted_serials: set[int] = set()
+        """The serials of the assignments on other nodes that the unit's latest restart has to end."""
         self.slow_step_timer = 0
 
     def reset(self) -> None:
@@ -73,6 +76,9 @@ class UnitReporter:
             running, known = component.name in unit.running, registered_on.get(index) == host.context.nodeid
             if not unit.controls(component) and running is not known:
                 self.send_registration(component, registered=running)
+        # The table of another partition knows nothing of a restart in this one.
+        if self._restarted_serials and self._restarted_serials & self._unmarked_serials():
+            self.send_presence(Presence.RESTARTING)
         self.report_failures()
         self._state(UnitFailed, self._failure)
         self.report_trouble()
@@ -82,6 +88,19 @@ class UnitReporter:
         note = without_secrets(self._unit, note)
         self._env.host.restarts += presence is Presence.RESTARTING
         self._post(UnitPresence, lambda: UnitPresence(self._unit.config.number, presence, note))
+
+    def send_restart(self, note: str) -> None:
+        """Report a restart that `restart_with` concerns, unless the step has reported it already."""
+        table, config = self._env.host.table, self._unit.config
+        actives = {unit for instance in self._unit.group.instances for unit in table.actives(instance)}
+        if actives == {config.number}:
+            self._restarted_serials = {has.serial for has in remote_dependents(table, config)}
+        if self._known_presence() is not Presence.RESTARTING:
+            self.send_presence(Presence.RESTARTING, note)
+
+    def _unmarked_serials(self) -> set[int]:
+        dependents = remote_dependents(self._env.host.table, self._unit.config)
+        return {has.serial for has in dependents if not has.must_restart}
 
     def _known_presence(self) -> Presence:
         """Return the presence state that the table will show once the reports in flight are delivered."""
@@ -191,6 +210,8 @@ class UnitReporter:
         presence = Presence.INSTANTIATED if unit.running else Presence.UNINSTANTIATED
         if unit.running and config.name in self._env.host.terminating:
             presence = Presence.TERMINATING
+        if unit.is_restarting:
+            presence = Presence.RESTARTING
         known = self._known_presence()
         # The table derives the presence of a unit that is not SA-aware from its assignments. Such a unit
         # reports its presence only to end the state RESTARTING or TERMINATION_FAILED.

@@ -36,6 +36,7 @@ from aisexec.services.failover.amf.runner.recovery import RETRY_DELAY_MIN, Budge
 from aisexec.services.failover.amf.runner.stop_plans import service_name, services_before
 from aisexec.services.failover.amf.table.records import ACTIVE, QUIESCED, STANDBY, Assignment
 from aisexec.services.failover.amf.table.replica_record import DataState
+from aisexec.services.failover.amf.table.restarts import restarting_dependents
 from aisexec_ipc.layouts.amf import HaState
 
 _STANDBY_KEEPS_RUNNING: Final = (ACTIVE, STANDBY, QUIESCED, HaState.QUIESCING)
@@ -151,6 +152,8 @@ class LocalUnit:
         """True while the unit is starting a component that was a stray, and that might be active already."""
         self.is_available = False
         """True if units that depend on this one may run. It stays True while a single component restarts."""
+        self.is_restarting = False
+        """True from the first stop to the last start of an active unit's restart under `restart_with`."""
 
     def enter(self, activity: Activity, *batch: Component) -> None:
         """Begin starting or stopping a batch of components, or return to IDLE."""
@@ -573,7 +576,16 @@ class LocalUnit:
     def missing_dependencies(self) -> list[LocalUnit]:
         """The local units that this one runs `after`, and that should be active but are not available yet."""
         needed = self.units_of(self.group.needs)
-        return [other for other in needed if other._is_to_be_active and not other.is_available]
+        return [other for other in needed if other.is_to_be_active and not other.is_available_to(self)]
+
+    def is_available_to(self, dependent: LocalUnit) -> bool:
+        """Return True if a local unit that runs `after` this one may run."""
+        return self.is_available and not (self.is_restarting and dependent.group in self.restarting_groups)
+
+    @property
+    def restarting_groups(self) -> list[Group]:
+        """The groups that restart with this unit."""
+        return restarting_dependents(self.env.host.table, self.config.group)
 
     @property
     def lacks_dependency(self) -> bool:
@@ -581,7 +593,8 @@ class LocalUnit:
         return bool(self.group.needs and self.missing_dependencies)
 
     @property
-    def _is_to_be_active(self) -> bool:
+    def is_to_be_active(self) -> bool:
+        """True if the unit is assigned active work, or may restart such work in place."""
         return self.is_assigned_active or (self.restarts_in_place and bool(self._active_steps))
 
     def is_any_proxied_running(self, names: Container[str]) -> bool:

@@ -11,6 +11,7 @@ from aisexec.config.types.step_changes import consecutive_addresses
 from aisexec.services.failover.amf.drivers.dispatcher import Steps
 from aisexec.services.failover.amf.drivers.environment import Fault, Mode
 from aisexec.services.failover.amf.limits import STOP_RETRY_INTERVAL
+from aisexec.services.failover.amf.messages import Wait
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.runner import batches, waits
 from aisexec.services.failover.amf.runner.inventory import Input, Origin, State
@@ -61,6 +62,7 @@ class UnitSteps:
 
     def idle(self) -> Steps:
         """Report that the unit has reached its assigned state, and wait for a change."""
+        self._end_restart()
         self._reporter.send_steady_state()
         if self._unit.mode is not Mode.HOLD:
             self._unit.failed_starts.clear()
@@ -71,8 +73,31 @@ class UnitSteps:
 
     def withdraw(self) -> None:
         """Tell the local dependents that the unit is about to stop."""
+        self._begin_restart()
         self._unit.is_available = False
         self._on_availability()
+
+    def _begin_restart(self) -> None:
+        """Announce the coming stop as a restart, if the unit stays active and `restart_with` concerns it."""
+        unit = self._unit
+        if unit.mode is Mode.STOP or unit.stopping_for or not unit.is_to_be_active:
+            return
+        missing = (other.group for other in unit.missing_dependencies)
+        causes = [group.label for group in missing if group.number in unit.group.restarts_with]
+        if causes or unit.restarting_groups:
+            unit.is_restarting = True
+            self._reporter.send_restart(f"restarting with {causes[0]}" if causes else "")
+            self._on_availability()
+
+    def _end_restart(self) -> None:
+        """End the restart of a unit that has no step left, unless the unit is only waiting."""
+        unit = self._unit
+        if not unit.is_restarting:
+            return
+        is_waiting = unit.is_held_up or (unit.mode is Mode.HOLD and not unit.restarts_in_place)
+        if not (is_waiting and unit.is_to_be_active):
+            unit.is_restarting = False
+            self._on_availability()
 
     # Starting.
 
@@ -342,6 +367,9 @@ class UnitSteps:
         """Stop the component `first`. If the unit is `in_order`, also stop the steps that depend on it."""
         if first.kind is Kind.MOUNT:
             yield from self._await_dependents()
+        else:
+            self._begin_restart()
+            yield from self._await(waits.for_restarting_dependents)
         components = self._unit.components
         last = (consecutive_addresses(components, first) or [first])[-1]
         rest = first, *components[components.index(last) + 1 :]
@@ -393,7 +421,10 @@ class UnitSteps:
 
     def _await_dependents(self) -> Steps:
         self.withdraw()
-        while wait := waits.for_dependents(self._unit):
+        yield from self._await(waits.for_dependents)
+
+    def _await(self, find_wait: Callable[[LocalUnit], Wait | None]) -> Steps:
+        while wait := find_wait(self._unit):
             self._unit.set_wait(wait)
             yield from self._env.waiter.sleep(DEPENDENCY_POLL_INTERVAL)
         self._unit.set_wait(None)

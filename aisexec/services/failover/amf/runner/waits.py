@@ -167,6 +167,12 @@ def for_dependents(unit: LocalUnit) -> Wait | None:
     return _first(WaitReason.DEPENDENT, (other for other in others if other.is_busy))
 
 
+def for_restarting_dependents(unit: LocalUnit) -> Wait | None:
+    """Return a wait while a local unit runs that has to stop for this unit's restart."""
+    others = (other for other in unit.dependents if unit.is_restarting and unit in other.missing_dependencies)
+    return _first(WaitReason.DEPENDENT, (other for other in others if other.is_busy))
+
+
 def may_withdraw(unit: LocalUnit) -> Wait | None:
     """Return the dependents that have to stop before the unit even tells them that it is going."""
     if unit.env.host.mode is Mode.STOP:

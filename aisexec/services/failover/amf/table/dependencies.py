@@ -46,6 +46,7 @@ def stays_active(group: Group, plan: Plan, assignments: Assignments) -> bool:
         and (has := assignments[instance].get(unit)) is not None
         and has.role is role
         and has.done
+        and not has.must_restart
         for instance in group.instances
         for unit, role in plan[instance].items()
     )

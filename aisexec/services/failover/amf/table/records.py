@@ -45,6 +45,8 @@ class Assignment:
     since: int = 0
     unconfirmed: set[int] = field(default_factory=set)
     """The nodes that have not yet confirmed the role."""
+    must_restart: bool = False
+    """True if a service in `restart_with` has restarted. The scheduler then replaces the assignment."""
 
 
 class PendingStep(NamedTuple):

@@ -122,6 +122,7 @@ def _issue_next(table: Table, group: Group, instance: int) -> None:
     """Issue the next assignments in an instance's plan, except those that must wait for another unit."""
     plan = {} if table.missing_dependencies(group) else table.plan[instance]
     current = table.assignments[instance]
+    plan = {unit: role for unit, role in plan.items() if not (unit in current and current[unit].must_restart)}
     dependents = (table.cluster.groups[number] for number in table.ties.dependents.get(group.number, ()))
     has_to_wait = waits_for_dependents(group, dependents, table.plan, table.assignments)
     for unit, assignment in list(current.items()):
@@ -129,10 +130,11 @@ def _issue_next(table: Table, group: Group, instance: int) -> None:
         if table.hosts(table.cluster.units[unit]) <= table.present and not stays:
             _withdraw(table, instance, unit, assignment, plan.get(unit, NONE))
     plan = {unit: role for unit, role in plan.items() if not _is_in_maintenance(table, unit)}
+    may_start = not any(map(table.is_restarting, group.restarts_with))
     for unit, role in plan.items():
         is_assigned = unit in current and current[unit].role is ACTIVE
         is_free = role is ACTIVE and not is_assigned and not _may_run_elsewhere(table, group, instance, unit)
-        if is_free and not _may_meet_excluded(table, table.cluster.units[unit]):
+        if may_start and is_free and not _may_meet_excluded(table, table.cluster.units[unit]):
             issue(table, instance, unit, ACTIVE)
     actives = table.actives(instance)
     confirmed = [unit in actives for unit, role in plan.items() if role is ACTIVE]
@@ -198,6 +200,8 @@ def _handover_reason(table: Table, unit: Unit) -> str:
     reason = next(table.obstacles(unit), None) or next(shortfalls(table, unit), None)
     if not reason and leader_problem(table, unit):
         return "the node is no longer the leader"
+    if not reason and any(has.must_restart for has in table.unit_assignments[unit.number].values()):
+        return f"restarted with {missing[0] if missing else 'a service that it needs'}"
     return reason or (f"{missing[0]} does not run" if missing else "")
 
 

@@ -23,7 +23,7 @@ from aisexec_ipc.layouts.amf import Admin, Entity, HaState, Presence
 # Flags of the snapshot entry ATTRIBUTE.
 _PERSISTENT, _DELETED = 1, 2
 # Flags of the snapshot entries ASSIGNMENT and NODE.
-_DONE, _MAY_BE_ACTIVE = 1, 2
+_DONE, _MAY_BE_ACTIVE, _MUST_RESTART = 1, 2, 4
 _READY, _UNLEASED = 1, 2
 # The parts of `number` in the snapshot entry UNIT.
 _FAILBACK_MASK, _HAS_FAILED, _IS_CHOSEN = 3, 4, 8
@@ -62,6 +62,7 @@ def snapshot(table: Table) -> Iterator[SnapshotEntry]:
     for instance, units in enumerate(table.assignments):
         for number, assignment in units.items():
             flags = _DONE * assignment.done | _MAY_BE_ACTIVE * assignment.may_be_active
+            flags |= _MUST_RESTART * assignment.must_restart
             yield entry(
                 kind.ASSIGNMENT, number, instance, assignment.role, flags, assignment.serial, assignment.since
             )
@@ -115,6 +116,7 @@ def restore(table: Table, entries: Iterable[SnapshotEntry]) -> None:
             case EntryKind.ASSIGNMENT:
                 done, may_be_active = bool(flags & _DONE), bool(flags & _MAY_BE_ACTIVE)
                 assignment = Assignment(HaState(detail), number, done, may_be_active, since)
+                assignment.must_restart = bool(flags & _MUST_RESTART)
                 table.assignments[instance][unit] = table.unit_assignments[unit][instance] = assignment
             case EntryKind.PLANNED:
                 table.plan[instance][unit] = HaState(detail)

@@ -41,6 +41,7 @@ from aisexec.services.failover.amf.table.ties import Ties, index_ties
 from aisexec_ipc.layouts.amf import Admin, Entity, Presence
 
 _RUNNING: Final = (Presence.INSTANTIATED, Presence.RESTARTING)
+_INTERRUPTED: Final = (Presence.RESTARTING, Presence.TERMINATION_FAILED)
 
 
 @dataclass(slots=True)
@@ -344,9 +345,25 @@ class Table:
         return self.phase is not Phase.WORKING or bool(self.conflicts(instance, unit))
 
     def missing_dependencies(self, group: Group) -> list[str]:
-        """Return the services that must run before this group (`after`) but are stopped or about to stop."""
+        """Return the services that must run before this group (`after`) but are stopped or about to stop.
+
+        A restarting service in `restart_with` counts too, unless the group keeps an active assignment.
+        """
+        restarting = list(filter(self.is_restarting, group.restarts_with))
+        own = (has for instance in group.instances for has in self.assignments[instance].values())
+        if restarting and any(has.role is ACTIVE and not has.must_restart for has in own):
+            restarting = []
         needed = (self.cluster.groups[number] for number in group.needs)
-        return [other.label for other in needed if not stays_active(other, self.plan, self.assignments)]
+        return [
+            other.label
+            for other in needed
+            if other.number in restarting or not stays_active(other, self.plan, self.assignments)
+        ]
+
+    def is_restarting(self, group: int) -> bool:
+        """Return True if a group has active units, and all of them are restarting."""
+        units = [unit for instance in self.cluster.groups[group].instances for unit in self.actives(instance)]
+        return bool(units) and all(self.units[unit].presence in _INTERRUPTED for unit in units)
 
     def score(self, unit: Unit) -> int | None:
         """Return the promotion score of a unit's replica, or None if it must not be promoted."""

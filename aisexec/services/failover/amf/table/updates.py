@@ -36,6 +36,7 @@ from aisexec.services.failover.amf.table.records import (
     Trouble,
     UnitState,
 )
+from aisexec.services.failover.amf.table.restarts import on_restart
 from aisexec.services.failover.amf.table.state import Table, is_adoptable
 from aisexec_ipc.layouts.amf import Admin, Entity, Presence
 
@@ -101,6 +102,7 @@ def adopt_running(
     """
     at_startup = table.phase is not Phase.WORKING
     was_unleased = nodeid in table.unleased
+    to_restart = {unit for assigned in table.assignments for unit in assigned if assigned[unit].must_restart}
     set_node_idle(table, nodeid, time, "daemon restarted")
     if was_unleased:
         table.nodes[nodeid].unleased = True
@@ -109,6 +111,7 @@ def adopt_running(
         group = table.cluster.groups[unit.group]
         if unit.nodeid == nodeid and is_adoptable(group):
             _adopt_unit(table, group.instances[0], running, nodeid, time, at_startup=at_startup)
+            table.assignments[group.instances[0]][unit.number].must_restart = unit.number in to_restart
             is_active = table.plan[group.instances[0]].get(unit.number) is ACTIVE
             if retains and table.retained is not None and is_active and not running.standby:
                 table.retained |= {group.instances[0]}
@@ -262,6 +265,8 @@ def _set_presence(table: Table, report: UnitPresence, time: int) -> None:
         state.presence, state.since, state.note = presence, time, note or state.note
         table.mark_group(table.cluster.units[unit].group)
         enter_phase(table, table.phase)
+    if presence is Presence.RESTARTING:
+        on_restart(table, table.cluster.units[unit])
 
 
 def _set_registration(table: Table, report: ComponentPresence, nodeid: int, time: int) -> None:

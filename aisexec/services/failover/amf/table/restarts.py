@@ -1,0 +1,50 @@
+"""Decides which units restart because a service in their `restart_with` line does.
+
+The runner restarts the units on that service's own node, which needs no quorum. The scheduler restarts those
+on other nodes.
+"""
+
+from __future__ import annotations
+
+from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.failover.amf.table.dependencies import with_dependencies
+from aisexec.services.failover.amf.table.records import ACTIVE, Assignment
+from aisexec.services.failover.amf.table.state import Table
+
+
+def restarting_dependents(table: Table, group: int) -> list[Group]:
+    """Return the groups that restart with a group, unless that could stop a service in maintenance."""
+    spared = with_dependencies(table.cluster, table.maintained)
+    dependents = (table.cluster.groups[number] for number in table.ties.dependents.get(group, ()))
+    return [other for other in dependents if group in other.restarts_with and other.number not in spared]
+
+
+def remote_dependents(table: Table, unit: Unit) -> list[Assignment]:
+    """Return the active assignments that restart with a unit's service, on nodes without a copy of it."""
+    own_nodes = {
+        table.cluster.units[number].nodeid
+        for instance in table.cluster.groups[unit.group].instances
+        for number, assignment in table.assignments[instance].items()
+        if assignment.role is ACTIVE
+    }
+    if unit.nodeid not in own_nodes:  # no service depends on a standby
+        return []
+    groups = restarting_dependents(table, unit.group)
+    others = (table.cluster.units[number] for group in groups for number in group.units)
+    return [
+        assignment
+        for other in others
+        if other.nodeid not in own_nodes and not table.is_in_maintenance(other.nodeid)
+        for assignment in table.unit_assignments[other.number].values()
+        if assignment.role is ACTIVE
+    ]
+
+
+def on_restart(table: Table, unit: Unit) -> None:
+    """Mark the assignments that a unit's restart ends. The marks outlast the restart, however short it is."""
+    if not table.is_restarting(unit.group):
+        return
+    for assignment in remote_dependents(table, unit):
+        assignment.must_restart = True
+    for group in restarting_dependents(table, unit.group):
+        table.mark_group(group.number)
