@@ -64,7 +64,7 @@ class FailureDetector:
         is_ours = frame.ring_id == self._ring_id and len(frame.ages) == len(self.members)
         if not is_ours or sender not in self._places:
             return False
-        before = self._fresh_report(sender, now)
+        before = self._series_report(sender, now)
         self._reports[sender] = Report(now, now if before is None else before.steady_since, frame)
         self._heard[sender] = now
         return True
@@ -123,7 +123,7 @@ class FailureDetector:
 
     def _sees_broken_link(self, now: float) -> bool:
         """Return whether two members have sent for half the token timeout, and one has missed all of it."""
-        reports = (self._fresh_report(nodeid, now) for nodeid in self._reports)
+        reports = (self._series_report(nodeid, now) for nodeid in self._reports)
         steady = [one.frame for one in reports if one and one.steady_since <= now - self.token / 2]
         places = [self._places[frame.nodeid] for frame in steady]
         return any(frame.ages[place] >= AGES_PER_TOKEN // 2 for frame in steady for place in places)
@@ -134,6 +134,15 @@ class FailureDetector:
 
     def _reported_silence(self, report: Report, nodeid: int) -> float:
         return report.frame.ages[self._places[nodeid]] / AGES_PER_TOKEN * self.token
+
+    def _series_report(self, nodeid: int, now: float) -> Report | None:
+        """Return a member's latest report, unless a gap has ended its series of frames.
+
+        After a pause, this node may have read the report up to one gap late. Two gaps must therefore fit into
+        the silence that indicates a broken link, or a member that has stopped would seem to be sending.
+        """
+        report = self._fresh_report(nodeid, now)
+        return report if report is not None and now - report.at <= self.token / 4 else None
 
     def _fresh_report(self, nodeid: int, now: float) -> Report | None:
         report = self._reports.get(nodeid)
