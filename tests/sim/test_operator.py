@@ -133,6 +133,8 @@ def test_plan_of_a_planted_fault_passes_without_it(file: Path) -> None:
     assert not result.failed, f"{result.what}\n{result.crash}"
 
 
+@pytest.mark.tier("ci")
+@pytest.mark.tier("all", after=2)
 @pytest.mark.parametrize("seed", range(3, 15))
 def test_seed(seed: int) -> None:
     result = run(make_plan(seed, profile="operator"))

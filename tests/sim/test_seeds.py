@@ -37,7 +37,13 @@ def test_mixed_faults(first: int) -> None:
 
 @pytest.mark.parametrize("profile", sorted(set(PROFILES) - {"mixed"}))
 def test_profiles(profile: str) -> None:
-    for seed in range(OF_SERVICES if profile in SERVICES else OTHERS):
+    check(0, profile)
+
+
+@pytest.mark.tier("all")
+@pytest.mark.parametrize("profile", sorted(set(PROFILES) - {"mixed"}))
+def test_further_seeds_of_profiles(profile: str) -> None:
+    for seed in range(1, OF_SERVICES if profile in SERVICES else OTHERS):
         check(seed, profile)
 
 
