@@ -171,6 +171,29 @@ def test_interrupted_restart_is_completed(interruption, delay):
     cluster.assert_started_after_db("near", "far")
 
 
+@pytest.mark.parametrize("alone", [1, 2])
+def test_restart_in_another_partition_is_passed_on_after_the_merge(alone):
+    cluster = Watched(nodes=3)
+    sides = [alone], [3 - alone, 3]
+    cluster.partition(*sides)
+    assert cluster.wait(lambda: all(map(cluster.is_synchronised, sides)), 5)
+    cluster.crash()
+    cluster.pass_time(0.2)
+    cluster.heal()
+    assert cluster.starts(6) == ALL_ONCE
+    cluster.assert_started_after_db("near", "far")
+
+
+@pytest.mark.parametrize("node", ["alpha", "beta"])
+@pytest.mark.parametrize("delay", [0.01, 0.35])
+def test_crash_during_a_restart_of_one_of_two_daemons(node, delay):
+    cluster = Watched()
+    cluster.node(node).guard.restart("upgrade")
+    cluster.pass_time(delay)
+    cluster.crash()
+    cluster.assert_started_after_db("near", "far")
+
+
 def test_option_needs_after():
     with pytest.raises(AssertionError, match="far does not start after db"):
         described(DB + FAR.replace("after = db", ""), 2)

@@ -106,7 +106,13 @@ SYSTEMD_UNIT = Component(
     cleanup=(*KILL_UNIT, WITH_UNIT),
 )
 
-EDITIONS = (*EXTRAS, PLACED, HOSTS, CHECKED, ALERTING, *FAILURE_OPTIONS, *STEP_EDITIONS, WITH_UNIT, LED)
+BACKEND, FRONTENDS = "backend", ("near", "far")
+RESTART_WITH = "restart-with"
+"""The edition in which the FRONTENDS restart with BACKEND. Only the first prefers the same node."""
+
+EDITIONS = (
+    *EXTRAS, PLACED, HOSTS, CHECKED, ALERTING, *FAILURE_OPTIONS, *STEP_EDITIONS, WITH_UNIT, LED, RESTART_WITH,
+)  # fmt: skip
 
 AGENT = "/usr/lib/ocf/resource.d/sim/replica"
 REPLICA = Component(
@@ -206,6 +212,13 @@ def edited(options: ExecutiveOptions, nodes: Sequence[int], edition: str) -> Exe
             for group in cluster.groups
         )
         cluster = replace(cluster, groups=tuple(groups))
+    elif edition == RESTART_WITH:
+        needed = (len(cluster.groups),)
+        cluster = with_service(cluster, BACKEND, cluster.nodes, (PROGRAM,))
+        for name, preferred in zip(FRONTENDS, (cluster.nodes, cluster.nodes[::-1]), strict=True):
+            cluster = with_service(cluster, name, preferred, (PROGRAM,))
+            last = replace(cluster.groups[-1], needs=needed, restarts_with=needed)
+            cluster = replace(cluster, groups=(*cluster.groups[:-1], last))
     elif edition == WITH_UNIT:
         cluster = with_service(cluster, WITH_UNIT, cluster.nodes, (SYSTEMD_UNIT,))
     elif edition in (CHECKED, LED):

@@ -237,6 +237,11 @@ def _amf_after_ignored() -> Patches:
     return [(Table, "missing_dependencies", lambda self, group: []), (LocalUnit, "lacks_dependency", False)]
 
 
+@mutation("amf-restart-not-passed-on", "a restart does not reach dependents on other nodes", "restart with")
+def _amf_restart_not_passed_on() -> Patches:
+    return [(Table, "is_restarting", lambda self, group: False)]
+
+
 @mutation("amf-fitness-ignored", "a service stays on a node that has lost its link", "failover fitness")
 def _amf_fitness_ignored() -> Patches:
     return [(fitness, "avoided_units", lambda table, group, choice: set())]

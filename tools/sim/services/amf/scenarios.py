@@ -11,6 +11,7 @@ from aisexec_tools.sim.guard.machine import MANNERS
 from aisexec_tools.sim.plans.step import Step, Times, Worker
 from aisexec_tools.sim.services.amf.cluster import (
     ALERTING,
+    BACKEND,
     CHECKED,
     COUNTED,
     EDITED,
@@ -20,6 +21,7 @@ from aisexec_tools.sim.services.amf.cluster import (
     LED,
     MEMBERS,
     ON_ONE,
+    RESTART_WITH,
     SA_AWARE,
     USED,
     WITH_UNIT,
@@ -206,6 +208,18 @@ def _starts_copies(scenario: _Scenario) -> None:
         scenario.client_step(times.end, node, "amf.watch", f"{delay + NOTICE_TIME + 1:.4f}")
 
 
+def _restarts_together(scenario: _Scenario) -> None:
+    """Start all nodes with services that use `restart_with`, and let the service that they need crash."""
+    for node in scenario.nodes:
+        scenario.cluster_step(0.0, "edit", node, RESTART_WITH)
+    scenario.edit_config(scenario.moment(0.02, 0.1), RESTART_WITH, scenario.nodes)
+    for _ in range(scenario.draw.randint(1, 3)):
+        at = scenario.moment(0.3, 1.0)
+        for node in scenario.nodes:
+            scenario.client_step(at, node, "amf.kill", BACKEND)
+    scenario.edit_config(scenario.times.end, RESTART_WITH, scenario.nodes)
+
+
 def _shuts_down_slowly(scenario: _Scenario) -> None:
     """Shut a node down while one of its services is slow to stop, and start it again."""
     node, at, seconds = scenario.draw.choice(scenario.nodes), scenario.moment(0.4, 0.8), MISLEADING
@@ -294,6 +308,7 @@ ALERTS_CHANCE = 0.4
 GUARD_CHANCE = 0.4
 FAILURES_CHANCE = 0.2
 COPIES_CHANCE = 0.3
+RESTARTS_CHANCE = 0.3
 LATE_COPY_CHANCE = 0.15
 """This is low because the run then takes another minute."""
 
@@ -337,6 +352,10 @@ def draw_scenarios(draw: random.Random, nodes: Sequence[int], times: Times) -> l
     is_unedited = all(step.verb != "edit" for step in scenario.steps)
     if scenario.steps and is_unedited and scenario.draw.random() < COPIES_CHANCE:
         _starts_copies(scenario)
+    scenario.draw = random.Random(f"restarts {draw.getstate()}")
+    is_unedited = all(step.verb != "edit" for step in scenario.steps)
+    if scenario.steps and is_unedited and scenario.draw.random() < RESTARTS_CHANCE:
+        _restarts_together(scenario)
     if scenario.steps:
         for node in nodes:
             scenario.client_step(times.end, node, "amf.watch", f"{settling(times):.4f}")
