@@ -9,7 +9,7 @@ from pathlib import Path
 
 from aisexec_tools.importing.accounting import Verdict
 from aisexec_tools.importing.command import ConversionError, convert
-from tests.crm_simulate.compare import differences, placement_verdict
+from tests.crm_simulate.compare import differences
 from tests.crm_simulate.pacemaker import RejectedError
 
 FAILURES = ("crashed", "exact, DIFFERS")
@@ -23,7 +23,7 @@ def judge(path: Path, *, is_thorough: bool) -> tuple[str, list[str]]:
         return "unreadable", [str(error)]
     except Exception as error:
         return "crashed", [repr(error)]
-    verdict = placement_verdict(result)
+    verdict = result.verdict
     if verdict is Verdict.PARTIAL or (verdict is Verdict.DIFFERENT and not is_thorough):
         return verdict.value, []
     try:

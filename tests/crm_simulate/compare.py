@@ -16,25 +16,17 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from xml.etree.ElementTree import Element
 
 from aisexec.config.types.cluster import Cluster, Component
-from aisexec_tools.importing.accounting import Result, Verdict
-from aisexec_tools.importing.translation.relations import NO_RESTART
+from aisexec_tools.importing.accounting import Result
 from tests.crm_simulate.ours import Ours, Steps, load
 from tests.crm_simulate.outcome import PROMOTE, START, Action, Outcome, Placement, Situation
 from tests.crm_simulate.pacemaker import Ban, Pacemaker, Run
 
 NOWHERE: frozenset[str] = frozenset()
-
-
-def placement_verdict(result: Result) -> Verdict:
-    """Return the verdict without the remark on restarts, because no compared situation has a failure."""
-    findings = tuple(finding for finding in result.findings if finding.reason != NO_RESTART)
-    return replace(result, findings=findings).verdict
 
 
 def differences(cib: Path, result: Result) -> list[str]:

@@ -9,7 +9,7 @@ import pytest
 from aisexec_tools.importing.accounting import Result, Verdict
 from aisexec_tools.importing.command import convert
 from tests.conftest import variant
-from tests.crm_simulate.compare import differences, placement_verdict
+from tests.crm_simulate.compare import differences
 from tests.crm_simulate.generate import NODES, Cib, generate
 from tests.crm_simulate.pacemaker import PROGRAM
 
@@ -118,7 +118,7 @@ def test_exact_import_agrees_with_pacemaker(tmp_path, seeds):
         path = tmp_path / f"{seed}.xml"
         path.write_text(generate(seed))
         result = convert(str(path))
-        if placement_verdict(result) is Verdict.EXACT:
+        if result.verdict is Verdict.EXACT:
             judged[path] = differences(path, result)
     assert {path: found for path, found in judged.items() if found} == {}
     assert len(judged) >= len(seeds) // 8, "too few imports are exact for the comparison to mean anything"
