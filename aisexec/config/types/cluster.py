@@ -148,16 +148,6 @@ class LocalState(Enum):
     FAILED = "failed"
 
 
-class StopCause(Enum):
-    """Why a service has entered `LocalState.STOPPED` on a node."""
-
-    SHUTDOWN = "shutdown"
-    OPERATOR = "operator"
-    """A command or a change of amf.conf keeps the service off this node."""
-    FAULT = "fault"
-    """This node may not run the service for another reason, such as an expired lease."""
-
-
 HOOK_TIMEOUT: Final = 30.0
 
 

@@ -6,7 +6,8 @@ import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from aisexec.config.types.cluster import HOOK_TIMEOUT, StopCause
+from aisexec.config.types.cluster import HOOK_TIMEOUT
+from aisexec.config.types.stop_cause import StopCause
 from aisexec_tools.importing.accounting import plain
 from aisexec_tools.importing.keepalived.scripts import Users, command_of
 from aisexec_tools.importing.keepalived.statements import Statement

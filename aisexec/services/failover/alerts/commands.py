@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
-from aisexec.config.types.cluster import Alert, EventKind, Hook, LocalState, StopCause, WebhookFormat
+from aisexec.config.types.cluster import Alert, EventKind, Hook, LocalState, WebhookFormat
+from aisexec.config.types.stop_cause import StopCause
 from aisexec.services.base.programs import Command, Ran, describe_failure
 from aisexec.services.failover.alerts.alertmanager import alerts_for
 from aisexec.services.failover.alerts.chat import chat_request

@@ -8,7 +8,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from aisexec.config.types.cluster import Hook, LocalState, StopCause
+from aisexec.config.types.cluster import Hook, LocalState
+from aisexec.config.types.stop_cause import StopCause
 from aisexec.services.base.programs import Command, Ran
 from aisexec.services.base.service import Context
 from aisexec.services.failover.alerts.commands import Origin, hook_command, problem_of
