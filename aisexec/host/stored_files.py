@@ -89,7 +89,7 @@ class StoredFiles:
         try:
             _probe()
         finally:
-            self.last_probe = DiskProbe(serial, time.monotonic() - began, *_space())
+            self.last_probe = DiskProbe(serial, time.monotonic() - began, *_space(), _free_in_run())
         _sync_ring_id()
 
 
@@ -106,6 +106,15 @@ def _space() -> tuple[int, int, int]:
     except OSError:
         return 0, 0, journal
     return found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize, journal
+
+
+def _free_in_run() -> int | None:
+    """Return the free bytes where systemd saves its state for a reload, or None without systemd."""
+    try:
+        found = os.statvfs("/run/systemd/system")
+    except OSError:
+        return None
+    return found.f_bfree * found.f_frsize if found.f_blocks else None
 
 
 def _probe() -> None:

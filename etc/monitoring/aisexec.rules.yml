@@ -87,8 +87,8 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The state disk of {{ $labels.name }} is nearly full"
-          description: "The journal may run out of space. Free space; `aisctl status` says how much is needed."
+          summary: "The state disk or /run of {{ $labels.name }} is nearly full"
+          description: "The journal or systemd may run out of space. Free space; `aisctl status` says how much is needed."
 
       - alert: AisexecDiskSlow
         expr: >-

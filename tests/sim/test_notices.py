@@ -190,6 +190,14 @@ def test_journal_that_may_still_grow_counts_against_the_free_space():
     assert [is_bad(0, 0), is_bad(256, 256), is_bad(256, 800)] == [False, True, False]
 
 
+@pytest.mark.parametrize(
+    ("state", "run", "named"), [(1000, 8, "/run"), (1, 8, "/run"), (1, 21, "/d"), (1000, 22, "")]
+)
+def test_full_run_and_full_state_directory_share_one_notice(state, run, named):
+    (reading,) = DiskGauge().readings("/d", DiskProbe(1, 0.0, 2000 * MIB, state * MIB, 0, run * MIB), 0)
+    assert (reading.finding.subject if reading.is_bad else "", reading.is_good) == (named, not named)
+
+
 def test_one_slow_write_is_no_slow_disk():
     gauge, durations = DiskGauge(), (0.01, 30.0, 0.01, 0.01, 30.0, 0.6)
     probes = (DiskProbe(serial, seconds, 0, 0, 0) for serial, seconds in enumerate(durations, start=1))

@@ -52,6 +52,8 @@ class DiskProbe(NamedTuple):
     free: int
     journal: int
     """The bytes of the journal's files."""
+    run_free: int | None = None
+    """The free bytes in /run, or None on a machine without systemd."""
 
 
 class Watchdog(Protocol):

@@ -1,4 +1,4 @@
-"""Measures the key-value store, the queues and the state directory against their limits."""
+"""Measures the key-value store, the queues, the state directory and /run against their limits."""
 
 from __future__ import annotations
 
@@ -24,6 +24,10 @@ QUEUES_PER_CHECK: Final = 1024
 RESERVE_PERCENT: Final = 5
 RESERVE_BYTES_MAX: Final = 1024 * MIB
 """The state directory should keep this share of its file system free for other files, up to this size."""
+
+RELOAD_BYTES: Final = 16 * MIB
+"""systemd refuses to reload with less free space in /run. The guard needs a reload to stop a unit."""
+RELOAD_RISK: Final = f". Below {RELOAD_BYTES // MIB} MiB, a shutdown can hang because systemd cannot reload"
 
 SLOW_WRITE: Final = 0.5
 """A disk is slow if most of the last test writes take this many seconds. It recovers below half of that."""
@@ -120,6 +124,12 @@ def space_needed(probe: DiskProbe, live_bytes: int) -> int:
     return max(peak - probe.journal, segment) + reserve
 
 
+def _space_reading(directory: str, needed: int, free: int, risk: str = "") -> Reading:
+    enough = 100 * needed // CLEAR_PERCENT // MIB + 1  # so much clears the notice
+    detail = f"{free // MIB:,} MiB are free, and {enough:,} MiB should be{risk}"
+    return Reading.of_share(Finding(NoticeKind.DISK_NEARLY_FULL, directory, detail), needed, free)
+
+
 class DiskGauge:
     """Judges the state directory by its test writes."""
 
@@ -132,12 +142,13 @@ class DiskGauge:
         if probe is None:
             return
         directory = printable(directory)
+        spaces = []
+        if probe.run_free is not None:
+            spaces.append(_space_reading("/run", RELOAD_BYTES, probe.run_free, RELOAD_RISK))
         if probe.total:  # some file systems report no sizes
-            needed = space_needed(probe, live_bytes)
-            enough = 100 * needed // CLEAR_PERCENT // MIB + 1  # so much clears the notice
-            detail = f"{probe.free // MIB:,} MiB are free, and {enough:,} MiB should be"
-            finding = Finding(NoticeKind.DISK_NEARLY_FULL, directory, detail)
-            yield Reading.of_share(finding, needed, probe.free)
+            spaces.append(_space_reading(directory, space_needed(probe, live_bytes), probe.free))
+        if spaces:  # a node has one notice of each kind
+            yield max(spaces, key=lambda reading: (reading.is_bad, not reading.is_good))
         if probe.serial != self._serial:
             self._serial = probe.serial
             self._durations.append(probe.seconds)

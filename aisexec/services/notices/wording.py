@@ -14,7 +14,7 @@ CLEARED: Final = {
     NoticeKind.STORE_FULL: "The key-value store is no longer full",
     NoticeKind.STORE_NEARLY_FULL: "The key-value store has room again",
     NoticeKind.QUEUE_NEARLY_FULL: "All queues have room again",
-    NoticeKind.DISK_NEARLY_FULL: "The state directory has enough free space again",
+    NoticeKind.DISK_NEARLY_FULL: "The state directory and /run have enough free space again",
     NoticeKind.DISK_SLOW: "The disk of the state directory is no longer slow",
     NoticeKind.LINK_DOWN: "All links to the other members are up",
     NoticeKind.CERTIFICATE_EXPIRED: "The expired certificates have been replaced or removed",
