@@ -45,6 +45,7 @@ from aisexec_guard.kernel.kernel import Kernel
 from aisexec_guard.kernel.loop import Loop, now
 from aisexec_guard.kernel.priority import copy_priority, lock_memory
 from aisexec_guard.kernel.record_file import RecordFile
+from aisexec_guard.kernel.systemd import has_systemd_exited
 from aisexec_guard.launch import build
 from aisexec_guard.protocol import Lease, Notice
 from aisexec_guard.relocation import relocate
@@ -214,7 +215,7 @@ class Driver:
 
     def _on_signals(self, numbers: bytes) -> None:
         if signal.SIGTERM in numbers:
-            self._events.append(Shutdown("the guard received SIGTERM"))
+            self._events.append(Shutdown("the guard received SIGTERM", has_systemd_exited()))
         self._kernel.jobs.reap()
 
     def _check_for_successor(self) -> None:

@@ -34,6 +34,7 @@ class Shutdown(NamedTuple):
     """The guard must stop everything and exit."""
 
     reason: str
+    has_systemd_exited: bool = False
 
 
 class Observed(NamedTuple):

@@ -415,6 +415,7 @@ class Guard:
 
     def _on_shutdown(self, event: Shutdown) -> None:
         self._is_exiting = True
+        self.context.has_systemd_exited |= event.has_systemd_exited
         self._stop_all(event.reason)
 
     # Restarts of the executive.

@@ -171,6 +171,8 @@ class Context:
         """Unexpected exits, to be reported again in case the executive died before acting on them."""
         self.named_units: dict[str, int] = {}
         """The service of each systemd unit in amf.conf, from NameUnits."""
+        self.has_systemd_exited = False
+        """True at the end of the machine's shutdown. No unit can start any more, and no query is answered."""
         self.last_id = 0
         self.is_dirty = False
         """True if the record has changed since it was saved."""

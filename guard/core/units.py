@@ -203,6 +203,7 @@ class Unit(Resource):
             self.give_up_at = max(self.give_up_at, context.now + STUCK_TIMEOUT)
 
     def _continue(self, context: Context, event: Timeout | None = None) -> None:
+        self.is_inactive |= context.has_systemd_exited
         is_starting = is_changing(context, self.component)  # systemd may not know of that start yet
         if context.now >= self.give_up_at and self.was_populated and not self._is_killed:
             self.is_overdue, self.give_up_at = True, context.now + STUCK_TIMEOUT  # others now take over

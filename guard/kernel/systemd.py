@@ -12,6 +12,7 @@ from typing import Any, Final, Protocol
 
 from aisexec_guard.kernel.bus import Bus, Call, Reply, Signal
 from aisexec_guard.kernel.loop import Loop, Timer
+from aisexec_guard.kernel.processes import read
 
 NAME: Final = "org.freedesktop.systemd1"
 PATH: Final = "/org/freedesktop/systemd1"
@@ -36,6 +37,14 @@ RECONNECT_DELAY: Final = 2.0
 """Seconds between attempts to reconnect."""
 PING_PERIOD: Final = 30.0
 """Seconds between pings of the bus. A hung bus would otherwise withhold signals unnoticed."""
+
+
+def has_systemd_exited() -> bool:
+    """Return True if process 1 has become systemd-shutdown(8), which ends the processes that are left."""
+    try:
+        return read("/proc/1/comm") == b"systemd-shutdow\n"  # the kernel keeps 15 characters
+    except OSError:
+        return False
 
 
 class Listener(Protocol):

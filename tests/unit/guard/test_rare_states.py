@@ -2,10 +2,11 @@
 
 from aisexec_guard.core import upgrade
 from aisexec_guard.core.effects import KillCgroup, Observe, Reexecute, Spawn
-from aisexec_guard.core.events import Emptied, Executed, Exited, ReexecuteFailed, Tick
+from aisexec_guard.core.events import Emptied, Executed, Exited, ReexecuteFailed, Shutdown, Tick
 from aisexec_guard.core.guard import Guard
 from aisexec_guard.kernel import cgroups
-from aisexec_guard.protocol import Lease, Upgrade, Watch
+from aisexec_guard.protocol import KILL_UNIT, Clean, Lease, Ran, Run, Upgrade, Watch
+from tests.unit.guard.virtual import VirtualGuardClient
 
 
 def test_plans_that_wait_for_each_other_do_not_block_the_stop():
@@ -16,6 +17,19 @@ def test_plans_that_wait_for_each_other_do_not_block_the_stop():
     adopted = guard.start({"resources": stops, "plans": plans}, 0.0)[0]
     effects = guard.handle(Emptied(adopted.resource), 0.0) + guard.handle(Tick(), 0.0)
     assert sorted(one.component for one in effects if isinstance(one, Spawn)) == ["a", "b"]
+
+
+def test_stop_at_the_end_of_a_shutdown_does_not_wait_for_systemd():
+    guard = VirtualGuardClient()
+    start, stop = ["systemctl", "start", "db.service"], [*KILL_UNIT, "db.service"]
+    assert guard.call(Run, "db", start, {}, stop, 60.0, True, False, answer=Ran).status == 0
+    guard.sleep(2)
+    guard.kernel.systemd.stall(3600)
+    begun = guard.now
+    guard.driver.post(Shutdown("SIGTERM", has_systemd_exited=True))
+    guard.expect(Clean)
+    assert guard.now - begun < 1
+    assert not guard.kernel.systemd.unit("db").group.processes
 
 
 def test_cgroup_that_cannot_be_read_does_not_count_as_empty(tmp_path):
