@@ -98,6 +98,7 @@ class Driver:
         if executive is not None:
             driver._executives.listen()
             driver._executives.attach(executive)
+            driver._kernel.drop_ins.refresh()
         if not driver._cgroup:
             driver._log("Cannot create cgroups; tracking service processes by their parents instead")
         driver._carry_out(driver._guard.start(known, now(), has_executive=executive is not None))
@@ -159,6 +160,7 @@ class Driver:
             event = self._events.popleft()
             if isinstance(event, Connected):
                 self._executives.on_connected()
+                self._kernel.drop_ins.refresh()
             self._carry_out(self._handle(event))
             if isinstance(event, Lease):
                 self._on_lease()
@@ -251,7 +253,8 @@ class Driver:
         try:
             if signal.SIGTERM in self._loop.take_signals():
                 signal.raise_signal(signal.SIGTERM)  # it stays pending for the new guard
-            if self._events or self._kernel.jobs.has_orphaned:
+            # After a downgrade, the guard of release 1.7.0 would not rewrite the drop-ins.
+            if self._events or self._kernel.jobs.has_orphaned or self._kernel.drop_ins.is_pending:
                 raise OSError(0, "")
             snapshot = {**self._guard.snapshot(), "kernel": self._kernel_snapshot()}
             with open(memfd_create(b"snapshot"), "wb") as file:

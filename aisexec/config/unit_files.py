@@ -13,7 +13,7 @@ from aisexec.config.types.unit_groups import SHOW_GROUP, parse_parts
 from aisexec_guard.core.unit_members import Query, find_members
 from aisexec_guard.core.unit_names import full_name
 
-DAEMON_UNITS: Final = ("corosync.service", "aisexec.service")
+DAEMON_UNITS: Final = ("corosync.service", "aisexec.service", "corosync-services.target")
 
 BOOT_TARGETS: Final = ("multi-user.target", "graphical.target", "default.target")
 """The targets that come after the daemon once it is enabled, which is usually done after the check."""

@@ -3,6 +3,9 @@
 At shutdown systemd stops a unit only after those that are ordered after it (systemd.unit(5)). So the daemon
 is ordered after its services' units, their mounts and the storage services. The files are under /run and are
 written once the daemon runs, so they never delay a boot.
+
+An order also delays a start, and a daemon that restarts together with a slow unit would lose its lease. So
+the order leads through TARGET, which has a job at shutdown, but none in a restart.
 """
 
 from __future__ import annotations
@@ -17,12 +20,19 @@ from typing import Any, Final
 from aisexec_guard.core.effects import Spawn
 from aisexec_guard.core.events import Event, Exited
 from aisexec_guard.core.processes import RELOAD_TIMEOUT
+from aisexec_guard.core.unit_members import parse_properties
 from aisexec_guard.kernel.loop import Loop, Timer
 
 UNIT_VARIABLE: Final = "AISEXEC_UNIT"
 """The environment variable in which the daemon's unit file passes its name. Without it nothing is written."""
 
 RUNTIME_UNITS: Final = Path("/run/systemd/system")
+
+TARGET: Final = "corosync-services.target"
+SHOW_TARGET: Final = ("systemctl", "show", "--property=Id,ActiveState,Before", TARGET)
+RELOAD: Final = ("systemctl", "daemon-reload")
+RETRY_DELAY: Final = 30.0
+"""Seconds before systemd is asked about TARGET again if it has not answered, as during a busy boot."""
 
 STORAGE: Final = (
     "blk-availability.service", "drbd.service", "iscsi.service", "iscsid.service", "lvm2-monitor.service",
@@ -57,19 +67,25 @@ class DropIns:
         """The file name. It sorts after override.conf, because the last `Restart=` counts."""
         self._units: dict[str, str] = {}
         """The unit of each component that has a drop-in."""
+        self._later_unit = self._daemon
+        """The unit before which all others are ordered: TARGET, or a daemon that does not come after it."""
+        self._must_ask = False
+        """True if systemd is to be asked about TARGET before the next reload."""
+        self._retry: Timer | None = None
         self._is_stale = False
         """True if files have changed since the last reload began."""
         self._unread: dict[str, None] = {}
         """The components whose drop-in has changed since the last reload began."""
         self._being_read: dict[str, None] = {}
-        self._reloading: Timer | None = None
-        self._reloads = 0
+        self._timer: Timer | None = None
+        """It starts the next command, or ends the wait for the running one. Only one runs at a time."""
+        self._commands = 0
         self._has_failed = False
 
     @property
     def is_pending(self) -> bool:
         """True until systemd has read the present files. `on_reloaded` is called after each reload."""
-        return self._reloading is not None
+        return self._timer is not None
 
     def is_pending_for(self, component: str) -> bool:
         """Return True until systemd has read a component's change. Later ones of others do not delay it."""
@@ -84,8 +100,12 @@ class DropIns:
             self._delete(self._path(before))
         if unit:
             self._units[component] = unit
-            no_restart = "[Service]\nRestart=no\n" if unit.endswith(".service") else ""
-            self._write(unit, f"[Unit]\nBefore={self._daemon}\n{no_restart}")
+            self._order_unit(unit)
+        self._reload_soon()
+
+    def refresh(self) -> None:
+        """Adapt all drop-ins to the daemon's unit, which an upgrade or a downgrade may have replaced."""
+        self._must_ask = bool(self._daemon)
         self._reload_soon()
 
     def snapshot(self) -> dict[str, Any]:
@@ -94,28 +114,34 @@ class DropIns:
     def resume(self, snapshot: dict[str, Any]) -> None:
         self._units, self._is_stale = snapshot["units"], snapshot["is_stale"]
         self._unread = dict.fromkeys(self._units if self._is_stale else ())
-        self._reload_soon()
+        self.refresh()
 
     def reset(self) -> None:
-        """Remove the drop-ins of all components, including an earlier guard's, and write the daemon's."""
+        """Remove the drop-ins of all components, including an earlier guard's."""
         if not self._daemon:
             return
         self._units.clear()
         for path in self._directory.glob(f"*.d/{self._name}"):
-            if path != self._path(self._daemon):
+            if path not in (self._path(self._daemon), self._path(TARGET)):
                 self._delete(path)
-        if not self._path(self._daemon).exists():
-            self._write(self._daemon, f"[Unit]\nAfter={' '.join(STORAGE)}\n")
         self._reload_soon()
+
+    def _order_unit(self, unit: str) -> None:
+        no_restart = "[Service]\nRestart=no\n" if unit.endswith(".service") else ""
+        self._write(unit, f"[Unit]\nBefore={self._later_unit}\n{no_restart}")
 
     def _path(self, unit: str) -> Path:
         return self._directory / f"{unit}.d" / self._name
 
     def _write(self, unit: str, text: str) -> None:
         path = self._path(unit)
+        content = f"# Written by aisexec-guard, see aisexec(8).\n{text}".encode()
+        with suppress(OSError):
+            if path.read_bytes() == content:  # a restart of the daemon needs no reload
+                return
         try:
             path.parent.mkdir(exist_ok=True)
-            path.write_text(f"# Written by aisexec-guard, see aisexec(8).\n{text}")
+            path.write_bytes(content)
             path.chmod(0o644)  # systemd warns of a file that is not world-readable
         except OSError as error:
             self._report(f"Cannot write {path}: {error.strerror}")
@@ -130,31 +156,58 @@ class DropIns:
 
     def _reload_soon(self) -> None:
         """Reload once for all the changes of this turn of the loop."""
-        if self._is_stale and self._reloading is None:
-            self._reloading = self._loop.call_later(0.0, self._reload)
+        if (self._is_stale or self._must_ask) and self._timer is None:
+            self._timer = self._loop.call_later(0.0, self._run_next)
 
-    def _reload(self) -> None:
-        self._is_stale, self._reloads = False, self._reloads + 1
-        self._being_read, self._unread = self._unread, {}
-        number = -self._reloads  # the core's resources have positive numbers
-        self._reloading = self._loop.call_later(
-            RELOAD_TIMEOUT, partial(self._on_event, Exited(number, 1, "it timed out"))
-        )
-        self._run(Spawn(number, "", ("systemctl", "daemon-reload"), {"LC_ALL": "C"}), self._on_event)
+    def _run_next(self) -> None:
+        if self._must_ask:
+            self._must_ask = False
+            self._run_command(SHOW_TARGET, self._on_target_shown)
+        else:
+            self._is_stale = False
+            self._being_read, self._unread = self._unread, {}
+            self._run_command(RELOAD, self._on_reload_ended)
 
-    def _on_event(self, event: Event) -> None:
-        if not isinstance(event, Exited) or event.resource != -self._reloads or self._reloading is None:
+    def _run_command(self, argv: tuple[str, ...], on_exit: Callable[[Exited], None]) -> None:
+        self._commands += 1
+        number = -self._commands  # the core's resources have positive numbers
+        on_event = partial(self._on_event, on_exit)
+        timed_out = Exited(number, 1, "it timed out")
+        self._timer = self._loop.call_later(RELOAD_TIMEOUT, partial(on_event, timed_out))
+        self._run(Spawn(number, "", argv, {"LC_ALL": "C"}), on_event)
+
+    def _on_event(self, on_exit: Callable[[Exited], None], event: Event) -> None:
+        if not isinstance(event, Exited) or event.resource != -self._commands or self._timer is None:
             return
-        self._reloading.cancel()
-        self._reloading, self._reloads = None, self._reloads + 1
+        self._timer.cancel()
+        self._timer = None
+        self._commands += 1  # a command that has timed out may still exit
+        on_exit(event)
+        self._reload_soon()
+        self._on_reloaded()
+
+    def _on_target_shown(self, event: Exited) -> None:
+        """Rewrite the drop-ins. Without an answer they name the daemon, which is right for any shutdown."""
+        if self._retry is not None:
+            self._retry.cancel()
+        self._retry = self._loop.call_later(RETRY_DELAY, self.refresh) if event.status else None
+        has_target = any(
+            shown.get("ActiveState") == "active" and self._daemon in shown.get("Before", "").split()
+            for shown in parse_properties(event.output)
+        )
+        self._later_unit = TARGET if has_target else self._daemon
+        self._write(self._later_unit, f"[Unit]\nAfter={' '.join(STORAGE)}\n")
+        self._delete(self._path(self._daemon if has_target else TARGET))
+        for unit in self._units.values():
+            self._order_unit(unit)
+
+    def _on_reload_ended(self, event: Exited) -> None:
         if event.status:
             self._report(f"systemctl daemon-reload failed: {event.output}")
             self._unread = {}  # no command waits for a second failure
         else:
             self._has_failed = False
         self._being_read = {}
-        self._reload_soon()
-        self._on_reloaded()
 
     def _report(self, problem: str) -> None:
         if not self._has_failed:

@@ -7,6 +7,7 @@ import os
 import shutil
 import signal
 import subprocess
+import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -205,6 +206,21 @@ def run_on(
         ["unshare", "--mount", "--pid", "--fork", "--kill-child", *words],
         {**clean_environment(), "DEBIAN_FRONTEND": "noninteractive", **environment},
     )
+
+
+def downloaded(release: str, kind: str, package: str) -> Path:
+    """Return a cached directory with a package, and those of its dependencies that such a machine lacks."""
+    place = ROOT / "build" / "debian" / f"{release}-{kind}+{package}"
+    if not place.exists():
+        options = "--yes --no-install-recommends --download-only -o Dir::Cache::archives=/run/shared"
+        script = f"apt-get update; apt-get install {options} {package}"
+        with tempfile.TemporaryDirectory(dir=installed(release, kind).parent) as work:
+            archives = Path(work, "archives")
+            archives.mkdir()
+            run_on(release, Path(work, "machine"), script, archives, {}, kind)
+            with contextlib.suppress(OSError):  # Another test has been faster.
+                archives.rename(place)
+    return place
 
 
 class DebianMachine:

@@ -125,6 +125,7 @@ def test_content(package: Path) -> None:
         "/etc/default/aisexec",
         "/lib/systemd/system/aisexec.service",
         "/lib/systemd/system/corosync.service",
+        "/lib/systemd/system/corosync-services.target",
         "/lib/systemd/system/aisexec-exporter.service",
         "/lib/systemd/system/aisexec-gateway.service",
         "/usr/lib/sysusers.d/aisexec.conf",

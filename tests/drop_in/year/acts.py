@@ -78,6 +78,7 @@ ACTS = (
     Act(events.start_alone, COLD_START, f"{LOST}|{FENCED_AS_LOST}|{STARTED}", ("node confirm-off",)),
     Act(events.restart_the_daemon, NO_PAUSE),
     Act(events.upgrade, NO_PAUSE),
+    Act(events.update_a_library, NO_PAUSE),
 )  # fmt: skip
 
 NEW_LEADER = r"^active \(was .*leader"

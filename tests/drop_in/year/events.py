@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 from random import Random
 
+from tests.drop_in import debian
 from tests.drop_in.year.cluster import Cluster, other
 from tests.drop_in.year.servers import PAIR
+from tests.harness.pages import ROOT, blocks
 
 
 def draw_node(cluster: Cluster, random: Random) -> tuple[str, str]:
@@ -83,6 +86,24 @@ def restart_the_daemon(cluster: Cluster, random: Random) -> str:
     role, name = draw_node(cluster, random)
     with undisturbed(cluster):
         cluster.run(name, "systemctl restart corosync")
+    return role
+
+
+def update_a_library(cluster: Cluster, random: Random) -> str:
+    """Reinstall a library of the daemon and of PostgreSQL, and run needrestart as amf.md sets it up."""
+    role, name = draw_node(cluster, random)
+    machine = cluster.servers[name]
+    packages = debian.downloaded("12", cluster.recipe.name, "needrestart")
+    shutil.copytree(packages, machine.path("/root/needrestart"), dirs_exist_ok=True)
+    cluster.run(name, "dpkg --install --skip-same-version /root/needrestart/*.deb")
+    (setting,) = (one.text for one in blocks([ROOT / "docs/operating/amf.md"]) if "$nrconf" in one.text)
+    machine.path("/etc/needrestart/conf.d/cluster.conf").write_text(setting)
+    show_daemon = "systemctl show --property=MainPID corosync"
+    before = machine.run(show_daemon)
+    with undisturbed(cluster):
+        cluster.run(name, "dpkg --install /var/cache/apt/archives/zlib1g_*.deb")
+        cluster.run(name, "needrestart -r a")
+    assert machine.run(show_daemon) != before, "needrestart has not restarted the daemon"
     return role
 
 

@@ -6,13 +6,16 @@ import pytest
 
 from aisexec_guard.core.events import Exited
 from aisexec_guard.core.unit_names import mount_unit
-from aisexec_guard.kernel.drop_ins import UNIT_VARIABLE, DropIns
+from aisexec_guard.kernel import drop_ins
+from aisexec_guard.kernel.drop_ins import RELOAD, SHOW_TARGET, TARGET, UNIT_VARIABLE, DropIns
 from aisexec_guard.kernel.loop import Loop
 from aisexec_guard.protocol import Lease, Ran, Run
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, GuardClient, soon
 
 pytestmark = pytest.mark.tier("test")
+
+WITH_TARGET = "ActiveState=active\nBefore=shutdown.target corosync.service"
 
 
 class Units:
@@ -25,6 +28,12 @@ class Units:
     def files(self):
         found = self.directory.glob("*.d/*")
         return {path.parent.stem: path.read_text().splitlines()[1:] for path in found}
+
+    def answer(self, argv, output="", status=0):
+        self.loop.run_once()
+        effect, emit = self.reloads.pop()
+        assert effect.argv == argv
+        emit(Exited(effect.resource, status, output))
 
     def passes_after_one_reload(self, units, status=0):
         for component, unit in units.items():
@@ -63,10 +72,58 @@ def test_later_changes_do_not_delay_a_unit_whose_drop_in_has_been_read(units):
     assert units.drop_ins.is_pending_for("web")
 
 
+@pytest.fixture
+def upgraded(units):
+    units.drop_ins.refresh()
+    units.answer(SHOW_TARGET)
+    assert units.passes_after_one_reload({"db": "db.service"})
+    before, resumed = units.files(), Units(units.directory)
+    resumed.drop_ins.resume(units.drop_ins.snapshot())
+    assert (resumed.files(), resumed.reloads) == (before, []), "the check of an upgrade must not act"
+    resumed.answer(SHOW_TARGET, WITH_TARGET)
+    resumed.answer(RELOAD)
+    return resumed
+
+
+def test_upgraded_guard_orders_everything_before_the_target(upgraded):
+    assert upgraded.passes_after_one_reload({"disk": "srv.mount"})
+    files = upgraded.files()
+    assert "iscsid.service" in files.pop(TARGET)[1]
+    assert [lines[1] for lines in files.values()] == [f"Before={TARGET}"] * 2
+    upgraded.drop_ins.reset()
+    assert [*upgraded.files()] == [TARGET]
+
+
+def test_restart_of_the_daemon_needs_no_reload(upgraded):
+    upgraded.drop_ins.refresh()
+    upgraded.answer(SHOW_TARGET, WITH_TARGET)
+    assert not upgraded.drop_ins.is_pending
+
+
+@pytest.mark.parametrize("shown", ["ActiveState=active\nBefore=", WITH_TARGET.replace("=act", "=inact"), ""])
+def test_without_the_target_everything_is_ordered_before_the_daemon(upgraded, shown):
+    upgraded.drop_ins.refresh()
+    upgraded.answer(SHOW_TARGET, shown)
+    upgraded.answer(RELOAD)
+    assert upgraded.files().keys() == {"corosync.service", "db.service"}
+    assert "Before=corosync.service" in upgraded.files()["db.service"]
+
+
+def test_failed_query_is_repeated(units, monkeypatch):
+    monkeypatch.setattr(drop_ins, "RETRY_DELAY", 0.0)
+    units.drop_ins.refresh()
+    units.answer(SHOW_TARGET, status=1)
+    units.answer(SHOW_TARGET, WITH_TARGET)
+    assert [*units.files()] == [TARGET]
+
+
 def test_new_guard_leaves_only_the_storage_order(units):
     units.drop_ins.set("disk", mount_unit("/srv/my-db"))
     assert [*units.files()] == ["srv-my\\x2ddb.mount"]
-    Units(units.directory).drop_ins.reset()
+    new = Units(units.directory)
+    new.drop_ins.refresh()
+    new.answer(SHOW_TARGET)
+    new.drop_ins.reset()
     assert [*units.files()] == ["corosync.service"]
     assert "drbd.service" in units.files()["corosync.service"][1]
     assert (mount_unit("/"), mount_unit("/.a b/")) == ("-.mount", "\\x2ea\\x20b.mount")
@@ -81,6 +138,7 @@ def test_failed_reloads_block_nothing_and_are_logged_once(units):
 def test_nothing_is_written_outside_a_unit(tmp_path, monkeypatch):
     monkeypatch.delenv(UNIT_VARIABLE, raising=False)
     units = Units(tmp_path)
+    units.drop_ins.refresh()
     units.drop_ins.reset()
     units.drop_ins.set("db", "db.service")
     assert not units.drop_ins.is_pending
@@ -91,7 +149,8 @@ def test_nothing_is_written_outside_a_unit(tmp_path, monkeypatch):
 def test_slow_reload_needs_no_lease(tmp_path, monkeypatch):
     """A new guard reloads systemd before its node has any work, and so before it has a lease."""
     reloading = tmp_path / "reloading"
-    (tmp_path / "systemctl").write_text(f"#!/bin/sh\ntouch {reloading}\nexec sleep {TIMEOUT}\n")
+    script = f"#!/bin/sh\n[ $1 = daemon-reload ] || exit 0\ntouch {reloading}\nexec sleep {TIMEOUT}\n"
+    (tmp_path / "systemctl").write_text(script)
     (tmp_path / "systemctl").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     monkeypatch.setenv(UNIT_VARIABLE, "corosync.service")
