@@ -30,6 +30,12 @@ HUNG_BEFORE_EXEC: Final = (
     " its directory and its program respond"
 )
 """The output of a command that has timed out without having been executed."""
+NO_DEVICE: Final = "no network device"
+"""Part of the problem of an address whose device is missing. The executive matches it."""
+NODE_CHECK_PREFIX: Final = "node_check="
+"""Begins the component name under which a node check runs."""
+SURVIVORS_KILLED: Final = "aisexec-guard has killed: "
+"""With the processes' names, this replaces the output of a node check that passes and leaves some running."""
 DECLARED_TIMEOUT: Final = "OCF_RESKEY_CRM_meta_timeout"
 """The variable that tells an OCF agent, and the guard, how many milliseconds a stop command may take."""
 HANDOVER_TIMEOUT: Final = 30.0

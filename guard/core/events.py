@@ -76,6 +76,8 @@ class Exited(NamedTuple):
     resource: int
     status: int
     output: str = ""
+    survivors: str = ""
+    """Some of the descendants that still run, if the status is 0."""
 
 
 class Emptied(NamedTuple):

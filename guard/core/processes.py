@@ -41,7 +41,15 @@ from aisexec_guard.core.resource import (
     Upgraded,
     ignore,
 )
-from aisexec_guard.protocol import HUNG_BEFORE_EXEC, TEXT_MAX, Ended, Ran, Started
+from aisexec_guard.protocol import (
+    HUNG_BEFORE_EXEC,
+    NODE_CHECK_PREFIX,
+    SURVIVORS_KILLED,
+    TEXT_MAX,
+    Ended,
+    Ran,
+    Started,
+)
 
 NOT_EXECUTED: Final = 127
 """The exit status of a command that could not be executed, as in a shell."""
@@ -140,7 +148,10 @@ class Processes(Resource):
             if self.number:
                 context.report_end(self.component, Ended(self.number, event.status, event.output))
             return
-        self._answer(context, event.status, self.exec_problem or event.output, timed_out=False)
+        output = self.exec_problem or event.output
+        if event.survivors and self.component.startswith(NODE_CHECK_PREFIX):
+            output = SURVIVORS_KILLED + event.survivors  # an older executive would reject a new member of Ran
+        self._answer(context, event.status, output, timed_out=False)
         if event.status or not self.keeps:
             self._kill(context)
 

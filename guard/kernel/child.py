@@ -29,6 +29,9 @@ LIMITS: Final = {
 }
 """systemd's default soft and hard limits for the resources whose limits the executive's unit raises."""
 
+AGENT_DIRECTORY: Final = "/run/resource-agents"
+"""OCF agents keep their state files here, and expect the cluster manager to create it."""
+
 DESCRIPTORS_MAX: Final = 2**31 - 1
 SHIM: Final = os.path.join(os.path.dirname(__file__), "shim")
 STATUS: Final = struct.Struct("ii")
@@ -146,6 +149,9 @@ def _exec_program(effect: Spawn, cgroup: str, output: int, report: int, shim: in
         _reset_privileges()
         os.dup2(input_file(identity.input), 0)
         os.umask(0o022)
+        if "OCF_ROOT" in effect.env:
+            with suppress(OSError):  # it exists, or the guard is unprivileged
+                os.mkdir(AGENT_DIRECTORY, 0o1755)
         own = apply_identity(identity)
         set_parent_death_signal(shim)  # must follow the change of user, which clears the parent-death signal
         inherited = {name: os.environ[name] for name in INHERITED_VARIABLES if name in os.environ}

@@ -84,7 +84,8 @@ class Job(Tree):
 
     def _on_exit(self, status: int) -> None:
         self.pid = -1
-        self._emit(Exited(self.resource, status, self.output.text()))
+        survivors = "" if status else self.survivors()
+        self._emit(Exited(self.resource, status, self.output.text(), survivors))
 
     def _close(self, fd: int) -> int:
         self._loop.forget(fd)

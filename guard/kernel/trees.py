@@ -41,6 +41,11 @@ class Tree:
         with self._processes() as found:
             return describe(process.pid for process in found)
 
+    def survivors(self) -> str:
+        """Like `names`, without the processes that only wait to be reaped."""
+        with self._processes() as found:
+            return describe(process.pid for process in found if not process.has_exited())
+
     def terminate(self) -> None:
         """Send SIGTERM once to each process, with SIGCONT in case it is suspended.
 

@@ -143,3 +143,57 @@ def test_missing_unit_counts_as_stopped(pair: Pair, tmp_path: Path, monkeypatch:
     (tmp_path / "removed").touch()
     pair.wait(lambda: pair.logged("web on node2: aisexec-test.service is not installed"))
     assert not pair.logged("cannot be stopped")
+
+
+def status_of(pair: Pair) -> str:
+    script = "from libais import amf_admin\nwith amf_admin.Handle() as admin: print(admin.health().services)"
+    return pair.nodes[1].run([sys.executable, "-c", script])
+
+
+@pytest.mark.tier("all")
+def test_service_starts_when_its_device_appears(pair: Pair) -> None:
+    pair.configure("service web {\n run = /bin/sleep 1000\n address = VIRTUAL/24 br0\n}\n")
+    pair.cluster.start()
+    pair.wait(lambda: pair.logged("retrying after 20 s") >= 2)
+    for number in pair.nodes:
+        pair.plug(number, "br0", f"late{number}")
+    wait_until(lambda: pair.logged(": active"), 10, lambda: status_of(pair))
+    pair.wait(lambda: "HEALTHY" in status_of(pair))
+
+
+@pytest.mark.tier("ci")
+def test_check_that_starts_a_server_is_reported(pair: Pair) -> None:
+    pair.configure("""
+        node_check revive {
+            run = /bin/sh -c 'setsid sleep 1000 & until grep -q ^sleep /proc/$!/comm; do :; done'
+            every = 200ms
+            timeout = 20s
+        }
+        node_check plain {
+            run = /bin/sh -c 'echo | cat'
+            every = 100ms
+            timeout = 20s
+        }
+        service web {
+            address = VIRTUAL/24
+            node_checks = plain revive
+        }
+    """)
+    pair.cluster.start()
+    pair.wait(lambda: "node check revive starts processes" in status_of(pair))
+    pair.wait(lambda: pair.logged("killed after each check: sleep (process"))
+    assert pair.logged("start the server with a 'unit' or 'run' step") == 1
+    assert not pair.logged("node check plain")
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.skipif(not os.path.exists("/usr/lib/ocf/resource.d/heartbeat"), reason="needs resource-agents")
+def test_directory_for_the_state_of_agents_is_created(pair: Pair) -> None:
+    for node in pair.nodes.values():
+        (node.run_dir / "resource-agents").rmdir()
+    pair.configure("service web {\n agent = ocf:heartbeat:Dummy\n}\n")
+    pair.cluster.start()
+    pair.wait(lambda: pair.logged("web on node1: active"))
+    directory = pair.nodes[1].run_dir / "resource-agents"
+    assert directory.stat().st_mode & 0o7777 == 0o1755
+    assert list(directory.glob("Dummy-*.state"))

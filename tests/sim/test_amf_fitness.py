@@ -3,8 +3,13 @@
 import pytest
 
 from aisexec.services.failover.amf.runner.node_probes import MissingUnits
+from aisexec_guard.core.events import AddressProbed
+from aisexec_guard.protocol import NO_DEVICE
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.history import Notified
+from aisexec_tools.sim.cluster.software import Software
+from aisexec_tools.sim.guard.network import Network
 from tests.harness.failover import NAMES, Failover
 
 pytestmark = pytest.mark.tier("ci")
@@ -225,3 +230,83 @@ def test_attempt_to_start_a_missing_unit_does_not_make_the_node_fit(delay, monke
     cluster.pass_time(1)
     assert "alpha (first choice): nginx.service is not installed" in cluster.why("web")
     assert not [line for line in cluster.log(1) if "fit again" in line]
+
+
+@pytest.mark.parametrize("options", ["", "--quiet"])
+def test_check_that_asks_systemd_about_another_unit_runs(options):
+    check = f"check = systemctl is-active {options} other.service\n every = 1s\n start = 2s"
+    cluster = Failover(f"service web {{\n unit = nginx.service\n {check}\n}}", 2)
+    for name in NAMES[:2]:
+        software(cluster, name).kernel.systemd.start("other.service")
+    cluster.start()
+    assert cluster.wait(lambda: cluster.running("web", "unit") == ["alpha"], 20)
+    cluster.pass_time(3)
+    software(cluster, "alpha").kernel.systemd.stop("other.service")
+    assert cluster.wait(lambda: cluster.running("web", "unit") == ["beta"], 20)
+
+
+def without_device(monkeypatch, is_missing, text=WEB):
+    """Start nodes whose link is down, and whose device is missing while `is_missing(machine)`."""
+    usual = Network.probe
+
+    def probe(network, effect):
+        if is_missing(network._machine):
+            network._post(AddressProbed(effect.resource, interface=0, problem=f"there is {NO_DEVICE} eth1"))
+        else:
+            usual(network, effect)
+
+    monkeypatch.setattr(Network, "probe", probe)
+    cluster = Failover(text)
+    for name in NAMES[:3]:
+        software(cluster, name).kernel.set_carrier("eth1", is_up=False)
+    return cluster.start()
+
+
+@pytest.mark.parametrize("delay", [60, 4.5])
+def test_service_starts_and_is_healthy_when_its_device_appears_late(delay, monkeypatch):
+    cluster = without_device(monkeypatch, lambda machine: machine.dead_links)
+    cluster.pass_time(delay)
+    assert cluster.health().services[0].state is Health.FAILED
+    assert any(NO_DEVICE in line for line in cluster.why("web"))
+    for name in NAMES[:3]:
+        software(cluster, name).kernel.set_carrier("eth1", is_up=True)
+    cluster.pass_time(3)
+    assert cluster.health().services[0].state is Health.HEALTHY
+    assert not any(cluster.engine().table.failures.values())
+
+
+def test_earlier_step_may_create_the_device(monkeypatch):
+    text = "service web {\n unit = vpn.service\n address = 192.0.2.10/24 eth1\n run = /bin/web\n}"
+    cluster = without_device(monkeypatch, lambda machine: not any(machine.holdings.values()), text)
+    assert cluster.wait(lambda: software(cluster, "alpha").kernel.network.has("192.0.2.10/24"), 20)
+
+
+@pytest.mark.parametrize("repair", ["script", "amf.conf"])
+def test_status_warns_while_a_check_keeps_leaving_processes(repair, monkeypatch):
+    usual, leaves = Software._find, []
+
+    def check(process):
+        if leaves:
+            process.fork(leaves.pop())
+        process.exit(0)
+
+    def find(software, process):
+        return check if "gateway" in process.component else usual(software, process)
+
+    monkeypatch.setattr(Software, "_find", find)
+    cluster = started(GATEWAY)
+    leaves.append("sleep")
+    assert not cluster.wait(lambda: cluster.engine().table.troubles, 4)
+    leaves += ["nginx"] * 100
+    cluster.pass_time(6)
+    (status,) = cluster.health().services
+    assert status.state is Health.DEGRADED
+    assert "node check gateway starts processes, which are killed" in status.reason
+    assert "'unit' or 'run' step" in str(status)
+    if repair == "script":
+        leaves.clear()
+    else:
+        cluster.reload("service web {\n run = /bin/web\n}")
+    cluster.pass_time(3)
+    assert cluster.health().services[0].state is Health.HEALTHY
+    assert starts(cluster) == ["alpha"]

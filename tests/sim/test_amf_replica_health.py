@@ -6,6 +6,7 @@ import pytest
 
 from aisexec.services.failover.amf.limits import FOLLOW_TIME, LOGGED_LINES_MAX
 from aisexec.services.failover.amf.table.attributes import AttributeKey
+from aisexec.totem.types import LOG_WARNING
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.agents import PROMOTED
@@ -125,3 +126,16 @@ def test_output_of_a_failure_is_logged_without_passwords(actions, monkeypatch, w
     lines = [text for text in logged if text.startswith(f"db.pgsql {name}: line")]
     assert {int(text.split()[3]) for text in lines} == set(range(1, LOGGED_LINES_MAX + 1))
     assert "swordfish" not in "".join(lines)
+
+
+def test_failed_notify_action_is_logged_and_stops_nothing(actions, monkeypatch):
+    cluster, old, new = pair()
+    lines = []
+    monkeypatch.setattr(type(cluster.engine(old).context), "log", lambda _, *line: lines.append(line))
+    actions[old, "notify"] = lambda process: process.finish(0.0, 1, "ocf-exit-reason:no state file")
+    assert cluster.order(Operation.SI_SWAP, "db", new) == "OK"
+    cluster.pass_time(6)
+    ((priority, text),) = [line for line in lines if "post-promote notify action of db" in line[1]]
+    assert priority == LOG_WARNING
+    assert "no state file" in text
+    assert status(cluster).state is Health.HEALTHY

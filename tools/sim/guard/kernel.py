@@ -141,7 +141,8 @@ class FakeKernel(Machine):
         def on_exit(status: int) -> None:
             report()
             if self.steps.get(resource) is group:
-                self.post(Exited(resource, status, process.output))
+                survivors = ", ".join(other.name for other in group.processes if other is not process)
+                self.post(Exited(resource, status, process.output, "" if status else survivors))
 
         def execute(fails: bool) -> None:
             if effect.log and not fails:  # only a service's main process logs

@@ -146,9 +146,7 @@ class Amf(Service):
         self.local = local = LocalUnits(
             context, status.table, reports, self.settle, lambda: status.is_guard_ready, history
         )
-        self._fitness = NodeFitness(
-            local.host, local.neighbours, lambda: status.synchronised and status.participates
-        )
+        self._fitness = NodeFitness(local, lambda: status.synchronised and status.participates)
         self.sync = sync = TableSync(context, status)
         self.checksums = Checksums(context, status, self._send, sync)
         self._takeover = takeover = Takeover(local, status, send, ledger, self.settle)

@@ -67,7 +67,7 @@ class ProcessDriver:
         if not problem and component.aware:
             problem = yield from self._await_registration(component)
         # A systemd unit that is not active after its start has died, and more time only delays a failover.
-        asks_systemd = component.check is not None and is_systemd_check(component.check.argv)
+        asks_systemd = is_systemd_check(component)
         return problem or (yield from self._await_first_check(component if asks_systemd else timed))
 
     def take_over(self, component: Component) -> Steps:

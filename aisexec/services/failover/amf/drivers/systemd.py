@@ -12,6 +12,8 @@ from aisexec.services.failover.amf.drivers.dispatcher import Steps
 from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
 from aisexec_guard.core.unit_members import SHOW_START_TIMEOUT
 
+IS_ACTIVE: Final = ("systemctl", "is-active")
+
 UNIT_NOT_RUNNING: Final = (3, 4)
 """The exit statuses of `systemctl is-active` for a systemd unit that is inactive or does not exist."""
 
@@ -59,14 +61,15 @@ def with_start_timeout(env: UnitEnvironment, component: Component) -> Steps:
     return replace(component, times=times._replace(instantiate=seconds))
 
 
-def is_systemd_check(argv: tuple[str, ...]) -> bool:
-    """Return True if a check command only asks systemd whether a systemd unit is active."""
-    return argv[:2] == ("systemctl", "is-active")
+def is_systemd_check(component: Component) -> bool:
+    """Return True if a component's check only asks systemd whether its own systemd unit is active."""
+    built_in = *IS_ACTIVE, "--quiet", component.systemd_unit
+    return component.check is not None and component.check.argv == built_in
 
 
 def is_inconclusive(argv: tuple[str, ...], result: Ran) -> bool:
     """Return True if a check got no answer from systemd, for example while systemd is being upgraded."""
-    return is_systemd_check(argv) and (result.timed_out or result.status not in (0, *UNIT_NOT_RUNNING))
+    return argv[:2] == IS_ACTIVE and (result.timed_out or result.status not in (0, *UNIT_NOT_RUNNING))
 
 
 def watch_systemd_unit(env: UnitEnvironment, component: Component) -> None:

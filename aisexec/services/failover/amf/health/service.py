@@ -36,8 +36,10 @@ from aisexec.services.failover.amf.table.records import (
     ACTIVE,
     ACTIVE_MEMBERS,
     HELD_BY_FAILED_STOP,
+    MAKE_IT_A_STEP,
     ONLY_GROUPS,
     STANDBY,
+    STARTS_PROCESSES,
     Phase,
 )
 from aisexec.services.failover.amf.table.state import Table, has_single_active
@@ -591,7 +593,7 @@ class _Service:
                     Health.DEGRADED, f"On {unit.label}, {NO_VOTE}.", view.repair_vote([unit.nodeid])
                 )
             if trouble := table.troubles.get(unit.number):
-                step = NAME_THE_PARTS if ONLY_GROUPS in trouble.reason else self.why
+                step = self._advice_for_trouble(trouble.reason)
                 return Verdict(Health.DEGRADED, f"On {unit.label}, {trouble.reason}.", step)
             if reason := table.fitness.get(unit.number, FIT).reason:
                 step = repair_shortfall(table.fitness[unit.number].shortfall, unit.label)
@@ -654,7 +656,7 @@ class _Service:
                     Health.DEGRADED, f"It has failed on {unit.label}: {fault}.", clear_unit(table, unit)
                 )
             if trouble := table.troubles.get(unit.number):
-                step = repair_replica(table, unit) or self.why
+                step = repair_replica(table, unit) or self._advice_for_trouble(trouble.reason)
                 return Verdict(Health.DEGRADED, f"On {unit.label}, {trouble.reason}.", step)
         for unit in (unit for unit in self.present if is_exhausted(table, unit.number)):
             reason = f"It has reached its migration_threshold on {unit.label}, which is now its last choice."
@@ -663,6 +665,11 @@ class _Service:
             reason = f"Its role on {self._where(pending)} is changing."
             return Verdict(Health.DEGRADED, reason, self.why, in_transition=True)
         return None
+
+    def _advice_for_trouble(self, reason: str) -> Advice:
+        if STARTS_PROCESSES in reason:
+            return configure(MAKE_IT_A_STEP)
+        return NAME_THE_PARTS if ONLY_GROUPS in reason else self.why
 
     def _is_settled(self, unit: Unit) -> bool:
         return unit.number not in self.assignments or self.assignments[unit.number].done

@@ -76,7 +76,7 @@ class Checks:
     def schedule(self, component: Component) -> None:
         """Run a component's next check after one interval."""
         check = self._drivers[component.kind].effective(component).check
-        if check is not None and not (component.name in self._watched and is_systemd_check(check.argv)):
+        if check is not None and not (component.name in self._watched and is_systemd_check(component)):
             self._pending[self._env.host.dispatcher.call_later(self._env.waiter, check.period)] = component
 
     def resume(self) -> None:

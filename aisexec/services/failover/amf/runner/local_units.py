@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import replace
+from functools import partial
 from typing import NamedTuple
 
 from aisexec.config.types.cluster import Component, Kind, Unit
 from aisexec.config.types.step_changes import Steps, restarts_for_node_names, with_running_names
 from aisexec.services.base.programs import GuardLost, Held, ProgramEvent, Ran
 from aisexec.services.base.service import Context
+from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.agent_notifier import AgentNotifier
 from aisexec.services.failover.amf.drivers.dispatcher import Dispatcher
 from aisexec.services.failover.amf.drivers.environment import Host, Mode
@@ -28,6 +30,7 @@ from aisexec.services.failover.amf.messages import (
 from aisexec.services.failover.amf.names import service_of
 from aisexec.services.failover.amf.reports import Reports
 from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
+from aisexec.services.failover.amf.runner.action_results import without_secrets
 from aisexec.services.failover.amf.runner.inventory import (
     Input,
     Inventory,
@@ -51,6 +54,7 @@ from aisexec.services.failover.amf.table.renaming import (
 )
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.history.engine import History
+from aisexec.totem.types import LOG_WARNING
 
 
 class Located(NamedTuple):
@@ -487,7 +491,8 @@ class LocalUnits:
             if action is not None:
                 has_new_primary = message.after and message.operation == "promote" and not unit.agent.promoted
                 on_result = self._await_following(unit) if has_new_primary else acknowledge
-                host.programs.run(host.dispatcher.register(on_result), copy.name, *action)
+                handler = partial(_on_notify_result, unit, message, on_result)
+                host.programs.run(host.dispatcher.register(handler), copy.name, *action)
                 return
         acknowledge()
 
@@ -529,3 +534,15 @@ class LocalUnits:
             runner.reconcile()
             for record in () if unit.is_busy else list(unit.records.running.values()):
                 self.inventory.apply(record, Input.GONE)  # it has registered by itself, and has no role left
+
+
+def _on_notify_result(
+    unit: LocalUnit, message: NotifyAgents, proceed: Callable[[Ran], None], result: Ran
+) -> None:
+    """Log a failed notify action, unless the resource has stopped. As in Pacemaker, nothing is recovered."""
+    if result.timed_out or result.status not in (0, ocf.NOT_RUNNING):
+        kind = f"{'post' if message.after else 'pre'}-{message.operation}"
+        problem = without_secrets(unit, ocf.describe_result(result))
+        text = f"The {kind} notify action of {unit.group.label} has not succeeded ({problem})"
+        unit.env.host.context.log(LOG_WARNING, f"{text}; check that the copy on this node works")
+    proceed(result)

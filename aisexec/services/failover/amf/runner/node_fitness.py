@@ -6,12 +6,11 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from aisexec.config.types.cluster import LINK_CHECK, Kind, NodeCheck, Unit
-from aisexec.services.failover.amf.drivers.environment import Host
 from aisexec.services.failover.amf.drivers.systemd import MISSING_STATES
 from aisexec.services.failover.amf.limits import TEXT_MAX
 from aisexec.services.failover.amf.messages import FIT, Fitness, FitnessReport, Shortfall
+from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.node_probes import MissingUnits, Probe
-from aisexec.services.failover.amf.runner.unit_state import Neighbours
 from aisexec.services.failover.amf.table.role_checks import no_result
 
 WEIGHT_MAX: Final = 0xFFFFFFFF
@@ -25,10 +24,11 @@ class NodeFitness:
     `may_report` returns True while the ring is synchronised and this node participates.
     """
 
-    def __init__(self, host: Host, neighbours: Neighbours, may_report: Callable[[], bool]) -> None:
+    def __init__(self, local: LocalUnits, may_report: Callable[[], bool]) -> None:
+        self._local = local
+        self._host = host = local.host
         self._reports = host.reports
-        self._host = host
-        self._neighbours = neighbours
+        self._neighbours = local.neighbours
         self._may_report = may_report
         self._probes: dict[NodeCheck, Probe] = {}
         self._checks: dict[int, list[NodeCheck]] = {}
@@ -68,7 +68,22 @@ class NodeFitness:
         def is_serving() -> bool:
             return any(self._neighbours.units[unit].running for unit in self._users[check])
 
-        return Probe(self._host, check, lambda: self._report_some(self._users[check]), is_serving)
+        def on_result() -> None:
+            self._report_some(self._users[check])
+            for number in self._users[check]:
+                self._update_warning(number)
+                if check.address and probe.is_settled and not probe.problem:
+                    self._local.runners[number].on_link_up()
+
+        probe = Probe(self._host, check, on_result, is_serving)
+        return probe
+
+    def _update_warning(self, number: int) -> None:
+        runner = self._local.runners[number]
+        warnings = (self._probes[check].warning for check in self._checks[number])
+        if (warning := next(filter(None, warnings), "")) != runner.unit.check_warning:
+            runner.unit.check_warning = warning
+            runner.report_trouble()
 
     def _systemd_units(self) -> set[str]:
         units = (self._host.table.cluster.units[number] for number in self._checks)
@@ -102,6 +117,8 @@ class NodeFitness:
     def report_all(self) -> None:
         """Send the reports that are due."""
         self._report_some(self._checks)
+        for number in self._checks:
+            self._update_warning(number)
 
     def _report_some(self, units: Iterable[int]) -> None:
         if self._host.table.all_have_ledger and self._may_report():

@@ -7,10 +7,22 @@ from functools import partial
 from typing import Final
 
 from aisexec.config.types.cluster import NodeCheck
-from aisexec.services.base.programs import Command, Ran, Watched, describe_failure
+from aisexec.services.base.programs import (
+    NODE_CHECK_PREFIX,
+    SURVIVORS_KILLED,
+    Command,
+    Ran,
+    Watched,
+    describe_failure,
+)
 from aisexec.services.failover.amf.drivers.environment import Host
 from aisexec.services.failover.amf.drivers.systemd import MISSING_STATES, SHOW_LOAD_STATE
 from aisexec.services.failover.amf.runner.prober import PROBE_TIMEOUT, UNITS_PER_QUERY
+from aisexec.services.failover.amf.table.records import MAKE_IT_A_STEP, STARTS_PROCESSES
+from aisexec.totem.types import LOG_WARNING
+
+KILLS_REPORTED_AFTER: Final = 3
+"""The consecutive runs of a check that must leave processes. A child may just be slow to exit."""
 
 MISSING_UNIT_INTERVAL: Final = 10.0
 """Seconds between tests of whether a missing systemd unit has been installed."""
@@ -41,6 +53,14 @@ class Probe:
         """The request number of the pending timer or of the running command."""
         self._watch = 0
         self._link_problem = ""
+        self._kills = 0
+        """The number of consecutive runs after which the guard has killed processes."""
+
+    @property
+    def warning(self) -> str:
+        """A text for the status while the check keeps leaving processes running, and otherwise ""."""
+        is_repeated = self._kills >= KILLS_REPORTED_AFTER
+        return f"node check {self._check.name}{STARTS_PROCESSES}" if is_repeated else ""
 
     @property
     def is_settled(self) -> bool:
@@ -86,9 +106,13 @@ class Probe:
             return
         self._request = host.dispatcher.register(self._on_ran)
         command = Command(check.argv, {}, keeps=False, leased=False, user=check.user)
-        host.programs.run(self._request, f"node_check={check.name}", command, check.timeout)
+        host.programs.run(self._request, NODE_CHECK_PREFIX + check.name, command, check.timeout)
 
     def _on_ran(self, result: Ran) -> None:
+        self._kills = self._kills + 1 if result.output.startswith(SURVIVORS_KILLED) else 0
+        if self._kills == KILLS_REPORTED_AFTER:
+            names = result.output.removeprefix(SURVIVORS_KILLED)
+            self._host.context.log(LOG_WARNING, f"The {self.warning}: {names}; {MAKE_IT_A_STEP}")
         self._count(describe_failure(result) if result.status or result.timed_out else "")
 
     def _on_link(self, event: Watched) -> None:

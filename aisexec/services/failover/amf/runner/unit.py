@@ -19,7 +19,7 @@ from aisexec.services.failover.amf.limits import STEPS_AT_ONCE_MAX
 from aisexec.services.failover.amf.messages import UnitFailed, UnitReport, Wait, WaitReason
 from aisexec.services.failover.amf.runner import batches, waits
 from aisexec.services.failover.amf.runner.inventory import Input
-from aisexec.services.failover.amf.runner.recovery import Escalation
+from aisexec.services.failover.amf.runner.recovery import RETRY_DELAY_MIN, Escalation
 from aisexec.services.failover.amf.runner.unit_changes import UnitChanges
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours
@@ -350,6 +350,14 @@ class UnitRunner:
         unit.is_unproven = unit.lacks_proof
         if unit.config.is_sa_aware and unit.has_controlled_running and unit.is_complete:
             self._reporter.send_presence(Presence.INSTANTIATED)
+
+    def on_link_up(self) -> None:
+        """End the back-off of a unit that could not start for lack of a network device."""
+        if self.unit.lacks_device:
+            self.unit.lacks_device = False
+            self.unit.retry_delay = RETRY_DELAY_MIN  # the report of the failure may still be in flight
+            if self._retry_timer:
+                self._env.host.dispatcher.set_timeout(self._retry_timer, 0.0)
 
     def report_trouble(self) -> None:
         """Report the unit's problem, if that has changed."""

@@ -103,6 +103,10 @@ class LocalUnit:
         self.escalation = Escalation(self.group)
         self.retry_delay = RETRY_DELAY_MIN
         """Seconds until the unit is tried again after it has failed too often."""
+        self.lacks_device = False
+        """True if the latest start has failed for lack of a network device, and no link has come up since."""
+        self.check_warning = ""
+        """The first `Probe.warning` of the unit's node checks."""
         self.follow_timer: Alarm | None = None
         """Sets `AgentDriver.may_not_follow`, unless the notify action ends first."""
         self.reset()

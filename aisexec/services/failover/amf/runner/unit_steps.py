@@ -8,6 +8,7 @@ from typing import Final
 from aisexec.config.types.canonical import key_of
 from aisexec.config.types.cluster import Component, Kind, Recovery
 from aisexec.config.types.step_changes import consecutive_addresses
+from aisexec.services.base.programs import NO_DEVICE
 from aisexec.services.failover.amf.drivers.dispatcher import Steps
 from aisexec.services.failover.amf.drivers.environment import Fault, Mode
 from aisexec.services.failover.amf.limits import STOP_RETRY_INTERVAL
@@ -126,6 +127,7 @@ class UnitSteps:
         if unit.start_delay:
             yield from self._back_off(component)
             return
+        unit.lacks_device = False
         if problem := self._env.host.unfencing_problem:
             yield from self._fail(f"the node is not unfenced: {problem}")
             return
@@ -180,7 +182,11 @@ class UnitSteps:
         first = next(step for step in stopped if step.name in problems)
         if not unit.should_run(first):
             return
-        self._count_failure(first)
+        # A missing device is no fault of the service. The start is tried all the same, because an earlier
+        # step may create the device.
+        unit.lacks_device = first.kind is Kind.ADDRESS and NO_DEVICE in problems[first.name]
+        if not unit.lacks_device:
+            self._count_failure(first)
         failures = {step.name: attempts[step.name] - (step.name not in problems) for step in stopped}
         for step in (step for step in stopped if step.name in problems):
             if failures[step.name] >= step.attempts + step.late_attempts:
@@ -341,7 +347,7 @@ class UnitSteps:
         finally:
             unit.stopping_for = ""
         unit.give_up()
-        unit.auto_repair = not moves and unit.escalation.allows_auto_repair(self._now)
+        unit.auto_repair = not (moves or unit.lacks_device) and unit.escalation.allows_auto_repair(self._now)
         if moves:
             unit.retry_delay = RETRY_DELAY_MIN
         elif not unit.auto_repair:

@@ -71,6 +71,10 @@ PROMOTED_BY_HAND: Final = "its replica has been promoted outside cluster control
 """Two reasons of a `Trouble`, for which commands are refused."""
 
 ACTIVE_MEMBERS: Final = "these of its systemd units are active: "
+STARTS_PROCESSES: Final = " starts processes, which are killed after each check"
+MAKE_IT_A_STEP: Final = "start the server with a 'unit' or 'run' step in amf.conf, and not in the check"
+"""Part of the trouble of a unit whose node check leaves processes running, and the remedy."""
+
 ONLY_GROUPS: Final = " only groups units that the cluster does not supervise: "
 """Follows the name of a systemd unit in the reason of a `Trouble`, and precedes the names of its parts."""
 
