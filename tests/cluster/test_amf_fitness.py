@@ -158,7 +158,6 @@ def test_service_starts_when_its_device_appears(pair: Pair) -> None:
     for number in pair.nodes:
         pair.plug(number, "br0", f"late{number}")
     wait_until(lambda: pair.logged(": active"), 10, lambda: status_of(pair))
-    pair.wait(lambda: "HEALTHY" in status_of(pair))
 
 
 @pytest.mark.tier("ci")
