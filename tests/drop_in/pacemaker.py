@@ -37,10 +37,11 @@ def cib(options: Mapping[str, str] = OPTIONS, resources: Iterable[str] = GROUP) 
         f'<op id="{name}-monitor" name="monitor" interval="5s" timeout="20s"/></operations></primitive>'
         for name in resources
     )
+    group = f'<group id="services">{primitives}</group>' if primitives else ""
     return (
         '<cib admin_epoch="0" epoch="1" num_updates="0" validate-with="pacemaker-3.0"><configuration>'
         f'<crm_config><cluster_property_set id="options">{pairs}</cluster_property_set></crm_config>'
-        f'<nodes/><resources><group id="services">{primitives}</group></resources><constraints/>'
+        f"<nodes/><resources>{group}</resources><constraints/>"
         "</configuration><status/></cib>\n"
     )
 

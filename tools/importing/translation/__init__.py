@@ -28,6 +28,8 @@ DEFAULTS: Final = (
     " 'nodes', and 'failback' returns a service to it.",
     "resource-stickiness: a service without 'failback' stays where it is. Pacemaker's default of 0 also moves"
     " resources to balance the nodes.",
+    "Location scores: with three or more nodes, a service without 'failback' fails over to its current"
+    " standby, even if a node with a higher score has returned.",
     "migration-threshold: Pacemaker's default restarts a failed resource in place for ever. aisexec moves a"
     " service at its fourth failure on a node, and a failed primary at once.",
     "failure-timeout: Pacemaker's default keeps a failure count until a cleanup. aisexec resets it after 10"

@@ -122,6 +122,11 @@ def step_of(primitive: Primitive, route_sources: Container[str], *, is_clone: bo
             step = _address(primitive)
     elif (agent.get("provider"), name, is_clone) == ("heartbeat", "Filesystem", False):
         step = _mount(primitive)
+    elif name == "IPsrcaddr":
+        primitive.element.differ(
+            "its stop can fail while the link has no carrier; if the lease has expired, aisexec still removes"
+            " the address, and the node loses its default route until you add it again"
+        )
     if step is not None:
         return step
     words = values.assignments(primitive.parameters.assignable(primitive.parameters))
