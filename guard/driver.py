@@ -30,6 +30,10 @@ from aisexec_guard.core.events import (
     AddressSeen,
     Connected,
     Event,
+    MountReleased,
+    MountResolved,
+    MountsChanged,
+    MountsSeen,
     Paused,
     ReexecuteFailed,
     Shutdown,
@@ -70,8 +74,8 @@ class Driver:
         self._loop = loop = Loop()
         self._guard = Guard(release, build())
         self._events: deque[Event] = deque()
-        self._executives = Executives(loop, record.path, self._events.append)
-        self._kernel = Kernel(loop, self._events.append, record, cgroup, self._spared)
+        self._executives = Executives(loop, record.path, self._post)
+        self._kernel = Kernel(loop, self._post, record, cgroup, self._spared)
         self._handlers: dict[type, Callable[..., object]] = {
             **self._kernel.handlers,
             Send: lambda effect: self._executives.send(effect.report),
@@ -145,12 +149,18 @@ class Driver:
             self._loop.run_once(guard.wake_at)
             self._handle_events()  # a renewal that is waiting comes before the lease's timer
             if now() >= guard.wake_at:
-                self._events.append(Tick())
+                self._post(Tick())
                 self._handle_events()
         self._executives.close()
         cgroups.remove(self._cgroup)
         if not guard.record()["resources"] and not os.path.exists(self._cgroup):
             self._record.remove()
+
+    def _post(self, event: Event) -> None:
+        """Queue an event after any change of the mount table, so that the core never acts on an old one."""
+        if not isinstance(event, MountsChanged | MountsSeen | MountResolved | MountReleased):
+            self._kernel.mounts.report_change()
+        self._events.append(event)
 
     def _handle_events(self) -> None:
         while self._events:
@@ -217,13 +227,13 @@ class Driver:
 
     def _on_signals(self, numbers: bytes) -> None:
         if signal.SIGTERM in numbers:
-            self._events.append(Shutdown("the guard received SIGTERM", has_systemd_exited()))
+            self._post(Shutdown("the guard received SIGTERM", has_systemd_exited()))
         self._kernel.jobs.reap()
 
     def _check_for_successor(self) -> None:
         """Stop everything and exit if an executive that cannot use this guard has started another one."""
         if self._record.has_waiter:
-            self._events.append(Shutdown("another guard is taking over"))
+            self._post(Shutdown("another guard is taking over"))
         else:
             self._loop.call_later(POLL_INTERVAL, self._check_for_successor)
 

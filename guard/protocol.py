@@ -25,6 +25,8 @@ SOCKET_SUFFIX: Final = ".socket"
 """Replaces the suffix of the record file's name to give the path of the guard's listening socket."""
 NOT_UNDERSTOOD: Final = "does not understand the executive"
 """Part of the Notice that answers an unknown request. The executive matches it, so it must not change."""
+KILLED_FOR_DISK: Final = ": killed to release its disk: "
+"""Separates a component from the names of processes in a Notice, which executives of all releases can log."""
 HUNG_BEFORE_EXEC: Final = (
     "the process hung before the program was executed; check that the user database and the file systems of"
     " its directory and its program respond"
@@ -221,6 +223,16 @@ class Unmount(NamedTuple):
     timeout: float
 
 
+class ProbeDisk(NamedTuple):
+    """Read one block of the device that a component has mounted, unless a read of it is outstanding.
+
+    The reply is DiskProbed, or none if there is no such device. A guard before release 1.8.0 rejects this.
+    """
+
+    number: int
+    component: str
+
+
 class Announce(NamedTuple):
     """Announce all virtual IPs of this node to its neighbours again."""
 
@@ -282,11 +294,12 @@ class Upgrade(NamedTuple):
 REQUESTS: Final = (
     Run, Start, Stop, Watch, WatchUnit, Unwatch, AddAddress, RemoveAddress, Mount, Unmount, Announce, Keep,
     Lease, AllowPause, Heard, WatchLink, HandOver, Recall, StartTimeout, StopPlan, Upgrade, NameUnits,
+    ProbeDisk,
 )  # fmt: skip
 Request = (
     Run | Start | Stop | Watch | WatchUnit | Unwatch | AddAddress | RemoveAddress | Mount
     | Unmount | Announce | Keep | Lease | AllowPause | Heard | WatchLink | HandOver | Recall | StartTimeout
-    | StopPlan | Upgrade | NameUnits
+    | StopPlan | Upgrade | NameUnits | ProbeDisk
 )  # fmt: skip
 
 
@@ -407,6 +420,15 @@ class Mounted(NamedTuple):
     problem: str
 
 
+class DiskProbed(NamedTuple):
+    """The reply to a component's latest ProbeDisk. `error` is empty unless the device has failed the read."""
+
+    number: int
+    error: str
+    is_slow: bool = False
+    """True if an earlier read is still outstanding. Another reply follows when it returns."""
+
+
 class Busy(NamedTuple):
     """Says why the Unmount or Stop with this number has no reply yet. It is sent when the reason changes.
 
@@ -479,9 +501,9 @@ class Notice(NamedTuple):
 
 Report = (
     Ran | Started | Ended | Watched | Stopped | Addressed | Mounted | Clean | StopFailed | Held | AllHeld
-    | Alive | Notice | Recalled | Busy
+    | Alive | Notice | Recalled | Busy | DiskProbed
 )  # fmt: skip
 REPORTS: Final = (
     Ran, Started, Ended, Watched, Stopped, Addressed, Mounted, Clean, StopFailed, Held, AllHeld, Alive,
-    Notice, Recalled, Busy,
+    Notice, Recalled, Busy, DiskProbed,
 )  # fmt: skip

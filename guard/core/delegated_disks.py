@@ -131,7 +131,10 @@ class DelegatedDisk(FileSystem):
         elif self.pool:
             self.helpers += 1
             evicts = context.now >= self.evict_at
-            context.emit(ReleaseMount(self.id, self.identity, evicts, removes_copies=True, pool=self.pool))
+            effect = ReleaseMount(
+                self.id, self.identity, evicts, removes_copies=True, pool=self.pool, component=self.component
+            )
+            context.emit(effect)
         elif self.device:
             FileSystem._attempt(self, context, event)
         else:

@@ -18,6 +18,12 @@ class Send(NamedTuple):
     report: Report
 
 
+class WriteSystemLog(NamedTuple):
+    """Send a line to syslog, because no executive is there to log it."""
+
+    text: str
+
+
 class Save(NamedTuple):
     """Write `Guard.record()` to the record file, from which the next guard starts after a crash."""
 
@@ -171,7 +177,7 @@ class AnnounceAddresses(NamedTuple):
     """Announce all addresses to the neighbours again."""
 
 
-# File systems. ResolveMount, ReleaseMount and AbortMount run in a helper, which may hang.
+# File systems. All but LookAtMounts run in a helper, which may hang.
 
 
 class ResolveMount(NamedTuple):
@@ -208,6 +214,18 @@ class ReleaseMount(NamedTuple):
     """A ZFS dataset or pool takes the place of `node`."""
     subvolumes: Sequence[str] = ()
     """Further device numbers that files on the disk report."""
+    directories: Sequence[str] = ()
+    """The known mount points of the block device. Nothing is killed if it is mounted only elsewhere."""
+    component: str = ""
+
+
+class ReadDevice(NamedTuple):
+    """Read the first block of a mount's device, past the cache. DeviceRead answers."""
+
+    resource: int
+    identity: MountIdentity
+    node: str
+    number: str
 
 
 class AbortMount(NamedTuple):
@@ -232,4 +250,5 @@ Effect = (
     Send | Save | Reexecute | Spawn | AdoptLeftovers | Terminate | Kill | Freeze | Thaw | LookAtProcesses
     | KillCgroup | LookAtCgroup | SetDropIn | ResetDropIns | ProbeAddress | AssignAddress | WithdrawAddress
     | RenewAddresses | AnnounceAddresses | ResolveMount | LookAtMounts | ReleaseMount | AbortMount | Observe
+    | ReadDevice | WriteSystemLog
 )  # fmt: skip

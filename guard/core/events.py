@@ -49,6 +49,21 @@ class MountsChanged(NamedTuple):
     table: Sequence[Entry]
 
 
+class DeviceRead(NamedTuple):
+    """The read of ReadDevice has returned. `error` is empty unless the device has failed it."""
+
+    node: str
+    error: str
+
+
+class UsersKilled(NamedTuple):
+    """The helper of ReleaseMount has sent SIGKILL to these processes. The resource may be gone by now."""
+
+    resource: int
+    component: str
+    names: Sequence[str]
+
+
 class ReexecuteFailed(NamedTuple):
     problem: str
     """It is empty if the kernel layer was only busy, so that a later attempt can succeed."""
@@ -163,5 +178,5 @@ class MountReleased(NamedTuple):
 Event = (
     Request | Tick | Paused | Connected | Disconnected | Shutdown | Observed | MountsChanged | ReexecuteFailed
     | Executed | Exited | Emptied | ProcessesSeen | CgroupSeen | AddressProbed | AddressSeen | AddressConflict
-    | MountResolved | MountsSeen | MountReleased | Queued
+    | MountResolved | MountsSeen | MountReleased | Queued | DeviceRead | UsersKilled
 )  # fmt: skip

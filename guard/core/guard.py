@@ -29,6 +29,7 @@ from aisexec_guard.core.effects import (
 )
 from aisexec_guard.core.events import (
     Connected,
+    DeviceRead,
     Disconnected,
     Event,
     MountsChanged,
@@ -37,8 +38,10 @@ from aisexec_guard.core.events import (
     ReexecuteFailed,
     Shutdown,
     Tick,
+    UsersKilled,
 )
 from aisexec_guard.core.handover import Handover
+from aisexec_guard.core.kill_log import KillLog
 from aisexec_guard.core.mounts import FileSystem
 from aisexec_guard.core.processes import LEFTOVERS, Processes, Role, spawn
 from aisexec_guard.core.record import Json
@@ -117,6 +120,7 @@ class Guard:
         self._stops = Stops(context)
         self._requests = Requests(context, self._stops)
         self._handover = Handover()
+        self._kill_log = KillLog(context)
         self.mode = Mode.SERVING
         self._has_executive = True
         self._is_exiting = self._must_advance = False
@@ -147,6 +151,8 @@ class Guard:
             Shutdown: self._on_shutdown,
             Observed: self._on_observed,
             MountsChanged: self._on_mounts_changed,
+            DeviceRead: self._requests.disk_reads.on_read,
+            UsersKilled: lambda event: self._kill_log.add(event, has_executive=self._has_executive),
             ReexecuteFailed: self._on_reexecute_failed,
         }
 
@@ -454,6 +460,7 @@ class Guard:
         """Send the inventory to a new executive. During and after `_stop_all` it gets Clean instead."""
         self._has_executive = True
         self._handover.on_executive_connected(self.context.now)
+        self._kill_log.on_connected()
         if self.mode is Mode.SERVING:
             for report in self._requests.inventory():
                 self.context.send(report)

@@ -94,3 +94,13 @@ def inner(table: Sequence[Entry], entry: Entry) -> Entry | None:
 
 def is_root_device(table: Sequence[Entry], device: str) -> bool:
     return any(mount.directory == "/" and mount.device == device for mount in table)
+
+
+def mount_points(table: Sequence[Entry], device: str) -> list[str]:
+    return [mount.directory for mount in table if mount.device == device]
+
+
+def is_remounted(table: Sequence[Entry], device: str, known: Sequence[str]) -> bool:
+    """Return True if a file system is mounted, but on none of its known mount points."""
+    present = set(mount_points(table, device))
+    return bool(present) and present.isdisjoint(known)

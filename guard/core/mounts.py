@@ -14,7 +14,16 @@ from typing import ClassVar, Final
 
 from aisexec_guard.core.effects import AbortMount, LookAtMounts, ReleaseMount, ResolveMount, SetDropIn
 from aisexec_guard.core.events import MountReleased, MountResolved, MountsChanged, MountsSeen
-from aisexec_guard.core.mount_table import Entry, MountIdentity, covering, find, inner, is_root_device
+from aisexec_guard.core.mount_table import (
+    Entry,
+    MountIdentity,
+    covering,
+    find,
+    inner,
+    is_remounted,
+    is_root_device,
+    mount_points,
+)
 from aisexec_guard.core.processes import LEFTOVERS, Processes, Role, is_changing, spawn
 from aisexec_guard.core.resource import (
     ABSENT,
@@ -71,6 +80,8 @@ class FileSystem(Resource):
     device: str = ""
     root: str = ""
     """With `mount_id` and `device`, this is the identity. `device` is empty while that is unknown."""
+    directories: list[str] = field(default_factory=list)
+    """All mount points that the file system had when this mount was last seen."""
     is_own: bool = False
     """True if the file system was mounted nowhere before. Only then may its users be disturbed."""
     spares_users: bool = False
@@ -123,6 +134,8 @@ class FileSystem(Resource):
             entry = None  # while no guard watched, the whole identity may have passed to another mount
         if entry is None and self.mount_id >= 0:
             self.mount_id, context.is_dirty = -1, True
+        if entry is not None:
+            self.directories = mount_points(table, self.device)
         if entry is not None and not self.dataset and entry.is_of_zfs(self.source, ""):
             self.dataset, context.is_dirty = self.source, True  # the record of release 1.6.0 lacks it
         return entry
@@ -213,6 +226,7 @@ class FileSystem(Resource):
     def _adopt(self, context: Context, table: Sequence[Entry], entry: Entry) -> None:
         self.is_lost, self.subvolumes = False, []
         self.mount_id, self.device, self.root = entry.identity
+        self.directories = mount_points(table, self.device)
         is_only = _is_only(table, entry)
         self.is_own = (is_only or entry.device == self.node_number) and not is_root_device(
             table, entry.device
@@ -325,6 +339,8 @@ class FileSystem(Resource):
             removes_copies=may_disturb,
             dataset=self.dataset,
             subvolumes=self.subvolumes,
+            directories=self.directories,
+            component=self.component,
         )
         context.emit(effect)
 
@@ -337,7 +353,7 @@ class FileSystem(Resource):
             # Only the helper that has detached a subvolume knows it, and a slower one may answer first.
             if event.subvolume or not (self.helpers and self.node and self.device != self.node_number):
                 self._forget(context)
-        elif entry is None and not event.is_busy:
+        elif entry is None and not event.is_busy and not self._is_remounted(event.table):
             self._forget(context)
         elif entry is not None and (covered := _covered(event.table, entry)):
             self._retry(context, covered)
@@ -354,6 +370,11 @@ class FileSystem(Resource):
             self._retry(context, event.problem or f"{self.source} is still in use by the kernel")
         else:
             self._retry(context, f"{self.directory} cannot be unmounted: {event.problem or 'it is busy'}")
+
+    def _is_remounted(self, table: Sequence[Entry]) -> bool:
+        """Return True if the block device has got a new mount since the helper has found it free."""
+        is_known = self.device == self.node_number and bool(self.directories)
+        return is_known and is_remounted(table, self.device, self.directories)
 
     def _on_changed_while_releasing(self, context: Context, event: MountsChanged) -> None:
         """Release a detached file system even if its helper hangs on the server."""

@@ -11,6 +11,7 @@ from aisexec_guard.core import units
 from aisexec_guard.core.addresses import Address
 from aisexec_guard.core.commands import StopCommand
 from aisexec_guard.core.delegated_disks import watch_disk
+from aisexec_guard.core.disk_reads import DiskReads
 from aisexec_guard.core.effects import AnnounceAddresses, Identity, Observe, SetDropIn
 from aisexec_guard.core.mounts import FileSystem
 from aisexec_guard.core.processes import KILLED, Processes, Role, spawn
@@ -25,6 +26,7 @@ from aisexec_guard.protocol import (
     Held,
     Keep,
     Mount,
+    ProbeDisk,
     Ran,
     RemoveAddress,
     Report,
@@ -66,6 +68,7 @@ class Requests:
         self.numbers: dict[str, int] = {}
         """The request number that an Ended report for each component carries."""
         self.watches: dict[int, WatchRequest] = {}
+        self.disk_reads = DiskReads(context)
         self._handlers: dict[type, Callable[[Any], object]] = {
             **dict.fromkeys((Run, Start, AddAddress, Mount), self._acquire),
             **dict.fromkeys((Stop, RemoveAddress, Unmount), self._stop),
@@ -73,6 +76,7 @@ class Requests:
             StartTimeout: self._set_start_timeout,
             StopPlan: self._set_plan,
             Keep: self._keep,
+            ProbeDisk: self.disk_reads.on_request,
             Announce: lambda request: context.emit(AnnounceAddresses()),
         }
 
@@ -81,7 +85,7 @@ class Requests:
 
     @property
     def is_idle(self) -> bool:
-        return not len(self) and not self._start_timeout
+        return not len(self) and not self._start_timeout and self.disk_reads.is_idle
 
     def execute(self, request: Request) -> None:
         self._handlers[type(request)](request)
@@ -229,6 +233,7 @@ class Requests:
         self._context.emit(Observe(request))
 
     def stop_watching(self) -> None:
+        self.disk_reads.forget_requests()
         for number in list(self.watches):
             self.watch(Unwatch(number))
 

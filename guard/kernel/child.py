@@ -79,15 +79,22 @@ def start_child(effect: Spawn, cgroup: str, output: int, shim: int, lock: int) -
     return pid, pipes[0], pipes[2]
 
 
-def start_helper(work: Callable[[], object]) -> tuple[int, int]:
-    """Run a function in a child. Return its pid, and a pipe with the result as JSON. Raises OSError."""
+def start_helper(work: Callable[[Callable[[object], None]], object]) -> tuple[int, int]:
+    """Run a function in a child. Return its pid, and a pipe with lines of JSON. Raises OSError.
+
+    The last line is the function's result. It can send earlier ones by calling its argument.
+    """
     guard, (result, report) = os.getpid(), os.pipe()
+
+    def send(value: object) -> None:
+        os.write(report, json.dumps(value).encode() + b"\n")
+
     try:
         if not (pid := _fork()):
             try:
                 close_descriptors(report)
                 set_parent_death_signal(guard)
-                os.write(report, json.dumps(work()).encode())
+                send(work(send))
             except BaseException as error:
                 os.write(report, repr(error).encode("utf-8", "replace"))
             finally:

@@ -18,6 +18,7 @@ from aisexec_guard.kernel.links import Links
 from aisexec_guard.kernel.loop import Loop
 from aisexec_guard.kernel.mounts import Mounts
 from aisexec_guard.kernel.record_file import RecordFile
+from aisexec_guard.kernel.system_log import log_line
 from aisexec_guard.kernel.systemd import Systemd
 from aisexec_guard.kernel.unit_jobs import UnitJobs
 from aisexec_guard.kernel.unit_processes import UnitProcesses
@@ -37,7 +38,7 @@ class Kernel:
         self.drop_ins = drop_ins = DropIns(
             loop, jobs.spawn, lambda text: self._report(Notice(text)), partial(loop.defer, self._on_reloaded)
         )
-        self._mounts = mounts = Mounts(loop, emit, jobs.children)
+        self.mounts = mounts = Mounts(loop, emit, jobs.children)
         addresses, systemd = Addresses(loop, emit), Systemd(loop)
         self._unit_jobs = UnitJobs(systemd, emit, jobs.spawn_soon)
         self._unit_queries = [UnitQueries(loop, jobs, emit, prefix) for prefix in (SHOW, SHOW_START_TIMEOUT)]
@@ -69,6 +70,8 @@ class Kernel:
             effects.LookAtMounts: self._look_at_mounts,
             effects.ReleaseMount: lambda effect: mounts.release(effect, spared()),
             effects.AbortMount: mounts.abort,
+            effects.ReadDevice: mounts.read_device,
+            effects.WriteSystemLog: lambda effect: log_line(effect.text),
             effects.Observe: self._observe,
         }
 
@@ -115,7 +118,7 @@ class Kernel:
         self.jobs.kill(effect.resource)
 
     def _look_at_mounts(self, effect: effects.LookAtMounts) -> None:
-        self._emit(MountsSeen(effect.resource, self._mounts.table()))
+        self._emit(MountsSeen(effect.resource, self.mounts.table()))
 
     def _observe(self, effect: effects.Observe) -> None:
         request = effect.request

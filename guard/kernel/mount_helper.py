@@ -15,15 +15,19 @@ from typing import Any, Final
 
 from aisexec_guard._linux import MNT_DETACH, MNT_FORCE, UMOUNT_NOFOLLOW, cached_device, umount2
 from aisexec_guard.core.effects import AbortMount, ReleaseMount, ResolveMount
-from aisexec_guard.core.mount_table import MountIdentity, covering, find, inner, is_root_device
+from aisexec_guard.core.mount_table import MountIdentity, covering, find, inner, is_remounted, is_root_device
 from aisexec_guard.kernel import mount_copies
 from aisexec_guard.kernel.mount_copies import mount_table
 from aisexec_guard.kernel.mount_users import Usage, all_mounts
-from aisexec_guard.kernel.processes import signal_if
+from aisexec_guard.kernel.processes import describe, signal_if
 
 TAGS: Final = ("UUID", "LABEL", "PARTUUID", "PARTLABEL", "ID")
 """The ways in which fstab(5) names a device by its contents."""
 TOOLS_PATH: Final = "/usr/local/sbin:/usr/sbin:/sbin:/usr/bin:/bin"
+NAMES_PER_REPORT: Final = 7
+"""So many names of killed processes fit into one entry of the history."""
+
+OnKilled = Callable[[list[str]], None]
 
 
 def resolve(effect: ResolveMount) -> dict[str, Any]:
@@ -55,12 +59,16 @@ def _output_of(*argv: str) -> str | None:
     return None
 
 
-def release(effect: ReleaseMount, spared: set[int]) -> dict[str, Any]:
+def release(effect: ReleaseMount, spared: set[int], on_killed: OnKilled) -> dict[str, Any]:
+    """Release a file system. The killed processes are reported at once, because the unmount may hang."""
     spared, problem, subvolume = {1, os.getpid(), *spared}, "", ""
     # While the disk is busy, its number cannot have passed to another file system.
     if effect.evicts and _is_held(effect) and not _has_root(devices := _devices(effect)):
         usage = Usage(devices)
-        _kill(set(usage.users()) - spared, usage.is_user)
+        users = sorted(set(usage.users()) - spared)
+        # The search takes time, so the table is read again after it.
+        if not (effect.node and is_remounted(mount_table(), effect.identity.device, effect.directories)):
+            _kill(users, usage.is_user, on_killed)
     if effect.unmounts:
         if effect.is_lazy and effect.node:
             subvolume = _subvolume(effect.identity)
@@ -68,7 +76,7 @@ def release(effect: ReleaseMount, spared: set[int]) -> dict[str, Any]:
         problem = _unmount(effect.identity, flags)
     is_busy = _is_held(effect)
     if is_busy and effect.removes_copies and not problem:
-        _remove_copies(effect, spared)
+        _remove_copies(effect, spared, on_killed)
         is_busy = _is_held(effect)
     if not is_busy and not problem:
         return {}
@@ -104,12 +112,17 @@ def _subvolume(identity: MountIdentity) -> str:
     return "{}:{}".format(*cached_device(os.fsencode(entry.directory)))
 
 
-def _kill(pids: Iterable[int], is_meant: Callable[[int], bool]) -> None:
+def _kill(pids: Iterable[int], is_meant: Callable[[int], bool], on_killed: OnKilled) -> None:
+    names = []
     for pid in pids:
-        signal_if(pid, signal.SIGKILL, is_meant)
+        name = describe([pid]) or f"process {pid}"
+        if signal_if(pid, signal.SIGKILL, is_meant):
+            names.append("".join(letter if letter.isprintable() else "?" for letter in name))
+    for first in range(0, len(names), NAMES_PER_REPORT):
+        on_killed(names[first : first + NAMES_PER_REPORT])
 
 
-def _remove_copies(effect: ReleaseMount, spared: set[int]) -> None:
+def _remove_copies(effect: ReleaseMount, spared: set[int], on_killed: OnKilled) -> None:
     """Remove the disk from other namespaces. The processes that cannot do without it count as its users."""
     usage = Usage(devices := _devices(effect))
     if any(spared.intersection(namespace.pids) for namespace in usage.holders):
@@ -120,7 +133,7 @@ def _remove_copies(effect: ReleaseMount, spared: set[int]) -> None:
         locked = [namespace for namespace in usage.holders if not mount_copies.remove(namespace, devices)]
         dependants = [(namespace, namespace.pids) for namespace in locked]
     for namespace, pids in dependants if effect.evicts else ():
-        _kill(pids, namespace.has)
+        _kill(pids, namespace.has, on_killed)
 
 
 def abort(effect: AbortMount) -> dict[str, Any]:

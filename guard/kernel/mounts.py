@@ -6,19 +6,32 @@ import json
 import os
 import select
 from collections.abc import Callable, MutableMapping
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from aisexec_guard.core.effects import AbortMount, ReleaseMount, ResolveMount
-from aisexec_guard.core.events import Event, MountReleased, MountResolved, MountsChanged
+from aisexec_guard.core.effects import AbortMount, ReadDevice, ReleaseMount, ResolveMount
+from aisexec_guard.core.events import (
+    DeviceRead,
+    Event,
+    MountReleased,
+    MountResolved,
+    MountsChanged,
+    UsersKilled,
+)
 from aisexec_guard.core.mount_table import Entry, parse
-from aisexec_guard.kernel import mount_helper
+from aisexec_guard.kernel import device_reader, mount_helper
 from aisexec_guard.kernel.child import start_helper
-from aisexec_guard.kernel.loop import Loop
+from aisexec_guard.kernel.loop import Loop, now
 
 CHANGE_INTERVAL: Final = 0.05
-"""The least seconds between two reports of a change. A container's start can cause hundreds."""
+"""The seconds for which changes are collected in a burst. A container's start can cause hundreds."""
+PROMPT_CHANGES_MAX: Final = 8
+"""So many changes a second are reported at once. A new mount can reuse the id of one that ended unseen."""
 RESULT_MAX: Final = 64 * 1024
+
+Done = Callable[[dict[str, Any]], object]
+OnNames = Callable[[list[str]], object]
 
 
 class Mounts:
@@ -30,7 +43,9 @@ class Mounts:
         self._emit = emit
         self._children = children
         self._table = -1
-        self._is_due = False
+        self._changes = select.poll()
+        self._has_changed = self._has_timer = False
+        self._second = self._changes_in_second = 0
 
     def table(self) -> list[Entry]:
         """Read the mount table. Only the first call needs a free descriptor, so no answer fails for that."""
@@ -44,50 +59,80 @@ class Mounts:
         if self._table < 0:
             self._table = os.open("/proc/self/mountinfo", os.O_RDONLY)
             self._loop.watch(self._table, self._on_change, select.EPOLLPRI)
+            self._changes.register(self._table, select.POLLPRI)
 
     def _on_change(self) -> None:
-        if not self._is_due:
-            self._is_due = True
-            self._loop.call_later(CHANGE_INTERVAL, self._report_change)
+        if (second := int(now())) != self._second:
+            self._second, self._changes_in_second = second, 0
+        self._changes_in_second += 1
+        self._has_changed = True
+        if self._changes_in_second <= PROMPT_CHANGES_MAX:
+            self.report_change()
+        elif not self._has_timer:
+            self._has_timer = True
+            self._loop.call_later(CHANGE_INTERVAL, self._on_timer)
 
-    def _report_change(self) -> None:
-        self._is_due = False
-        self._emit(MountsChanged(self.table()))
+    def _on_timer(self) -> None:
+        self._has_timer = False
+        self.report_change()
+
+    def report_change(self) -> None:
+        """Report the table if it has changed. The kernel signals a change once, here or to the loop."""
+        with suppress(OSError):  # poll(2) fails if the limit on descriptors is 0
+            self._has_changed |= self._table >= 0 and bool(self._changes.poll(0))
+        if self._has_changed:
+            self._has_changed = False
+            self._emit(MountsChanged(self.table()))
 
     def resolve(self, effect: ResolveMount) -> None:
-        self._run(
-            partial(mount_helper.resolve, effect), partial(self._answer, MountResolved, effect.resource)
-        )
+        done = partial(self._answer, MountResolved, effect.resource)
+        self._run(lambda send: mount_helper.resolve(effect), done)
 
     def release(self, effect: ReleaseMount, spared: set[int]) -> None:
-        work = partial(mount_helper.release, effect, spared)
-        self._run(work, partial(self._answer, MountReleased, effect.resource))
+        self._run(
+            partial(mount_helper.release, effect, spared),
+            partial(self._answer, MountReleased, effect.resource),
+            lambda names: self._emit(UsersKilled(effect.resource, effect.component, names)),
+        )
 
     def abort(self, effect: AbortMount) -> None:
-        self._run(partial(mount_helper.abort, effect), lambda result: None)
+        self._run(lambda send: mount_helper.abort(effect), lambda result: None)
+
+    def read_device(self, effect: ReadDevice) -> None:
+        """Read a device in a helper. A failure of the helper itself is no error of the device."""
+        self._run(
+            lambda send: device_reader.read_device(effect),
+            lambda result: self._emit(DeviceRead(effect.node, result.get("error", ""))),
+        )
 
     def _answer(self, kind: Callable[..., Event], resource: int, result: dict[str, Any]) -> None:
         self._emit(kind(resource, self.table(), **result))
 
-    def _run(self, work: Callable[[], object], done: Callable[[dict[str, Any]], None]) -> None:
-        self._watch_table()
+    def _run(self, work: Callable[..., object], done: Done, on_names: OnNames = lambda names: None) -> None:
         try:
+            self._watch_table()
             pid, pipe = start_helper(work)
         except OSError as error:
             done({"is_busy": True, "problem": f"cannot start a helper: {error.strerror}"})
             return
         self._children[pid] = None
-        self._loop.watch(pipe, partial(self._on_result, pipe, done))
+        self._loop.watch(pipe, partial(self._on_output, pipe, bytearray(), done, on_names))
 
-    def _on_result(self, pipe: int, done: Callable[[dict[str, Any]], None]) -> None:
+    def _on_output(self, pipe: int, rest: bytearray, done: Done, on_names: OnNames) -> None:
+        """Read a helper's lines: any lists of killed processes, and then its result."""
         data = os.read(pipe, RESULT_MAX)
-        self._loop.forget(pipe)
-        os.close(pipe)
-        try:
-            result = json.loads(data)
-        except ValueError:
-            result = {
-                "is_busy": True,
-                "problem": f"its helper has failed: {data[:200].decode('utf-8', 'replace')}",
-            }
-        done(result)
+        *lines, rest[:] = (rest + data).split(b"\n")
+        result = None
+        for line in lines:
+            with suppress(ValueError):
+                if isinstance(value := json.loads(line), list):
+                    on_names(value)
+                else:
+                    result = value
+        if result is None and (not data or len(rest) > RESULT_MAX):
+            problem = f"its helper has failed: {rest[:200].decode('utf-8', 'replace')}"
+            result = {"is_busy": True, "problem": problem}
+        if result is not None:
+            self._loop.forget(pipe)
+            os.close(pipe)
+            done(result)

@@ -95,15 +95,15 @@ def descendants(root: int, excluded: Container[int] = ()) -> Iterator[list[Proce
             handle.close()
 
 
-def signal_if(pid: int, number: int, is_meant: Callable[[int], bool]) -> None:
-    """Signal a process if it is the one that is meant. The test runs while a handle pins its identity."""
+def signal_if(pid: int, number: int, is_meant: Callable[[int], bool]) -> bool:
+    """Signal a process if it is meant, and return True then. The test runs while a handle pins the pid."""
     with suppress(OSError):  # a cgroup lists a process of another pid namespace as 0, which is refused
         handle = ProcessHandle(pid)
         try:
-            if is_meant(pid):
-                handle.send_signal(number)
+            return is_meant(pid) and handle.send_signal(number)
         finally:
             handle.close()
+    return False
 
 
 def reap_children() -> tuple[dict[int, int], bool]:

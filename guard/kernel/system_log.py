@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import socket
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import Final
 
 from aisexec_guard.kernel.loop import now
@@ -59,3 +59,9 @@ class SystemLog:
         if line.strip():
             with suppress(OSError):  # syslog is absent or slow; never block a program for it
                 self._socket.sendto(f"<{DAEMON_INFO}>{self._name}: ".encode() + line, self._path)
+
+
+def log_line(text: str) -> None:
+    """Send a line of the guard's own to syslog."""
+    with closing(SystemLog("aisexec-guard")) as log:
+        log.write(text.encode("utf-8", "replace"))

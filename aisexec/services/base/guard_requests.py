@@ -6,7 +6,16 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from aisexec.services.base.programs import RELEASE_WITHOUT_HANDOVER, Command, GuardLost, Mount, ProgramEvent
+from aisexec.services.base.programs import (
+    RELEASE_WITH_DISK_PROBES,
+    RELEASE_WITHOUT_HANDOVER,
+    Command,
+    GuardLost,
+    KilledForDisk,
+    Mount,
+    ProgramEvent,
+    is_at_least,
+)
 from aisexec.version import VERSION
 from aisexec_guard import protocol
 
@@ -134,6 +143,10 @@ class GuardRequests(ABC):
     def unmount(self, number: int, component: str, directory: str, timeout: float) -> None:
         self._send(protocol.Unmount(number, component, directory, timeout))
 
+    def probe_disk(self, number: int, component: str) -> None:
+        if is_at_least(self._release, RELEASE_WITH_DISK_PROBES):
+            self._send(protocol.ProbeDisk(number, component))
+
     def announce(self) -> None:
         self._send(protocol.Announce())
 
@@ -160,6 +173,12 @@ class GuardRequests(ABC):
 
     def guard_release(self) -> str:
         return self._release
+
+
+def killed_for_disk(notice: protocol.Notice) -> KilledForDisk | None:
+    """Return the event for a line of the guard that names the killed users of a disk."""
+    component, found, names = notice.text.partition(protocol.KILLED_FOR_DISK)
+    return KilledForDisk(component, names) if found else None
 
 
 def _identity(command: Command) -> tuple[str, str, dict[str, list[int]]]:

@@ -24,6 +24,7 @@ from aisexec_guard.protocol import UNKNOWN_STATUS as UNKNOWN_STATUS
 from aisexec_guard.protocol import Addressed as Addressed
 from aisexec_guard.protocol import Busy as Busy
 from aisexec_guard.protocol import Clean as Clean
+from aisexec_guard.protocol import DiskProbed as DiskProbed
 from aisexec_guard.protocol import Ended as Ended
 from aisexec_guard.protocol import Held as Held
 from aisexec_guard.protocol import Mounted as Mounted
@@ -41,6 +42,8 @@ RELEASE_WITHOUT_HANDOVER: Final = "1.4.0"
 
 RELEASE_WITH_STOP_PLANS: Final = (1, 6)
 """The first release whose guard follows `StopPlan`, and frees a busy file system."""
+
+RELEASE_WITH_DISK_PROBES: Final = (1, 8)
 
 
 def is_at_least(release: str, first: tuple[int, ...]) -> bool:
@@ -99,9 +102,16 @@ class GuardLost(NamedTuple):
     """
 
 
+class KilledForDisk(NamedTuple):
+    """The guard has killed these processes, because they kept a component's disk busy."""
+
+    component: str
+    names: str
+
+
 ProgramEvent = (
     Ran | Started | Ended | Watched | Stopped | Addressed | Mounted | Clean | StopFailed | Resumed | GuardLost
-    | Busy
+    | Busy | DiskProbed | KilledForDisk
 )  # fmt: skip
 
 
@@ -181,6 +191,9 @@ class Programs(Protocol):
 
     def unmount(self, number: int, component: str, directory: str, timeout: float) -> None:
         """Unmount a file system, if it is mounted. `Busy` names its users, and `Mounted` follows."""
+
+    def probe_disk(self, number: int, component: str) -> None:
+        """Read a block of a mount's device. `DiskProbed` follows, unless it has none or the guard is old."""
 
     def announce(self) -> None:
         """Announce the held virtual IPs to the network again."""
@@ -266,6 +279,9 @@ class NoPrograms:
         pass
 
     def unmount(self, number: int, component: str, directory: str, timeout: float) -> None:
+        pass
+
+    def probe_disk(self, number: int, component: str) -> None:
         pass
 
     def announce(self) -> None:

@@ -24,11 +24,13 @@ COPIES = {
     "unprivileged": (f"exec {_NOBODY}", False),
     "root": ("exec", True),
     "hidden directory": (f"mount -t tmpfs -o ro none $0/sub; {_STRICT}; exec", True),
+    "read-only path": ("mount --bind -o ro $0/sub $0/sub; exec", True),
     "user namespace": (f"{_STRICT}; exec unshare --user --map-root-user --mount", True),
 }
 """How a process sets up its copy of the mount on $0, and whether it must end for the disk to be free.
 
 The first is what ProtectSystem=strict and ReadWritePaths= do, and the fourth what InaccessiblePaths= does.
+The fifth is what ReadOnlyPaths= does.
 """
 
 ZFS_SERVER = """\

@@ -10,12 +10,12 @@ from unittest.mock import Mock
 import pytest
 
 from aisexec_guard.core.delegated_disks import DelegatedDisk
-from aisexec_guard.core.events import MountReleased
+from aisexec_guard.core.events import Connected, Disconnected, MountReleased
 from aisexec_guard.core.mounts import ABSENT, RELEASING, FileSystem
 from aisexec_guard.core.unit_names import mount_point, mount_unit
-from aisexec_guard.kernel.mounts import CHANGE_INTERVAL
 from aisexec_guard.protocol import (
     KILL_UNIT,
+    KILLED_FOR_DISK,
     Busy,
     Lease,
     Mount,
@@ -159,19 +159,71 @@ def test_loop_device_is_named_instead_of_an_idle_namespace(machine):
     assert stopped(machine) == ""
 
 
-def wait_until_mounts_are_seen(machine):
-    """Wait for a timer of the guard that is due after its next reading of the mount table."""
-    assert machine.guard.call(Run, "timer", ["serve", "timer"], {}, [], CHANGE_INTERVAL, answer=Ran).timed_out
-
-
 def test_stop_of_an_agent_fails_while_the_disk_is_mounted_elsewhere(machine):
     acquire(machine, "Filesystem")
-    wait_until_mounts_are_seen(machine)
     machine.unmount(machine.place)
     machine.mount(machine.disk, machine.other)
     machine.use(machine.other, "operator")
-    wait_until_mounts_are_seen(machine)
     assert stop(machine) == f"{machine.disk} is also mounted on {machine.other}"
+    machine.has(processes=["operator"], is_disk_busy=True)
+    machine.kill("operator")
+    machine.gets(is_disk_busy=True)
+    machine.unmount(machine.other)
+    assert stop(machine) == ""
+
+
+def killed(lines):
+    lists = (line.removeprefix(STEP + KILLED_FOR_DISK) for line in lines if KILLED_FOR_DISK in line)
+    return sorted(name for names in lists for name in names.split(", "))
+
+
+@BOTH_IN_CI
+def test_every_process_that_is_killed_for_an_agents_disk_is_named(machine):
+    acquire(machine, "Filesystem")
+    names = [machine.sandbox("idle", "read-only path")]
+    names += [machine.sandbox(f"writer{number}", "root", has_file=True) for number in range(8)]
+    machine.sandbox("spared", "read-only root")
+    assert stop(machine) == ""
+    machine.has(processes=["spared"])
+    assert killed(machine.guard.notices) == names
+
+
+def test_kill_without_a_daemon_is_named_once_to_syslog_and_to_the_next_daemon():
+    acquire(machine := FakeDisks(), "step")
+    machine.kernel.inject("busy", "files", 4)
+    machine.kernel.mounts.keep_busy(machine.kernel.mounts.at(machine.place))
+    machine.guard.driver.handle([Disconnected()])
+    machine.sleep(2)
+    machine.guard.driver.handle([Connected()])
+    machine.expect_clean("the daemon has exited")
+    assert killed(machine.kernel.system_log) == killed(machine.guard.notices) == ["bash"]
+
+
+@pytest.mark.parametrize("mounter", ["step", "Filesystem"])
+@pytest.mark.parametrize("delay", ["slow unmount", "late unmount"])
+def test_disk_that_is_remounted_while_the_helper_runs_is_not_released_and_keeps_its_users(mounter, delay):
+    acquire(machine := FakeDisks(), mounter)
+    machine.kernel.inject(delay, "", NEVER)
+    machine.guard.request(Stop, STEP, 0.0)
+    machine.sleep(0.3)
+    if machine.state().mounts:
+        machine.unmount(machine.place)
+    machine.mount(machine.disk, machine.other)
+    machine.use(machine.other, "operator")
+    assert stopped(machine) == f"{machine.disk} is also mounted on {machine.other}"
+    machine.has(processes=["operator"], is_disk_busy=True)
+
+
+def test_disk_that_is_remounted_during_a_stop_keeps_its_users(machine):
+    acquire(machine, "step")
+    machine.sandbox("writer", "root", has_file=True)
+    machine.guard.request(Stop, STEP, NEVER)
+    machine.guard.expect(Busy)
+    machine.mount(machine.disk, machine.other)
+    machine.use(machine.other, "operator")
+    machine.kill("writer")
+    machine.guard.request(Stop, STEP, 0.0)
+    assert stopped(machine) == stopped(machine) == f"{machine.disk} is also mounted on {machine.other}"
     machine.has(processes=["operator"], is_disk_busy=True)
     machine.kill("operator")
     machine.gets(is_disk_busy=True)

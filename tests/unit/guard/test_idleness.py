@@ -16,7 +16,7 @@ from aisexec_guard.kernel.child import STATUS
 from aisexec_guard.kernel.executives import Executives
 from aisexec_guard.kernel.jobs import Job, Jobs
 from aisexec_guard.kernel.loop import Loop
-from aisexec_guard.kernel.mounts import Mounts
+from aisexec_guard.kernel.mounts import PROMPT_CHANGES_MAX, Mounts
 from aisexec_guard.kernel.output import Output
 from aisexec_guard.kernel.watches import Watches
 from aisexec_guard.protocol import SOCKET_SUFFIX, Ended, Watch
@@ -125,3 +125,15 @@ def test_mount_is_answered_without_free_descriptors():
     [answer] = events
     assert "cannot start a helper" in answer.problem
     assert "/" in [one.directory for one in answer.table]
+
+
+def test_burst_of_mounts_is_reported_together_unless_the_guard_must_act(monkeypatch):
+    monkeypatch.setattr("aisexec_guard.kernel.mounts.now", lambda: 1.0)
+    loop, events = ManualLoop(), []
+    mounts = Mounts(loop, events.append, {})
+    for _ in range(100):
+        mounts._on_change()
+    assert len(events) == PROMPT_CHANGES_MAX
+    mounts.report_change()
+    assert len(events) == PROMPT_CHANGES_MAX + 1
+    assert loop.run_all_timers() == 1

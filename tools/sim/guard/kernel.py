@@ -45,6 +45,7 @@ class FakeKernel(Machine):
         """The processes of each of the guard's resources."""
         self.leftovers = Group()
         """The processes of earlier guards that SIGKILL has not ended yet."""
+        self.system_log: list[str] = []
         self._watches: dict[int, WatchUnit | WatchLink] = {}
         self.handlers: dict[type, Callable[[Any], object]] = {
             effects.Spawn: self._spawn,
@@ -67,6 +68,8 @@ class FakeKernel(Machine):
             effects.LookAtMounts: self.mounts.look,
             effects.ReleaseMount: self.mounts.release,
             effects.AbortMount: self.mounts.abort,
+            effects.ReadDevice: self.mounts.read_device,
+            effects.WriteSystemLog: lambda effect: self.system_log.append(effect.text),
             effects.Observe: self._observe,
         }
         """The handlers of all effects except Send, Save and Reexecute, which the driver carries out."""

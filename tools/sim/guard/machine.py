@@ -7,7 +7,7 @@ from enum import Enum, auto
 from math import inf
 from typing import Final, Protocol, TypeVar
 
-OPERATIONS: Final = ("exec", "probe", "assign", "withdraw", "resolve", "mount", "unmount")
+OPERATIONS: Final = ("exec", "probe", "assign", "withdraw", "resolve", "mount", "unmount", "read")
 MANNERS: Final = ("slow", "fail", "hang", "late")
 """A fault is named by a manner and an operation, such as "hang unmount". A slow operation begins after a
 delay, and a hanging one when the fault ends. A late one takes effect at once, but its answer is delayed.

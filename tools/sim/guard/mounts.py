@@ -6,9 +6,17 @@ from collections.abc import Callable
 from itertools import count
 from typing import Final
 
-from aisexec_guard.core.effects import AbortMount, LookAtMounts, ReleaseMount, ResolveMount
-from aisexec_guard.core.events import Event, MountReleased, MountResolved, MountsChanged, MountsSeen
-from aisexec_guard.core.mount_table import Entry, MountIdentity
+from aisexec_guard.core.effects import AbortMount, LookAtMounts, ReadDevice, ReleaseMount, ResolveMount
+from aisexec_guard.core.events import (
+    DeviceRead,
+    Event,
+    MountReleased,
+    MountResolved,
+    MountsChanged,
+    MountsSeen,
+    UsersKilled,
+)
+from aisexec_guard.core.mount_table import Entry, MountIdentity, is_remounted
 from aisexec_tools.sim.guard.machine import Action, Kind, Machine, Thing, service_of
 from aisexec_tools.sim.guard.processes import Process
 
@@ -69,6 +77,8 @@ class Mounts:
         self._disks: dict[str, str] = {}
         self._guard = 0
         """Changes when the guard's process ends, together with its helpers."""
+        self.reads: set[str] = set()
+        """The devices that the guard is reading."""
         self.mounts: list[Mount] = []
         self.systems: dict[str, FileSystem] = {}
         """The live file systems by device number."""
@@ -82,6 +92,7 @@ class Mounts:
 
     def forget_guard(self) -> None:
         self._guard += 1
+        self.reads.clear()
 
     def disk_number(self, source: str) -> str:
         """Return the number of a block device, or "" if the source is not one."""
@@ -283,6 +294,18 @@ class Mounts:
 
         self._machine.perform("resolve", self._owner_of(effect.resource), act, answer)
 
+    def read_device(self, effect: ReadDevice) -> None:
+        guard = self._guard
+
+        def answer(has_failed: bool) -> None:
+            if guard == self._guard:
+                self.reads.remove(effect.node)
+                self._post(DeviceRead(effect.node, "Input/output error" * has_failed))
+
+        assert effect.node not in self.reads, "a device has at most one outstanding read"
+        self.reads.add(effect.node)
+        self._machine.perform("read", self._owner_of(effect.resource), lambda fails: fails, answer)
+
     def release(self, effect: ReleaseMount) -> None:
         guard = self._guard
 
@@ -290,7 +313,8 @@ class Mounts:
             if guard != self._guard:
                 return None
             for system in self._systems_on_disk(effect) if effect.evicts else ():
-                self._evict(system, self._users(system.number))
+                if not (effect.node and is_remounted(self.table, system.number, effect.directories)):
+                    self._evict(system, self._users(system.number), effect)
             problem = "Input/output error" if fails else ""
             if effect.unmounts and not fails and (mount := self._reachable(effect.identity)) is not None:
                 if effect.is_forced:
@@ -302,7 +326,7 @@ class Mounts:
                 if not self.unmount(mount, is_lazy=is_lazy, by_itself=False):
                     problem = "Device or resource busy"
             for system in self._systems_on_disk(effect) if effect.removes_copies and not problem else ():
-                self._remove_copies(system, evicts=effect.evicts)
+                self._remove_copies(system, effect)
             if systems := self._systems_on_disk(effect):
                 users = ", ".join(filter(None, (self._describe_users(system.number) for system in systems)))
             else:  # the users of a bind mount's device are not all users of the bind mount
@@ -323,10 +347,10 @@ class Mounts:
         numbers.add(self.disk_number(effect.node))
         return [system for system in self.systems.values() if system.number in numbers]
 
-    def _remove_copies(self, system: FileSystem, *, evicts: bool) -> None:
+    def _remove_copies(self, system: FileSystem, effect: ReleaseMount) -> None:
         copies = self._copies(system.number)
         if dependants := [copy.namespace for copy in copies if copy.is_needed and copy.namespace]:
-            self._evict(system, dependants if evicts else [])
+            self._evict(system, dependants if effect.evicts else [], effect)
         elif copies and not self._users(system.number):
             if not system.component:
                 self._machine.harmed.append(f"removed a copy of the foreign {system.name}")
@@ -347,11 +371,12 @@ class Mounts:
             self._machine.harmed.append(f"forced the unmount of the foreign file system {mount.system.name}")
         self.recover(mount.system)
 
-    def _evict(self, system: FileSystem, users: list[Process]) -> None:
+    def _evict(self, system: FileSystem, users: list[Process], effect: ReleaseMount) -> None:
         for process in users:
             if not system.component:
                 self._machine.harmed.append(f"killed {process.name}, a user of the foreign {system.name}")
             process.kill()
+            self._post(UsersKilled(effect.resource, effect.component, [process.name]))
 
 
 def _names(processes: list[Process]) -> str:

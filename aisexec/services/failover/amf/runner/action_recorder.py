@@ -17,6 +17,7 @@ from aisexec.services.base.programs import (
     Addressed,
     Command,
     Ended,
+    KilledForDisk,
     Mount,
     Mounted,
     ProgramEvent,
@@ -240,6 +241,23 @@ class ActionRecorder:
             entry = self._entry(action, outcome, event.output, has_failed=True)
             status = None if event.status == UNKNOWN_STATUS else event.status
             self._history.add(entry._replace(milliseconds=None, status=status))
+
+    def on_killed(self, event: KilledForDisk) -> None:
+        """Name the killed users of a disk in the log and the history, even if amf.conf has lost the step."""
+        context, name = self._context, event.component
+        context.log(LOG_WARNING, f"Killed to release the disk of {resource_name(name)}: {event.names}")
+        found = self._find(name)
+        entry = Entry(
+            context.wall_time,
+            EventKind.ACTION,
+            "killed users of its disk",
+            unit=found[0].config.name if found else name.partition(",")[2],
+            nodeid=context.nodeid,
+            step=short_name(name),
+            action=STOP,
+            output=event.names,
+        )
+        self._history.add(entry)
 
     def on_guard_stopped_all(self, units: Iterable[LocalUnit]) -> None:
         """Record that the guard has stopped everything by itself, which ends all requests."""

@@ -15,6 +15,7 @@ from aisexec.services.failover.amf.drivers.environment import Fault, UnitEnviron
 from aisexec.services.failover.amf.drivers.process import ProcessDriver
 from aisexec.services.failover.amf.drivers.systemd import is_systemd_check, watch_systemd_unit
 from aisexec.services.failover.amf.limits import ROLE_CHECK_INTERVAL
+from aisexec.services.failover.amf.runner.disk_probes import DiskProbes
 
 
 class Checks:
@@ -35,6 +36,7 @@ class Checks:
         self._postponed: dict[str, Component] = {}
         """The components whose check became due while checks were suspended, by name."""
         self._drivers = drivers
+        self.disks = DiskProbes(env, is_suspended)
         self._pending: dict[int, Component] = {}
         """The monitored components, keyed by the request number of their timer or of their running check."""
         self._failures: Counter[str] = Counter()
@@ -49,6 +51,7 @@ class Checks:
 
     def clear(self) -> None:
         """Cancel all checks."""
+        self.disks.clear()
         self._pending.clear()
         self._postponed.clear()
         self._watched.clear()
@@ -57,6 +60,7 @@ class Checks:
 
     def start(self, component: Component) -> None:
         """Begin monitoring a component that is now running."""
+        self.disks.start(component)
         self.pause(component)
         self.schedule(component)
         if component.systemd_unit:
@@ -69,7 +73,8 @@ class Checks:
         self._pending = {number: other for number, other in self._pending.items() if other.name != name}
 
     def cancel_queued(self, component: Component) -> None:
-        """Cancel a component's check if it is waiting for a slot."""
+        """Cancel a component's check if it is waiting for a slot, and end the probe of its disk."""
+        self.disks.stop(component)
         if self._env.host.slots.is_queued(component.name):
             self.pause(component)
 
@@ -89,6 +94,7 @@ class Checks:
 
     def stop(self, component: Component) -> None:
         """Stop monitoring a component."""
+        self.disks.stop(component)
         self._watched.discard(component.name)
         self._failures.pop(component.name, None)
         self.problems.pop(component.name, None)
@@ -100,6 +106,7 @@ class Checks:
         self.problems.pop(old.name, None)
         self.pause(old)
         self.schedule(new)
+        self.disks.start(new)
 
     def on_watched(self, event: Watched, components: Iterable[Component]) -> None:
         """Stop polling a component once the guard watches it through systemd.

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from aisexec.config.types.cluster import Component, Kind, Unit
 from aisexec.config.types.step_changes import Steps, restarts_for_node_names, with_running_names
-from aisexec.services.base.programs import GuardLost, Held, ProgramEvent, Ran
+from aisexec.services.base.programs import GuardLost, Held, KilledForDisk, ProgramEvent, Ran
 from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.agent_notifier import AgentNotifier
@@ -356,6 +356,9 @@ class LocalUnits:
         if isinstance(event, GuardLost):
             self.host.has_guard_report = False
             self.reconcile(list(self.runners))
+            return
+        if isinstance(event, KilledForDisk):
+            self._recorder.on_killed(event)
             return
         if isinstance(event, Ran) and event.number not in self._prober.unanswered:
             self.commands_failed += bool(event.status or event.timed_out)

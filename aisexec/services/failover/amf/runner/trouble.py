@@ -51,6 +51,8 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
         return TroubleReport(number, f"the node is not unfenced: {host.unfencing_problem}", has_failed=True)
     if unit.agent.may_not_follow and unit.running:
         return TroubleReport(number, NOT_FOLLOWING)
+    for problem in unit.checks.disks.problems():
+        return TroubleReport(number, problem)
     for name, problem in unit.checks.problems.items():
         return TroubleReport(number, f"{short_name(name)} {problem}")
     loop = unit.escalation.loop

@@ -230,6 +230,9 @@ class UnitRunner:
         elif event.number in unit.checks:
             if (fault := unit.checks.on_event(event, unit.running)) is not None:
                 self.on_fault(fault.component, fault.reason)
+        elif event.number in unit.checks.disks:
+            if (fault := unit.checks.disks.on_event(event)) is not None:
+                self.on_fault(fault.component, fault.reason, fault.recovery)
         elif event.number == self._reporter.slow_step_timer:
             self._reporter.on_slow_step()
         elif event.number == self._retry_timer:

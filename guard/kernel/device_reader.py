@@ -1,0 +1,47 @@
+"""Reads one block of a device, past the page cache. The read can hang, so only a helper calls this module."""
+
+from __future__ import annotations
+
+import errno
+import mmap
+import os
+from typing import Final
+
+from aisexec_guard.core.effects import ReadDevice
+from aisexec_guard.core.mount_table import find
+from aisexec_guard.kernel.mount_copies import mount_table
+from aisexec_guard.kernel.namespaces import closing_fd
+
+DEVICE_ERRORS: Final = (
+    errno.EIO, errno.ENXIO, errno.ENODEV, errno.ENOMEDIUM, errno.ENOLINK, errno.EREMOTEIO, errno.EBADE,
+    errno.ENODATA, errno.EILSEQ, errno.ETIMEDOUT,
+)  # fmt: skip
+"""The errors of a device or its transport. Others, such as a lack of memory, say nothing about the disk."""
+DEVICES: Final = "/sys/dev/block"
+BTRFS: Final = "/sys/fs/btrfs"
+
+
+def read_device(effect: ReadDevice) -> dict[str, str]:
+    error = _read(effect.node, effect.number)
+    return {"error": error if error and _is_needed(effect) else ""}
+
+
+def _read(node: str, number: str) -> str:
+    try:
+        with closing_fd(os.open(node, os.O_RDONLY | os.O_DIRECT)) as device:
+            aligned = mmap.mmap(-1, mmap.PAGESIZE)
+            return "" if os.readv(device, [aligned]) else "the device has the size 0"
+    except FileNotFoundError:  # a device that was only renamed keeps its number
+        is_removed = os.path.isdir(DEVICES) and not os.path.exists(f"{DEVICES}/{number}")
+        return "the device was removed" if is_removed and not number.startswith("0:") else ""
+    except OSError as error:
+        return str(error.strerror) if error.errno in DEVICE_ERRORS else ""
+
+
+def _is_needed(effect: ReadDevice) -> bool:
+    """Return False if the file system may work without the device, as btrfs does with a mirror."""
+    entry = find(mount_table(), effect.identity)
+    if entry is None or entry.type != "btrfs":
+        return True
+    lists = filter(os.path.isdir, (f"{BTRFS}/{name}/devices" for name in os.listdir(BTRFS)))
+    return [os.path.basename(effect.node)] in map(os.listdir, lists)
