@@ -39,12 +39,13 @@ class Site:
         package: Path,
         kind: str = "fresh",
         shared: Mapping[str, Path] | None = None,
+        links: int = 1,
     ) -> None:
         """Boot the machines. `kind` selects a base image of tests/drop_in/debian.py.
 
         `shared` has directories that all machines see, by their mount points.
         """
-        self.network = Network(prefix(), SUBNET)
+        self.network = Network(prefix(), SUBNET, links)
         self.machines: dict[str, DebianMachine] = {}
         directory.mkdir(parents=True, exist_ok=True)
         self._key = directory / "key"

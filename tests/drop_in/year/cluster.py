@@ -17,8 +17,6 @@ from tests.drop_in.year import checks
 from tests.drop_in.year.client import Client, Pause
 from tests.drop_in.year.recipe import ADDRESS, Recipe, ask
 from tests.drop_in.year.servers import PAIR, SPARE, TIMEOUT, Servers
-from tests.failover import outlets
-from tests.harness.reader import init_cluster, with_fencing
 from tests.harness.wait import wait_until
 
 CLIENT = 50
@@ -34,20 +32,20 @@ class Cluster:
         """The client writes to the first of `addresses` that accepts its rows."""
         self.directory = directory
         self.recipe = recipe
-        self.servers = servers = Servers(directory, package_for("12"), recipe.name, undo)
+        self.servers = servers = Servers(directory, package_for("12"), recipe.name, undo, recipe.links)
         self.typed: list[str] = []
         """The arguments of aisctl in the current act."""
         self.stops: list[Pause] = []
         """The times in which the operator wanted no writes, or no server had power."""
         self.backups: list[Path] = []
         self._diary = undo.enter_context((directory / "commands").open("w", buffering=1))
-        servers.cut_power(SPARE)
+        if not recipe.has_third_vote:
+            servers.cut_power(SPARE)
         for name in PAIR:
             servers.install(name, released_package(recipe.commit) if recipe.commit else None)
             recipe.prepare(servers[name])
-        pair = {name: servers[name] for name in PAIR}
-        init_cluster(pair, edit=lambda text: with_fencing(text, outlets.NAME))
-        for name in PAIR:
+        recipe.configure_cluster(servers)
+        for name in recipe.nodes:
             self.run(name, "systemctl enable --now --no-block corosync")
         self.client = Client(self.servers.network.add_host(CLIENT), addresses, directory / "rows")
         undo.callback(self.client.close)

@@ -9,7 +9,10 @@ from abc import ABC, abstractmethod
 from pathlib import Path
 
 from tests.drop_in.debian import DebianMachine
+from tests.drop_in.year.servers import PAIR, Servers
+from tests.failover import outlets
 from tests.harness.pages import ROOT, blocks
+from tests.harness.reader import init_cluster, with_fencing
 
 PAGE = "docs/operating/postgresql.md"
 ADDRESS = "192.0.2.11"
@@ -39,6 +42,10 @@ class Recipe(ABC):
     """The units that each node starts at boot."""
     timeouts: tuple[str, ...]
     """The texts in amf.conf that precede a timeout."""
+    nodes: tuple[str, ...] = PAIR
+    links = 1
+    """With 2, the servers also have a direct cable."""
+    has_third_vote = False
 
     def __init__(self, directory: Path, commit: str = "") -> None:
         self.commit = commit
@@ -54,6 +61,15 @@ class Recipe(ABC):
         found = [text for text in self._blocks if words in text]
         assert found, f"{self._page} has no code block with {words!r}"
         return found[0]
+
+    def configure_cluster(self, servers: Servers) -> None:
+        """Give all nodes the files of `aisctl init`, with the fence devices."""
+        machines = {name: servers[name] for name in self.nodes}
+        nodes = " ".join(f"{name}={','.join(servers[name].host.addresses)}" for name in self.nodes)
+        init_cluster(machines, f"aisctl init {nodes}", self.with_fencing)
+
+    def with_fencing(self, text: str) -> str:
+        return with_fencing(text, outlets.NAME)
 
     @abstractmethod
     def prepare(self, machine: DebianMachine) -> None:

@@ -14,7 +14,7 @@ from tests.harness.wait import wait_until
 
 PAIR = ("alpha", "beta")
 SPARE = "gamma"
-"""The machine that is on only while an act tries it as a third node."""
+"""The machine for a third vote. In a setup without one, it is on only while an act adds it as a node."""
 
 TIMEOUT = 180.0
 """Seconds after which a command or a wait counts as hung. The limits of pauses are in acts.py."""
@@ -26,14 +26,16 @@ OUTLETS = "/mnt/outlets"
 class Servers:
     """Three Debian machines of a kind that tests/drop_in/debian.py lists."""
 
-    def __init__(self, directory: Path, package: Path, kind: str, undo: ExitStack) -> None:
+    def __init__(self, directory: Path, package: Path, kind: str, undo: ExitStack, links: int = 1) -> None:
+        """A second link, on eth1, stands for the direct cable. Clients and replication use eth0."""
+        self._links = range(links)
         self.package = f"/root/{file_name(package)}"
         self.fenced: list[str] = []
         """The machines that the outlets have switched off while they were running."""
         self._power = threading.RLock()
         self.outlets = outlets.Outlets(directory / "outlets", (*PAIR, SPARE), self._fence)
         shared = {OUTLETS: self.outlets.directory}
-        site = Site("12", directory, (*PAIR, SPARE), package, kind, shared)
+        site = Site("12", directory, (*PAIR, SPARE), package, kind, shared, links)
         undo.callback(site.close)
         undo.enter_context(self.outlets)
         self.network = site.network
@@ -59,7 +61,7 @@ class Servers:
         """Switch machines off. They are disconnected first, so that their kernel closes no connection."""
         with self._power:
             for name in names:
-                self.network.unplug(self._number(name))
+                self.disconnect(name)
             for name in names:
                 self[name].cut_power()
 
@@ -76,8 +78,17 @@ class Servers:
             host.ip("-4", "address", "flush", "dev", "eth0")
             host.ip("address", "add", f"{host.address}/24", "dev", "eth0")
             self.outlets.switch_on(name)
-            self.network.plug_in(self._number(name))
+            self.connect(name)
             self[name].boot()
+
+    def disconnect(self, name: str) -> None:
+        """Drop all traffic of a machine at the switches. Its interfaces keep their carrier."""
+        for link in self._links:
+            self.network.unplug(self._number(name), link)
+
+    def connect(self, name: str) -> None:
+        for link in self._links:
+            self.network.plug_in(self._number(name), link)
 
     def is_outlet_off(self, name: str) -> bool:
         return self.outlets.switched_off(name)
