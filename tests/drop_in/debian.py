@@ -34,7 +34,8 @@ OF_KIND = {
 }
 """The packages installed on each kind of machine."""
 
-PATRONI = "patroni[etcd3]==4.1.5"
+PATRONI_VERSION = "4.1.6"
+PATRONI = f"patroni[etcd3]=={PATRONI_VERSION}"
 
 MIRROR = (
     "corosync corosync-qdevice corosync-qnetd pacemaker pacemaker-cli-utils pcs logrotate liblz4-1 liblzo2-2"
@@ -123,7 +124,8 @@ def missing() -> str:
 
 def installed(release: str, kind: str = "corosync") -> Path:
     """Return the read-only Debian tree of that kind. It is created once and cached in build/."""
-    place = ROOT / "build" / "debian" / f"{release}-{kind}"
+    version = f"-{PATRONI_VERSION}" if kind == "patroni" else ""  # A tree with another version is not reused.
+    place = ROOT / "build" / "debian" / f"{release}-{kind}{version}"
     done = place.with_name(f"{place.name}.done")
     if done.exists():
         return place
