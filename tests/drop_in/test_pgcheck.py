@@ -73,6 +73,8 @@ def test_standby_passes_only_while_it_is_synchronous_and_replaying(pair, monkeyp
     expect("not synchronous")
     configure(primary, """synchronous_standby_names = '"node-2"'""")
     expect("")
+    assert standby.examine(str(primary)).is_primary
+    assert standby.examine(str(replica)).primary_position > 1 << 24
     configure(primary, "synchronous_commit = local")
     expect("synchronous_commit is local")
     configure(primary, "synchronous_commit = on")

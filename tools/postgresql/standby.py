@@ -33,29 +33,46 @@ select pg_is_in_recovery() as is_standby \gset
         \connect -reuse-previous=off :conninfo
         select pg_is_in_recovery() as is_cascaded, current_setting('application_name') as name,
             current_setting('synchronous_standby_names') as names,
+            case when not pg_is_in_recovery() then pg_current_wal_flush_lsn() - '0/0' end as position,
             current_setting('synchronous_commit') as synchronous_commit, {_LIMITS.format("primary_")};
     \endif
 \endif
 """
 
 
+class Server:
+    """What the local PostgreSQL and its primary have answered."""
+
+    def __init__(self, problem: str, *, is_primary: bool = False, primary_position: int = 0) -> None:
+        self.problem = problem
+        self.is_primary = is_primary
+        self.primary_position = primary_position
+
+
 def standby(directory: str) -> str:
     """Return why the server of this data directory could not take over, or "". A primary passes."""
+    return examine(directory).problem
+
+
+def examine(directory: str) -> Server:
+    """Ask the server of this data directory, and its primary."""
     try:
         # The directory names the program to run, so no other user may trust it.
         if os.stat(directory).st_uid != os.geteuid():
-            return f"the check must run as the owner of {directory}; set its user"
+            return Server(f"the check must run as the owner of {directory}; set its user")
         command = _psql(directory)
         if not command:
-            return "PostgreSQL is not running"
+            return Server("PostgreSQL is not running")
         done = subprocess.run(command, input=SCRIPT, capture_output=True, errors="replace", cwd="/")
     except OSError as error:
-        return f"{error.filename}: {error.strerror}"
+        return Server(f"{error.filename}: {error.strerror}")
     facts = dict(line.split("|", 1) for line in done.stdout.splitlines() if "|" in line)
     if done.returncode:
         reason = done.stderr.partition("\n")[0].rpartition(": ")[2].strip()
-        return f"cannot ask {'the primary' if 'is_stalled' in facts else 'PostgreSQL'}: {reason}"
-    return _problem(facts)
+        return Server(f"cannot ask {'the primary' if 'is_stalled' in facts else 'PostgreSQL'}: {reason}")
+    if facts["is_standby"] == "f":
+        return Server("", is_primary=True)
+    return Server(_problem(facts), primary_position=int(facts.get("position") or 0))
 
 
 def _psql(directory: str) -> list[str]:
@@ -71,8 +88,6 @@ def _psql(directory: str) -> list[str]:
 
 
 def _problem(facts: dict[str, str]) -> str:
-    if facts["is_standby"] == "f":
-        return ""
     for name in LIMITS:
         if int(facts[name]) < int(facts.get(f"primary_{name}", 0)):
             return f"{name} is lower than on the primary; raise it and restart this standby"

@@ -1,30 +1,60 @@
 """aisexec-pgcheck with a fake REST API. tests/drop_in has the tests with PostgreSQL and Patroni."""
 
 import json
+import shutil
 import socket
+import ssl
 import subprocess
 import sys
 import threading
 from contextlib import contextmanager, suppress
+from pathlib import Path
 
 import pytest
 
-from aisexec_tools.postgresql import check, standby
+from aisexec_tools.postgresql import candidate, check, standby
+from aisexec_tools.postgresql.api import RESPONSE_BYTES_MAX
+
+
+class Clock:
+    now = 0.0
+
+    def time(self):
+        return self.now
+
+    monotonic = time
+
+    def sleep(self, seconds):
+        self.now += seconds
+
+
+@pytest.fixture(autouse=True)
+def clock(monkeypatch):
+    clock = Clock()
+    for module in (check, candidate):
+        monkeypatch.setattr(module, "time", clock)
+    return clock
 
 
 @contextmanager
-def api(response):
+def api(response, wrap=lambda connection: connection):
+    """Serve a response, or a function's response for the path."""
+
     def serve():
-        with suppress(OSError), listener.accept()[0] as connection:
-            connection.recv(1024)
-            connection.sendall(response)
+        with suppress(OSError):
+            while accepted := listener.accept()[0]:
+                with suppress(OSError), accepted, wrap(accepted) as connection:
+                    request = connection.recv(4096).split()
+                    connection.sendall(response(request[1].decode()) if callable(response) else response)
 
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        listener.settimeout(30)
         thread = threading.Thread(target=serve)
         thread.start()
-        yield f"http://127.0.0.1:{listener.getsockname()[1]}"
-        thread.join()
+        try:
+            yield f"http://127.0.0.1:{listener.getsockname()[1]}"
+        finally:
+            listener.shutdown(socket.SHUT_RDWR)
+            thread.join()
 
 
 def reply(status, **member):
@@ -41,30 +71,101 @@ def reply(status, **member):
         ("leader", reply(200, role="replica"), "not promoted"),
         ("leader", reply(503, role="primary"), "not the leader"),
         ("leader", b"\xff" * 20, "not HTTP"),
-        pytest.param("leader", bytes(check.RESPONSE_BYTES_MAX + 1), "too long", id="long"),
-        ("standby data", reply(200, role="primary"), ""),
-        ("standby data", reply(200, sync_standby=True), ""),
-        ("standby data", reply(200, quorum_standby=True), ""),
-        ("standby data", reply(200, role="replica"), "not recorded"),
-        ("standby data", reply(200, sync_standby=True, pause=True), "patronictl resume"),
-        ("standby data", reply(200, sync_standby=True, tags={"nofailover": True}), "tags"),
-        ("standby data", reply(200, sync_standby=True, tags={"failover_priority": 0}), "tags"),
+        pytest.param("leader", bytes(RESPONSE_BYTES_MAX + 1), "too long", id="long"),
         ("standby data", reply(200)[:-1], "not Patroni's"),
     ],
 )
 def test_verdict(words, response, problem, capsys, monkeypatch):
-    monkeypatch.setattr(standby, "standby", lambda directory: "")
+    monkeypatch.setattr(standby, "examine", lambda directory: standby.Server(""))
     with api(response) as url:
         assert check.main([*words.split(), url]) == bool(problem)
     assert problem in capsys.readouterr().out
 
 
-def test_patroni_that_waits_for_its_store_is_alive_and_does_not_lead(capsys):
+@pytest.mark.parametrize(
+    ("member", "config", "lag", "problem"),
+    [
+        ({}, {}, 1 << 20, ""),
+        ({}, {}, (1 << 20) + 1, "maximum_lag_on_failover"),
+        ({}, {"maximum_lag_on_failover": 1 << 60}, 60 << 20, ""),
+        ({}, {"maximum_lag_on_failover": "1GB"}, 60 << 20, "maximum_lag_on_failover"),
+        ({"sync_standby": False, "quorum_standby": True}, {}, 0, ""),
+        ({"sync_standby": False}, {}, 0, "not recorded"),
+        ({"pause": True}, {}, 0, "patronictl resume"),
+        ({"state": "starting"}, {}, 0, "starting"),
+        ({"watchdog_failed": True}, {}, 0, "watchdog"),
+        ({"tags": {"nofailover": True}}, {}, 0, "tags"),
+        ({"tags": {"failover_priority": 0}}, {}, 0, "tags"),
+        ({"tags": {"failover_priority": "-1", "nofailover": None}}, {}, 0, "tags"),
+        ({"tags": {"failover_priority": 0, "nofailover": False}}, {}, 0, ""),
+        ({"timeline": 2}, {}, 0, ""),
+        ({"timeline": 2}, {"check_timeline": True}, 0, "timeline"),
+        ({"timeline": None}, {"check_timeline": "on"}, 0, "timeline"),
+        ({"timeline": 3}, {"check_timeline": True}, 0, ""),
+        ({"dcs_last_seen": -7}, {"loop_wait": 5}, 0, ""),
+        ({"dcs_last_seen": -11}, {"loop_wait": 5}, 0, "aisexec-gateway"),
+        ({"dcs_last_seen": -20, "cluster_unlocked": True}, None, 0, "aisexec-gateway"),
+        ({"cluster_unlocked": True}, None, 0, "no leader"),
+        ({"xlog": 1}, {}, 0, "not Patroni's"),
+    ],
+)
+def test_standby_follows_patronis_rules(member, config, lag, problem, capsys, monkeypatch):
+    monkeypatch.setattr(standby, "examine", lambda directory: standby.Server("", primary_position=900 + lag))
+    positions = {"received_location": 900, "replayed_location": 1}
+    responses = {
+        "/primary": reply(503, **{"state": "running", "sync_standby": True, "xlog": positions} | member),
+        "/config": reply(200)[:-2] + json.dumps(config).encode(),
+        "/history": reply(200)[:-2] + b"[[1, 10], [2, 20]]",
+    }
+    with api(responses.get) as url:
+        assert check.main(["standby", "data", url]) == bool(problem)
+    assert problem in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("response", [reply(200, role="primary"), reply(503, role="primary"), b""])
+def test_standby_fails_on_a_primary_that_is_not_the_leader(response, capsys, monkeypatch):
+    monkeypatch.setattr(standby, "examine", lambda directory: standby.Server("", is_primary=True))
+    fails = b"200" not in response
+    with api(response) as url:
+        assert check.main(["standby", "data", url]) == fails
+    assert ("is a primary" in capsys.readouterr().out) == fails
+
+
+@pytest.mark.parametrize("word", ["alive", "leader"])
+@pytest.mark.parametrize(("duration", "results"), [(2, [0, 0]), (5.9, [1, 0]), (60, [1, 1])])
+def test_503_fails_twice_only_if_it_outlasts_a_loop(word, duration, results, clock):
+    member = {"role": "primary", "state": "running", "cluster_unlocked": True}
+    with api(lambda path: reply(503 if clock.now < duration else 200, **member)) as url:
+        assert [check.main([word, url]) for _ in results] == results
+    assert clock.now <= 6
+
+
+def test_primary_that_knows_another_leader_fails_at_once(clock):
+    with api(reply(503, role="primary", state="running")) as url:
+        assert check.main(["leader", url]) == 1
+    assert clock.now == 0
+
+
+@pytest.mark.tier("test")
+@pytest.mark.skipif(not shutil.which("openssl"), reason="needs the package openssl")
+def test_either_scheme_reaches_an_api_with_or_without_tls(tmp_path):
+    words = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=alpha -keyout key -out certificate"
+    subprocess.run(words.split(), cwd=tmp_path, check=True)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tmp_path / "certificate", tmp_path / "key")
+    for wrap in (lambda plain: plain, lambda plain: context.wrap_socket(plain, server_side=True)):
+        with api(reply(200, role="primary"), wrap) as url:
+            assert check.main(["leader", url]) == 0
+            assert check.main(["leader", url.replace("http", "https")]) == 0
+
+
+def test_patroni_that_waits_for_its_store_is_alive_and_the_gateway_is_named(capsys, tmp_path):
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         url = f"http://127.0.0.1:{closed.getsockname()[1]}"
-        assert [check.main([word, url]) for word in ("alive", "leader")] == [0, 1]
-    assert capsys.readouterr().out == f"cannot ask Patroni at {url}: Connection refused\n"
+        checks = ["alive"], ["leader"], ["standby", str(tmp_path / "missing")]
+        assert [check.main([*words, url]) for words in checks] == [0, 1, 1]
+    assert capsys.readouterr().out.count("aisexec-gateway") == 2
 
 
 @pytest.mark.parametrize("words", ["", "alive", "alive 8008", "leader http://127.0.0.1:99999", "standby"])
@@ -89,6 +190,11 @@ def test_synchronous_standby_names(name, setting, expected):
 
 
 def test_frequent_checks_import_no_slow_module():
-    script = f"import sys; exec(open({check.__file__!r}).read()); print(*sys.modules)"
-    loaded = subprocess.check_output([sys.executable, "-IS", "-c", script], text=True).split()
-    assert not {"re", "enum", "typing"} & {*loaded}
+    root = str(Path(check.__file__).parents[2])
+    script = f"""import sys; sys.path.append({root!r})
+from aisexec_tools.postgresql.check import main
+main(sys.argv[1:]); print(*sys.modules)"""
+    with api(reply(200, role="primary")) as url:
+        command = [sys.executable, "-IS", "-c", script, "leader", url]
+        loaded = subprocess.check_output(command, text=True).split()
+    assert not {"re", "enum", "typing", "encodings.idna"} & {*loaded}

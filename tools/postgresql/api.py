@@ -1,0 +1,59 @@
+"""A client for Patroni's REST API that starts faster than `http.client`."""
+
+import _socket
+
+GATEWAY_ADVICE = "check that aisexec-gateway is running"
+RESPONSE_BYTES_MAX = 1 << 20
+
+
+class UsageError(Exception):
+    """The arguments are invalid."""
+
+
+def get(url: str, path: str) -> tuple[int, bytes]:
+    """Return the status and the body of Patroni's response.
+
+    The URL's scheme is only tried first, because Patroni and amf.conf cannot change to TLS at once.
+    """
+    scheme, _, address = url.rstrip("/").partition("://")
+    host, _, port = address.rpartition(":")
+    if scheme not in ("http", "https") or not host or not port.isdecimal() or int(port[:6]) > 65535:
+        raise UsageError(f"{url!r} is not a URL with a port")
+    try:
+        return _request(host, int(port), path, uses_tls=scheme == "https")
+    except ConnectionRefusedError:
+        raise
+    except OSError as error:
+        try:
+            return _request(host, int(port), path, uses_tls=scheme != "https")
+        except OSError:
+            raise error from None
+
+
+def _request(host: str, port: int, path: str, *, uses_tls: bool) -> tuple[int, bytes]:
+    connection = _socket.socket(_socket.AF_INET6 if ":" in host else _socket.AF_INET)
+    try:
+        connection.connect((host.strip("[]").encode(), port))  # A str would import the IDNA codec.
+        if uses_tls:
+            connection = _with_tls(connection)
+        connection.sendall(f"GET {path} HTTP/1.0\r\n\r\n".encode())
+        response = b""
+        while received := connection.recv(RESPONSE_BYTES_MAX):
+            response += received
+            if len(response) > RESPONSE_BYTES_MAX:
+                raise OSError("the response is too long")
+    finally:
+        connection.close()
+    if not (response.startswith(b"HTTP/1.") and response[9:12].isdigit()):
+        raise OSError("the response is not HTTP")
+    return int(response[9:12]), response.partition(b"\r\n\r\n")[2]
+
+
+def _with_tls(connection: _socket.socket) -> _socket.socket:
+    """Start TLS without verification: no secret is sent, and certificates rarely name a loopback address."""
+    import socket
+    import ssl
+
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context.wrap_socket(socket.socket(fileno=connection.detach()))
