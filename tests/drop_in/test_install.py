@@ -100,6 +100,7 @@ def test_installed_files_contain_the_installation_paths(place: Place) -> None:
     assert f"EnvironmentFile=-{place.directory}/etc/default/aisexec" in unit
     assert "\nConditionPathExists=|/etc/corosync/corosync.conf\n" in unit
     assert "RefuseManualStop=yes" in (units / "corosync-services.target").read_text()
+    assert "\nBefore=corosync-services.target\n" in (units / "aisexec-gateway.service").read_text()
     assert (units / "aisexec.service").resolve() == units / "corosync.service"
     rotation = (place.directory / "etc/logrotate.d/corosync").read_text()
     assert rotation.startswith(f"{place.directory}/var/log/corosync/corosync.log ")
