@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from enum import Enum
 from functools import cache
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from aisexec.config.grammar import Item, Section
 from aisexec.config.problems import Where
@@ -13,11 +13,15 @@ from aisexec.config.schema import OLD_SECTIONS, keys, open_sections, section_doc
 from aisexec.config.secrets import NOT_SHOWN, SECRET, may_be_secret
 from aisexec.config.types.findings import Finding
 
+_AGREED_KEYS: Final = ("totem.lease", "amf.fence_required", "amf.two_node_takeover", "lck.two_node_takeover")
+"""The keys that only propose a rule to the ledger. The stricter value applies until the members commit it."""
+
 
 class Effect(Enum):
     """When a changed key takes effect."""
 
     NOW = "in force now"
+    AGREED = "takes effect up to one lease after all nodes have reloaded"
     RESTART = "takes effect when the daemon is restarted"
     NEVER = "has no effect"
     OTHERS = "is now in cmap; the program that reads it may need a restart"
@@ -61,7 +65,10 @@ def changes(old: Section, new: Section) -> list[Change]:
             is_secret = any(may_be_secret(text or "") for text in (was, now))  # the key may be misspelt
             if is_secret or (path, item.key) in SECRET:
                 was, now = was and NOT_SHOWN, now and NOT_SHOWN
-            found.append(Change(item.where, name, was, now, _effect(path, item.key, transport)))
+            effect = _effect(path, item.key, transport)
+            if name in _AGREED_KEYS or (name == "amf.fence" and not now):
+                effect = Effect.AGREED
+            found.append(Change(item.where, name, was, now, effect))
     return sorted(found, key=lambda change: (change.where.file, change.where.line))
 
 

@@ -290,13 +290,15 @@ def report(loaded: Loaded, found: list[Change]) -> list[tuple[int, str]]:
 
     Changes that wait for a restart are repeated at every reload.
     """
-    now = sum(not change.effect.is_warning for change in found)
+    now = sum(change.effect in (Effect.NOW, Effect.OTHERS) for change in found)
+    agreed = sum(change.effect is Effect.AGREED for change in found)
+    soon = f" {agreed} within a lease," if agreed else ""
     later = sum(change.effect is Effect.RESTART for change in found)
     lines = [
         (
             LOG_NOTICE,
-            f"Configuration reloaded from {loaded.path}; changes: {now} in force now,"
-            f" {later} after a restart, {len(found) - now - later} without effect; 0 errors,"
+            f"Configuration reloaded from {loaded.path}; changes: {now} in force now,{soon}"
+            f" {later} after a restart, {len(found) - now - agreed - later} without effect; 0 errors,"
             f" {len(loaded.warnings)} warnings",
         )
     ]

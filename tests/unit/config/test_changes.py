@@ -108,6 +108,9 @@ def test_repeated_sections_are_identified_by_their_key() -> None:
         ("resources.process.web.recovery", Effect.OTHERS),
         ("other.key", Effect.OTHERS),
         ("quorum.device.timeout", Effect.NOW),
+        ("totem.lease", Effect.AGREED),
+        ("lck.two_node_takeover", Effect.AGREED),
+        ("amf.fence", Effect.NOW),
         ("quorum.two_nodes", Effect.NEVER),
         ("service.name", Effect.NEVER),
     ],
@@ -156,3 +159,9 @@ def test_adding_or_removing_a_knet_link_needs_no_restart(key) -> None:
         new = new.replace(f"10.0.0.{nodeid}\n", f"10.0.0.{nodeid}\nring1_addr: 10.0.1.{nodeid}\n")
     for before, after in ((old, new), (new, old)):
         assert [change.effect for change in changes(parsed(before), parsed(after))] == 4 * [Effect.NOW]
+
+
+@pytest.mark.parametrize("keys", ["fence: /bin/off\nfence_required: no\n", ""])
+def test_end_of_required_fencing_says_when_it_takes_effect(keys: str) -> None:
+    (line,) = reported(FILE + "amf {\nfence: /bin/off\n}\n", FILE + "amf {\n" + keys + "}\n")
+    assert line.endswith("takes effect up to one lease after all nodes have reloaded")
