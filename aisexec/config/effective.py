@@ -8,7 +8,7 @@ from functools import partial
 from aisexec.config.amf.dlm import check_dlm
 from aisexec.config.amf.fence import check_fence
 from aisexec.config.amf.load import build_cluster, check_quorum
-from aisexec.config.amf.protection import check_self_fence
+from aisexec.config.amf.protection import check_self_fence, nodes_that_only_vote
 from aisexec.config.gateway import check_certificates, check_gateway_user
 from aisexec.config.links import derive_knet
 from aisexec.config.load import Loaded
@@ -83,7 +83,7 @@ def _derive(loaded: Loaded, machine: Machine) -> tuple[Effective | None, list[Pr
         check_dlm(root, quorum, amf, Where(loaded.amf.where.file), problems)
     if amf.groups:
         check_quorum(root, quorum, problems)
-    check_fence(root, machine, problems)
+    check_fence(root, machine, problems, nodes_that_only_vote(listed, quorum, amf))
     check_self_fence(root, quorum, problems)
     allowed = rights(root, problems)
     check_gateway_user(root, allowed[Right.STORE], loaded.admitted, machine, problems)

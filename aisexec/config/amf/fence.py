@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from typing import Final
 
 from aisexec.config.amf.parameters import read_parameters
@@ -46,18 +46,26 @@ _NAME: Final = re.compile(r"[A-Za-z0-9_.-]+")
 _ACTION: Final = re.compile(r"""<action\b[^>]*\bname=["']([\w-]+)["']""")
 
 
-def check_fence(root: Values, machine: Machine, problems: Problems) -> None:
-    """Check the fence settings. Missing programs only give warnings, as other nodes may have them."""
+def check_fence(root: Values, machine: Machine, problems: Problems, exempt: Set[int] = frozenset()) -> None:
+    """Check the fence settings. Missing programs only give warnings, as other nodes may have them.
+
+    The nodes in `exempt` need no fence device.
+    """
     amf = root.one("amf")
+    with_options = [node for node in root.one("nodelist").all("node") if node.value("fence")]
+    if with_options and not amf.value("fence"):
+        text = "the nodes' fence lines have no effect, because section amf has no key 'fence'"
+        problems.warning(with_options[0].where_of("fence"), text, "write 'fence: AGENT' in section amf")
     if len(amf.all("fence_device")) > DEVICES_MAX:
         problems.error(amf.where, f"there are more than {DEVICES_MAX} fence devices", "remove some")
     elif amf.value("fence") or amf.all("fence_device") or amf.given("fence_levels"):
-        _FenceCheck(root, machine, problems).run()
+        _FenceCheck(root, machine, problems, exempt).run()
 
 
 class _FenceCheck:
-    def __init__(self, root: Values, machine: Machine, problems: Problems) -> None:
+    def __init__(self, root: Values, machine: Machine, problems: Problems, exempt: Set[int]) -> None:
         self._root = root
+        self._exempt = exempt
         self._amf = root.one("amf")
         self._nodes = root.one("nodelist").all("node")
         self._machine = machine
@@ -172,6 +180,8 @@ class _FenceCheck:
         except ValueError as error:
             write = "add the node to that device, or give the node its own fence_levels"
             problems.error(node.where, str(error), write)
+            return
+        if not devices and target.nodeid in self._exempt:
             return
         if len(devices) > 1 and not topology.written_levels(target):
             both, either = " + ".join(devices), ", ".join(devices)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Set
+from collections.abc import Iterable, Iterator, Set
 from contextlib import suppress
 
 from aisexec.config.fence_keys import fence_topology
-from aisexec.config.model import Quorum
+from aisexec.config.model import Node, Quorum
 from aisexec.config.problems import Problems
 from aisexec.config.schema import Values
 from aisexec.config.types.cluster import Cluster, Group, Kind
@@ -31,6 +31,13 @@ def check_self_fence(root: Values, quorum: Quorum, problems: Problems) -> None:
         how = "with two_node" if quorum.two_node else "without a quorum provider"
         what = f"self_fence cannot work {how}, because an isolated node keeps its services"
         problems.error(where, what, "use a quorum device or three nodes, or set fence instead")
+
+
+def nodes_that_only_vote(nodes: Iterable[Node], quorum: Quorum, cluster: Cluster) -> set[int]:
+    """Return the nodes whose loss needs no fence, because they host no service and a majority decides."""
+    if not (cluster.groups and quorum.provider) or quorum.two_node or quorum.proof_needed_by:
+        return set()
+    return {node.nodeid for node in nodes} - {host.nodeid for host in cluster.nodes}
 
 
 def manual_failovers(

@@ -278,6 +278,27 @@ def test_warnings_about_quorum(tmp_path: Path, quorum: str, expected: str) -> No
     assert all(expected in line for line in found)
 
 
+@pytest.mark.parametrize(
+    ("hosts", "quorum", "amf", "expected"),
+    [
+        ("n1 n2", "", "fence: fence_ipmilan", ""),
+        ("n1 n2 n3", "", "fence: fence_ipmilan", "n3 has no fence options"),
+        ("n1 n2", "last_man_standing: 1", "fence: fence_ipmilan", "n3 has no fence options"),
+        ("n1 n2", "", "", "fence lines have no effect"),
+    ],
+)
+def test_fence_lines_need_an_agent_and_a_node_that_only_votes_needs_none(
+    tmp_path, hosts, quorum, amf, expected
+):
+    (tmp_path / "amf.conf").write_text(f"service web {{\nrun = x\nnodes = {hosts}\n}}")
+    one, two, three = (f"nodeid:{n} name:n{n} ring0_addr:192.0.2.{n}" for n in (1, 2, 3))
+    rest = nodelist(f"{one} fence:ip=a", f"{two} fence:ip=b", three)
+    rest += f"quorum {{\nprovider: corosync_votequorum\n{quorum}\n}}\namf {{\n{amf}\n}}\n"
+    found = [line for line in messages(configure(tmp_path, rest=rest)) if "fence " in line]
+    assert len(found) == bool(expected)
+    assert all(expected in line for line in found)
+
+
 def test_fence_is_checked_without_services_because_locks_use_it(tmp_path: Path) -> None:
     one = nodelist("nodeid:1 ring0_addr:192.0.2.1")
     (line,) = messages(configure(tmp_path, rest=one + "amf {\nfence: fence_ipmilan\n}\n"))
