@@ -118,6 +118,25 @@ def test_second_leader_moves_nothing():
     assert starts(cluster, "address") == ["beta"]
 
 
+@pytest.mark.parametrize("keeps_claiming", [False, True])
+def test_last_result_of_an_elector_that_stops_slowly_is_no_claim(keeps_claiming):
+    cluster = led_by_beta(ELECTED.replace("copies = all", "copies = all\nstop = 15s"))
+    cluster.node("beta").guard.inject("stuck", "elector", 10)
+    assert cluster.order(Operation.LOCK, "beta") == "OK"
+    elect(cluster, "alpha", "beta")
+    assert cluster.runs("app", "alpha", within=2)
+    for _ in range(8):
+        assert "Several" not in health(cluster).reason
+        cluster.pass_time(1)
+    alerts = sent(cluster)
+    assert cluster.runs("elector", "alpha", within=20)
+    if not keeps_claiming:
+        elect(cluster, "alpha")
+    cluster.pass_time(6)
+    assert ("Several" in health(cluster).reason) == keeps_claiming
+    assert keeps_claiming or sent(cluster) == alerts
+
+
 @pytest.mark.parametrize("order", ["", "after = elector"])
 @pytest.mark.parametrize("act", ["standby", "shutdown", "power"])
 def test_leaders_node_leaves_before_another_is_elected(act, order):

@@ -61,10 +61,26 @@ def wrong_leader(view: View, group: Group, active: Sequence[Unit]) -> Verdict | 
                     reason += f" The maintenance of {other.label} keeps it there."
                     return Verdict(Health.FAILED, reason, end_service_maintenance(other))
             return Verdict(Health.FAILED, reason, look("service", "why", group.label), in_transition=True)
-    if len(elected := leaders(view.table, group)) > 1:
+    elected = [unit for unit in leaders(view.table, group) if not _is_resigning(view, group, unit)]
+    if len(elected) > 1:
         reason = f"Several nodes claim to be the leader: {abbreviate([unit.label for unit in elected])}."
         return Verdict(Health.DEGRADED, reason, _CHECK_ELECTION)
     return None
+
+
+def _is_resigning(view: View, group: Group, unit: Unit) -> bool:
+    """Return True while the cluster stops a service that the group runs `with` on the unit's node.
+
+    A program that shuts down may leave its check unanswered, so the last result there is no claim.
+    """
+    table = view.table
+    needed = (table.ties.units.get((number, unit.nodeid)) for number in group.beside)
+    return any(
+        assignment.may_be_active and other.number not in table.plan[instance]
+        for other in needed
+        if other is not None
+        for instance, assignment in table.unit_assignments[other.number].items()
+    )
 
 
 def doubted_successor(view: View, group: Group, spares: Sequence[Unit]) -> Verdict | None:
