@@ -17,20 +17,23 @@ DEVICE_ERRORS: Final = (
     errno.ENODATA, errno.EILSEQ, errno.ETIMEDOUT,
 )  # fmt: skip
 """The errors of a device or its transport. Others, such as a lack of memory, say nothing about the disk."""
+SECOND_OFFSET: Final = 1 << 20
+"""The block that is read if the first one fails. A mounted file system can work despite a bad sector."""
 DEVICES: Final = "/sys/dev/block"
 BTRFS: Final = "/sys/fs/btrfs"
 
 
 def read_device(effect: ReadDevice) -> dict[str, str]:
-    error = _read(effect.node, effect.number)
-    return {"error": error if error and _is_needed(effect) else ""}
+    error = _read(effect.node, effect.number, 0)
+    is_dead = error and _read(effect.node, effect.number, SECOND_OFFSET)
+    return {"error": error if is_dead and _is_needed(effect) else ""}
 
 
-def _read(node: str, number: str) -> str:
+def _read(node: str, number: str, offset: int) -> str:
     try:
         with closing_fd(os.open(node, os.O_RDONLY | os.O_DIRECT)) as device:
             aligned = mmap.mmap(-1, mmap.PAGESIZE)
-            return "" if os.readv(device, [aligned]) else "the device has the size 0"
+            return "" if os.preadv(device, [aligned], offset) else "the device has the size 0"
     except FileNotFoundError:  # a device that was only renamed keeps its number
         is_removed = os.path.isdir(DEVICES) and not os.path.exists(f"{DEVICES}/{number}")
         return "the device was removed" if is_removed and not number.startswith("0:") else ""
