@@ -8,6 +8,7 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.guard.processes import Process
 from tests.harness.failover import Failover, QuorumOptions
+from tests.sim.test_amf_held import TWO, without_quorum
 
 DB = "service db {\nmount = /dev/sdb /srv\nrun = /bin/db\n}\n"
 FENCE = {"amf.fence": text("/usr/local/sbin/power-off")}
@@ -78,6 +79,17 @@ def test_hung_read_degrades_the_service_and_stops_nothing(case):
     site.guard.inject("hang read", "db", 0)
     site.pass_time(2)
     site.assert_undisturbed()
+
+
+@pytest.mark.parametrize("is_repaired", [False, True])
+def test_survivor_without_quorum_keeps_the_service_until_it_can_fail_over(is_repaired):
+    cluster = Failover(DB, nodes=2, keys=FENCE, quorum=TWO)
+    assert cluster.start().runs("db", "alpha")
+    without_quorum(cluster).node("alpha").guard.inject("fail read", "db", 20 if is_repaired else FOREVER)
+    cluster.pass_time(25)
+    assert cluster.running("db") == ["alpha"]
+    cluster.node("beta").start()
+    assert cluster.runs("db", "beta", within=15) is not is_repaired
 
 
 def test_errors_count_only_in_a_row():

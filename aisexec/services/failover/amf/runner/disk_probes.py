@@ -13,7 +13,7 @@ from aisexec.config.types.cluster import Component, Kind, Recovery
 from aisexec.config.types.disks import is_disk, source_of
 from aisexec.services.base.programs import DiskProbed
 from aisexec.services.failover.amf.drivers.dispatcher import TimerFired
-from aisexec.services.failover.amf.drivers.environment import Fault, UnitEnvironment
+from aisexec.services.failover.amf.drivers.environment import Fault, Mode, UnitEnvironment
 from aisexec.services.failover.amf.names import resource_name, short_name
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 
@@ -99,7 +99,8 @@ class DiskProbes:
             return None
         probe.errors = probe.errors + 1 if result.error else 0
         self._set_problem(probe, result.error and f"cannot read {device}: {result.error}")
-        if probe.errors >= ERRORS_MAX:
+        # Without quorum no node would take over, and this one could not start the service again.
+        if probe.errors >= ERRORS_MAX and self._env.host.mode is Mode.RUN:
             return Fault(probe.component, probe.problem, Recovery.COMPONENT_FAILOVER)
         if probe.errors:
             self._schedule(probe, RETRY_DELAY)
