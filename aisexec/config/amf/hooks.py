@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import re
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from aisexec.config.amf.building import Builder
@@ -20,6 +21,9 @@ HOOKS: Final[Mapping[str, LocalState | None]] = {
 
 HOOK_KEYS: Final = (*HOOKS, *(f"{key}_user" for key in HOOKS), "hook_user", "hook_timeout")
 
+_SIMPLE_COMMAND: Final = re.compile(r"""(?:'[^']*'|"[^"\\]*"|[^;)'"\\])+""")
+"""Matches the text between the semicolons and `case` patterns of a shell script."""
+
 
 def hooks_of(items: Mapping[str, Item], builder: Builder, *, is_here: bool) -> tuple[Hook, ...]:
     """Return the hooks among a service's lines. `is_here` is True if the service may run on this node."""
@@ -32,7 +36,21 @@ def hooks_of(items: Mapping[str, Item], builder: Builder, *, is_here: bool) -> t
     for key in (key for key in HOOKS if key in items):
         command = argv(items[key], builder.problems)
         if is_here:
-            check_command(items[key], command, builder)
+            for checked in (command, *_imported_scripts(command)):
+                check_command(items[key], checked, builder)
         own_user = user(items.get(f"{key}_user"), builder)
         hooks.append(Hook(HOOKS[key], command, own_user or default_user, timeout))
     return tuple(hooks)
+
+
+def _imported_scripts(command: tuple[str, ...]) -> Iterator[tuple[str, ...]]:
+    """Yield the commands with an absolute path in a shell wrapper from the import of keepalived.conf."""
+    import shlex
+
+    if command[:2] != ("/bin/sh", "-c") or command[3:] != ("notify",):
+        return
+    for words in map(shlex.split, _SIMPLE_COMMAND.findall(command[2])):
+        is_as_user = words[:1] == ["/sbin/runuser"] and "--" in words
+        script = words[words.index("--") + 1 :] if is_as_user else words
+        if script and script[0].startswith("/"):
+            yield tuple(script)

@@ -15,6 +15,7 @@ from hypothesis import strategies as st
 
 from aisexec.config.amf.grammar import parse
 from aisexec.config.amf.load import build_cluster
+from aisexec.config.machine import Machine
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
 from aisexec_tools.importing.accounting import Outcome, Result, Verdict
@@ -590,3 +591,14 @@ def test_scripts_of_a_stop_keep_their_different_users():
     result = imported(instance(text + 'notify_stop "/usr/bin/id -un" root'))
     assert "on_stopped_user = root" in blocks(result)["service web"]
     assert stop_outputs(result) == ["nobody", "daemon", "root", "root"]
+
+
+@pytest.mark.parametrize("keyword", ["notify", "notify_stop"])
+@pytest.mark.parametrize("user", ["root", "nobody"])
+def test_check_names_a_missing_script_inside_its_wrapper(keyword, user):
+    text = f"notify_fault /bin/true root\n{keyword} \"/opt/gone 'a; /opt/argument'\" {user}"
+    machine = Machine(command_problem=lambda program: "" if "bin/" in program else f"no {program}")
+    problems = Problems()
+    root = parse(imported(instance(text)).amf.encode(), "amf.conf", problems)
+    build_cluster(root, [Node(1, "192.0.2.1", "node1")], problems, machine, 1)
+    assert [one.what.partition(": ")[2] for one in problems.found if one.is_missing] == ["no /opt/gone"]
