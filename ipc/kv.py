@@ -32,6 +32,10 @@ STORE_BYTES_MAX: Final = 256 * 1024 * 1024
 HISTORY_EVENTS_MAX: Final = 20_000
 HISTORY_BYTES_MAX: Final = 16 * 1024 * 1024
 LEASES_MAX: Final = 50_000
+RESERVED_KEYS: Final = 10_000
+RESERVED_BYTES: Final = 8 * 1024 * 1024
+RESERVED_LEASES: Final = 1000
+"""The reserve comes on top of KEYS_MAX, STORE_BYTES_MAX and LEASES_MAX. The right `data` cannot use it."""
 TTL_MIN: Final = 2
 TTL_MAX: Final = 9_000_000_000
 WATCHES_MAX: Final = 10_000

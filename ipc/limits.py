@@ -13,6 +13,11 @@ MESSAGE_SIZE_MAX: Final = 8 * 1024 * 1024
 WRITE_PARTS_MAX: Final = 64
 
 CLIENTS_MAX: Final = 4096
+# Further connections, which applications cannot use.
+CLIENTS_RESERVED: Final = 256
+# An application's rings leave this much of /dev/shm free, or this share of it if that is less.
+RING_BYTES_RESERVED: Final = 64 * 1024 * 1024
+RING_SHARE_RESERVED: Final = 1 / 4
 # This leaves room for other programs if one leaks connections.
 CLIENTS_PER_PROCESS_MAX: Final = 2048
 # Connections that the kernel queues until they are accepted.  Further clients get EAGAIN.

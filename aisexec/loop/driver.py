@@ -108,6 +108,7 @@ class Driver:
                 log=lambda priority, text: log("MAIN", priority, text),
                 sysv=sysv,
                 failed=self.failed,
+                is_application=lambda creds: executive.is_application(creds.uid, creds.gid),
             ),
             timing,
             garbage,

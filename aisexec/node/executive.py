@@ -46,7 +46,7 @@ from aisexec.node.effects import (
     Shutdown,
     TotemKeysChanged,
 )
-from aisexec.node.rights import Restricted, Rights, may_connect, restrict, rights_of
+from aisexec.node.rights import Restricted, Rights, are_of_application, may_connect, restrict, rights_of
 from aisexec.node.sync import Sync
 from aisexec.services._admission import MulticastAdmission
 from aisexec.services.base.links import Links
@@ -485,6 +485,10 @@ class Executive(NodeState):
         """Return a user's limited rights. The set is empty if the user has full access or none."""
         return rights_of(self.options.rights, uid, gid) if uid != 0 and gid != 0 else frozenset()
 
+    def is_application(self, uid: int, gid: int) -> bool:
+        """Return True if this user's clients cannot use the reserves."""
+        return are_of_application(self._rights(uid, gid))
+
     def _restricted(self, engine: Service, rights: Rights) -> Service:
         if not rights:
             return engine
@@ -500,7 +504,7 @@ class Executive(NodeState):
         self, client_id: int, service: str, pid: int, uid: int, gid: int, event_size: int = MESSAGE_SIZE_MAX
     ) -> None:
         """Register a client that was accepted."""
-        client = Client(client_id, pid, uid, gid, event_size)
+        client = Client(client_id, pid, uid, gid, event_size, self.is_application(uid, gid))
         engine = self._by_socket[service]
         self.clients[client_id] = (client, self._restricted(engine, self._rights(uid, gid)))
         engine.on_connected(client)

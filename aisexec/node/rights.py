@@ -89,6 +89,11 @@ def may_connect(rights: Rights, service: str) -> bool:
     return any(service in ALLOWED[right] for right in rights)
 
 
+def are_of_application(rights: Rights) -> bool:
+    """Return True if these rights exclude the reserves of the store and of connections."""
+    return bool(rights & {Right.DATA, Right.LOCK}) and not rights & {Right.STORE, Right.ORDER}
+
+
 class Restricted:
     """Stands in for a service towards a client with limited rights. Its id selects a restricted table."""
 

@@ -20,6 +20,7 @@ from aisexec_ipc.limits import (
     ACCEPTS_PER_TURN,
     CLIENTS_MAX,
     CLIENTS_PER_PROCESS_MAX,
+    CLIENTS_RESERVED,
     CONNECTIONS_PER_TURN,
     DESCRIPTORS_RESERVED,
     HANDSHAKE_TIMEOUT,
@@ -307,7 +308,7 @@ def _limit_text(refusal: Refusal) -> str:
     if refusal is Refusal.PROCESS:
         return f"{refusal}, limit {CLIENTS_PER_PROCESS_MAX}: the program may be leaking connections"
     if refusal is Refusal.CLIENTS:
-        return f"{refusal}, limit {CLIENTS_MAX}"
+        return f"{refusal}, limit {CLIENTS_MAX}, plus {CLIENTS_RESERVED} that applications cannot use"
     return f"too many clients; descriptor limit is {resource.getrlimit(resource.RLIMIT_NOFILE)[0]}"
 
 

@@ -9,6 +9,7 @@ cannot do.
 from __future__ import annotations
 
 import errno
+import os
 import select
 import socket
 from collections import Counter, deque
@@ -23,11 +24,14 @@ from aisexec_ipc.handshake import Handshake, HandshakeError
 from aisexec_ipc.limits import (
     CLIENTS_MAX,
     CLIENTS_PER_PROCESS_MAX,
+    CLIENTS_RESERVED,
     CLOSING_TIME,
     EVENT_RETRIES_PER_TURN,
     EVENT_RETRY_MAX,
     EVENT_RETRY_MIN,
     QUEUES_TOTAL_BYTES_MAX,
+    RING_BYTES_RESERVED,
+    RING_SHARE_RESERVED,
 )
 from aisexec_ipc.ringset import Credentials, RingSet
 from aisexec_ipc.server._state import ServerState
@@ -110,6 +114,7 @@ class Server(ServerState):
     failed: called with an unhandled exception.  Without it, the exception reaches the loop, which then stops
     calling the server.
     sysv: use System V semaphores, which only libais clients support.
+    is_application: returns True for a client that cannot use the reserve of connections and shared memory.
     clock, make_poll: replaced by the simulator.
     """
 
@@ -123,6 +128,7 @@ class Server(ServerState):
         sysv: bool = False,
         run_dir: str = "/dev/shm",
         failed: Callable[[Exception], object] | None = None,
+        is_application: Callable[[Credentials], bool] = lambda creds: False,
         clock: Callable[[], float] = monotonic,
         make_poll: Callable[[], Poll] = select.epoll,
     ) -> None:
@@ -133,6 +139,7 @@ class Server(ServerState):
         self._sysv = sysv
         self._run_dir = run_dir
         self._end = failed
+        self._is_application = is_application
         self._clock = clock
         self._make_poll = make_poll
         self.stats = ServerStats()
@@ -510,14 +517,24 @@ class Server(ServerState):
 
     def is_full(self, creds: Credentials) -> Refusal | None:
         """Return the limit that prevents another connection from this process, or None."""
-        if len(self.connections) >= CLIENTS_MAX:
+        reserve = 0 if self._is_application(creds) else CLIENTS_RESERVED
+        if len(self.connections) >= CLIENTS_MAX + reserve:
             return Refusal.CLIENTS
         return Refusal.PROCESS if self._by_process[creds.pid] >= CLIENTS_PER_PROCESS_MAX else None
 
+    def _check_reserve(self, needed: int) -> None:
+        """Raise OSError if rings of this size would take reserved memory, which can run out first."""
+        space = os.statvfs(self._run_dir)
+        reserved = min(RING_BYTES_RESERVED, space.f_blocks * space.f_frsize * RING_SHARE_RESERVED)
+        if reserved and space.f_bavail * space.f_frsize - needed < reserved:  # a tmpfs may have no size
+            raise OSError(errno.ENOSPC, "the remaining space is reserved, and applications cannot use it")
+
     def establish(self, handshake: Handshake, creds: Credentials, size: int) -> int:
         """Create the rings and respond to the handshake.  Return 0 or an errno.  Raises HandshakeError."""
-        service = handshake.service
+        service, sizes = handshake.service, handshake.ring_sizes(size)
         try:
+            if self._is_application(creds):
+                self._check_reserve(3 * size if sizes is None else sum(sizes))
             rings = RingSet.create(
                 self._run_dir,
                 service,
@@ -526,7 +543,7 @@ class Server(ServerState):
                 size,
                 flow_level=self._levels[service],
                 sysv=self._sysv,
-                sizes=handshake.ring_sizes(size),
+                sizes=sizes,
             )
         except OSError as error:
             self._log.limited(

@@ -21,6 +21,7 @@ from aisexec_ipc.state_keys import CATCHING_UP_KEY, COPYING, LOADING
 from aisexec_ipc.status.advice import Act
 from aisexec_ipc.status.health import Health, NoticeKind
 from tests.harness.failover import NAMES
+from tests.sim import test_amf_role_checks as roles
 from tests.sim.test_alerts import sent, started
 
 ALL = NAMES[:3]
@@ -35,7 +36,8 @@ ROOMY = CROWDED._replace(free=5000 * MIB)
 def sizes(monkeypatch):
     """Return the counters that every node's store reports. tests/cluster/test_notices.py fills a real one."""
     counters, readings = {"keys": 0, "bytes": 0, "leases": 0}, gauges.store_readings
-    monkeypatch.setattr("aisexec.services.notices.engine.store_readings", lambda _: readings(counters))
+    name = "aisexec.services.notices.engine.store_readings"
+    monkeypatch.setattr(name, lambda _, has_reserve: readings(counters, has_reserve))
     return counters
 
 
@@ -82,6 +84,35 @@ def test_store_warns_degrades_when_full_and_does_not_flap(sizes):
         "is no longer full",
         "has room again",
     ]
+
+
+@pytest.mark.tier("ci")
+def test_no_failover_is_promised_once_the_reserve_is_used_up(sizes):
+    cluster = roles.led_by_beta()
+    for node in cluster.nodes.values():
+        node.executive.map.set("kv.leader_key", text("/service/shop/leader"))
+    full = {"keys": kv.KEYS_MAX, "bytes": kv.STORE_BYTES_MAX, "leases": kv.LEASES_MAX}
+    reserves = {"keys": kv.RESERVED_KEYS, "bytes": kv.RESERVED_BYTES, "leases": kv.RESERVED_LEASES}
+    for unit, reserve in reserves.items():
+        sizes.update(full)
+        cluster.pass_time(2)
+        assert "can still use the reserve" in cluster.health().notices[0].reason
+        assert roles.health(cluster).state is Health.HEALTHY
+        assert roles.successors(cluster, "beta")["db"] == "alpha"
+        sizes[unit] += reserve
+        cluster.pass_time(2)
+        assert cluster.health().notices[0].reason.endswith(f"{unit}. {gauges.NO_RESERVE}.")
+        for service in "db", "app":
+            assert roles.health(cluster, service).reason.startswith("It cannot fail over")
+            assert roles.successors(cluster, "beta")[service].startswith("nobody: the key-value store")
+
+
+@pytest.mark.parametrize("excess", [0, 1])
+def test_store_has_no_reserve_beside_the_previous_release(excess):
+    counters = {"keys": 0, "bytes": kv.STORE_BYTES_MAX + excess, "leases": 0}
+    detail = next(gauges.store_readings(counters, has_reserve=False)).finding.detail
+    assert "Patroni cannot fail over" in detail
+    assert gauges.printable(detail).endswith("stop the nodes that run 1.7.0") == bool(excess)
 
 
 @pytest.mark.tier("ci")

@@ -17,7 +17,7 @@ _BY_VALUE: Final = ENUMS["SortTarget"].index("VALUE")
 _SORT_KEYS: Final = tuple(map(attrgetter, ("key", "version", "create_revision", "mod_revision", "value")))
 _OPERANDS: Final = ("version", "create_revision", "mod_revision", "value", "lease")
 """The operand's field for each kv.Target."""
-_LIMIT_MAX: Final = kv.KEYS_MAX
+_LIMIT_MAX: Final = kv.KEYS_MAX + kv.RESERVED_KEYS
 
 
 def header_fields(header: Header) -> Fields:

@@ -35,6 +35,8 @@ class Client(NamedTuple):
     gid: int
     event_size: int = MESSAGE_SIZE_MAX
     """The size of the longest event that its ring takes."""
+    is_application: bool = False
+    """True if its rights do not let it use what is reserved for running the cluster."""
 
 
 @dataclass(slots=True)

@@ -7,9 +7,10 @@ a failover waits for.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from itertools import chain
 from typing import ClassVar, cast
 
-from aisexec.services.base.messages import EXEC_HEADER
+from aisexec.services.base.messages import EXEC_HEADER, LEVEL_1_8_0
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.data.kv.engine import KeyValueSocket
 from aisexec.services.data.msg.engine import Msg
@@ -18,7 +19,7 @@ from aisexec.services.durable.engine import Durable
 from aisexec.services.history.engine import History
 from aisexec.services.notices import messages
 from aisexec.services.notices.certificates import certificate_readings
-from aisexec.services.notices.gauges import DiskGauge, QueueGauge, store_readings
+from aisexec.services.notices.gauges import NO_RESERVE, DiskGauge, QueueGauge, store_readings
 from aisexec.services.notices.latches import Finding, Latches, Reading
 from aisexec.services.notices.links import LinkGauge
 from aisexec.services.notices.wording import CLEARED, describe
@@ -67,6 +68,13 @@ class Notices(Service):
         return sorted(found.values(), key=lambda entry: list(NoticeKind).index(entry.kind))
 
     @property
+    def is_leader_key_blocked(self) -> bool:
+        """True if `kv.leader_key` is set, and a member has found that the store may refuse a new leader."""
+        findings = chain(self.latches.raised.values(), *self._reports.values())
+        is_used_up = any(one.kind is NoticeKind.STORE_FULL and NO_RESERVE in one.detail for one in findings)
+        return is_used_up and bool(self.context.map.text("kv.leader_key"))
+
+    @property
     def _own(self) -> tuple[Finding, ...]:
         phase = self.context.map.text(CATCHING_UP_KEY)
         catching_up = (Finding(NoticeKind.CATCHING_UP, printable(phase)),) if phase else ()
@@ -111,7 +119,7 @@ class Notices(Service):
         if self.has_replicas:
             yield from self._queue_gauge.readings(self._queues.table, self._queues.calls.limits)
             if self._durable is not None:
-                yield from store_readings(self._store.counters())
+                yield from store_readings(self._store.counters(), self.context.protocol_level >= LEVEL_1_8_0)
 
     # Reporting.
 

@@ -18,6 +18,9 @@ from aisexec_ipc.status.health import NoticeKind
 
 MIB: Final = 1024 * 1024
 
+NO_RESERVE: Final = "No reserve is left, so a client such as Patroni cannot fail over"
+"""Part of the detail of STORE_FULL, which members of every release show as it is."""
+
 QUEUES_PER_CHECK: Final = 1024
 """The most queues that one check measures, so that it does not delay the token."""
 
@@ -56,17 +59,26 @@ def _fullest(*usages: Usage) -> Usage:
     return max(usages, key=lambda usage: usage.share)
 
 
-def store_readings(counters: Mapping[str, int]) -> Iterator[Reading]:
+def store_readings(counters: Mapping[str, int], has_reserve: bool) -> Iterator[Reading]:
     """Yield the readings of the key-value store, given the counters of its service."""
     keys, size, leases = counters["keys"], counters["bytes"], counters["leases"]
-    usage = _fullest(
-        Usage(size, kv.STORE_BYTES_MAX, "bytes"),
-        Usage(keys, kv.KEYS_MAX, "keys"),
-        Usage(leases, kv.LEASES_MAX, "leases"),
-    )
-    finding, is_full = Finding(NoticeKind.STORE_FULL, usage.unit, str(usage)), kv.is_full(keys, size, leases)
+    is_used_up = {
+        Usage(size, kv.STORE_BYTES_MAX, "bytes"): kv.is_full(0, size - has_reserve * kv.RESERVED_BYTES, 0),
+        Usage(keys, kv.KEYS_MAX, "keys"): kv.is_full(keys - has_reserve * kv.RESERVED_KEYS, 0, 0),
+        Usage(leases, kv.LEASES_MAX, "leases"): kv.is_full(0, 0, leases - has_reserve * kv.RESERVED_LEASES),
+    }
+    usage = max(is_used_up, key=lambda usage: (is_used_up[usage], usage.share))
+    detail, is_full = str(usage), kv.is_full(keys, size, leases)
+    if is_used_up[usage]:
+        detail += f". {NO_RESERVE}"
+    elif is_full:
+        detail += ". Root and the etcd gateway can still use the reserve"
+    if not has_reserve and (keys > kv.KEYS_MAX or size > kv.STORE_BYTES_MAX):
+        detail += ". Even deletions fail until you upgrade or stop the nodes that run 1.7.0"
+    finding = Finding(NoticeKind.STORE_FULL, usage.unit, detail)
     yield Reading(finding, is_full, not is_full)
-    yield Reading.of_share(finding._replace(kind=NoticeKind.STORE_NEARLY_FULL), usage.used, usage.limit)
+    finding = Finding(NoticeKind.STORE_NEARLY_FULL, usage.unit, str(usage))
+    yield Reading.of_share(finding, usage.used, usage.limit)
 
 
 class QueueGauge:

@@ -393,13 +393,34 @@ def test_failure_to_create_rings_is_reported_to_the_client(
 
 
 def test_total_clients_are_limited(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(server_module, "CLIENTS_MAX", 3)
+    monkeypatch.setattr(server_module, "CLIENTS_MAX", 2)
+    monkeypatch.setattr(server_module, "CLIENTS_RESERVED", 1)
     for _ in range(3):
         assert world.client().error == 0
     assert world.client().error == -errno.EMFILE
     world.clients[0].close()
     until(lambda: len(world.toy.alive) == 2)
     assert world.client().error == 0
+
+
+def test_applications_leave_a_reserve_of_connections(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(server_module, "CLIENTS_MAX", 2)
+    world.server._is_application = lambda creds: True
+    assert [world.client().error for _ in range(3)] == [0, 0, -errno.EMFILE]
+    world.server._is_application = lambda creds: False
+    assert world.client().error == 0
+
+
+@pytest.mark.parametrize(
+    ("total", "free", "fits"),
+    [(2048, 68, True), (2048, 66, False), (64, 20, True), (64, 18, False), (0, 0, True)],
+)
+def test_applications_leave_a_reserve_of_shared_memory(world, monkeypatch, total, free, fits):
+    space = os.statvfs_result((2**20, 2**20, total, free, free, 0, 0, 0, 0, 0))
+    monkeypatch.setattr(os, "statvfs", lambda path: space)
+    assert world.client().error == 0
+    world.server._is_application = lambda creds: True
+    assert world.client().error == (0 if fits else -errno.ENOSPC)
 
 
 def test_clients_are_refused_when_descriptors_run_low(world: World) -> None:

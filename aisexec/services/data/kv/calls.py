@@ -24,6 +24,7 @@ class Call:
     function: Function
     body: bytes
     deadline: float
+    is_of_application: bool = False
     is_sent: bool = False
     """True if some node may have applied it."""
     is_applied: bool = False
@@ -42,13 +43,16 @@ class Calls:
         self._serial = self._bytes = 0
         self._alarm: Alarm | None = None
 
-    def add(self, caller: Caller, request: Request, function: Function, body: bytes) -> None:
+    def add(
+        self, caller: Caller, request: Request, function: Function, body: bytes, is_application: bool = False
+    ) -> None:
         """Queue a call. Raises RefusedError if too many are waiting."""
         if len(self._calls) >= CALLS_MAX or self._bytes + len(body) > CALL_BYTES_MAX:
             raise RefusedError(Error.TOO_MANY_REQUESTS)
         self._serial += 1
         self._bytes += len(body)
-        call = Call(self._serial, caller, request, function, body, self._context.now + CALL_TIMEOUT)
+        deadline = self._context.now + CALL_TIMEOUT
+        call = Call(self._serial, caller, request, function, body, deadline, is_application)
         self._calls[call.serial] = self.unsent[call.serial] = call
         self.pipelines.on_call(caller.client)
         if self._alarm is None:

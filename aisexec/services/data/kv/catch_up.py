@@ -14,6 +14,7 @@ from aisexec.services.base.part_sender import PartSender
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.data.kv.replica import Replica
+from aisexec.services.data.kv.transactions import LIMITS, Limits
 from aisexec.services.data.kv.transfer import Receiver
 from aisexec.services.data.kv.work import CHANGE_WORK, work_of
 from aisexec.services.durable.view_change import ViewNumber
@@ -71,13 +72,13 @@ class CatchUp:
         self._replica = replica
         self._on_done = on_done
         self._receiver: Receiver | None = Receiver(replica.store)
-        self._kept: deque[tuple[Input, ViewNumber, float]] = deque()
-        """What was delivered behind the copy, each with its view and the time of its delivery."""
+        self._kept: deque[tuple[Input, ViewNumber, Limits, float]] = deque()
+        """What was delivered behind the copy, each with its view, its limits and the time of its delivery."""
         self._alarm: Alarm | None = None
 
-    def keep(self, one: Input, view: ViewNumber) -> None:
+    def keep(self, one: Input, view: ViewNumber, limits: Limits = LIMITS) -> None:
         """Queue what the serving nodes have just applied."""
-        self._kept.append((one, view, self._context.now))
+        self._kept.append((one, view, limits, self._context.now))
         if self._receiver is None:
             self._apply_oldest()  # so the queue cannot grow any more, whatever the load
 
@@ -106,7 +107,7 @@ class CatchUp:
 
     def _apply_oldest(self) -> int:
         """Repeat one input as the serving nodes have applied it, and return its work."""
-        (one, view, delivered_at), replica, work = self._kept.popleft(), self._replica, CHANGE_WORK
+        (one, view, limits, delivered_at), replica, work = self._kept.popleft(), self._replica, CHANGE_WORK
         with replica.repeating(view, self._context.now - delivered_at):
             if isinstance(one, Resumed):
                 replica.timers.restart(replica.store.leases)
@@ -118,5 +119,5 @@ class CatchUp:
                 replica.renew(one.lease)
             elif one is not None:
                 work = work_of(replica.store, one)
-                replica.write(one, has_client=False)
+                replica.write(one, limits, has_client=False)
         return work

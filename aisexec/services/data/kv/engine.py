@@ -37,6 +37,7 @@ from aisexec.services.data.kv.messages import EXPIRE, HAVE, HEAD, REVISION, SERI
 from aisexec.services.data.kv.replica import Outcome, Replica
 from aisexec.services.data.kv.sender import Sender
 from aisexec.services.data.kv.store import Stamp
+from aisexec.services.data.kv.transactions import APPLICATION_LIMITS, LIMITS, RESERVE_LIMITS
 from aisexec.services.data.kv.transfer import Have, Receiver, choose_sender, parts_of
 from aisexec.services.data.kv.validation import validate
 from aisexec.services.data.kv.watches import Caller
@@ -52,8 +53,15 @@ from aisexec_ipc.kv_codec import CALL, CALL_ID, CALL_PART, CALL_PART_ID, LOCAL_C
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.calls import BadMessageError
 
-_WORK: Final = frozenset({Function.WRITE, Function.READ, Function.RENEW, Function.EXPIRE})
-_WRITING: Final = frozenset({Function.WRITE, Function.EXPIRE})
+WRITE_LIMITS: Final = {
+    Function.WRITE: LIMITS,
+    Function.APPLICATION_WRITE: APPLICATION_LIMITS,
+    Function.RESERVE_WRITE: RESERVE_LIMITS,
+}
+"""The kind of a message alone selects the limits, so every replica decides alike whenever it applies it."""
+
+_WRITING: Final = frozenset({*WRITE_LIMITS, Function.EXPIRE})
+_WORK: Final = _WRITING | {Function.READ, Function.RENEW}
 _WRITE, _READ, _EXPIRE = Function.WRITE, Function.READ, Function.EXPIRE  # faster than an enum's attributes
 _RENEW = Function.RENEW
 
@@ -82,6 +90,8 @@ class KeyValueSocket(Service):
         super().__init__(context)
         self._clients = Clients(context)
         self._long_requests = LongRequests(context)
+        self._applications: set[int] = set()
+        """The clients that cannot use the reserve."""
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
@@ -106,10 +116,13 @@ class KeyValueSocket(Service):
 
     def on_connected(self, client: Client) -> None:
         self._clients.add(client)
+        if client.is_application:
+            self._applications.add(client.id)
 
     def on_disconnected(self, client: Client) -> None:
         self._clients.forget(client.id)
         self._long_requests.forget(client.id)
+        self._applications.discard(client.id)
 
     def _on_request(self, client: Client, message: bytes) -> None:
         kind, size, number = CALL.unpack_from(message)
@@ -230,7 +243,7 @@ class KeyValue(KeyValueSocket):
             function = _WRITE
         else:
             function = Function.RENEW if isinstance(request, kv.Renew) else Function.READ
-        self._clients.calls.add(caller, request, function, body)
+        self._clients.calls.add(caller, request, function, body, caller.client in self._applications)
         if not self._durable.is_writable:
             self._durable.want()
         self._send_calls()
@@ -346,9 +359,10 @@ class KeyValue(KeyValueSocket):
             if call is not None:
                 self._clients.calls.give_up(call)  # sent again, it would fall behind later calls
             return
+        limits = WRITE_LIMITS.get(function, LIMITS)
         if not self._has_store:
             if self._catch_up is not None and function is not Function.READ:
-                self._catch_up.keep(reader.request(), self._durable.view_number)
+                self._catch_up.keep(reader.request(), self._durable.view_number, limits)
             return
         self._prepare()
         if function is _READ:
@@ -360,7 +374,7 @@ class KeyValue(KeyValueSocket):
             outcome, size = self.replica.renew(request.lease), 0
         else:
             size = reader.at if call is None else len(call.body)
-            outcome = self.replica.write(request, has_client=call is not None)
+            outcome = self.replica.write(request, limits, has_client=call is not None)
         if type(result := outcome.result) is kv.Lease and result.ttl:
             # A node never sees itself powered off, so its own calls need no origin.
             self.replica.origins.on_applied(result.lease, UNKNOWN if call else self._origin(sender, reader))

@@ -29,6 +29,9 @@ class Function(IntEnum):
     """One byte that is 1 in the last part, and the next bytes of a state transfer."""
     BEGINNING = 6
     """SERIAL and the first MESSAGE_BYTES_MAX of a longer request. The sender's next WRITE has the rest."""
+    APPLICATION_WRITE = 7
+    """A WRITE that cannot use the reserve. This kind and the next replace WRITE from release 1.8.0 on."""
+    RESERVE_WRITE = 8
 
 
 SERIAL: Final = struct.Struct("<Q")

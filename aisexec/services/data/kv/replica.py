@@ -13,7 +13,14 @@ from aisexec.services.data.kv.lease_origins import LeaseOrigins
 from aisexec.services.data.kv.lease_timers import LeaseTimers
 from aisexec.services.data.kv.persistence import Persistence
 from aisexec.services.data.kv.store import Lease, Selection, Store
-from aisexec.services.data.kv.transactions import Transaction, get_plainly, put_plainly
+from aisexec.services.data.kv.transactions import (
+    LIMITS,
+    RESERVE_LIMITS,
+    Limits,
+    Transaction,
+    get_plainly,
+    put_plainly,
+)
 from aisexec.services.durable.engine import Durable
 from aisexec.services.durable.view_change import EPOCH_RINGS, ViewNumber
 from aisexec_ipc import kv
@@ -78,21 +85,21 @@ class Replica:
             return self._finish(store, Outcome(kv.Done()), ())
         return None
 
-    def write(self, request: Request, *, has_client: bool) -> Outcome:
+    def write(self, request: Request, limits: Limits = LIMITS, *, has_client: bool) -> Outcome:
         """Apply a call that may change the store. It takes a position even if it is refused.
 
         The commit of that position shows that no other partition had resumed when the call was applied.
         """
         store = self.persistence.store
-        if type(request) is kv.Put and (found := put_plainly(store, request)) is not None:
+        if type(request) is kv.Put and (found := put_plainly(store, request, limits)) is not None:
             return self._finish(store, tuple.__new__(Outcome, (found, store.commit(), False)), ())
         leases: list[int] = []
         result: Result
         try:
             if isinstance(request, _OPERATIONS):
-                result = Transaction(store, has_client=has_client).run(request)
+                result = Transaction(store, limits, has_client=has_client).run(request)
             else:
-                result = self._change(request, leases)
+                result = self._change(request, limits, leases)
         except RefusedError as refusal:
             result = self._failure(refusal.error)
         is_skip = isinstance(request, kv.Advance) and not isinstance(result, Failure)
@@ -109,11 +116,11 @@ class Replica:
             self._durable.changed()
         return outcome
 
-    def _change(self, request: Request, leases: list[int]) -> Result:
+    def _change(self, request: Request, limits: Limits, leases: list[int]) -> Result:
         store = self.store
         match request:
             case kv.Grant():
-                granted = self._grant(request)
+                granted = self._grant(request, limits)
                 leases.append(granted.lease)
                 return granted
             case kv.Revoke(lease):
@@ -135,11 +142,11 @@ class Replica:
                 store.skip_to(max(revision, store.revision) + kv.REVISION_JUMP)
         return kv.Done()
 
-    def _grant(self, request: kv.Grant) -> kv.Lease:
+    def _grant(self, request: kv.Grant, limits: Limits) -> kv.Lease:
         store, lease, ttl = self.store, request.lease, max(request.ttl, kv.TTL_MIN)
         if lease in store.leases:
             raise RefusedError(Error.LEASE_EXISTS)
-        if len(store.leases) >= kv.LEASES_MAX:
+        if len(store.leases) >= limits.leases:
             raise RefusedError(Error.NO_SPACE)
         if not lease:
             # The view makes the id differ from those that a lost or restored store has given out.
@@ -167,7 +174,7 @@ class Replica:
         match request:
             case kv.Range() | kv.Txn():
                 try:
-                    return Outcome(Transaction(store, has_client=True).run(request))
+                    return Outcome(Transaction(store, RESERVE_LIMITS, has_client=True).run(request))
                 except RefusedError as refusal:
                     return Outcome(self._failure(refusal.error))
             case kv.Watch(key, end, revision):

@@ -33,9 +33,22 @@ class Limits(NamedTuple):
     size: int
     keys_per_call: int
     answer_bytes: int
+    leases: int
+    allows_excess: bool = False
+    """True if a store that is above a limit still takes the calls that add nothing to that excess."""
 
 
-LIMITS: Final = Limits(kv.KEYS_MAX, kv.STORE_BYTES_MAX, kv.KEYS_PER_CALL_MAX, ANSWER_BYTES_MAX)
+LIMITS: Final = Limits(kv.KEYS_MAX, kv.STORE_BYTES_MAX, kv.KEYS_PER_CALL_MAX, ANSWER_BYTES_MAX, kv.LEASES_MAX)
+"""The limits of release 1.7.0, which has no reserve."""
+APPLICATION_LIMITS: Final = LIMITS._replace(
+    keys_per_call=LIMITS.keys_per_call + 2 * kv.RESERVED_KEYS,  # one call can still list all keys
+    allows_excess=True,
+)
+RESERVE_LIMITS: Final = APPLICATION_LIMITS._replace(
+    keys=LIMITS.keys + kv.RESERVED_KEYS,
+    size=LIMITS.size + kv.RESERVED_BYTES,
+    leases=LIMITS.leases + kv.RESERVED_LEASES,
+)
 
 
 class Chosen(NamedTuple):
@@ -115,8 +128,10 @@ class Transaction:
                 keys, size = keys + 1, size + len(put.key) + len(put.value)
             elif not put.keeps_value:
                 size += len(put.value) - len(previous.value)
-        if len(store.entries) + keys > self._limits.keys or store.entries.size + size > self._limits.size:
-            raise RefusedError(Error.NO_SPACE)
+        limits = self._limits
+        for used, added, limit in (len(store.entries), keys, limits.keys), (store.size, size, limits.size):
+            if used + added > limit and (added > 0 or not limits.allows_excess):
+                raise RefusedError(Error.NO_SPACE)
 
     def _check_range(self, read: kv.Range, own_events: int) -> None:
         store = self._store

@@ -12,6 +12,7 @@ from aisexec.services.data.kv.clients import Clients
 from aisexec.services.data.kv.lease_origins import LeaseOrigins
 from aisexec.services.data.kv.lease_timers import LeaseTimers
 from aisexec.services.data.kv.persistence import Persistence
+from aisexec.services.data.kv.transactions import LIMITS, Limits
 from aisexec.services.data.kv.watches import Caller, Watches
 from aisexec.services.durable.view_change import ViewNumber
 from aisexec.services.ledger.fences import Fences
@@ -67,8 +68,8 @@ def _keys_unwritten() -> Patches:
 def _copy_misses_writes() -> Patches:
     keep = CatchUp.keep
 
-    def keep_others(self: CatchUp, item: Input, view: ViewNumber) -> None:
-        keep(self, None if isinstance(item, kv.Put) else item, view)
+    def keep_others(self: CatchUp, item: Input, view: ViewNumber, limits: Limits = LIMITS) -> None:
+        keep(self, None if isinstance(item, kv.Put) else item, view, limits)
 
     return [(CatchUp, "keep", keep_others)]
 

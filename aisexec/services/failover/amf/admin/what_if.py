@@ -12,6 +12,7 @@ from aisexec.config.types.stop_time import with_awaited
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.observer import Observer
 from aisexec.services.failover.amf.health.replicas import UNSCORED
+from aisexec.services.failover.amf.health.role_checks import NO_ROOM_TO_ELECT
 from aisexec.services.failover.amf.health.targets import reachable, takeover_problem
 from aisexec.services.failover.amf.health.view import View
 from aisexec.services.failover.amf.table.forecast import plan_without
@@ -70,12 +71,17 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
             (_in_effect(view, nodeid, release), is_own, nodeid, release) for release, is_own, nodeid in waits
         )
         release, _, nodeid, by_design = max(ranked, default=(Release.TIME, True, source.nodeid, Release.TIME))
+        needed = with_needed(table, cluster.groups[source.group])
+        elected = {group.number for group in needed if group.leader_check}
+        needs_election = bool(elected) and any(move.source.group in elected for move in moves)
         if target is None:
             yield row._replace(note=_without_target(view, cluster.groups[source.group], lost, then))
         elif table.is_in_maintenance(target.nodeid):
             yield row._replace(note=f"nobody: {target.label} is in maintenance")
         elif target.nodeid in view.unadmitted:
             yield row._replace(note=f"nobody: {target.label} has not yet been added")
+        elif needs_election and view.is_leader_key_blocked:
+            yield row._replace(note=f"nobody: {NO_ROOM_TO_ELECT}")
         elif doubt := _doubt(table, cluster.groups[source.group], moves):
             yield row._replace(note=doubt)
         elif release is Release.OPERATOR:
@@ -83,9 +89,7 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
             note += ", because it cannot be fenced" * (by_design is Release.FENCE)
             yield row._replace(note=f"{note}; then {target.label}", presence=release)
         else:
-            needed = with_needed(table, cluster.groups[source.group])
-            elected = {group.number for group in needed if group.leader_check}
-            if elected and any(move.source.group in elected for move in moves):
+            if needs_election:
                 row = row._replace(role=HaState.STANDBY)
             after = round(1000 * seconds[source.group])
             yield row._replace(note=target.label, nodeid=target.nodeid, presence=release, after=after)

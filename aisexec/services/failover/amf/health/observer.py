@@ -138,6 +138,7 @@ class Observer:
             down_since=status.down_since,
             disagreeing=frozenset(status.disagreeing),
             stuck=stuck_members(status, ledger),
+            is_leader_key_blocked=self.notices.is_leader_key_blocked,
             way_out=ledger.explain.way_out,
             unadmitted={
                 nodeid: ledger.explain.describe_admission(nodeid).advice

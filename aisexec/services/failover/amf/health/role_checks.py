@@ -20,6 +20,8 @@ from aisexec_ipc.status.health import NAMED_MAX, Health, abbreviate
 ELECTION_TIME: Final = 15.0
 """The seconds for which an outage counts as a change of the leader, for which commands and alerts wait."""
 
+NO_ROOM_TO_ELECT: Final = "the key-value store is too full to elect a leader"
+
 _CHECK_ELECTION: Final = Advice.of(act(Act.REMOVE_CAUSE, subject="repair the program that elects the leader"))
 
 
@@ -81,6 +83,14 @@ def _is_resigning(view: View, group: Group, unit: Unit) -> bool:
         if other is not None
         for instance, assignment in table.unit_assignments[other.number].items()
     )
+
+
+def blocked_election(view: View, group: Group) -> Verdict | None:
+    """Return the verdict if a service follows a leader whose successor could not write its key."""
+    if not (view.is_leader_key_blocked and any(one.leader_check for one in with_needed(view.table, group))):
+        return None
+    advice = Advice.of(act(Act.REMOVE_CAUSE, subject="free space in the key-value store"))
+    return Verdict(Health.DEGRADED, f"It cannot fail over: {NO_ROOM_TO_ELECT}.", advice)
 
 
 def doubted_successor(view: View, group: Group, spares: Sequence[Unit]) -> Verdict | None:

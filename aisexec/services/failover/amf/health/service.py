@@ -17,7 +17,12 @@ from aisexec.services.failover.amf.health.replicas import (
     repair_replica,
     switchover_by_hand,
 )
-from aisexec.services.failover.amf.health.role_checks import doubted_successor, without_leader, wrong_leader
+from aisexec.services.failover.amf.health.role_checks import (
+    blocked_election,
+    doubted_successor,
+    without_leader,
+    wrong_leader,
+)
 from aisexec.services.failover.amf.health.targets import (
     NO_VOTE,
     clear_unit,
@@ -182,6 +187,7 @@ class _Service:
             or self._left_to_owner()
             or self._broken()
             or wrong_leader(view, self.group, self.active)
+            or blocked_election(view, self.group)
             or self._under_old_guard()
             or self._unprotected(spares, problems)
             or self._unfenceable()

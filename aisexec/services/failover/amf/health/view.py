@@ -108,6 +108,8 @@ class View:
     """The members whose checksum of assignments differs from this node's."""
     stuck: Mapping[int, Obstacle]
     """The members that cannot stop a service."""
+    is_leader_key_blocked: bool
+    """True if the key-value store has no room for the election that a `leader_check` follows."""
 
     @property
     def accepts_commands(self) -> bool:
