@@ -11,6 +11,7 @@ from aisexec.services.data.ckpt import limits as ckpt
 from aisexec.services.data.evs import limits as evs
 from aisexec.services.data.evt import limits as evt
 from aisexec.services.data.kv import answers, clients, long_requests
+from aisexec.services.data.kv.transactions import RESERVE_LIMITS
 from aisexec.services.data.lck import limits as lck
 from aisexec.services.data.msg import limits as msg
 from aisexec_ipc import kv
@@ -248,6 +249,11 @@ STORE: Final = (
     ),
     Limit("Leases", count(kv.LEASES_MAX), "No further lease is granted."),
     Limit(
+        "[Reserve](../operating/etcd-gateway.md#when-the-store-is-full) on top of these limits",
+        f"{count(kv.RESERVED_KEYS)} keys, {size(kv.RESERVED_BYTES)} and {count(kv.RESERVED_LEASES)} leases",
+        "The store also refuses root and the etcd gateway.",
+    ),
+    Limit(
         "Time to live of a lease",
         f"{seconds(kv.TTL_MIN)} to {count(kv.TTL_MAX, 's')}",
         "A shorter time is rounded up, and a longer time is refused.",
@@ -261,7 +267,8 @@ STORE: Final = (
     ),
     Limit(
         "Keys that a transaction reads",
-        f"{count(kv.KEYS_PER_CALL_MAX)}. A key counts twice if it is read without its value. A read of an"
+        f"{count(RESERVE_LIMITS.keys_per_call)}."
+        " A key counts twice if it is read without its value. A read of an"
         " old revision also counts four keys for each change since that revision.",
         TOO_MANY_OPERATIONS,
     ),

@@ -222,6 +222,12 @@ CLIENTS: Final = (
         f"{count(ipc.CLIENTS_MAX)} per node, {count(ipc.CLIENTS_PER_PROCESS_MAX)} per process",
         REFUSED,
     ),
+    Limit(
+        "Reserve that [applications](configuration.md#who-may-connect) cannot use",
+        f"{count(ipc.CLIENTS_RESERVED)} further connections, and the last {size(ipc.RING_BYTES_RESERVED)} of"
+        f" `/dev/shm`, but at most {100 * ipc.RING_SHARE_RESERVED:.0f} % of it",
+        "The daemon also refuses root and the etcd gateway.",
+    ),
     Limit("File descriptors of the daemon", count(realtime.OPEN_FILES_WANTED), REFUSED),
     Limit(
         "Unfinished handshakes",

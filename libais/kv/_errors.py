@@ -50,7 +50,7 @@ _ERRORS: Final[dict[Error, tuple[type[CsException], str]]] = {
     Error.TOO_MANY_OPERATIONS: (
         InvalidParamError,
         f"a transaction may have {kv.OPERATIONS_MAX} operations in a branch, and {kv.DEPTH_MAX} levels, and a"
-        f" call may read {kv.KEYS_PER_CALL_MAX} keys: make smaller calls",
+        f" call may read about {kv.KEYS_PER_CALL_MAX} keys: make smaller calls",
     ),
     Error.TOO_LARGE: (
         TooBigError,
