@@ -6,7 +6,7 @@ from collections.abc import Callable
 from random import Random
 from typing import NamedTuple
 
-from tests.drop_in.year import commands, database_administration, events
+from tests.drop_in.year import commands, database_administration, events, network_faults
 from tests.drop_in.year.cluster import Cluster
 
 # The longest pause of writes in seconds, without the time of a deliberate stop. The manual has
@@ -93,6 +93,8 @@ PATRONI_ACTS = (
     Act(database_administration.change_a_password, NO_PAUSE),
     Act(database_administration.reinitialise_the_replica, PLANNED, SHUTDOWN, is_left_to_patroni=True),
     Act(database_administration.switch_over, PLANNED, NEW_LEADER),
+    Act(network_faults.pull_the_cable, FAILURE, f"node check public|{LOST}"),
+    Act(network_faults.lose_power_in_a_bulk_load, FAILURE, LOST),
 )
 """Patroni has no agent parameters, and a switchover takes the place of a move."""
 
