@@ -269,6 +269,39 @@ def test_hung_takeover_check_delays_no_start_or_failover(monkeypatch):
     assert cluster.runs("web", "beta", within=3)
 
 
+def test_running_check_delays_no_daemon_restart_or_shutdown(monkeypatch):
+    runs = []
+    answer_with(monkeypatch, runs.append)
+    cluster = led_by_beta()
+    node, before = cluster.node("beta"), len(runs)
+    node.restart(0.1)
+    cluster.pass_time(3)
+    assert (len(runs), starts(cluster, "address")) == (before + 1, ["beta"])
+    node.leave()
+    cluster.pass_time(3)
+    assert not node.up
+
+
+def test_status_has_the_takeover_check_of_a_node_whose_elector_is_down():
+    cluster = led_by_beta()
+    assert cluster.order(Operation.LOCK, "elector/alpha") == "OK"
+    software(cluster, "alpha").failing_checks.add("ready")
+    cluster.pass_time(2)
+    assert "alpha: node check ready fails" in health(cluster).reason
+
+
+def test_check_learns_its_last_result_unless_a_new_one_is_awaited(monkeypatch):
+    statuses, seen = [0, 0, 1, 1, 1, 0, 0], []
+
+    def answer(process):
+        seen.append(process.env.get("AISEXEC_CHECK_FAILURE"))
+        process.exit(statuses.pop(0) if statuses else 0, "be\0hind")
+
+    answer_with(monkeypatch, answer)
+    Failover(WEB.replace("every", "fall = 2\n every") % "", 1).start().pass_time(5)
+    assert [failure and failure[-6:] for failure in seen[:7]] == [None, "", "", None, "behind", "behind", ""]
+
+
 def test_status_has_the_latest_output_and_the_advice_permits_standby(monkeypatch):
     outputs = ["not running"]
     answer_with(monkeypatch, lambda process: process.exit(1, outputs[-1]))

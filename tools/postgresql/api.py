@@ -4,13 +4,14 @@ import _socket
 
 GATEWAY_ADVICE = "check that aisexec-gateway is running"
 RESPONSE_BYTES_MAX = 1 << 20
+RESPONSE_TIMEOUT = 10.0
 
 
 class UsageError(Exception):
     """The arguments are invalid."""
 
 
-def get(url: str, path: str) -> tuple[int, bytes]:
+def get(url: str, path: str, *, has_timeout: bool = True) -> tuple[int, bytes]:
     """Return the status and the body of Patroni's response.
 
     The URL's scheme is only tried first, because Patroni and amf.conf cannot change to TLS at once.
@@ -19,21 +20,23 @@ def get(url: str, path: str) -> tuple[int, bytes]:
     host, _, port = address.rpartition(":")
     if scheme not in ("http", "https") or not host or not port.isdecimal() or int(port[:6]) > 65535:
         raise UsageError(f"{url!r} is not a URL with a port")
+    timeout = RESPONSE_TIMEOUT if has_timeout else None
     try:
-        return _request(host, int(port), path, uses_tls=scheme == "https")
-    except ConnectionRefusedError:
+        return _request(host, int(port), path, timeout, uses_tls=scheme == "https")
+    except (ConnectionRefusedError, TimeoutError):
         raise
     except OSError as error:
         try:
-            return _request(host, int(port), path, uses_tls=scheme != "https")
+            return _request(host, int(port), path, timeout, uses_tls=scheme != "https")
         except OSError:
             raise error from None
 
 
-def _request(host: str, port: int, path: str, *, uses_tls: bool) -> tuple[int, bytes]:
+def _request(host: str, port: int, path: str, timeout: float | None, *, uses_tls: bool) -> tuple[int, bytes]:
     connection = _socket.socket(_socket.AF_INET6 if ":" in host else _socket.AF_INET)
     try:
-        connection.connect((host.strip("[]").encode(), port))  # A str would import the IDNA codec.
+        connection.settimeout(timeout)
+        connection.connect((host.strip("[]"), port))
         if uses_tls:
             connection = _with_tls(connection)
         connection.sendall(f"GET {path} HTTP/1.0\r\n\r\n".encode())
@@ -56,4 +59,6 @@ def _with_tls(connection: _socket.socket) -> _socket.socket:
 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    return context.wrap_socket(socket.socket(fileno=connection.detach()))
+    plain = socket.socket(fileno=connection.detach())
+    plain.settimeout(connection.gettimeout())
+    return context.wrap_socket(plain)

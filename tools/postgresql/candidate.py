@@ -6,6 +6,7 @@ import time
 from aisexec_tools.postgresql import standby
 from aisexec_tools.postgresql.api import GATEWAY_ADVICE, get
 
+PSQL_TIMEOUT = 5.0
 DEFAULT_LAG_MAX = 1 << 20
 DEFAULT_LOOP_WAIT = 10
 LOOP_DURATION_MAX = 5
@@ -17,7 +18,7 @@ SECOND_PRIMARY = "PostgreSQL is a primary here, but this node is not Patroni's l
 def candidate(directory: str, url: str) -> str:
     """Return why this node could not take over, or "". The leader passes."""
     # The primary's WAL position is read before the standby's, so that the time between them is no lag.
-    server = standby.examine(directory)
+    server = standby.examine(directory, PSQL_TIMEOUT)
     try:
         status, body = get(url, "/primary")
     except OSError:

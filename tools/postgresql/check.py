@@ -6,6 +6,7 @@ multicasts each new text. The cluster also enforces the timeout.
 `alive` and `leader` run every second or two, so they import nothing that loads `re`, `enum` or `typing`.
 """
 
+import os
 import sys
 import time
 
@@ -19,6 +20,8 @@ usage: aisexec-pgcheck alive URL                    fail if Patroni hangs
 URL is the local Patroni's REST API, such as http://127.0.0.1:8008. DIRECTORY is PostgreSQL's data directory.\
 """
 
+RUNNING_PRIMARY = b'"role": "primary"', b'"state": "running"'
+
 RETRY_INTERVAL = 0.5
 RETRY_TIME = 3.0
 """The seconds for which a check repeats a request whose 503 may come from a step of the wall clock.
@@ -27,11 +30,11 @@ Patroni's next loop ends such a 503. Two checks in a row, as `fall = 2` demands,
 """
 
 
-def _get_with_retries(url: str, path: str, *signs: bytes) -> tuple[int, bytes]:
+def _get_with_retries(url: str, path: str, *signs: bytes, has_timeout: bool = True) -> tuple[int, bytes]:
     """Repeat a request for up to RETRY_TIME while the status is 503 and the body contains all `signs`."""
     deadline = time.monotonic() + RETRY_TIME
     while True:
-        status, body = get(url, path)
+        status, body = get(url, path, has_timeout=has_timeout)
         if status != 503 or not all(sign in body for sign in signs) or time.monotonic() >= deadline:
             return status, body
         time.sleep(RETRY_INTERVAL)
@@ -40,7 +43,7 @@ def _get_with_retries(url: str, path: str, *signs: bytes) -> tuple[int, bytes]:
 def alive(url: str) -> str:
     """Check for a hang. A failure ends the database, so only silence and Patroni's own verdict count."""
     try:
-        status, _ = _get_with_retries(url, "/liveness")
+        status, _ = _get_with_retries(url, "/liveness", has_timeout=False)
     except OSError:
         # Patroni opens its port only when it has reached the store. systemd reports an exit, and `leader`
         # reports a wrong URL.
@@ -51,12 +54,22 @@ def alive(url: str) -> str:
 def leader(url: str) -> str:
     """Check that Patroni holds the leader key, which it does before the promotion, and has promoted."""
     # After a clock step, a running primary believes that its key has expired, and knows no other leader.
-    signs = b'"role": "primary"', b'"state": "running"', b'"cluster_unlocked": true'
-    status, body = _get_with_retries(url, "/primary", *signs)
+    status, body = _get_with_retries(url, "/primary", *RUNNING_PRIMARY, b'"cluster_unlocked": true')
     if status != 200:
         return "Patroni is not the leader"
     is_promoted = b'"role": "primary"' in body or b'"role": "master"' in body
     return "" if is_promoted else "Patroni has not promoted PostgreSQL yet"
+
+
+def _is_leader(url: str) -> bool:
+    """Return True if Patroni runs the primary here, so that `standby` need not start psql."""
+    try:
+        status, body = get(url, "/primary")
+    except TimeoutError:
+        raise
+    except OSError:
+        return False
+    return status == 200 and all(sign in body for sign in RUNNING_PRIMARY)
 
 
 def _run(arguments: list[str]) -> str:
@@ -70,10 +83,38 @@ def _run(arguments: list[str]) -> str:
 
             return standby(directory)
         case ["standby", directory, url]:
+            if _is_leader(url):
+                return ""
             from aisexec_tools.postgresql.candidate import candidate
 
             return candidate(directory, url)
     raise UsageError("invalid arguments")
+
+
+def _test(arguments: list[str]) -> str:
+    try:
+        return _run(arguments)
+    except ConnectionRefusedError:
+        return f"Patroni does not listen at {arguments[-1]}; if it has started, {GATEWAY_ADVICE}"
+    except OSError as error:
+        return f"cannot ask Patroni at {arguments[-1]}: {error.strerror or error}"
+
+
+def _repeat(arguments: list[str]) -> str:
+    """Repeat the test while it confirms the cluster's verdict, because a start costs more than a test."""
+    try:
+        failure = os.environ["AISEXEC_CHECK_FAILURE"]
+        every = float(os.environ["AISEXEC_CHECK_EVERY"])
+        # The last test keeps the other half of the timeout.
+        deadline = time.monotonic() + float(os.environ["AISEXEC_CHECK_TIMEOUT"]) / 2
+    except (KeyError, ValueError):
+        return _test(arguments)
+    while True:
+        problem = _test(arguments)
+        is_known = failure.endswith(problem) if problem else not failure
+        if not (is_known and 0 < every <= deadline - time.monotonic()):
+            return problem
+        time.sleep(every)
 
 
 def main(arguments: list[str]) -> int:
@@ -81,14 +122,10 @@ def main(arguments: list[str]) -> int:
         print(USAGE)
         return 0
     try:
-        problem = _run(arguments)
+        problem = _repeat(arguments)
     except UsageError as error:
         print(f"{USAGE}\naisexec-pgcheck: {error}", file=sys.stderr)
         return 2
-    except ConnectionRefusedError:
-        problem = f"Patroni does not listen at {arguments[-1]}; if it has started, {GATEWAY_ADVICE}"
-    except OSError as error:
-        problem = f"cannot ask Patroni at {arguments[-1]}: {error.strerror or error}"
     if problem:
         print(problem)
     return 1 if problem else 0

@@ -54,7 +54,7 @@ def standby(directory: str) -> str:
     return examine(directory).problem
 
 
-def examine(directory: str) -> Server:
+def examine(directory: str, timeout: float | None = None) -> Server:
     """Ask the server of this data directory, and its primary."""
     try:
         # The directory names the program to run, so no other user may trust it.
@@ -63,7 +63,11 @@ def examine(directory: str) -> Server:
         command = _psql(directory)
         if not command:
             return Server("PostgreSQL is not running")
-        done = subprocess.run(command, input=SCRIPT, capture_output=True, errors="replace", cwd="/")
+        done = subprocess.run(
+            command, input=SCRIPT, capture_output=True, errors="replace", cwd="/", timeout=timeout
+        )
+    except subprocess.TimeoutExpired:
+        return Server("PostgreSQL or its primary does not answer")
     except OSError as error:
         return Server(f"{error.filename}: {error.strerror}")
     facts = dict(line.split("|", 1) for line in done.stdout.splitlines() if "|" in line)

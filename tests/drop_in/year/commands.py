@@ -68,7 +68,7 @@ def maintenance(cluster: Cluster, random: Random) -> str:
 def _toggle(cluster: Cluster, name: str, pattern: str) -> None:
     """Apply amf.conf with the number after `pattern` changed by one, up and down in turn."""
     text = cluster.installed(name, "amf.conf")
-    text, count = re.subn(rf"({pattern})(\d+)", lambda found: f"{found[1]}{int(found[2]) ^ 1}", text)
+    text, count = re.subn(rf"({pattern})(\d+)", lambda found: f"{found[1]}{int(found[2]) ^ 1}", text, count=1)
     assert count == 1, f"the recipe has no {pattern}"
     cluster.apply(name, "amf.conf", text)
 

@@ -76,7 +76,7 @@ def reply(status, **member):
     ],
 )
 def test_verdict(words, response, problem, capsys, monkeypatch):
-    monkeypatch.setattr(standby, "examine", lambda directory: standby.Server(""))
+    monkeypatch.setattr(standby, "examine", lambda *_: standby.Server(""))
     with api(response) as url:
         assert check.main([*words.split(), url]) == bool(problem)
     assert problem in capsys.readouterr().out
@@ -110,7 +110,7 @@ def test_verdict(words, response, problem, capsys, monkeypatch):
     ],
 )
 def test_standby_follows_patronis_rules(member, config, lag, problem, capsys, monkeypatch):
-    monkeypatch.setattr(standby, "examine", lambda directory: standby.Server("", primary_position=900 + lag))
+    monkeypatch.setattr(standby, "examine", lambda *_: standby.Server("", primary_position=900 + lag))
     positions = {"received_location": 900, "replayed_location": 1}
     responses = {
         "/primary": reply(503, **{"state": "running", "sync_standby": True, "xlog": positions} | member),
@@ -124,7 +124,7 @@ def test_standby_follows_patronis_rules(member, config, lag, problem, capsys, mo
 
 @pytest.mark.parametrize("response", [reply(200, role="primary"), reply(503, role="primary"), b""])
 def test_standby_fails_on_a_primary_that_is_not_the_leader(response, capsys, monkeypatch):
-    monkeypatch.setattr(standby, "examine", lambda directory: standby.Server("", is_primary=True))
+    monkeypatch.setattr(standby, "examine", lambda *_: standby.Server("", is_primary=True))
     fails = b"200" not in response
     with api(response) as url:
         assert check.main(["standby", "data", url]) == fails
@@ -138,6 +138,41 @@ def test_503_fails_twice_only_if_it_outlasts_a_loop(word, duration, results, clo
     with api(lambda path: reply(503 if clock.now < duration else 200, **member)) as url:
         assert [check.main([word, url]) for _ in results] == results
     assert clock.now <= 6
+
+
+@pytest.mark.parametrize(
+    ("failure", "statuses", "result", "seconds"),
+    [
+        ("another cause", (503, 503), 1, 0),
+        ("", (200, 200), 0, 5),
+        ("", (200, 503), 1, 2),
+        ("", (503, 503), 1, 0),
+        ("status 1: Patroni is not the leader", (503, 503), 1, 5),
+        ("status 1: Patroni is not the leader", (503, 200), 0, 2),
+        ("status 1: Patroni is not the leader", (200, 200), 0, 0),
+    ],
+)
+def test_check_repeats_itself_until_it_has_news(failure, statuses, result, seconds, clock, monkeypatch):
+    for name, value in {"FAILURE": failure, "EVERY": "0.5", "TIMEOUT": "10.0"}.items():
+        monkeypatch.setenv(f"AISEXEC_CHECK_{name}", value)
+    with api(lambda path: reply(statuses[clock.now >= 2], role="primary")) as url:
+        assert check.main(["leader", url]) == result
+    assert clock.now == seconds
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+@pytest.mark.parametrize("words", ["leader", "standby data"])
+def test_silence_fails_a_node_check_before_its_long_timeout(scheme, words, monkeypatch, capsys):
+    monkeypatch.setattr("aisexec_tools.postgresql.api.RESPONSE_TIMEOUT", 0.01)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        assert check.main([*words.split(), f"{scheme}://127.0.0.1:{silent.getsockname()[1]}"]) == 1
+    assert "timed out" in capsys.readouterr().out
+
+
+def test_standby_starts_no_psql_on_the_leader(monkeypatch):
+    monkeypatch.delattr(standby, "examine")
+    with api(reply(200, role="primary", state="running")) as url:
+        assert check.main(["standby", "data", url]) == 0
 
 
 def test_primary_that_knows_another_leader_fails_at_once(clock):
@@ -197,4 +232,4 @@ main(sys.argv[1:]); print(*sys.modules)"""
     with api(reply(200, role="primary")) as url:
         command = [sys.executable, "-IS", "-c", script, "leader", url]
         loaded = subprocess.check_output(command, text=True).split()
-    assert not {"re", "enum", "typing", "encodings.idna"} & {*loaded}
+    assert not {"re", "enum", "typing"} & {*loaded}

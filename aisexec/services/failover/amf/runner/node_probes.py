@@ -17,6 +17,7 @@ from aisexec.services.base.programs import (
 )
 from aisexec.services.failover.amf.drivers.environment import Host
 from aisexec.services.failover.amf.drivers.systemd import MISSING_STATES, SHOW_LOAD_STATE
+from aisexec.services.failover.amf.limits import TEXT_MAX
 from aisexec.services.failover.amf.runner.prober import PROBE_TIMEOUT, UNITS_PER_QUERY
 from aisexec.services.failover.amf.table.records import MAKE_IT_A_STEP, STARTS_PROCESSES
 from aisexec.totem.types import LOG_WARNING
@@ -105,8 +106,19 @@ class Probe:
             self._count(self._link_problem)
             return
         self._request = host.dispatcher.register(self._on_ran)
-        command = Command(check.argv, {}, keeps=False, leased=False, user=check.user)
+        command = Command(check.argv, self._environment(), keeps=False, leased=False, user=check.user)
         host.programs.run(self._request, NODE_CHECK_PREFIX + check.name, command, check.timeout)
+
+    def _environment(self) -> dict[str, str]:
+        """Return what a command needs to repeat its test in one process, unless a result is awaited."""
+        if not self.is_settled:
+            return {}
+        failure = self.last_failure if self.problem else ""
+        return {
+            "AISEXEC_CHECK_FAILURE": "".join(filter(str.isprintable, failure[:TEXT_MAX])),
+            "AISEXEC_CHECK_EVERY": str(self._check.period),
+            "AISEXEC_CHECK_TIMEOUT": str(self._check.timeout),
+        }
 
     def _on_ran(self, result: Ran) -> None:
         self._kills = self._kills + 1 if result.output.startswith(SURVIVORS_KILLED) else 0
