@@ -36,7 +36,8 @@ def state_command(node, checkout, *words):
 
 def test_previous_release_copies_and_restores_the_whole_store(new_cluster, tmp_path):
     old, backup = released(), tmp_path / "backup"
-    cluster = new_cluster("aa", Settings("udpu", {"token": 5000}, {"provider": "corosync_votequorum"}))
+    quorum = {"provider": "corosync_votequorum", "two_node": 1}
+    cluster = new_cluster("aa", Settings("udpu", {"token": 5000}, quorum))
     cluster.start()
     for number in range(COUNT):
         call(cluster[1], kv.Put(b"%d" % number, VALUE))
@@ -44,6 +45,8 @@ def test_previous_release_copies_and_restores_the_whole_store(new_cluster, tmp_p
     for replaced, is_restore in ([2], False), ([1, 2], True):
         for node in (cluster[nodeid] for nodeid in replaced):
             node.stop()
+            if not is_restore:
+                call(cluster[1], kv.Put(b"0", VALUE))  # node 1 continues alone
             shutil.rmtree(node.state_dir / JOURNAL_FOLDER)
             if is_restore:
                 state_command(node, old, "restore", backup)

@@ -18,9 +18,12 @@ def take_leases():
     with kv.Pipeline(retry_for=30) as pipeline:
         results = []
         while Failure(Error.NO_SPACE, 0) not in results:
-            for _ in range(BATCH):
-                pipeline.send(Grant(3600))
-            results = [answer.result for answer in itertools.islice(pipeline.events(30), BATCH)]
+            sent = 0
+            with suppress(errors.TryAgainError):
+                while sent < BATCH:
+                    pipeline.send(Grant(3600))
+                    sent += 1
+            results = [answer.result for answer in itertools.islice(pipeline.events(30), sent)]
 
 
 def take_bytes():
