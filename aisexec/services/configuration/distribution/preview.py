@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import replace
 from typing import Final, NamedTuple
 
@@ -133,8 +133,13 @@ def _difference(old: Cluster, was: Group, new: Cluster, now: Group, agents: Agen
     changed = (nodeid for nodeid in after if before.get(nodeid, after[nodeid]) != after[nodeid])
     effects = [_step_effect(before[nodeid], after[nodeid], agents) for nodeid in changed]
     effects += _placement_effect(old, was, new, now)
-    if restarts_for_node_names(old, was, new):
+    if is_renamed := restarts_for_node_names(old, was, new):
         effects.append((Action.RESTART, "a node is renamed, and its agent uses the names of the nodes"))
+    staying = before.keys() & after.keys()
+    if effects and len(staying) > 1:
+        restarts = (_restarts_copy(was, before[nodeid], after[nodeid], agents) for nodeid in staying)
+        if is_renamed or all(restarts):
+            effects.append((Action.RESTART, "all copies restart together"))
     if _limits(was) != _limits(now):
         effects.append((Action.UPDATE, "its limits change"))
     if not effects:
@@ -144,15 +149,29 @@ def _difference(old: Cluster, was: Group, new: Cluster, now: Group, agents: Agen
     return action, "; ".join(dict.fromkeys(reason for _, reason in effects))
 
 
-def _step_effect(old: Steps, new: Steps, agents: Agents) -> Effect:
-    """Name the steps that stop, restart, start and reload on a node that runs all of them."""
-    reloadable = {
+def _restarts_copy(group: Group, old: Steps, new: Steps, agents: Agents) -> bool:
+    """Return True if a node restarts or replaces a step that several nodes run at a time."""
+    kept, stopped = step_changes(old, with_running_names(new, old), _reloadable(old, agents))
+
+    def is_copied(step: Component) -> bool:
+        return step.aware or step.standby or (group.active != 1 and not step.instance)
+
+    starts_one = sum(map(is_copied, new)) > sum(map(is_copied, kept.values()))
+    return starts_one and any(map(is_copied, stopped))
+
+
+def _reloadable(steps: Steps, agents: Agents) -> Mapping[str, Set[str]]:
+    return {
         step.name: reloadable_variables(agents.get(step.instantiate[0], ""))
-        for step in old
+        for step in steps
         if step.kind is Kind.AGENT
     }
+
+
+def _step_effect(old: Steps, new: Steps, agents: Agents) -> Effect:
+    """Name the steps that stop, restart, start and reload on a node that runs all of them."""
     matched = with_running_names(new, old)
-    kept, stopped = step_changes(old, matched, reloadable)
+    kept, stopped = step_changes(old, matched, _reloadable(old, agents))
     before = {step.name: step for step in old}
     gone = [step for step in stopped if all(step.name != other.name for other in matched)]
     steps = {"stops": gone, "restarts": [], "starts": [], "reloads": [], "keeps": []}

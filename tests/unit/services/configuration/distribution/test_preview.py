@@ -34,6 +34,31 @@ def test_effect_on_the_services(old, new, expected):
     assert {one.service: one.action for one in found} == expected
 
 
+AWARE = "run = /bin/a\n amf_aware = yes\n address = 192.0.2.50/24"
+REPLICA = "agent = ocf:pacemaker:Stateful state=/bin/a\n standby = 1\n address = 192.0.2.50/24"
+
+
+@pytest.mark.parametrize(
+    ("lines", "old", "new", "expected"),
+    [
+        ("run = /bin/a\n copies = 2", "/bin/a", "/bin/b", True),
+        ("run = /bin/a\n copies = all", "run = /bin/a", "unit = a.service", True),
+        (AWARE, "/bin/a", "/bin/b", True),
+        (REPLICA, "/bin/a", "/bin/b", True),
+        (AWARE, ".50", ".51", True),  # any change restarts an AMF-aware program
+        (REPLICA, ".50", ".51", False),
+        ("run = /bin/a", "/bin/a", "/bin/b", False),
+        ("run = /bin/a\n copies = all\n nodes = beta", "/bin/a", "/bin/b", False),
+        ("run = /bin/a\n copies = 2\n check = /bin/ok", "/bin/ok", "/bin/fine", False),
+        ("run = /bin/a\n run = /bin/b\n copies = 2", "run = /bin/b", "", False),
+    ],
+)
+def test_preview_says_when_all_copies_restart_together(lines, old, new, expected):
+    text = f"service web {{\n {lines}\n}}\n"
+    (change,) = service_changes(described(text, 2), described(text.replace(old, new), 2), {})
+    assert ("all copies restart together" in change.reason) == expected
+
+
 def test_change_that_loses_quorum_or_encryption_is_refused():
     pair = ExecutiveOptions(True, QuorumOptions(expected_votes=2, two_node=True), encrypted=True)
     trio = replace(pair, quorum=QuorumOptions(expected_votes=3), addresses=dict.fromkeys((1, 2, 3), ""))
