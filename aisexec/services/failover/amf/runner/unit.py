@@ -169,13 +169,16 @@ class UnitRunner:
 
     def _next_stop(self, *, follows_table: bool) -> Steps | None:
         unit, steps = self.unit, self._steps
+        withdrawal = unit.csis.next_withdrawal(unit.running, follows_table=follows_table)
+        if withdrawal is not None and unit.gives_up_role_first:
+            return withdrawal
         for component in reversed(unit.components):
             if component.name in unit.running and unit.controls(component) and not unit.should_run(component):
                 batch = batches.to_stop(unit, component, lambda step: not unit.should_run(step))
                 return steps.demotion_before(component) or steps.stop(*batch)
             if component.name == unit.agent.promoted and not unit.is_assigned_active:
                 return steps.demote(component)
-        return unit.csis.next_withdrawal(unit.running, follows_table=follows_table)
+        return withdrawal
 
     def _start(self, component: Component, probed_for: Component | None) -> Steps:
         """Start a step or wait. The probes for copies come last, so that their results are fresh."""

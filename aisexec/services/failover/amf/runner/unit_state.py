@@ -526,6 +526,18 @@ class LocalUnit:
             for number, assignment in self.assignments.items()
         )
 
+    @property
+    def gives_up_role_first(self) -> bool:
+        """True if an active `amf_aware` program keeps its addresses until it has closed its connections.
+
+        The addresses go first if the unit has failed, if its node must stop, or if another may be active.
+        """
+        if self.mode is not Mode.RUN or not (self.config.is_aware_service and self.csis.may_be_active):
+            return False
+        table, number = self.env.host.table, self.config.number
+        has_conflict = any(table.conflicts(instance, number) for instance in self.group.instances)
+        return not (has_conflict or table.units[number].fault)
+
     def may_continue_start(self, component: Component) -> bool:
         """Return True if a start in progress should continue, and False if it should be cancelled.
 
