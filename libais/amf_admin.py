@@ -44,6 +44,7 @@ from libais.errors import BadOperationError, CsError, NotExistError, from_code
 
 if TYPE_CHECKING:
     from aisexec_ipc.status.health import ClusterHealth
+    from aisexec_ipc.status.rolling import RestartPlan, StandbyPlan
 
 __all__ = [
     "Admin",
@@ -131,6 +132,25 @@ class Handle(ServiceHandle[Never]):
             return AMF_WHAT_IF_REQUEST.pack(head) + struct.pack(f"<{len(nodes)}I", *nodes)
 
         return self._rows("what_if", request)
+
+    def standby_plan(self, node: str, position: int = 0) -> StandbyPlan:
+        """Return the verdict on a node's standby, and a batch of its moves.  Nothing is changed.
+
+        Raises NotExistError, or InvalidParamError if the daemon is too old for this call.
+        """
+        from aisexec_ipc.status.rolling import StandbyPlan
+
+        return StandbyPlan.unpack(self._plan(node, position))
+
+    def restart_plan(self, service: str) -> RestartPlan:
+        """Like `standby_plan`, for the rolling restart of a service."""
+        from aisexec_ipc.status.rolling import RestartPlan
+
+        return RestartPlan.unpack(self._plan(service, 0))
+
+    def _plan(self, entity: str, position: int) -> bytes:
+        answer = self._request("plan", self._list_request(AmfRequest.PLAN, position, entity))
+        return answer[AMF_TEXT_RESPONSE.size :]
 
     def why(self, entity: str) -> str:
         """Return a human-readable explanation of an entity's state.  Raises NotExistError."""

@@ -25,7 +25,7 @@ LOOK: Final[Mapping[str, frozenset[int] | None]] = {
     "amf": frozenset(
         {
             AmfRequest.LIST, AmfRequest.HISTORY, AmfRequest.EVENTS, AmfRequest.WHY, AmfRequest.WHAT_IF,
-            AmfRequest.HEALTH,
+            AmfRequest.HEALTH, AmfRequest.PLAN,
         }
     ),
     "cfg": frozenset(

@@ -64,6 +64,8 @@ class AmfRequest(IntEnum):
     """Release 1.3.4 answers this with INVALID_PARAM."""
     EVENTS = 27
     """Release 1.5.0 answers this with INVALID_PARAM."""
+    PLAN = 28
+    """Release 1.7.0 answers this with INVALID_PARAM."""
 
 
 class AmfNotice(IntEnum):
@@ -581,6 +583,7 @@ CALLS = MappingProxyType(
         AmfRequest.HISTORY: Call(AMF_LIST_REQUEST),
         AmfRequest.HEALTH: Call(AMF_LIST_REQUEST),
         AmfRequest.EVENTS: Call(AMF_LIST_REQUEST),
+        AmfRequest.PLAN: Call(AMF_LIST_REQUEST),
         AmfRequest.WHY: Call(AMF_ENTITY_REQUEST),
         AmfRequest.WHAT_IF: Call(AMF_WHAT_IF_REQUEST),
         AmfRequest.ADMIN: Call(AMF_ENTITY_REQUEST),

@@ -17,6 +17,7 @@ from typing import Any, Final
 import click
 
 from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.moves import MoveWatch
 from aisexec_tools.aisctl.output import CommandError, F
 from aisexec_tools.amf.admin_commands import (
     AWAITED_IF_REPEATED,
@@ -173,7 +174,10 @@ class Request:
             ) from None
         self.changed |= is_change
         self._is_move = operation is Operation.SI_SWAP
-        if is_change or operation in AWAITED_IF_REPEATED:
+        if self._is_move:
+            watch = MoveWatch(self._amf, before, entity, node)
+            self.wait(lambda rows: watch.has_arrived(rows) and is_done(operation, before, rows, entity, node))
+        elif is_change or operation in AWAITED_IF_REPEATED:
             self.wait(is_complete or (lambda rows: is_done(operation, before, rows, entity, node)))
 
     def wait(self, is_reached: Condition) -> None:

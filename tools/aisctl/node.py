@@ -25,6 +25,8 @@ from aisexec_tools.aisctl.entities import (
     waiting_options,
 )
 from aisexec_tools.aisctl.output import CommandError
+from aisexec_tools.aisctl.rolling import rolling_command
+from aisexec_tools.aisctl.rolling_standby import move_in_batches
 from aisexec_tools.aisctl.status import node_lines, print_lines
 from aisexec_tools.amf.admin_commands import FENCE_TIMEOUT, also_awaited
 from aisexec_tools.common.health import (
@@ -62,18 +64,27 @@ def list_() -> None:
 
 @click.command()
 @node_argument
+@click.option("--rolling", is_flag=True, help="Move a few services at a time, so that each is down briefly.")
 @waiting_options
-def standby(node: str, no_wait: bool, timeout: float) -> int:
+def standby(node: str, rolling: bool, no_wait: bool, timeout: float) -> int:
     """Move all services off a node, and keep them off until `aisctl node unstandby`.
 
     The node keeps its vote. A service that no other node can run stops, and the command warns of that.
     The command refuses to leave a service to a node on which its takeover_check fails.
+
+    With --rolling, services that `with` or `after` connect move together, and --timeout applies to each
+    batch. Services with failback, apart or prefer_apart, and those that cannot be moved, leave last and all
+    at once. If a move fails or you interrupt the moves, the node is not on standby; repeat the command.
     """
     with connect() as amf:
         rows = amf.entities()
         host = find_host(rows, node)
         moving = [row for row in _assignments(rows, host) if row.role == HaState.ACTIVE]
         _warn_of_catching_up(amf)
+        if rolling:
+            with rolling_command(host.label, no_wait):
+                if host.admin == Admin.UNLOCKED:
+                    move_in_batches(amf, host, timeout)
         request = Request(amf, host.label, no_wait, timeout)
         if host.admin != Admin.LOCKED_INSTANTIATION:
             request.send(Operation.LOCK, host.name)

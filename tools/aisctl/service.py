@@ -24,6 +24,8 @@ from aisexec_tools.aisctl.entities import (
     waiting_options,
 )
 from aisexec_tools.aisctl.output import CommandError
+from aisexec_tools.aisctl.rolling import rolling_command
+from aisexec_tools.aisctl.rolling_restart import RollingRestart
 from aisexec_tools.aisctl.status import Line, print_lines, service_lines
 from aisexec_tools.amf.admin_commands import places_of
 from aisexec_tools.amf.history import HISTORY_HEAD, event_json, history_table, read_history
@@ -240,14 +242,25 @@ def stop(
 
 @click.command()
 @service_argument
+@click.option("--rolling", is_flag=True, help="Restart one node at a time, and stop at the first failure.")
 @waiting_options
-def restart(service: str, no_wait: bool, timeout: float) -> int:
-    """Restart a service where it runs. SERVICE/NODE restarts it on that node only."""
+def restart(service: str, rolling: bool, no_wait: bool, timeout: float) -> int:
+    """Restart a service where it runs. SERVICE/NODE restarts it on that node only.
+
+    --rolling needs a warm standby, copies or replicas. It restarts the spares and standbys, and then moves
+    the service. If the successor stays healthy for a check interval, it restarts the old active program;
+    otherwise it moves back. A service with failback ends where it began. Copies restart one after another.
+    --timeout applies to each step. After a failure or an interruption, you can repeat the command.
+    """
     with connect() as amf:
         rows = amf.entities()
         targets = find_targets(rows, service)
+        if rolling:
+            with rolling_command(service, no_wait):
+                return _restart_rolling(amf, rows, targets, service, timeout)
         units = [row.of for row in places_of(rows, targets) if row.entity is Entity.ASSIGNMENT]
-        if not units:
+        is_running_unit = targets[0].presence in (Presence.INSTANTIATED, Presence.RESTARTING)
+        if not (units or is_running_unit):  # a spare runs without an assignment
             raise CommandError(f"{service} is not running; see `aisctl service why {service}`")
         request = Request(amf, service, no_wait, timeout)
         # The daemon restarts all copies for the name of one, so a single copy is addressed by its units.
@@ -258,6 +271,22 @@ def restart(service: str, no_wait: bool, timeout: float) -> int:
         if targets[0].entity is Entity.UNIT:
             return request.finish(f"{service} was restarted.")
         return _finish_running(amf, request, targets)
+
+
+def _restart_rolling(
+    amf: Handle, rows: Sequence[Row], targets: Sequence[Row], service: str, timeout: float
+) -> int:
+    group = targets[0].of
+    if targets != [row for row in rows if row.entity is Entity.INSTANCE and row.of == group]:
+        text = f"--rolling restarts a whole service, so name {short_name(group)}."
+        raise click.UsageError(text, click.get_current_context())
+    restarted = RollingRestart(amf, group, service, timeout).run()
+    nodes = active_nodes(amf.entities(), targets)
+    lines = [f"{service} was restarted on {', '.join(restarted)}."]
+    lines += (f"{name} runs on {', '.join(where)}." for name, where in nodes.items() if where)
+    document = {"name": service, "changed": True, "waited": True, "active": nodes, "restarted": restarted}
+    output.result(document, "\n".join(lines))
+    return output.OK
 
 
 def _one_instance(rows: Sequence[Row], service: str) -> Row:

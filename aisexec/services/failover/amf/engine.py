@@ -179,7 +179,9 @@ class Amf(Service):
         )
         """The health model, for status, metrics and alerts."""
         self._dlm_fencing = DlmFencing(context, status, takeover)
-        self.commands = Commands(context, status, send, takeover, self.health, self._dlm_fencing, history)
+        self.commands = Commands(
+            context, status, send, takeover, self.health, self._dlm_fencing, history, local
+        )
         self._notifications = Notifications(context, publisher, history)
         self._outages = Outages(context, status)
         self.history = history

@@ -12,6 +12,8 @@ from aisexec.services.failover.amf.admin.dlm_fencing import DlmFencing
 from aisexec.services.failover.amf.admin.history import Listing, record_command
 from aisexec.services.failover.amf.admin.operations import Verdict, confirms_setting, validate_request
 from aisexec.services.failover.amf.admin.pending import NO_QUORUM, PendingCommands
+from aisexec.services.failover.amf.admin.restart_plan import restart_plan
+from aisexec.services.failover.amf.admin.standby_plan import standby_plan
 from aisexec.services.failover.amf.admin.status import status_rows
 from aisexec.services.failover.amf.admin.what_if import what_if
 from aisexec.services.failover.amf.admin.why import why
@@ -23,6 +25,8 @@ from aisexec.services.failover.amf.health.waits import waits_of
 from aisexec.services.failover.amf.limits import HEALTH_UNITS_MAX, LISTINGS_MAX
 from aisexec.services.failover.amf.messages import AdminCommand, Send
 from aisexec.services.failover.amf.names import EntityRef, decode_name, find_entity
+from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.table.commands import service_of
 from aisexec.services.fencing.fence_topology import REQUEST_KEY, RequestState
 from aisexec.services.history.engine import History
 from aisexec.services.ledger.charter import Use
@@ -45,6 +49,7 @@ from aisexec_ipc.layouts.amf import (
 from aisexec_ipc.layouts.calls import payload
 from aisexec_ipc.status.advice import WAIT, Act, Advice, Obstacle, act, configure
 from aisexec_ipc.status.health import pack_page
+from aisexec_ipc.status.rolling import RestartPlan, StandbyPlan, pack_plan
 
 _ANSWERED_AT_ONCE: Final = (Operation.GONE, Operation.FENCE, Operation.ENSURE_OFF)
 
@@ -63,7 +68,9 @@ class Commands:
         health: Observer,
         dlm_fencing: DlmFencing,
         history: History,
+        local: LocalUnits,
     ) -> None:
+        self._local = local
         self._history = history
         self._dlm_fencing = dlm_fencing
         self._health = health
@@ -89,6 +96,7 @@ class Commands:
             AmfRequest.HEALTH: self._health_page,
             AmfRequest.WHY: self._why,
             AmfRequest.WHAT_IF: self._what_if,
+            AmfRequest.PLAN: self._plan,
             AmfRequest.ADMIN: self._admin,
         }
 
@@ -187,6 +195,31 @@ class Commands:
         self._takeover.count_workload()
         rows = what_if(self._status.table, frozenset(nodes), self._health, self._takeover)
         self._send_page(client, AmfRequest.WHAT_IF, nodes, request.skip, rows)
+
+    def _plan(self, client: Client, message: bytes) -> None:
+        """Answer with the plan for a node's rolling standby or a service's rolling restart."""
+        request, table = AMF_LIST_REQUEST.unpack(message), self._status.table
+        target = find_entity(table.cluster, decode_name(request.entity))
+        plan: StandbyPlan | RestartPlan
+        if target is not None and target.entity is Entity.NODE:
+            refusal = self._refusal(AdminCommand(Operation.LOCK, target, 0))
+            plan = StandbyPlan(refusal) if refusal else standby_plan(table, target.number, request.skip)
+        elif target is not None and (group := service_of(table, target)) is not None:
+            refusal = self._refusal(AdminCommand(Operation.RESTART, target, 0))
+            plan = RestartPlan(refusal) if refusal else restart_plan(table, group, self._local)
+        else:
+            self._context.respond(client.id, pack_text(AmfRequest.PLAN, CsError.NOT_EXIST))
+            return
+        self._context.respond(client.id, pack_document(AmfRequest.PLAN, pack_plan(plan)))
+
+    def _refusal(self, command: AdminCommand) -> str:
+        """Return why `_submit` would refuse a standby or a restart, or "" if it would not."""
+        if self._context.nodeid in self._status.table.mismatched:
+            return MISMATCHED
+        if self._ledger.has_provider and not self._context.quorate:
+            return NO_QUORUM
+        error, reason = validate_request(self._status.table, command)
+        return reason if error is CsError.BAD_OPERATION else ""
 
     def _admin(self, client: Client, message: bytes) -> None:
         request = AMF_ENTITY_REQUEST.unpack(message)

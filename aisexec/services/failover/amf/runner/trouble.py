@@ -12,6 +12,7 @@ from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.records import (
     ACTIVE,
     ACTIVE_MEMBERS,
+    FAILED_REPEATEDLY,
     HELD_BY_FAILED_STOP,
     IS_BUSY,
     NOT_FOLLOWING,
@@ -57,7 +58,7 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
         return TroubleReport(number, f"{short_name(name)} {problem}")
     loop = unit.escalation.loop
     if loop.seconds_left(host.context.now):
-        return TroubleReport(number, f"it has failed repeatedly (last: {loop.reason})")
+        return TroubleReport(number, f"{FAILED_REPEATEDLY} (last: {loop.reason})")
     for component in unit.components if unit.neighbours.parts else ():
         if component.name in unit.running and (parts := unit.neighbours.parts.get(component.systemd_unit)):
             return TroubleReport(number, f"{component.systemd_unit}{ONLY_GROUPS}{abbreviate(parts)}")

@@ -82,6 +82,11 @@ def has_preferences(table: Table, group: Group) -> bool:
     return table.all_have_ledger and (bool(followers) or _has_soft_rules(table, group))
 
 
+def is_pinned_by_move(table: Table, group: Group) -> bool:
+    """Return True if an operator's move of a group overrules its failback or separation."""
+    return table.all_have_ledger and _has_soft_rules(table, group)
+
+
 def _has_soft_rules(table: Table, group: Group) -> bool:
     kept_apart = (member.avoided or table.ties.yielding[member.number] for member in _family(table, group))
     return group.failback is not None or any(kept_apart)
@@ -320,7 +325,7 @@ def note_operator_move(table: Table, unit: Unit) -> None:
     unit's node are forgotten.
     """
     group = table.cluster.groups[unit.group]
-    table.units[unit.number].is_chosen = table.all_have_ledger and _has_soft_rules(table, group)
+    table.units[unit.number].is_chosen = is_pinned_by_move(table, group)
     for member in _family(table, group):
         if (own := table.ties.units.get((member.number, unit.nodeid))) is not None:
             table.units[own.number].has_failed = False

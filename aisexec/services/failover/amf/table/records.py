@@ -66,6 +66,9 @@ CANNOT_STOP: Final = "it cannot stop a service"
 HELD_BY_FAILED_STOP: Final = "a failed stop holds all of the node's services"
 """The trouble of a unit that ran when its guard began to stop everything, which it has failed to do."""
 
+FAILED_REPEATEDLY: Final = "it has failed repeatedly"
+"""Begins the trouble of a unit that has recently been in a restart loop."""
+
 NOT_FOLLOWING: Final = "its replica may not follow the primary: the agent's notify action has not finished"
 PROMOTED_BY_HAND: Final = "its replica has been promoted outside cluster control"
 """Two reasons of a `Trouble`, for which commands are refused."""

@@ -1,0 +1,126 @@
+"""Describes a service for `aisctl service restart --rolling`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aisexec.config.types.cluster import Check, Group, Kind, Unit
+from aisexec.services.failover.amf.admin.operations import validate_request
+from aisexec.services.failover.amf.admin.planned_moves import tie_to_leader
+from aisexec.services.failover.amf.health.targets import reachable
+from aisexec.services.failover.amf.limits import TROUBLE_DELAY
+from aisexec.services.failover.amf.messages import AdminCommand
+from aisexec.services.failover.amf.names import EntityRef
+from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.table.preferences import is_pinned_by_move
+from aisexec.services.failover.amf.table.records import (
+    ACTIVE,
+    FAILED_REPEATEDLY,
+    ONLY_GROUPS,
+    STANDBY,
+    STARTS_PROCESSES,
+)
+from aisexec.services.failover.amf.table.state import Table, has_single_active
+from aisexec_ipc.layouts.amf import Entity, Operation, Presence
+from aisexec_ipc.status.rolling import RestartPlan, UnitProgress
+
+DEFAULT_INTERVAL: Final = Check("").period
+"""The seconds for which a service is watched if it has no check, or if this node does not know the agent."""
+
+_WARNINGS: Final = (FAILED_REPEATEDLY, ONLY_GROUPS, STARTS_PROCESSES)
+"""Parts of the troubles that say nothing about the program that runs now."""
+
+_FAILED: Final = (Presence.INSTANTIATION_FAILED, Presence.TERMINATION_FAILED)
+
+
+def restart_plan(table: Table, group: Group, local: LocalUnits) -> RestartPlan:
+    """Return the state of a service's units on the members, or the reason to refuse a rolling restart."""
+    units = [table.cluster.units[number] for number in group.units]
+    if refusal := _refusal(table, group, units):
+        return RestartPlan(refusal)
+    dependents = {unit: _is_working(table, unit) for unit in _dependent_units(table, group)}
+    awaited = (table.cluster.units[unit].group for unit, is_working in dependents.items() if not is_working)
+    return RestartPlan(
+        units=tuple(_progress(table, group, unit) for unit in units if unit.nodeid in table.present),
+        moves=has_single_active(group) and any(map(_is_warm, units)),
+        returns=is_pinned_by_move(table, group),
+        has_replicas=any(unit.replica for unit in units),
+        check_time=_check_time(units, local),
+        dependents=sum(dependents.values()),
+        awaited_dependent=next((table.cluster.groups[number].label for number in awaited), ""),
+    )
+
+
+def _is_warm(unit: Unit) -> bool:
+    return unit.is_sa_aware or unit.replica is not None
+
+
+def _refusal(table: Table, group: Group, units: list[Unit]) -> str:
+    if reason := tie_to_leader(table, group):
+        return reason
+    for other in table.cluster.groups:
+        if other.leader_check and group.number in (*other.beside, *other.needs):
+            return (
+                f"the cluster does not choose its leader, which {other.label} follows. Restart one node at a"
+                f" time with `aisctl service restart {group.label}/NODE`, and the leader last"
+            )
+    if any(step.kind is Kind.EXTERNAL for unit in units for step in unit.components):
+        return "it has components that the cluster does not start, so restart them yourself"
+    if group.is_single_copy and not any(map(_is_warm, units)):
+        return "it has no warm standby, copies or replicas; restart it without --rolling"
+    for unit in units:
+        if unit.nodeid in table.present and table.is_in_maintenance(unit.nodeid):
+            return f"{unit.node} is in maintenance; see `aisctl maintenance`"
+    return ""
+
+
+def _progress(table: Table, group: Group, unit: Unit) -> UnitProgress:
+    state, assignments = table.units[unit.number], table.unit_assignments[unit.number]
+    plans = () if table.missing_dependencies(group) else group.instances
+    planned = {number: role for number in plans if (role := table.plan[number].get(unit.number))}
+    confirmed = {number: has.role if has.done else None for number, has in assignments.items()}
+    served = [table.cluster.instances[number].name for number, role in planned.items() if role is ACTIVE]
+    should_run = bool(served or (planned and unit.replica)) or table.should_instantiate(unit)
+    trouble = table.troubles[unit.number].reason if unit.number in table.troubles else ""
+    move = AdminCommand(Operation.SI_SWAP, EntityRef(Entity.INSTANCE, group.instances[0]), unit.nodeid)
+    return UnitProgress(
+        name=unit.name,
+        node=unit.node,
+        should_run=should_run,
+        active_for=served[0] if served else "",
+        is_standby=STANDBY in planned.values(),
+        is_changing=planned != confirmed or (should_run and state.presence is not Presence.INSTANTIATED),
+        has_failed=bool(state.fault) or state.presence in _FAILED,
+        since=state.since,
+        last_failure="" if state.note.startswith("restarting ") else state.note,
+        trouble="" if any(warning in trouble for warning in _WARNINGS) else trouble,
+        move_refusal=validate_request(table, move).reason,
+    )
+
+
+def _dependent_units(table: Table, group: Group) -> list[int]:
+    """Return the possibly active units that a move or a restart of the group can interrupt."""
+    ties = table.ties
+    others = reachable(
+        table, group, lambda other: (*ties.dependents.get(other.number, ()), *ties.followers[other.number])
+    )
+    assigned = (table.assignments[number] for other in others for number in other.instances)
+    return [unit for assignments in assigned for unit, has in assignments.items() if has.may_be_active]
+
+
+def _is_working(table: Table, unit: int) -> bool:
+    is_interrupted = unit in table.troubles and table.troubles[unit].has_failed
+    is_confirmed = all(has.done for has in table.unit_assignments[unit].values())
+    return is_confirmed and not is_interrupted and table.units[unit].presence is Presence.INSTANTIATED
+
+
+def _check_time(units: list[Unit], local: LocalUnits) -> float:
+    """Return the longest check interval plus that check's timeout, which a hung program uses up."""
+    times = []
+    for unit in units:
+        runner = local.runners.get(unit.number)
+        for step in unit.components:
+            driver = runner.unit.drivers.get(step.kind) if runner else None  # it knows an agent's defaults
+            checks = filter(None, ((driver.effective(step) if driver else step).check, *step.healthchecks))
+            times += [(check.period or DEFAULT_INTERVAL) + check.duration for check in checks]
+    return max(times, default=DEFAULT_INTERVAL) + 2 * TROUBLE_DELAY

@@ -1,0 +1,255 @@
+"""`aisctl service restart --rolling`: restarts a service on one node at a time."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from contextlib import suppress
+
+from aisexec_ipc.status.rolling import RestartPlan, UnitProgress
+from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.output import CommandError
+from aisexec_tools.amf.admin_commands import POLL_INTERVAL
+from libais.amf_admin import Handle, Operation, RefusedError
+from libais.errors import TryAgainError
+
+
+class StepFailed(Exception):
+    """Ends the rolling restart. The message says why."""
+
+
+class RollingRestart:
+    """One run of the command. Each step is chosen from a fresh plan, because roles can change meanwhile."""
+
+    def __init__(self, amf: Handle, group: str, label: str, timeout: float) -> None:
+        self._amf = amf
+        self._group = group
+        self._label = label
+        self._timeout = timeout
+        self._plan = RestartPlan()
+        self._restarted: dict[str, UnitProgress] = {}
+        """The state of each unit just after its restart, by name. These units must not fail later."""
+        self._dependents = 0
+        self._home: UnitProgress | None = None
+        """The unit to which the service has yet to return."""
+        self._changed = False
+
+    def run(self) -> list[str]:
+        """Restart all units, and return their nodes in that order. Raise CommandError at a failure."""
+        try:
+            self._prepare()
+            while unit := self._next():
+                if unit.active_for and self._plan.moves:
+                    self._hand_over(unit)
+                else:
+                    self._restart(unit)
+            self._return_home()
+        except StepFailed as failure:
+            raise self._as_error(failure) from None
+        finally:
+            if self._home is not None:
+                command = f"aisctl service move {self._label} {self._home.node}"
+                output.warn(f"a move overrules failback and prefer_apart. To undo it, run `{command}`")
+        return [unit.node for unit in self._restarted.values()]
+
+    def _as_error(self, failure: StepFailed) -> CommandError:
+        text = f"{self._label}: {failure}"
+        if self._changed:
+            active = ", ".join(unit.node for unit in self._serving()) or "no node"
+            text += f"\nThe rolling restart has stopped, and {self._label} is active on {active}."
+            text += f" See `aisctl service history {self._label}`, fix the cause, and repeat the command."
+        restarted = [unit.node for unit in self._restarted.values()]
+        return CommandError(text, details={"changed": self._changed, "restarted": restarted})
+
+    # The steps.
+
+    def _prepare(self) -> None:
+        """Retry what an earlier run has left failed, and let the step that it has begun finish."""
+        self._read()
+        before = self._plan.units
+        if not any(unit.active_for for unit in before):
+            raise StepFailed(f"it is not running; see `aisctl service why {self._label}`")
+        for unit in (unit for unit in before if unit.has_failed):
+            output.note(f"Retrying {self._label} on {unit.node}, where it has failed")
+            self._order(Operation.REPAIRED, unit.name)
+
+        def awaited() -> str:
+            for earlier in before:
+                if self._current(earlier).has_failed:
+                    self._check_for_failure(earlier)
+            return self._awaited_change()
+
+        self._wait(awaited)
+        self._dependents = self._plan.dependents
+        if self._plan.moves and not any(unit.is_standby and not unit.active_for for unit in self._plan.units):
+            raise StepFailed(f"no standby could take over; see `aisctl service why {self._label}`")
+
+    def _next(self) -> UnitProgress | None:
+        self._wait(self._awaited_change)
+        left = (unit for unit in self._plan.units if unit.should_run and unit.name not in self._restarted)
+        return min(
+            left, key=lambda unit: (bool(unit.active_for), not unit.trouble, unit.is_standby), default=None
+        )
+
+    def _restart(self, unit: UnitProgress) -> None:
+        if unit.active_for and all(other.name == unit.name for other in self._serving()):
+            raise StepFailed(f"only the copy on {unit.node} works; see `aisctl service why {self._label}`")
+        role = "copy" if unit.active_for else "standby" if unit.is_standby else "spare"
+        output.note(f"Restarting the {role} of {self._label} on {unit.node}")
+        successors = len(self._successors())
+        self._order(Operation.RESTART, unit.name)
+
+        def awaited() -> str:
+            self._check_for_failure(unit)
+            now = self._current(unit)
+            is_ready = now.since != unit.since and not (now.is_changing or now.trouble)
+            return "" if is_ready else f"the restart on {unit.node}"
+
+        self._wait(awaited)
+        self._restarted[unit.name] = self._current(unit)
+        # A warm standby is watched when it takes over. A replica's score may date from before its restart.
+        if unit.active_for or self._plan.has_replicas:
+            self._watch(unit, is_active=bool(unit.active_for))
+        if self._plan.moves:
+            # Only their number counts, because an agent may now prefer another replica to this one.
+            self._wait(lambda: self._awaited_successors(successors))
+
+    def _hand_over(self, source: UnitProgress) -> None:
+        self._wait(lambda: self._awaited_successors(1))
+        target = max(self._successors(), key=lambda unit: unit.is_standby)
+        if target.name not in self._restarted:  # its node has only just joined
+            self._restart(target)
+            return
+        if self._plan.returns:
+            self._home = self._home or source
+        self._move(source, target)
+
+    def _return_home(self) -> None:
+        home = self._home
+        if home is not None and not self._current(home).active_for:
+            self._wait(lambda: _awaited_takeover(self._current(home)))
+            for source in [unit for unit in self._plan.units if unit.active_for == home.active_for]:
+                self._move(source, home)
+        self._home = None
+
+    def _move(self, source: UnitProgress, target: UnitProgress) -> None:
+        """Move the service, and move it back unless it stays healthy."""
+
+        def awaited() -> str:
+            self._check_active(target)
+            now = self._current(target)
+            return f"the move to {target.node}" if now.is_changing or now.trouble else ""
+
+        output.note(f"Moving {self._label} from {source.node} to {target.node}")
+        self._order(Operation.SI_SWAP, source.active_for, target.node)
+        try:
+            self._wait(awaited)
+            self._watch(target, is_active=True)
+        except StepFailed as failure:
+            output.note(f"Moving {self._label} back to {source.node}: {failure}")
+            try:
+                self._move_back(source)
+            except StepFailed as second:
+                output.warn(f"{self._label} has not moved back: {second}")
+            raise
+
+    def _move_back(self, source: UnitProgress) -> None:
+        def awaited() -> str:
+            now = self._current(source)
+            if not (now.active_for or now.move_refusal):
+                with suppress(StepFailed):  # the cluster's own recovery has come in between
+                    self._order(Operation.SI_SWAP, source.active_for, source.node)
+            return "" if now.active_for and not now.is_changing else f"the move to {source.node}"
+
+        self._wait(awaited, ignores_failures=True)
+        if self._home is source:
+            self._home = None
+
+    def _watch(self, unit: UnitProgress, *, is_active: bool) -> None:
+        """Fail unless a restarted unit stays healthy until each of its checks has run again."""
+        output.note(f"Watching {self._label} on {unit.node} for {self._plan.check_time:g} s")
+        until = time.monotonic() + self._plan.check_time
+        while time.monotonic() < until:
+            time.sleep(POLL_INTERVAL)
+            self._read()
+            self._check_restarted()
+            if trouble := self._current(unit).trouble:
+                raise StepFailed(f"on {unit.node}, {trouble}")
+            if is_active:
+                self._check_active(unit)
+
+    # What the latest plan says.
+
+    def _current(self, unit: UnitProgress) -> UnitProgress:
+        for other in self._plan.units:
+            if other.name == unit.name:
+                return other
+        raise StepFailed(f"{unit.node} has left the cluster")
+
+    def _serving(self) -> list[UnitProgress]:
+        return [unit for unit in self._plan.units if unit.active_for and not unit.is_changing]
+
+    def _successors(self) -> list[UnitProgress]:
+        idle = (unit for unit in self._plan.units if unit.should_run and not unit.active_for)
+        return [unit for unit in idle if not _awaited_takeover(unit)]
+
+    def _awaited_successors(self, count: int) -> str:
+        if len(self._successors()) >= count:
+            return ""
+        reasons = (_awaited_takeover(unit) for unit in self._plan.units if not unit.active_for)
+        return next(filter(None, reasons), "a standby")
+
+    def _awaited_change(self) -> str:
+        plan = self._plan
+        for unit in (unit for unit in plan.units if unit.is_changing):
+            return f"the start or stop on {unit.node}"
+        if plan.awaited_dependent:
+            return f"{plan.awaited_dependent}, which depends on it"
+        return "the services that depend on it" if plan.dependents < self._dependents else ""
+
+    def _check_for_failure(self, earlier: UnitProgress) -> None:
+        now = self._current(earlier)
+        if now.since != earlier.since and now.last_failure:
+            raise StepFailed(f"on {now.node}, {now.last_failure}")
+
+    def _check_restarted(self) -> None:
+        for unit in self._restarted.values():
+            self._check_for_failure(unit)
+
+    def _check_active(self, unit: UnitProgress) -> None:
+        if not self._current(unit).active_for:
+            raise StepFailed(f"it has not stayed on {unit.node}")
+
+    # Requests.
+
+    def _read(self) -> None:
+        plan = self._amf.restart_plan(self._group)
+        if plan.refusal:
+            raise CommandError(f"{self._label}: {plan.refusal}", details={"changed": self._changed})
+        self._plan = plan
+
+    def _order(self, operation: Operation, entity: str, node: str = "") -> None:
+        try:
+            self._changed |= self._amf.order(operation, entity, node)
+        except RefusedError as error:
+            raise StepFailed(error.what) from None
+        except TryAgainError:
+            raise StepFailed("another operation is in progress") from None
+
+    def _wait(self, awaited: Callable[[], str], *, ignores_failures: bool = False) -> None:
+        """Read plans until `awaited` names nothing more to wait for."""
+        until = time.monotonic() + self._timeout
+        while True:
+            self._read()
+            if not ignores_failures:
+                self._check_restarted()
+            if not (what := awaited()):
+                return
+            if time.monotonic() >= until:
+                raise StepFailed(f"timed out after {self._timeout:g} s (--timeout) while waiting for {what}")
+            time.sleep(POLL_INTERVAL)
+
+
+def _awaited_takeover(unit: UnitProgress) -> str:
+    reason = unit.move_refusal or unit.trouble or ("it is starting" if unit.is_changing else "")
+    return reason and f"{unit.node} to be able to take over ({reason})"
