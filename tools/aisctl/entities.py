@@ -24,6 +24,7 @@ from aisexec_tools.amf.admin_commands import (
     COMMAND_TIMEOUT,
     CONNECT_TIMEOUT,
     is_done,
+    places_of,
     wait_for,
 )
 from aisexec_tools.common.health import NodeHealth, read_health
@@ -201,6 +202,15 @@ class Request:
 
         if self.waits and not self._poll(is_over):
             self.wait(is_settled)  # The caller explains a service for which nothing happens.
+
+    def wait_until_stopped(self, entities: Sequence[Row]) -> None:
+        """Wait until the entities have no assignment, or the cluster is idle. Their dependents stop first."""
+
+        def is_over(rows: Sequence[Row]) -> bool:
+            return is_settled(rows) or all(row.entity is Entity.UNIT for row in places_of(rows, entities))
+
+        if self.waits:
+            self._poll(is_over)  # The caller explains what is left.
 
     def _poll(self, is_reached: Condition) -> bool:
         """Wait for a condition, and return False at the timeout. Ctrl-C ends only the wait, and says so."""

@@ -37,7 +37,9 @@ class MoveWatch:
         earlier = {row.name: row.since for row in self._before if row.entity is Entity.UNIT}
         units = (row for row in places if row.entity is Entity.UNIT and row.nodeid == self._target)
         has_failed = any(row.presence in _DOWN and row.since > earlier.get(row.name, 0) for row in units)
-        if has_failed or started & present:
+        # A start that was already in progress says nothing about this move.
+        was_settled = all(row.confirmed for row in self._before if row.entity is Entity.ASSIGNMENT)
+        if has_failed or (was_settled and started & present):
             raise CommandError(self._explain(), details={"changed": True})
         return False
 

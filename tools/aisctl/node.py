@@ -90,6 +90,7 @@ def standby(node: str, rolling: bool, no_wait: bool, timeout: float) -> int:
             request.send(Operation.LOCK, host.name)
         if no_wait:
             return request.finish(f"{host.label} is on standby.")
+        request.wait_until_stopped([host])
         request.wait_until_active(moving)
         rows = amf.entities()
         if left := _assignments(rows, host):

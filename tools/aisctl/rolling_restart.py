@@ -71,6 +71,7 @@ class RollingRestart:
             raise StepFailed(f"it is not running; see `aisctl service why {self._label}`")
         for unit in (unit for unit in before if unit.has_failed):
             output.note(f"Retrying {self._label} on {unit.node}, where it has failed")
+            self._order(Operation.RESTART, unit.name)  # a spare's back-off is not in the table
             self._order(Operation.REPAIRED, unit.name)
 
         def awaited() -> str:

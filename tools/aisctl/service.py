@@ -231,6 +231,7 @@ def stop(
                 request.send(Operation.SHUTDOWN if drains else Operation.LOCK, row.name)
             if terminate:
                 request.send(Operation.LOCK_INSTANTIATION, row.name)
+        request.wait_until_stopped(targets)
         left = [row for row in places_of(amf.entities(), targets) if row.entity is Entity.ASSIGNMENT]
         if request.waits and left:
             text = f"{left[0].label} has not stopped; the cluster stops it as soon as it can."

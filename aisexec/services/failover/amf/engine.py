@@ -180,7 +180,7 @@ class Amf(Service):
         """The health model, for status, metrics and alerts."""
         self._dlm_fencing = DlmFencing(context, status, takeover)
         self.commands = Commands(
-            context, status, send, takeover, self.health, self._dlm_fencing, history, local
+            context, status, send, takeover, self.health, self._dlm_fencing, history, local.with_defaults
         )
         self._notifications = Notifications(context, publisher, history)
         self._outages = Outages(context, status)

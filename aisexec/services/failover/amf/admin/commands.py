@@ -12,7 +12,7 @@ from aisexec.services.failover.amf.admin.dlm_fencing import DlmFencing
 from aisexec.services.failover.amf.admin.history import Listing, record_command
 from aisexec.services.failover.amf.admin.operations import Verdict, confirms_setting, validate_request
 from aisexec.services.failover.amf.admin.pending import NO_QUORUM, PendingCommands
-from aisexec.services.failover.amf.admin.restart_plan import restart_plan
+from aisexec.services.failover.amf.admin.restart_plan import WithDefaults, restart_plan
 from aisexec.services.failover.amf.admin.standby_plan import standby_plan
 from aisexec.services.failover.amf.admin.status import status_rows
 from aisexec.services.failover.amf.admin.what_if import what_if
@@ -25,7 +25,6 @@ from aisexec.services.failover.amf.health.waits import waits_of
 from aisexec.services.failover.amf.limits import HEALTH_UNITS_MAX, LISTINGS_MAX
 from aisexec.services.failover.amf.messages import AdminCommand, Send
 from aisexec.services.failover.amf.names import EntityRef, decode_name, find_entity
-from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.table.commands import service_of
 from aisexec.services.fencing.fence_topology import REQUEST_KEY, RequestState
 from aisexec.services.history.engine import History
@@ -68,9 +67,9 @@ class Commands:
         health: Observer,
         dlm_fencing: DlmFencing,
         history: History,
-        local: LocalUnits,
+        with_defaults: WithDefaults,
     ) -> None:
-        self._local = local
+        self._with_defaults = with_defaults
         self._history = history
         self._dlm_fencing = dlm_fencing
         self._health = health
@@ -206,7 +205,7 @@ class Commands:
             plan = StandbyPlan(refusal) if refusal else standby_plan(table, target.number, request.skip)
         elif target is not None and (group := service_of(table, target)) is not None:
             refusal = self._refusal(AdminCommand(Operation.RESTART, target, 0))
-            plan = RestartPlan(refusal) if refusal else restart_plan(table, group, self._local)
+            plan = RestartPlan(refusal) if refusal else restart_plan(table, group, self._with_defaults)
         else:
             self._context.respond(client.id, pack_text(AmfRequest.PLAN, CsError.NOT_EXIST))
             return

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
-from aisexec.config.types.cluster import Check, Group, Kind, Unit
+from aisexec.config.types.cluster import Check, Component, Group, Kind, Unit
 from aisexec.services.failover.amf.admin.operations import validate_request
 from aisexec.services.failover.amf.admin.planned_moves import tie_to_leader
 from aisexec.services.failover.amf.health.targets import reachable
 from aisexec.services.failover.amf.limits import TROUBLE_DELAY
 from aisexec.services.failover.amf.messages import AdminCommand
 from aisexec.services.failover.amf.names import EntityRef
-from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.table.preferences import is_pinned_by_move
 from aisexec.services.failover.amf.table.records import (
     ACTIVE,
@@ -24,6 +24,9 @@ from aisexec.services.failover.amf.table.state import Table, has_single_active
 from aisexec_ipc.layouts.amf import Entity, Operation, Presence
 from aisexec_ipc.status.rolling import RestartPlan, UnitProgress
 
+WithDefaults = Callable[[Unit, Component], Component]
+"""Fills in the intervals and timeouts that a step's agent suggests."""
+
 DEFAULT_INTERVAL: Final = Check("").period
 """The seconds for which a service is watched if it has no check, or if this node does not know the agent."""
 
@@ -33,7 +36,7 @@ _WARNINGS: Final = (FAILED_REPEATEDLY, ONLY_GROUPS, STARTS_PROCESSES)
 _FAILED: Final = (Presence.INSTANTIATION_FAILED, Presence.TERMINATION_FAILED)
 
 
-def restart_plan(table: Table, group: Group, local: LocalUnits) -> RestartPlan:
+def restart_plan(table: Table, group: Group, with_defaults: WithDefaults) -> RestartPlan:
     """Return the state of a service's units on the members, or the reason to refuse a rolling restart."""
     units = [table.cluster.units[number] for number in group.units]
     if refusal := _refusal(table, group, units):
@@ -45,7 +48,7 @@ def restart_plan(table: Table, group: Group, local: LocalUnits) -> RestartPlan:
         moves=has_single_active(group) and any(map(_is_warm, units)),
         returns=is_pinned_by_move(table, group),
         has_replicas=any(unit.replica for unit in units),
-        check_time=_check_time(units, local),
+        check_time=_check_time(units, with_defaults),
         dependents=sum(dependents.values()),
         awaited_dependent=next((table.cluster.groups[number].label for number in awaited), ""),
     )
@@ -114,13 +117,11 @@ def _is_working(table: Table, unit: int) -> bool:
     return is_confirmed and not is_interrupted and table.units[unit].presence is Presence.INSTANTIATED
 
 
-def _check_time(units: list[Unit], local: LocalUnits) -> float:
+def _check_time(units: list[Unit], with_defaults: WithDefaults) -> float:
     """Return the longest check interval plus that check's timeout, which a hung program uses up."""
     times = []
     for unit in units:
-        runner = local.runners.get(unit.number)
         for step in unit.components:
-            driver = runner.unit.drivers.get(step.kind) if runner else None  # it knows an agent's defaults
-            checks = filter(None, ((driver.effective(step) if driver else step).check, *step.healthchecks))
+            checks = filter(None, (with_defaults(unit, step).check, *step.healthchecks))
             times += [(check.period or DEFAULT_INTERVAL) + check.duration for check in checks]
     return max(times, default=DEFAULT_INTERVAL) + 2 * TROUBLE_DELAY

@@ -63,7 +63,7 @@ def _moves(table: Table, nodeid: int, groups: list[Group]) -> tuple[Move, ...]:
         source = table.ties.units[group.number, nodeid].number
         number = next(number for number in group.instances if table.plan[number].get(source) is ACTIVE)
         target = next((cluster.units[unit] for unit, role in then[number].items() if role is ACTIVE), None)
-        if target is None or table.occupies(group, target.nodeid):
+        if target is None or table.occupies(group, target.nodeid) or table.missing_dependencies(group):
             return ()
         follows = not numbers.isdisjoint(group.beside)
         if not follows:

@@ -327,6 +327,11 @@ class LocalUnits:
             if unit in self.runners:
                 self.runners[unit].restart()
 
+    def with_defaults(self, unit: Unit, step: Component) -> Component:
+        """Return a step with the defaults of its agent, which are known only for a local unit."""
+        runner = self.runners.get(unit.number)
+        return step if runner is None else runner.unit.drivers[step.kind].effective(step)
+
     def clear_failures(self, units: Iterable[int]) -> None:
         """Reset the failure counts of those of the given units that are on this node."""
         for unit in units:

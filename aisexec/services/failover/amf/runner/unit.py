@@ -388,8 +388,10 @@ class UnitRunner:
             self._retry_timer = self._env.host.dispatcher.call_later(self._waiter, self.unit.retry_delay)
 
     def restart(self) -> None:
-        """Restart the unit's running components at an operator's request."""
+        """Restart the unit's running components at an operator's request, or end its wait for a retry."""
         self.request_restart("restarting at an operator's request")
+        if self.unit.starting and not self.unit.running:  # only a back-off has nothing in `running`
+            self._env.host.dispatcher.set_timeout(self._waiter.awaited, 0.0)
         self.reconcile()
 
     def request_restart(self, note: str) -> None:
