@@ -26,7 +26,8 @@ CONNECTED_MAX: Final = 64
 
 def standby_plan(table: Table, nodeid: int, first_group: int) -> StandbyPlan:
     """Plan one batch, beginning at a group number. Planning all of them could delay the token."""
-    batch, size = [], 0
+    batch: list[tuple[Move, ...]] = []
+    size = 0
     for numbers in _connected_sets(table, nodeid):
         if numbers[0] < first_group or len(numbers) > CONNECTED_MAX:
             continue
