@@ -37,16 +37,20 @@ def take_bytes():
 
 def take_connections(size):
     """Leave a process behind that holds the connections."""
+    # A fork would close the connections, so the child makes them.
+    reader, writer = os.pipe()
+    if os.fork():
+        os.close(writer)
+        sys.exit(0 if os.read(reader, 1) else 1)
     held = []
     try:
         while True:
             held.append(client.connect(SERVICE_NAME, max_msg_size=int(size)))
     except IpcError as error:
         print(len(held), error, flush=True)
-    if not os.fork():
-        os.closerange(0, 3)
-        signal.pause()
-    os._exit(0)
+    os.closerange(0, 3)
+    os.write(writer, b".")
+    signal.pause()
 
 
 if __name__ == "__main__":
