@@ -14,11 +14,12 @@ from __future__ import annotations
 import errno
 import math
 import socket
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from functools import cached_property, partial
+from functools import cache, cached_property, partial
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 
 from aisexec_guard.core.effects import UNKNOWN_DEVICE, AssignAddress, ProbeAddress, WithdrawAddress
 from aisexec_guard.core.events import AddressConflict, AddressProbed, AddressSeen, Event
@@ -42,12 +43,15 @@ PROBE_ADVICE: Final = "if the network itself answers for the address, write addr
 
 ALREADY_REMOVED: Final = (errno.EADDRNOTAVAIL, errno.ENODEV, errno.ESRCH)
 
+Key = TypeVar("Key")
+
 
 class NetworkState:
     """The kernel's devices and addresses, read once for many virtual IPs. A first use can raise OSError."""
 
     def __init__(self, netlink: Netlink) -> None:
         self._netlink = netlink
+        self.describe = cache(describe)
 
     def read(self) -> NetworkState:
         """Read everything now, so that no later use fails. Raises OSError."""
@@ -55,8 +59,12 @@ class NetworkState:
         return self
 
     @cached_property
-    def links(self) -> list[Link]:
-        return self._netlink.links()
+    def links(self) -> dict[int, Link]:
+        return {link.number: link for link in self._netlink.links()}
+
+    @cached_property
+    def links_by_name(self) -> dict[str, Link]:
+        return {name: link for link in self.links.values() for name in link.names}
 
     @cached_property
     def _assigned(self) -> list[Assigned]:
@@ -71,8 +79,10 @@ class NetworkState:
 
     @cached_property
     def subnets(self) -> list[Assigned]:
-        """The node's own addresses, which show the subnets of its devices."""
-        return list(filter(_shows_subnet, self._assigned))
+        """One of the node's own addresses for each subnet of each device."""
+        own = filter(_shows_subnet, self._assigned)
+        distinct = {(_network(each.address, each.prefix), each.prefix, each.device): each for each in own}
+        return list(distinct.values())
 
 
 class VirtualIp:
@@ -82,11 +92,14 @@ class VirtualIp:
         self.resource = resource
         self.text = text
         self.family, self.address, self.prefix = parse_address(text)
+        self.network = _network(self.address, self.prefix)
         self.configured = configured
         """The device's name in amf.conf, or an empty string if the network selects the device."""
         self.probes = probes
         self.link: Link | None = None
-        """The device that the address was last put on."""
+        """The device that the address was last put on. Only `Addresses._set_link` changes it."""
+        self.may_have_route = True
+        """False once the route to the subnet is known to be absent from that device."""
         self.until = 0.0
         """The time at which the kernel removes the address unless it is renewed."""
         self.announced: Device | None = None
@@ -101,10 +114,8 @@ class VirtualIp:
 
     def route(self, link: Link) -> Route:
         """Return the route to the address's subnet, which a device needs if it has no other address there."""
-        shift = 8 * len(self.address) - self.prefix
-        network = (int.from_bytes(self.address, "big") >> shift << shift).to_bytes(len(self.address), "big")
         source = self.address if self.family == socket.AF_INET else b""
-        return Route(self.family, network, self.prefix, link.number, link.table, source)
+        return Route(self.family, self.network, self.prefix, link.number, link.table, source)
 
     @property
     def has_subnet(self) -> bool:
@@ -139,6 +150,10 @@ class Addresses:
         self._netlink = Netlink()
         self._neighbours = Neighbours(loop)
         self._held: dict[str, VirtualIp] = {}
+        self._route_users = Counter[Route]()
+        """The number of held addresses that have each route."""
+        self._named_subnets = Counter[Assigned]()
+        """The subnets of the held addresses that name their device. They show where those subnets are."""
         self._lease = 0.0
         self._probes: dict[str, Probe] = {}
 
@@ -149,7 +164,7 @@ class Addresses:
             self._cancel_probe(text)
             try:
                 held = VirtualIp(text, configured, probes=asks_neighbours, resource=resource)
-                device = describe(self._first_link(held, state), held.family)
+                device = state.describe(self._first_link(held, state), held.family)
             except (OSError, ValueError) as error:
                 self._emit(AddressProbed(resource, 0, _error_text(text, error)))
                 continue
@@ -164,9 +179,11 @@ class Addresses:
         state = NetworkState(self._netlink)
         for effect in effects:
             held = VirtualIp(effect.address, effect.device, probes=effect.probes, resource=effect.resource)
+            if held.text in self._held:
+                self._set_link(self._held[held.text], None)
             self._held[held.text] = held
             try:
-                held.link = next((link for link in state.links if link.number == effect.interface), None)
+                self._set_link(held, state.links.get(effect.interface))
                 self._follow(held, state)
             except OSError as error:
                 held.error = _error_text(held.text, error)
@@ -187,14 +204,17 @@ class Addresses:
                 self._emit(AddressSeen(resource, interface, _error_text(text, error)))
             except ValueError:  # the record is damaged, and no such address can exist
                 self._emit(AddressSeen(resource, 0))
+            if held is not None:  # even after an error, it is no longer held
+                self._set_link(held, None)
+        in_use = {held.on(held.link) for held in self._held.values() if held.link is not None}
         before, after, cleared = NetworkState(self._netlink), NetworkState(self._netlink), []
         for resource, left, interface in removed:
             with self._reporting_errors(resource, left, interface):
-                self._remove_leftovers(left, interface, before)
+                self._remove_leftovers(left, interface, before, in_use)
                 cleared.append((resource, left, interface))
         for resource, left, interface in cleared:
             with self._reporting_errors(resource, left, interface):
-                remaining = self._leftovers(left, interface, after)
+                remaining = _leftovers(left, interface, after, in_use)
                 self._emit(AddressSeen(resource, remaining[0].device if remaining else 0))
 
     @contextmanager
@@ -268,19 +288,15 @@ class Addresses:
     def _find_link(self, text: str, device: str, state: NetworkState) -> Link | None:
         """Return the device with this name or, if the name is empty, the one in the address's subnet."""
         if device:
-            return next((link for link in state.links if device in link.names), None)
-        # A virtual IP that names its device tells where its subnet is.
-        subnets = [*state.subnets]
-        for other in self._held.values():
-            if other.configured and other.link is not None:
-                subnets.append(other.on(other.link)._replace(prefix=other.prefix))
+            return state.links_by_name.get(device)
+        subnets = [*state.subnets, *self._named_subnets]
         link = _current_link(self._held[text], state.links) if text in self._held else None
         if link is not None and self._held[text].is_link_local:
             return link  # every device has this subnet, but each leads to other hosts
         if link is not None and not link.problem and _is_in_subnet(text, link, subnets):
             return link  # a second device in the subnet is no reason to move
         index = subnet_device(text, subnets)
-        return next((link for link in state.links if link.number == index), None)
+        return None if index is None else state.links.get(index)
 
     def _first_link(self, held: VirtualIp, state: NetworkState) -> Link:
         """Return the device for an address that this node does not hold yet. Raises ValueError or OSError."""
@@ -297,6 +313,20 @@ class Addresses:
         advice = f"name the device, as in address = {held.text} eth0"
         raise ValueError(f"no network device has an address in this subnet; {advice}")
 
+    def _set_link(self, held: VirtualIp, link: Link | None) -> None:
+        """Note an address's device, and keep the counts that spare each address a search of all others."""
+        if link != held.link:
+            self._count(held, -1)
+            held.link, held.may_have_route = link, True
+            self._count(held, 1)
+
+    def _count(self, held: VirtualIp, change: int) -> None:
+        if held.link is not None and held.has_subnet:
+            _add(self._route_users, held.route(held.link), change)
+            if held.configured:
+                subnet = held.on(held.link)._replace(address=held.network, prefix=held.prefix)
+                _add(self._named_subnets, subnet, change)
+
     # Changing the kernel's state.
 
     def _put_on(self, held: VirtualIp, link: Link, state: NetworkState) -> None:
@@ -306,7 +336,7 @@ class Addresses:
         """
         if held.link is not None and held.link.number != link.number:
             self._take_off(held)
-        held.link = link
+        self._set_link(held, link)
         is_missing = not any(each.device == link.number for each in state.by_address.get(held.address, ()))
         if is_missing or link.problem:
             self._cancel_probe(held.text)
@@ -320,10 +350,12 @@ class Addresses:
         if link.problem:
             return
         if held.has_subnet and not _is_in_subnet(held.text, link, state.subnets):
+            held.may_have_route = True
             self._netlink.add_route(held.route(link), max(1, math.ceil(held.until - now())))
-        elif held.has_subnet:
+        elif held.has_subnet and held.may_have_route:
             self._netlink.remove_route(held.route(link))
-        if (device := describe(link, held.family)) != held.announced:
+            held.may_have_route = False
+        if (device := state.describe(link, held.family)) != held.announced:
             self._cancel_probe(held.text)
             self._announce(held, device)
             if held.probes and device.link_address:
@@ -335,7 +367,8 @@ class Addresses:
         held.silence()
         if (link := held.link) is not None:
             self._withdraw(held.on(link))
-            held.link, held.until = None, 0.0
+            self._set_link(held, None)
+            held.until = 0.0
             self._release_route(held, link)
 
     def _withdraw(self, assigned: Assigned) -> None:
@@ -348,31 +381,16 @@ class Addresses:
     def _release_route(self, held: VirtualIp, link: Link) -> None:
         """Remove the route of an address, unless another one shares it, as in IPv6."""
         route = held.route(link)
-        others = () if route.source else self._held.values()
-        is_shared = any(other.link and other.route(other.link) == route for other in others)
-        if held.has_subnet and not is_shared:
+        if held.has_subnet and route not in self._route_users:
             with suppress(OSError):  # it expires, and must not make a stop fail
                 self._netlink.remove_route(route)
 
-    def _leftovers(self, left: VirtualIp, interface: int, state: NetworkState) -> list[Assigned]:
-        """Return what a guard has added. The node's own DHCP or SLAAC address can have the same bytes."""
-        if not interface or left.address not in state.by_address:
-            return []
-        in_use = [held.on(held.link) for held in self._held.values() if held.link is not None]
-        prefixes = {8 * len(left.address)}
-        if interface == UNKNOWN_DEVICE:  # release 1.4.0 added an address with the prefix of its subnet
-            prefixes.add(left.prefix)
-        return [
-            each
-            for each in state.by_address[left.address]
-            if each.prefix in prefixes and not each.permanent
-            and interface in (UNKNOWN_DEVICE, each.device) and each not in in_use
-        ]  # fmt: skip
-
-    def _remove_leftovers(self, left: VirtualIp, interface: int, state: NetworkState) -> None:
+    def _remove_leftovers(
+        self, left: VirtualIp, interface: int, state: NetworkState, in_use: set[Assigned]
+    ) -> None:
         """Remove an address that a killed guard has left behind."""
-        for each in self._leftovers(left, interface, state):
-            for link in (link for link in state.links if link.number == each.device):
+        for each in _leftovers(left, interface, state, in_use):
+            if (link := state.links.get(each.device)) is not None:
                 with _keeping_secondaries(each, link):
                     self._withdraw(each)
                 self._release_route(left, link)
@@ -475,8 +493,30 @@ class Addresses:
         self._neighbours.forget(probe.device, probe.held.address)
 
 
-def _current_link(held: VirtualIp, links: Iterable[Link]) -> Link | None:
-    return next((link for link in links if held.link is not None and link.number == held.link.number), None)
+def _leftovers(left: VirtualIp, interface: int, state: NetworkState, in_use: set[Assigned]) -> list[Assigned]:
+    """Return what a guard has added. The node's own DHCP or SLAAC address can have the same bytes."""
+    if not interface or left.address not in state.by_address:
+        return []
+    prefixes = {8 * len(left.address)}
+    if interface == UNKNOWN_DEVICE:  # release 1.4.0 added an address with the prefix of its subnet
+        prefixes.add(left.prefix)
+    return [
+        each
+        for each in state.by_address[left.address]
+        if each.prefix in prefixes and not each.permanent
+        and interface in (UNKNOWN_DEVICE, each.device) and each not in in_use
+    ]  # fmt: skip
+
+
+def _add(counts: Counter[Key], key: Key, change: int) -> None:
+    counts[key] += change
+    assert counts[key] >= 0
+    if not counts[key]:
+        del counts[key]
+
+
+def _current_link(held: VirtualIp, links: dict[int, Link]) -> Link | None:
+    return None if held.link is None else links.get(held.link.number)
 
 
 def _is_in_subnet(text: str, link: Link, present: Iterable[Assigned]) -> bool:
@@ -527,6 +567,11 @@ def subnet_device(text: str, present: Iterable[Assigned]) -> int | None:
     )
     best = max(same_subnet, key=lambda each: each.prefix, default=None)
     return None if best is None else best.device
+
+
+def _network(address: bytes, prefix: int) -> bytes:
+    shift = 8 * len(address) - prefix
+    return (int.from_bytes(address, "big") >> shift << shift).to_bytes(len(address), "big")
 
 
 def _same_network(address: bytes, other: bytes, prefix: int) -> bool:

@@ -27,13 +27,15 @@ class Links:
         self._netlink = Netlink()
         self._watched: dict[int, tuple[WatchLink, str | None]] = {}
         """Each request, with the problem that was last reported for it, if that is known."""
+        self._state = NetworkState(self._netlink)
+        """The kernel's state since the last event. New requests share it, so that each needs no dump."""
         self._events = open_events()
         loop.watch(self._events.fileno(), self._on_events)
 
     def add(self, request: WatchLink, *, is_repeated: bool = False) -> None:
         self._watched[request.number] = request, None if is_repeated else ""
         with suppress(OSError):  # the next event tries again
-            self._report(request.number, NetworkState(self._netlink))
+            self._report(request.number, self._state)
 
     def remove(self, request: Unwatch) -> None:
         self._watched.pop(request.number, None)
@@ -45,9 +47,10 @@ class Links:
             except OSError as error:
                 if error.errno != errno.ENOBUFS:
                     break
+        self._state = NetworkState(self._netlink)
         if self._watched or self._addresses.has_any:
             with suppress(OSError):
-                state = NetworkState(self._netlink).read()
+                state = self._state.read()
                 self._addresses.reconcile(state)
                 for number in self._watched:
                     self._report(number, state)

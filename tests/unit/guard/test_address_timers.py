@@ -8,6 +8,7 @@ from aisexec_guard.kernel import addresses
 from aisexec_guard.kernel.loop import Timer
 from aisexec_guard.kernel.neighbours import ARPHRD_ETHER
 from aisexec_guard.kernel.netlink import IFF_LOWER_UP, IFF_UP, Link
+from tests.harness.function_calls import executed_lines
 from tests.unit.guard.virtual import VirtualClock
 
 ADDRESS, INDEX = "192.0.2.1/32", 2
@@ -22,6 +23,7 @@ class Host:
         self.clock.now = 0.0
         self.link = Link(INDEX, ("eth0",), IFF_UP | IFF_LOWER_UP, OWN, ARPHRD_ETHER, 0, 254)
         self.lifetimes, self.probes, self.announcements, self.events = {}, [], [], []
+        self.routes = set()
         self.on_claim = None
         monkeypatch.setattr(addresses, "now", lambda: self.clock.now)
         monkeypatch.setattr(addresses, "Netlink", lambda: self)
@@ -49,6 +51,12 @@ class Host:
 
     def withdraw(self, assigned):
         del self.lifetimes[assigned]
+
+    def add_route(self, route, seconds):
+        self.routes.add(route)
+
+    def remove_route(self, route):
+        self.routes.discard(route)
 
     def listen(self, device, address, on_claim):
         self.on_claim = on_claim
@@ -156,3 +164,19 @@ def test_number_of_dumps_does_not_grow_with_a_batch(host, monkeypatch):
         *((1, AddressSeen(number, interface)) for interface in (INDEX, 0) for number in batch),
     ]
     assert len(dumps) == 5
+
+
+@pytest.mark.parametrize("pattern", ["192.0.2.{}/24", "2001:db8::{}/64"])
+def test_work_grows_linearly_with_the_addresses(monkeypatch, pattern):
+    def work(count):
+        host = Host(monkeypatch)
+        batch = [(number, pattern.format(number), "eth0" * (number % 2)) for number in range(1, count + 1)]
+        with executed_lines(addresses.__name__) as counted:
+            host.addresses.assign(*(AssignAddress(*address, False, INDEX) for address in batch))
+            host.addresses.renew(7200.0)
+            assert (len(host.lifetimes), bool(host.routes)) == (count, True)
+            host.addresses.withdraw(*(WithdrawAddress(number, text, INDEX) for number, text, _ in batch))
+        assert (host.lifetimes, host.routes) == ({}, set())
+        return counted.total()
+
+    assert work(80) <= 8.5 * work(10)
