@@ -79,6 +79,8 @@ def consecutive_addresses(steps: Steps, member: Component) -> list[Component]:
 
 def _can_become(old: Component, new: Component, reloadable: Set[str]) -> bool:
     """Return True if a running step can take on a new definition."""
+    if old == new:
+        return True
     if old.carries and not new.carries and old.kind is not Kind.MOUNT:
         return False  # a guard of release 1.5.0 would still stop it last, later than other nodes expect
     first, second = (
@@ -113,6 +115,8 @@ def with_running_names(new: Steps, running: Steps) -> tuple[Component, ...]:
     new = _with_address_names(new, running)
     old_names, new_names = ({_short(step) for step in steps} for steps in (running, new))
     steps = list(new)
+    if LONE_NAMES.isdisjoint(old_names ^ new_names):
+        return tuple(steps)
     for old in (step for step in running if _short(step) not in new_names):
         for place, step in enumerate(steps):
             is_renamed = _short(step) not in old_names and not LONE_NAMES.isdisjoint(map(_short, (old, step)))

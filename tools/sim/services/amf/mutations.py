@@ -163,7 +163,7 @@ def _amf_lets_go() -> Patches:
 @mutation("amf-new-name-at-once", "a renamed service starts before the old one has stopped", "one active")
 def _amf_new_name_at_once() -> Patches:
     return [
-        (reload, "_hold_back_new_instances", lambda old, new, instances: None),
+        (reload, "_hold_back_new_instances", lambda old, new, units, instances: None),
         (Outlook, "wait_for", lambda self, use, group, is_exclusive: None),
     ]
 

@@ -9,7 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import cache
+from typing import NamedTuple
 
+from aisexec.config.types.cluster import Component
 from aisexec.config.types.resources import ResourceKey, ResourceKind
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.resource_note import ResourceNote
@@ -33,6 +35,15 @@ from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.ledger import charter
 
 
+class _Step(NamedTuple):
+    """What is derived from a step's definition. A reload keeps it for each unchanged step."""
+
+    component: Component
+    use: Use
+    checksum: int
+    short_name: str
+
+
 class Remains:
     """Keeps the runner's `Outlook` up to date, and the reports in `NodeStatus`."""
 
@@ -41,6 +52,7 @@ class Remains:
         self._local, self._context, self._reports = local, local.host.context, local.reports
         self._inventory, self._outlook = local.inventory, local.neighbours.outlook
         self._takeover = takeover
+        self._steps: dict[str, _Step] = {}
         self._load()
         self._outlook.new = set(self._groups)
         self._note = ResourceNote(local)
@@ -71,12 +83,18 @@ class Remains:
         self._of_group: dict[int, dict[Use, None]] = {}
         self._of_node: dict[int, dict[Use, str]] = {}
         """The uses of each node's units, with the names of their steps."""
+        self._by_checksum: dict[int, Use] = {}
+        before, self._steps = self._steps, {}
         for unit in cluster.units:
             for step in unit.components:
-                self._groups[use := Use.of(step)] = unit.group
-                self._of_group.setdefault(unit.group, {})[use] = None
-                self._of_node.setdefault(unit.nodeid, {})[use] = short_name(step.name)
-        self._by_checksum = {use.checksum: use for use in self._groups}
+                known = before.get(step.name)
+                if known is None or known.component != step:
+                    known = _Step(step, use := Use.of(step), use.checksum, short_name(step.name))
+                self._steps[step.name] = known
+                self._groups[known.use] = unit.group
+                self._of_group.setdefault(unit.group, {})[known.use] = None
+                self._of_node.setdefault(unit.nodeid, {})[known.use] = known.short_name
+                self._by_checksum[known.checksum] = known.use
 
     # Events.
 
@@ -270,11 +288,12 @@ class Remains:
             self._reports.send(LeftoverReport, LeftoverReport(status.ring_seq, leftovers, new))
 
     def _leftovers(self) -> Iterator[Leftover]:
+        is_active = cache(lambda unit: unit.is_active)  # the answer takes a pass over all of the unit's steps
         for record in self._inventory.leftovers:
             step, unit = record.component, self._local.neighbours.owners.get(record.unit)
             service = service_of(step.name)
             if record.is_detached or record.remembered or Use(service, record.key) not in self._groups:
-                may_be_active = unit is None or not record.policy.is_owned or unit.is_active
+                may_be_active = unit is None or not record.policy.is_owned or is_active(unit)
                 is_stuck = record.state is State.STUCK or self._local.host.guard_stop_failure is not None
                 blocks_service = record.is_detached and may_be_active
                 yield Leftover(record.key, service, record.label, blocks_service, is_stuck)

@@ -152,7 +152,9 @@ class Record:
         old, new = self.component, self.configured
         if not self.policy.occupies:
             return False
-        return new is None or self.origin is Origin.INHERITED or (old is not new and old.setup != new.setup)
+        if new is None or self.origin is Origin.INHERITED:
+            return True
+        return old is not new and old != new and old.setup != new.setup  # the cheapest comparison is first
 
     @property
     def is_detached(self) -> bool:

@@ -134,6 +134,9 @@ class LocalUnits:
             runner = before.get(unit.number)
             if runner is None:
                 runner = UnitRunner(unit, host, self.neighbours, self._on_availability)
+            elif unit.components == runner.unit.config.components == runner.unit.components:
+                # Keeping the same objects makes all later comparisons of the steps cheap.
+                runner.reconfigure(replace(unit, components=runner.unit.components))
             else:
                 is_known_to_guard = runner.unit.is_busy or runner.unit.records.has_unowned_work
                 names = [step.name for step in runner.unit.config.components if is_known_to_guard]

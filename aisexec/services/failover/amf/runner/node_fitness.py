@@ -69,10 +69,13 @@ class NodeFitness:
             return any(self._neighbours.units[unit].running for unit in self._users[check])
 
         def on_result() -> None:
+            if check.address and not probe.is_settled:
+                return  # the verdict stands, and a report would look at all addresses of the unit
             self._report_some(self._users[check])
             for number in self._users[check]:
-                self._update_warning(number)
-                if check.address and probe.is_settled and not probe.problem:
+                if not check.address:
+                    self._update_warning(number)
+                elif not probe.problem:
                     self._local.runners[number].on_link_up()
 
         probe = Probe(self._host, check, on_result, is_serving)
@@ -163,12 +166,14 @@ class NodeFitness:
     def _fitness(self, unit: Unit) -> Fitness:
         local = self._neighbours.units[unit.number]
         for component in unit.components:
+            if not (state := self._missing.states.get(component.systemd_unit)):
+                continue
             # A systemd unit keeps running after its file has been removed, so a missing file matters only if
             # the systemd unit is not running. `is_complete` alone does not show that it runs: `is_complete`
             # treats the component that is being started or stopped (`subject`) as running, although that
             # component might never have run.
             runs = local.is_complete and (local.subject is None or local.subject.name != component.name)
-            if not runs and (state := self._missing.states.get(component.systemd_unit)):
+            if not runs:
                 return Fitness(
                     Shortfall.NOT_INSTALLED, 0, f"{component.systemd_unit} {MISSING_STATES[state]}"
                 )

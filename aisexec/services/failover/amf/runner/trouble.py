@@ -66,7 +66,7 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
         is_copy = record.state in (State.RUNNING, State.STUCK) and not record.policy.is_owned
         if is_copy and (active := host.active_members.get(record.component.systemd_unit)):
             return TroubleReport(number, f"{ACTIVE_MEMBERS}{abbreviate(active)}")
-    if not unit.is_active and (unit.config.replica or unit.config.is_sa_aware):
+    if (unit.config.replica or unit.config.is_sa_aware) and not unit.is_active:
         return TroubleReport(number)  # any trouble would count as an obstacle to this standby's takeover
     return TroubleReport(number, unit.check_warning)
 

@@ -137,9 +137,10 @@ class UnitReporter:
     def _trouble(self) -> TroubleReport | None:
         host, config = self._env.host, self._unit.config
         report, known = trouble_of(self._unit), host.table.troubles.get(config.number)
-        reason = without_secrets(self._unit, report.reason)
-        reason = reason.encode("utf-8", "backslashreplace")[:TEXT_MAX].decode("utf-8", "ignore")
-        report = report._replace(reason=reason)
+        if reason := report.reason:
+            reason = without_secrets(self._unit, reason)
+            reason = reason.encode("utf-8", "backslashreplace")[:TEXT_MAX].decode("utf-8", "ignore")
+            report = report._replace(reason=reason)
         loop_left = self._unit.escalation.loop.seconds_left(host.context.now)
         if loop_left and (self._loop_end is None or not self._loop_end.pending):
             self._loop_end = host.context.call_later(loop_left + TROUBLE_DELAY, self.report_trouble)

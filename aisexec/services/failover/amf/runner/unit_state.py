@@ -586,7 +586,8 @@ class LocalUnit:
     @property
     def is_active(self) -> bool:
         """True if the unit may be doing active work."""
-        return self.claim is not None and not self.claim.standby
+        claim = self.claim
+        return claim is not None and not claim.standby
 
     @property
     def missing_dependencies(self) -> list[LocalUnit]:

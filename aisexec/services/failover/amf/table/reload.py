@@ -47,18 +47,20 @@ def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
         if before in old.orphans:
             new.orphans.setdefault(after, set()).update(old.orphans[before])
     if has_all_hellos or len(old.present) == 1 or old.all_have_ledger:
-        _hold_back_new_instances(old, new, instances)
+        _hold_back_new_instances(old, new, units, instances)
     return new
 
 
-def _hold_back_new_instances(old: Table, new: Table, instances: Mapping[int, int]) -> None:
+def _hold_back_new_instances(
+    old: Table, new: Table, units: Mapping[int, int], instances: Mapping[int, int]
+) -> None:
     """Keep the instances that this reload adds from starting while they might already be running.
 
     An added instance might be running on an absent node, or might be a removed instance under a new name. One
     reload can remove the old name and a later one add the new name. `Table.leftovers` therefore remembers
     each node that ran a removed instance, until the node has stopped it or has been released.
 
-    `instances` maps old instance numbers to new ones, for the instances that are in both configurations.
+    `units` and `instances` map old numbers to new ones, for the entities that are in both configurations.
     """
     if old.retained is not None:
         new.retained = frozenset(instances[number] for number in old.retained & instances.keys())
@@ -71,19 +73,19 @@ def _hold_back_new_instances(old: Table, new: Table, instances: Mapping[int, int
         )
         nodes.update(filter(None, hosts), old.orphans.get(number, ()))
     if old.all_have_ledger:
-        nodes |= old.leftovers | (old.unreleased - old.present) | _hosts_of_removed_steps(old, new)
+        nodes |= old.leftovers | (old.unreleased - old.present) | _hosts_of_removed_steps(old, new, units)
         new.leftovers = nodes
     for number in set(range(len(new.assignments))) - set(instances.values()) if nodes else ():
         new.orphans[number] = set(nodes)
 
 
-def _hosts_of_removed_steps(old: Table, new: Table) -> set[int]:
+def _hosts_of_removed_steps(old: Table, new: Table, units: Mapping[int, int]) -> set[int]:
     """Return the nodes that may still run a component that the reload has removed from its unit.
 
     The reload might have moved such a component into a new instance. That instance must not start until the
     old copy of the component has stopped.
     """
-    nodes, units = set(), match_units(old.cluster.units, new.cluster.units, by_nodeid=True)
+    nodes = set()
     for was in old.cluster.units:
         if was.nodeid and any(
             assignment.may_be_active for assignment in old.unit_assignments[was.number].values()

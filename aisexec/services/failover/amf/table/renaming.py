@@ -37,6 +37,11 @@ def match_units(old: Sequence[Unit], new: Sequence[Unit], *, by_nodeid: bool) ->
         is_placed = by_nodeid and is_named_after_node(unit)
         return (unit.nodeid, unit.name.removeprefix(f"safSu={unit.node},")) if is_placed else None
 
+    numbers = {(unit.name, unit.nodeid): unit.number for unit in new}
+    pairs = ((unit.number, numbers.get((unit.name, unit.nodeid))) for unit in old)
+    same = {before: after for before, after in pairs if after is not None}
+    if len(same) in (len(old), len(new)):  # units are only added or only removed, so none is renamed
+        return same
     places = {key: unit.number for unit in new if (key := place(unit))}
     found = {unit.number: places[key] for unit in old if (key := place(unit)) and key in places}
     taken = set(found.values())
@@ -63,9 +68,9 @@ def with_names(unit: Unit, names: Iterable[str]) -> Unit:
     return replace(unit, components=tuple(named))
 
 
-def with_component_names(unit: Unit, earlier: Iterable[Component]) -> Unit:
+def with_component_names(unit: Unit, earlier: Sequence[Component]) -> Unit:
     """Return a copy of the unit whose components keep the names that they have in `earlier`."""
-    return with_names(unit, (component.name for component in earlier))
+    return unit if unit.components == earlier else with_names(unit, (step.name for step in earlier))
 
 
 def under_held_names(unit: Unit, held: Iterable[Held]) -> list[Component]:
