@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from functools import cache
 
 from aisexec.config.explain import check_report, explain, failure_report
 from aisexec.config.failover_report import failover_report
@@ -70,7 +71,7 @@ def read_configuration(
     if will_fork:
         machine = replace(machine, require_rdma_device=lambda: None, rdma_port=lambda address, index: None)
     if thoroughly:
-        machine = replace(machine, describe_agent=describe_agent, describe_resource=describe_resource)
+        machine = replace(machine, describe_agent=describe_agent, describe_resource=cache(describe_resource))
         machine = searching_files(machine)
     return loaded, machine, strictly_effective(loaded, machine, strict, like_corosync=like_corosync)
 

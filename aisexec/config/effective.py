@@ -7,7 +7,7 @@ from functools import partial
 
 from aisexec.config.amf.dlm import check_dlm
 from aisexec.config.amf.fence import check_fence
-from aisexec.config.amf.load import build_cluster, check_quorum
+from aisexec.config.amf.load import build_cluster, check_quorum, check_token
 from aisexec.config.amf.protection import check_self_fence, nodes_that_only_vote
 from aisexec.config.gateway import check_certificates, check_gateway_user
 from aisexec.config.links import derive_knet
@@ -81,6 +81,7 @@ def _derive(loaded: Loaded, machine: Machine) -> tuple[Effective | None, list[Pr
         unlisted = None if is_listed else partial(node_named, root)
         amf = build_cluster(loaded.amf, listed, problems, machine, here, unlisted)
         check_dlm(root, quorum, amf, Where(loaded.amf.where.file), problems)
+        check_token(timing, amf, loaded.amf.where, problems)
     if amf.groups:
         check_quorum(root, quorum, problems)
     check_fence(root, machine, problems, nodes_that_only_vote(listed, quorum, amf))

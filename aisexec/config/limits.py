@@ -17,6 +17,12 @@ KEY_PATH_MAX = 254
 SERVICES_TESTED = 1000
 """The number of services with which failover is tested. More cause a warning."""
 
+TOKEN_US_PER_SERVICE = 1400
+"""The microseconds of token timeout that a reload needs for each service. Fewer cause a warning."""
+
+ADDRESSES_TESTED = 800
+"""The number of virtual IPs with which failover is tested. More cause a warning."""
+
 SYNTAX_ERRORS_MAX = 100
 """Maximum errors reported per file, so that a wrong file, such as an executable, gives a bounded report."""
 

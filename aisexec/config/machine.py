@@ -9,6 +9,7 @@ import socket
 from collections.abc import Callable, Container, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
+from functools import cache, partial
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
@@ -20,11 +21,13 @@ from aisexec.config.types.cluster import OCF_ROOT
 from aisexec.config.types.expiry import Expiry
 from aisexec.config.types.mount_units import SHOW_MOUNT, MountKind, parse_mount_kinds
 from aisexec.config.types.unit_properties import SHOW_UNIT_TYPE, is_service, parse_unit_types
+from aisexec.config.unit_directories import UnitDirectories
 from aisexec.net import _libcrypto
 from aisexec.net.knet.settings import COMPRESSIONS
 
 if TYPE_CHECKING:
     from aisexec.net.rdma.port import Port
+    from aisexec_guard.kernel.netlink import Assigned
 
 IFF_UP = 0x1
 
@@ -181,6 +184,8 @@ class Machine:
     """Returns why a user cannot read a file, or "" if it can or if that is unknown."""
     expiries: Callable[[str, str], Sequence[Expiry]] = lambda certificate, client_ca: ()
     """Returns when the gateway's certificates and those of its clients expire."""
+    show_units_soon: Callable[[Sequence[str]], None] = _no_prefetch
+    """Announces the systemd units that will be asked about, so that one command can show many."""
 
 
 def is_public(path: str) -> bool:
@@ -235,7 +240,10 @@ AGENT_TIMEOUT = 10.0
 
 
 def this_machine(addresses: Sequence[LocalAddress], environ: Mapping[str, str] = os.environ) -> Machine:
-    """Return a Machine that queries the real system and has the given interface addresses."""
+    """Return a Machine that queries the real system and has the given interface addresses.
+
+    It remembers the answers, so each check of the configuration needs a new one.
+    """
     resolver = Resolver()
     return Machine(
         environ.get(NAME_VARIABLE) or os.uname().nodename,
@@ -244,13 +252,13 @@ def this_machine(addresses: Sequence[LocalAddress], environ: Mapping[str, str] =
         reverse,
         interface_index,
         directory_problem,
-        command_problem,
+        cache(command_problem),
         _no_problem,
         _no_problem,
-        account_problem,
+        cache(account_problem),
         mounted_at_boot,
-        started_at_boot,
-        unit_problem,
+        partial(started_at_boot, directories=UnitDirectories(UNIT_DIRECTORIES)),
+        partial(unit_problem, directories=UnitDirectories(UNIT_FILES)),
         device_problem,
         next((environ[name] for name in KEY_VARIABLES if environ.get(name)), None),
         read_key,
@@ -265,7 +273,7 @@ def this_machine(addresses: Sequence[LocalAddress], environ: Mapping[str, str] =
         resolve_peer=resolver.briefly,
         require_rdma_device=_require_rdma_device,
         rdma_port=_rdma_port,
-        has_subnet=has_subnet,
+        has_subnet=partial(has_subnet, subnets=cache(_subnets)),
         has_network_device=lambda name: interface_index(name) is not None,
         user_ids=user_ids,
         read_problem=read_problem,
@@ -336,13 +344,20 @@ def interface_index(name: str) -> int | None:
         return None
 
 
-def has_subnet(address: str) -> bool:
-    """Return True if the guard would find a device for a virtual IP by its subnet, or if that is unknown."""
-    from aisexec_guard.kernel.addresses import subnet_device  # most nodes have no amf.conf
+def _subnets() -> list[Assigned]:
+    from aisexec_guard.kernel.addresses import NetworkState  # most nodes have no amf.conf
     from aisexec_guard.kernel.netlink import Netlink
 
-    with suppress(OSError, ValueError), closing(Netlink()) as netlink:
-        return subnet_device(address, netlink.assigned()) is not None
+    with closing(Netlink()) as netlink:
+        return NetworkState(netlink).subnets
+
+
+def has_subnet(address: str, subnets: Callable[[], list[Assigned]] = _subnets) -> bool:
+    """Return True if the guard would find a device for a virtual IP by its subnet, or if that is unknown."""
+    from aisexec_guard.kernel.addresses import subnet_device  # most nodes have no amf.conf
+
+    with suppress(OSError, ValueError):
+        return subnet_device(address, subnets()) is not None
     return True
 
 
@@ -442,37 +457,31 @@ UNIT_KINDS: Final = (
 )  # fmt: skip
 
 
-def started_at_boot(unit: str, directories: Sequence[str] = UNIT_DIRECTORIES) -> str:
+def started_at_boot(unit: str, directories: UnitDirectories) -> str:
     """Return the unit through which a target starts `unit` at boot, usually `unit` itself, or "" if none
     does.
     """
-    from glob import escape, glob  # only for amf.conf
-
     seen: set[str] = set()
     left = [unit]
     while left:
         if (name := left.pop()) in seen:
             continue
         seen.add(name)
-        links = [link for place in directories for link in glob(f"{place}/*.[wr]*s/{escape(name)}")]
-        wanting = [os.path.basename(os.path.dirname(link)).rpartition(".")[0] for link in links]
+        wanting = directories.wanted_by.get(name, [])
         if any(dependent.endswith(".target") for dependent in wanting):
             return name
         left += wanting
     return ""
 
 
-def unit_problem(unit: str, directories: Sequence[str] = UNIT_FILES) -> str:
+def unit_problem(unit: str, directories: UnitDirectories) -> str:
     """Return an error text if the unit has no unit file, template or /etc/init.d script, otherwise ""."""
-    from glob import escape, glob  # only for amf.conf
-
     name = unit if unit.endswith(UNIT_KINDS) else f"{unit}.service"
-    instance, _, kind = name.rpartition(".")
-    names = {name, f"{instance.partition('@')[0]}@.{kind}" if "@" in instance else name}
-    if not any(map(os.path.isdir, directories)):
-        return ""  # no systemd on this machine, so nothing to check
-    if any(glob(f"{place}/{escape(file_name)}") for place in directories for file_name in names):
+    if directories.has_file(name):
         return ""
+    if not any(map(os.path.isdir, directories.patterns)):
+        return ""  # no systemd on this machine, so nothing to check
+    instance = name.rpartition(".")[0]
     return "" if os.path.exists(f"/etc/init.d/{instance}") else f"there is no unit {name} on this node"
 
 

@@ -8,27 +8,31 @@ from __future__ import annotations
 
 from collections.abc import Container
 from dataclasses import replace
+from functools import cache
 
 from aisexec.config.drbd import pacemaker_handler
 from aisexec.config.effective import effective
 from aisexec.config.load import Loaded
 from aisexec.config.machine import Machine
 from aisexec.config.model import Effective
-from aisexec.config.unit_files import (
-    grouped_units,
-    login_command,
-    ordered_after_daemon,
-    own_unit,
-    unit_members,
-)
+from aisexec.config.unit_files import UnitFiles
+from aisexec.config.unit_queries import UnitQueries
 
 
 def searching_files(machine: Machine) -> Machine:
     """Add the slow checks, such as in the files of systemd and DRBD. A start and a reload leave them out."""
-    machine = replace(machine, resolve_peer=None, grouped_units=grouped_units)
-    machine = replace(machine, unit_members=unit_members, login_command=login_command)
+    files = UnitFiles()
+    queries = UnitQueries(files.may_be_group)
     return replace(
-        machine, drbd_handler=pacemaker_handler, ordered_after_daemon=ordered_after_daemon, own_unit=own_unit
+        machine,
+        resolve_peer=None,
+        drbd_handler=cache(pacemaker_handler),
+        show_units_soon=queries.prefetch,
+        grouped_units=queries.parts,
+        unit_members=queries.members,
+        login_command=files.login_command,
+        ordered_after_daemon=files.ordered_after_daemon,
+        own_unit=files.own_unit,
     )
 
 

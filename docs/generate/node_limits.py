@@ -131,6 +131,16 @@ FAILOVER: Final = (
         count(config.SERVICES_TESTED),
         "`aisctl config check` warns. A reload or a failover may delay the token.",
     ),
+    Limit(
+        "Services in `amf.conf` with `early_token: 700`, as `aisctl init` writes it",
+        count(700_000 // config.TOKEN_US_PER_SERVICE),
+        "`aisctl config check` warns, and names the timeout that a reload needs.",
+    ),
+    Limit(
+        "Virtual IPs in `amf.conf`",
+        count(config.ADDRESSES_TESTED),
+        "`aisctl config check` warns. A reload or a failover may delay the token.",
+    ),
     Limit("Size of a command with its environment", size(guard.LINE_MAX), "The command is not started."),
     Limit(
         "Lines of a program's output that go to the system log",

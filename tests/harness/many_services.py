@@ -16,6 +16,12 @@ def services(count, kinds=(PROGRAM,)):
     return "".join(f"service s{number} {{\n {body}\n}}\n" for number, body in enumerate(lines))
 
 
+def addresses(count):
+    """Return an amf.conf with one service, whose virtual IPs are in 10.9.0.0/16."""
+    lines = (f" address = 10.9.{number // 250}.{number % 250 + 1}/16\n" for number in range(count))
+    return f"service web {{\n{''.join(lines)}}}\n"
+
+
 class ManyServices(Failover):
     def __init__(self, count, kinds=(PROGRAM,)):
         super().__init__(services(count, kinds))

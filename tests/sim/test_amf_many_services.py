@@ -5,7 +5,7 @@ import pytest
 
 from aisexec.config.amf.grammar import parse
 from aisexec.config.amf.load import build_cluster
-from aisexec.config.limits import SERVICES_TESTED
+from aisexec.config.limits import ADDRESSES_TESTED, SERVICES_TESTED
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
 from aisexec.services.failover.amf.table.admin_state import (
@@ -17,9 +17,18 @@ from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import Admin, AmfRequest, Entity, Operation
 from aisexec_ipc.layouts.sa import pack_name
-from tests.harness.failover import described
-from tests.harness.function_calls import executed_lines
-from tests.harness.many_services import AGENT, DEPENDENT, DISK, PROGRAM, UNIT, ManyServices, services
+from tests.harness.failover import Failover, described
+from tests.harness.function_calls import executed_lines, function_calls
+from tests.harness.many_services import (
+    AGENT,
+    DEPENDENT,
+    DISK,
+    PROGRAM,
+    UNIT,
+    ManyServices,
+    addresses,
+    services,
+)
 from tests.harness.simulated import Client
 
 
@@ -40,6 +49,36 @@ def test_no_function_does_quadratic_work():
     few, many = work(5), work(20)
     assert many.total() > few.total() > 0
     assert {name: (few[name], lines) for name, lines in many.items() if lines > 7 * few[name] + 600} == {}
+
+
+@pytest.mark.tier("ci")
+def test_removal_of_addresses_does_no_quadratic_work():
+    def removal(count):
+        cluster = Failover(addresses(count))
+        cluster.start()
+        cluster.pass_time(8.0)
+        assert cluster.engine("alpha").local.is_busy
+        with function_calls("aisexec.services.failover.amf", "aisexec.config.types") as counted:
+            cluster.reload(addresses(1))
+            cluster.pass_time(2.0)
+        assert cluster.engine("alpha").local.runs_as_configured
+        return counted
+
+    few, many = removal(10), removal(40)
+    assert {name: (few[name], calls) for name, calls in many.items() if calls > 7 * few[name] + 100} == {}
+
+
+@pytest.mark.tier("ci")
+def test_reload_does_not_analyse_unchanged_steps():
+    def analyses(count):
+        cluster = ManyServices(count)
+        cluster.start_all()
+        with function_calls("aisexec.services.failover.amf", "aisexec.config.types") as counted:
+            cluster.add_service()
+        costly = (".resource_key", ".setup", ".with_names", ".is_named_after_node")
+        return {name: calls for name, calls in counted.items() if name.endswith(costly)}
+
+    assert analyses(2) == analyses(6) != {}
 
 
 def test_takeover_time_runs_from_the_loss_of_the_node():
@@ -108,8 +147,9 @@ def test_stopped_services_stay_stopped_after_a_restart_of_all_nodes():
 
 @pytest.mark.tier("ci")
 @pytest.mark.parametrize("excess", [0, 1])
-def test_more_services_than_tested_cause_a_warning(excess):
+@pytest.mark.parametrize(("text", "tested"), [(services, SERVICES_TESTED), (addresses, ADDRESSES_TESTED)])
+def test_more_than_tested_causes_a_warning(text, tested, excess):
     problems = Problems()
-    root = parse(services(SERVICES_TESTED + excess).encode(), "amf.conf", problems)
+    root = parse(text(tested + excess).encode(), "amf.conf", problems)
     assert build_cluster(root, [Node(1, "192.0.2.1", "alpha")], problems).groups
-    assert ["only 1000 are tested" in str(found) for found in problems.found] == [True] * excess
+    assert [f"only {tested} are tested" in str(found) for found in problems.found] == [True] * excess

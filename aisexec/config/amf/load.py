@@ -7,11 +7,12 @@ from collections.abc import Callable, Mapping, Sequence
 
 from aisexec.config.amf.grammar import Block
 from aisexec.config.files import advice_for, read_file
-from aisexec.config.limits import SERVICES_TESTED
+from aisexec.config.limits import ADDRESSES_TESTED, SERVICES_TESTED, TOKEN_US_PER_SERVICE
 from aisexec.config.machine import Machine
 from aisexec.config.model import Node, Quorum
 from aisexec.config.problems import Problems, Where
 from aisexec.config.schema import Values
+from aisexec.config.timing import Timing
 from aisexec.config.types.cluster import NOTHING, Cluster
 from aisexec.config.types.disk_users import disk_conflicts
 
@@ -56,6 +57,16 @@ def check_quorum(root: Values, quorum: Quorum, problems: Problems) -> None:
         problems.warning(section.where_of("two_node"), what, write)
 
 
+def check_token(timing: Timing, cluster: Cluster, where: Where, problems: Problems) -> None:
+    """Warn if a reload of so many services can stall the daemons for longer than the token timeout."""
+    count = len(cluster.groups)
+    needed = count * TOKEN_US_PER_SERVICE // 1000
+    for key in ("early_token", "token"):
+        if 0 < timing[key] < needed:
+            what = f"a reload of {count} services can outlast totem.{key} ({timing[key]} ms) and drop a node"
+            problems.warning(where, what, f"first raise {key} in corosync.conf to at least {needed}")
+
+
 def build_cluster(
     root: Block,
     nodes: Sequence[Node],
@@ -82,6 +93,8 @@ def build_cluster(
         what, write = "this file defines no service", "write 'service NAME {', or remove the file"
         problems.warning(root.where, what, write)
     builder = Builder(nodes, problems, machine or Machine(), here, unlisted)
+    lines = (item for service in root.named("service") for item in service.items)
+    builder.machine.show_units_soon([item.value for item in lines if item.key == "unit"])
     builder.alerts = alerts_of(root, builder)
     for item in (item for item in root.items if not is_alert_line(item)):
         problems.error(item.where, f"{item.key!r} is outside any block", "write 'service NAME {' above it")
@@ -106,10 +119,19 @@ def build_cluster(
         problems.warning(root.where, "alerts are sent only if the file defines a service", "add one")
     cluster = NOTHING if problems.errors else builder.cluster(**rest)
     _warn_of_disk_conflicts(root, cluster, problems)
-    if len(cluster.groups) > SERVICES_TESTED:
-        what = f"this file defines {len(cluster.groups)} services, but only {SERVICES_TESTED} are tested"
-        problems.warning(root.where, what, "test a reload and a failover, or split the cluster")
+    _warn_of_size(root, cluster, problems)
     return cluster
+
+
+def _warn_of_size(root: Block, cluster: Cluster, problems: Problems) -> None:
+    addresses = {step.address for unit in cluster.units for step in unit.components if step.address}
+    for things, count, tested in (
+        ("services", len(cluster.groups), SERVICES_TESTED),
+        ("virtual IPs", len(addresses), ADDRESSES_TESTED),
+    ):
+        if count > tested:
+            what = f"this file defines {count} {things}, but only {tested} are tested"
+            problems.warning(root.where, what, "test a reload and a failover, or split the cluster")
 
 
 def _warn_of_disk_conflicts(root: Block, cluster: Cluster, problems: Problems) -> None:

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
 import pytest
 
-from aisexec.config.unit_files import ordered_after_daemon
+from aisexec.config.unit_files import UnitFiles
 from tests.unit.config.support import addresses_list, configure, machine, messages
 
 WATCHDOG = "resources {\nwatchdog_device: /dev/watchdog\n}\n"
@@ -57,7 +56,7 @@ def test_unit_that_is_ordered_after_the_daemon_gives_a_warning(
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
     (tmp_path / "amf.conf").write_text(f"service db {{\nunit = {unit}\n}}\n")
-    search = partial(ordered_after_daemon, directories=[f"{tmp_path}/etc", f"{tmp_path}/lib"])
+    search = UnitFiles([f"{tmp_path}/etc", f"{tmp_path}/lib"]).ordered_after_daemon
     loaded = configure(tmp_path, rest=addresses_list(3) + QUORUM)
     found = [
         one for one in messages(loaded, replace(machine(), ordered_after_daemon=search)) if "cycle" in one
@@ -86,4 +85,4 @@ def test_target_that_waits_for_the_daemon_closes_the_cycle(
     for name, text in (files | {"db.service": f"[Unit]\nAfter={after}\n"}).items():
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text(text)
-    assert ordered_after_daemon("db", [str(tmp_path)]).replace(f"{tmp_path}/", "") == culprit
+    assert UnitFiles([str(tmp_path)]).ordered_after_daemon("db").replace(f"{tmp_path}/", "") == culprit

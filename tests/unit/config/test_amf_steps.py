@@ -12,6 +12,7 @@ from aisexec.config.amf.load import build_cluster
 from aisexec.config.machine import device_problem, mounted_at_boot, started_at_boot, unit_problem
 from aisexec.config.problems import Problems
 from aisexec.config.types.cluster import Component, Kind, Recovery
+from aisexec.config.unit_directories import UnitDirectories
 from tests.unit.config.test_amf import cluster, wrong
 
 RELEASED = """
@@ -277,9 +278,9 @@ def test_missing_units_and_devices_are_detected(tmp_path: Path) -> None:
         (tmp_path / name).touch()
     places = (str(tmp_path),)
     for unit in ("nginx", "nginx.service", "postgresql@15-main.service", "postgresql@15.2"):
-        assert unit_problem(unit, places) == ""
-    assert unit_problem("ngnix", places) == "there is no unit ngnix.service on this node"
-    assert unit_problem("nginx", (f"{tmp_path}/no-systemd",)) == ""
+        assert unit_problem(unit, UnitDirectories(places)) == ""
+    assert unit_problem("ngnix", UnitDirectories(places)) == "there is no unit ngnix.service on this node"
+    assert unit_problem("nginx", UnitDirectories([f"{tmp_path}/no-systemd"])) == ""
 
     assert device_problem("/dev/no-such0") == "there is no device /dev/no-such0 on this node"
     for device in ("/dev/null", "/dev/vg/made-by-lvm-later", "server:/export", "UUID=17"):
@@ -294,7 +295,7 @@ def test_units_that_start_at_boot_are_found(tmp_path: Path) -> None:
         (tmp_path / link).symlink_to("/nowhere")
 
     def found(unit: str) -> str:
-        return started_at_boot(unit, [str(tmp_path)])
+        return started_at_boot(unit, UnitDirectories([str(tmp_path)]))
 
     assert [found("nginx.service"), found("postgresql@15-main.service")] == ["nginx.service", ""]
     (tmp_path / "multi-user.target.wants/postgresql.service").symlink_to("/nowhere")

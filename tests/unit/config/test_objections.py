@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import shlex
 from dataclasses import replace
-from functools import partial
+from itertools import takewhile
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
-from aisexec.config import unit_files
+from aisexec.config import objections, unit_directories, unit_queries
+from aisexec.config.load import load
 from aisexec.config.machine import Machine, OwnUnit, has_subnet
 from aisexec.config.objections import strictly_effective
-from aisexec.config.unit_files import login_command, own_unit
+from aisexec.config.unit_files import UnitFiles
+from tests.harness.many_services import PROGRAM, UNIT, services
 from tests.unit.config.support import configure, machine
 
 NGINX = 'run = /usr/sbin/nginx -g "daemon off;"'
@@ -35,7 +38,7 @@ def node(tmp_path: Path) -> Machine:
         (wants / f"{name}.service").symlink_to(f"../{name}.service")
     return replace(
         machine(),
-        own_unit=partial(own_unit, directories=[str(wants.parent)]),
+        own_unit=lambda command: UnitFiles([str(wants.parent)]).own_unit(command),
         started_at_boot=lambda unit: unit if (wants / unit).exists() else "",
         has_subnet=lambda address: address.startswith("192.0.2."),
         has_network_device=lambda name: name == "eth0",
@@ -124,15 +127,60 @@ def test_a_device_line_is_told_its_syntax(tmp_path: Path, node: Machine, line: s
     assert error.endswith(advice)
 
 
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize("key", ["early_token", "token"])
+@pytest.mark.parametrize("count", [500, 501])
+def test_services_that_can_outlast_the_token_get_a_warning(tmp_path, key, count):
+    (tmp_path / "amf.conf").write_text(services(count))
+    path = Path(configure(tmp_path).path)
+    path.write_text(path.read_text().replace("totem {", f"totem {{\n{key}: 700\ntoken_coefficient: 0", 1))
+    loaded = load(str(path))
+    assert strictly_effective(loaded, machine(), [str(tmp_path / "amf.conf")])
+    advice = f"raise {key} in corosync.conf to at least 701"
+    assert sum(advice in str(warning) for warning in loaded.warnings) == count - 500
+
+
+def show(command):
+    """Answer like systemctl, which stops at a template. Each service has a socket."""
+    blocks = []
+    for unit in takewhile(lambda unit: "@." not in unit, command[command.index("--") + 1 :]):
+        relation = f"TriggeredBy={unit.removesuffix('.service')}.socket\n" * unit.endswith(".service")
+        blocks.append(f"Id={unit}\n{relation}LoadState=loaded\nActiveState=inactive\n")
+    return "\n".join(blocks)
+
+
+def test_bad_unit_name_leaves_the_others_checked(monkeypatch):
+    monkeypatch.setattr(unit_queries, "_output_of", show)
+    queries = unit_queries.UnitQueries(lambda unit: False)
+    queries.prefetch(units := ["a", "b@", "c"])
+    assert list(map(queries.members, units)) == [["a.socket", "a.service"], [], ["c.socket", "c.service"]]
+
+
+@pytest.mark.parametrize("answer", [show, lambda command: ""], ids=["systemd", "no systemd"])
+@pytest.mark.parametrize("step", [PROGRAM, UNIT])
+def test_more_services_cause_no_more_looks_at_the_machine(tmp_path, node, monkeypatch, step, answer):
+    monkeypatch.setattr(objections, "UnitFiles", lambda: UnitFiles([f"{tmp_path}/system"]))
+    looks = Mock()
+    looks.show.side_effect = answer
+    monkeypatch.setattr(unit_queries, "_output_of", looks.show)
+    for name in ("_read", "_listing"):
+        getattr(looks, name).side_effect = getattr(unit_directories, name)
+        monkeypatch.setattr(unit_directories, name, getattr(looks, name))
+
+    def count_looks(count):
+        looks.reset_mock()
+        (tmp_path / "amf.conf").write_text(services(count, (step,)))
+        assert strictly_effective(configure(tmp_path), objections.searching_files(node), ())
+        return len(looks.mock_calls)
+
+    assert count_looks(1) == count_looks(40) > 0
+
+
 def test_enabled_trigger_is_refused_like_an_enabled_unit(
     tmp_path: Path, node: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def show(command: list[str]) -> str:
-        relation = "TriggeredBy=mariadb.socket\n" * command[-2].endswith(".service")
-        return f"Id={command[-2]}\n{relation}LoadState=loaded\nActiveState=inactive\n\nId=-.slice\n"
-
-    monkeypatch.setattr(unit_files, "_output_of", show)
-    node = replace(node, unit_members=unit_files.unit_members)
+    monkeypatch.setattr(unit_queries, "_output_of", show)
+    node = replace(node, unit_members=unit_queries.UnitQueries(lambda unit: False).members)
     assert errors(tmp_path, node, "unit = mariadb") == []
     (tmp_path / "system/multi-user.target.wants/mariadb.socket").touch()
     (error,) = errors(tmp_path, node, "unit = mariadb")
@@ -153,7 +201,7 @@ def test_enabled_trigger_is_refused_like_an_enabled_unit(
 def test_unit_that_runs_su_gets_a_warning(tmp_path: Path, node: Machine, command: str, warns: bool) -> None:
     (tmp_path / "app.service").write_text(f"[Service]\nExecStart={command}\n")
     (tmp_path / "amf.conf").write_text("service web {\nunit = app\n}\n")
-    node = replace(node, login_command=partial(login_command, directories=[str(tmp_path)]))
+    node = replace(node, login_command=UnitFiles([str(tmp_path)]).login_command)
     loaded = configure(tmp_path)
     assert strictly_effective(loaded, node, [str(tmp_path / "amf.conf")])
     assert any("set User= instead" in str(problem) for problem in loaded.problems.found) == warns

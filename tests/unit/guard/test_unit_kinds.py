@@ -12,6 +12,7 @@ import pytest
 
 from aisexec.config.machine import unit_problem
 from aisexec.config.types.unit_properties import SHOW_UNIT_TYPE
+from aisexec.config.unit_directories import UnitDirectories
 from aisexec_guard.core.unit_members import is_awaited, parse_properties
 from aisexec_guard.core.units import LOGIN_DELAY
 from aisexec_guard.protocol import KILL_UNIT, Ran, Run, Stop, Stopped, StopPlan
@@ -203,7 +204,7 @@ def test_check_refuses_the_types_without_unit_files(tmp_path):
     for unit, has_file in NOT_STARTED.items():
         if has_file:
             (tmp_path / unit).touch()
-        assert bool(unit_problem(unit, [str(tmp_path)])) != has_file
+        assert bool(unit_problem(unit, UnitDirectories([str(tmp_path)]))) != has_file
 
 
 def test_dead_main_process_is_not_restarted_and_its_login_session_ends_with_the_stop(machine):
