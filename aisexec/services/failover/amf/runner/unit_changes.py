@@ -42,9 +42,9 @@ class UnitChanges:
         """Stop the affected steps, or else update one of the others, or else finish the change."""
         unit, reloadable = self._unit, {}
         wanted = {component.name: component for component in unit.config.components}
-        for old in unit.components:
+        for old in (step for step in unit.components if step.kind is Kind.AGENT):
             is_sound = self._is_up(old) and old.name not in (*unit.env.faults, *unit.outdated)
-            if is_sound and old.kind is Kind.AGENT and changed_variables(old, wanted.get(old.name, old)):
+            if is_sound and changed_variables(old, wanted.get(old.name, old)):
                 reloadable[old.name] = yield from unit.agent.read_reloadable(old)
         if unit.mode is not Mode.RUN:
             return
