@@ -311,6 +311,11 @@ class DebianMachine:
         """Return the path on the host of a file of the running machine."""
         return Path(f"/proc/{self.init}/root") / path.lstrip("/")
 
+    def set_frozen(self, is_frozen: bool, unit: str = "") -> None:
+        """Freeze or resume the processes of the machine, or of one unit. The clocks keep running."""
+        group = self._group / "system.slice" / unit if unit else self._group
+        (group / "cgroup.freeze").write_text(str(int(is_frozen)))
+
     def has_halted(self) -> bool:
         """Return true if process 1 has exited."""
         return self._unshare is None or self._unshare.poll() is not None

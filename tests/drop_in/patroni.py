@@ -22,8 +22,8 @@ from tests.harness.reader import with_fencing
 from tests.harness.wait import wait_until
 
 PATRONI = os.environ.get("AISEXEC_PATRONI") or shutil.which("patroni")
-PAGE = {block.language: block.text for block in reversed([*blocks([ROOT / "docs/operating/patroni.md"])])}
-"""The first block in each language."""
+PAGE = {block.text.split()[0]: block.text for block in [*blocks([ROOT / "docs/operating/patroni.md"])][::-1]}
+"""The first block that begins with each word."""
 CONFIG = "/etc/corosync/patroni.yml"
 FENCE_SECONDS = 4.5
 """With the agent's status calls, fencing then takes almost the 5 s that `aisexec -t` assumes."""
@@ -182,7 +182,7 @@ def _configure(node, outlets):
     shutil.chown(machine.path("srv/pg"), "postgres", "postgres")
     machine.prepare = f"{outlets.prepare}\nmount --bind $own/srv /srv"
     machine.add_users()
-    text = PAGE["yaml"].replace("alpha", node.name).replace("192.0.2.1:", f"{machine.host.address}:")
+    text = PAGE["scope:"].replace("alpha", node.name).replace("192.0.2.1:", f"{machine.host.address}:")
     text = text.replace("192.0.2.0/24", "10.77.0.0/24").replace("VERSION", PROGRAMS.parent.name)
     # The machine shares the host's devices, and its /run has no directory for PostgreSQL's sockets.
     text += '  parameters: {unix_socket_directories: /srv/pg}\nwatchdog: {mode: "off"}\n'
@@ -193,7 +193,7 @@ def _configure(node, outlets):
 
 def page_timeouts():
     """Return Patroni's timeouts in seconds, by name."""
-    found = re.findall(r"(ttl|loop_wait|retry_timeout): (\d+)", PAGE["yaml"])
+    found = re.findall(r"(ttl|loop_wait|retry_timeout): (\d+)", PAGE["scope:"])
     return {name: int(seconds) for name, seconds in found}
 
 
@@ -215,7 +215,7 @@ def servers(directory):
         pair = Servers(cluster, outlets, client)
         for node in cluster.nodes.values():
             _configure(node, outlets)
-        cluster.init("aisctl init --name shop", lambda text: with_fencing(text, NAME) + PAGE[""])
+        cluster.init("aisctl init --name shop", lambda text: with_fencing(text, NAME) + PAGE["kv"])
         for nodeid in cluster.nodes:
             pair.switch_on(nodeid)
         assert client.ask(pair.wait_synchronous(), "create table numbers (n int)", TIMEOUT) is not None

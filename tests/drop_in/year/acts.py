@@ -100,6 +100,9 @@ PATRONI_ACTS = (
 
 ACTS_OF_PAGE = {"postgresql": ACTS, "patroni": PATRONI_ACTS}
 
+FOR_TWO_NODES = (commands.add_and_remove_a_node, events.start_alone)
+"""The first needs the third machine, and the second follows the steps for `two_node`."""
+
 FROM_PREVIOUS_RELEASE = (Act(events.upgrade, NO_PAUSE), ACTS[0])
 """The first acts of a year that begins with the previous release."""
 
@@ -120,12 +123,13 @@ CHANGE_NOTHING = (
 )  # fmt: skip
 
 
-def draw(page: str, seed: int, count: int) -> list[Act]:
+def draw(page: str, seed: int, count: int, *, has_third_vote: bool = False) -> list[Act]:
     """Return a year's acts. All acts come once, in random order, before any comes again."""
     random = Random(seed)
     acts = list(FROM_PREVIOUS_RELEASE if begins_with_previous_release(page, seed) else ())
+    possible = [act for act in ACTS_OF_PAGE[page] if not (has_third_vote and act.play in FOR_TWO_NODES)]
     while len(acts) < count:
-        acts += random.sample(ACTS_OF_PAGE[page], len(ACTS_OF_PAGE[page]))
+        acts += random.sample(possible, len(possible))
     return acts[:count]
 
 

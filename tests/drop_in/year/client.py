@@ -31,9 +31,10 @@ class Pause(NamedTuple):
 class Client:
     """Runs writer.py on a host of its own."""
 
-    def __init__(self, host: Host, addresses: Sequence[str], log: Path) -> None:
+    def __init__(self, host: Host, addresses: Sequence[str], log: Path, first: int = 1) -> None:
+        """Clients of one table need `first` numbers that are far apart."""
         self._log = log
-        words = [sys.executable, "-I", str(Path(__file__).with_name("writer.py")), *addresses]
+        words = [sys.executable, "-I", str(Path(__file__).with_name("writer.py")), str(first), *addresses]
         with log.open("w") as output:
             self._writer = subprocess.Popen(host.enter(words), stdout=output)
 

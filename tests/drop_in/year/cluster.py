@@ -88,6 +88,10 @@ class Cluster:
         status, output = self.servers[name].call("aisctl status --json 2>/dev/null", TIMEOUT)
         return json.loads(output) if 0 <= status <= 3 and output.startswith('{\n  "name"') else {}
 
+    def sees_all_nodes(self, name: str) -> bool:
+        count = len(self.recipe.nodes)
+        return self.servers[name].call(f"corosync-quorumtool -s | grep -q 'Nodes: *{count}'")[0] == 0
+
     def history(self, name: str) -> list[dict[str, Any]]:
         return json.loads(self.servers[name].run("aisctl service history --json", TIMEOUT))["events"]
 

@@ -136,10 +136,10 @@ def add_and_remove_a_node(cluster: Cluster, random: Random) -> None:
     servers.switch_on(SPARE)
     servers.install(SPARE)
     cluster.recipe.prepare(servers[SPARE])
-    added = cluster.aisctl(name, f"node add --yes --json {SPARE}={servers[SPARE].host.address} 2>/dev/null")
+    addresses = ",".join(servers[SPARE].host.addresses)
+    added = cluster.aisctl(name, f"node add --yes --json {SPARE}={addresses} 2>/dev/null")
     text = cluster.installed(name, "corosync.conf")
-    text = re.sub(rf"( +)name: {SPARE}\n", rf"\g<0>\1fence: plug={SPARE}\n", text)
-    cluster.apply(name, "corosync.conf", text)
+    cluster.apply(name, "corosync.conf", cluster.recipe.with_fence_for_spare(text))
     *copies, start = json.loads(added)["next_steps"]
     for copy in copies:
         cluster.run(name, copy)
@@ -184,8 +184,9 @@ def restore(cluster: Cluster, random: Random) -> str:
     cluster.run(first, "systemctl stop corosync")
     cluster.wait_until_degraded()
     with cluster.deliberate_stop():
-        cluster.run(other(first), "systemctl stop corosync")
-        for name in PAIR:
+        for name in (other(first), *cluster.recipe.voters):
+            cluster.run(name, "systemctl stop corosync")
+        for name in cluster.recipe.nodes:
             for file in BACKUP_FILES:
                 shutil.copy(backup / file, cluster.servers[name].path("/root"))
             cluster.run(name, "tar -xzf /root/corosync-config.tar.gz -C /")
@@ -204,6 +205,8 @@ def _start_patroni_after_restore(cluster: Cluster, last_primary: str) -> None:
     (delete_keys,) = (block.text for block in page if "aisctl kv del" in block.text)
     for name in PAIR:
         cluster.run(name, "systemctl stop patroni aisexec-gateway; systemctl start corosync")
+    for name in cluster.recipe.voters:
+        cluster.run(name, "systemctl start corosync")
     cluster.run(last_primary, delete_keys)
     cluster.run(last_primary, "systemctl start aisexec-gateway")
     cluster.wait_for_write()

@@ -60,9 +60,10 @@ def lose_power(cluster: Cluster, random: Random) -> str:
 def lose_all_power(cluster: Cluster, random: Random) -> str:
     role, first = draw_node(cluster, random)
     with cluster.deliberate_stop():
-        cluster.servers.cut_power(*PAIR)
+        cluster.servers.cut_power(*cluster.recipe.nodes)
         cluster.servers.switch_on(first)
-    cluster.servers.switch_on(other(first))
+    for name in (other(first), *cluster.recipe.voters):
+        cluster.servers.switch_on(name)
     return f"{role} boots first"
 
 
@@ -112,17 +113,13 @@ def upgrade(cluster: Cluster, random: Random) -> str:
     role, first = draw_node(cluster, random)
     primary = cluster.primary
     with undisturbed(cluster):
-        for name in (first, other(first)):
+        for name in (*cluster.recipe.voters, first, other(first)):
             if name == primary:
                 cluster.aisctl(name, "maintenance on")
             cluster.servers.install(name)
             cluster.aisctl(name, "config check --local")
-            cluster.wait(partial(_has_joined, cluster, name), f"{name} joins")
+            cluster.wait(partial(cluster.sees_all_nodes, name), f"{name} joins")
             if name == primary:
                 cluster.aisctl(name, "maintenance off")
             cluster.wait_until_healthy()
     return f"{role} first"
-
-
-def _has_joined(cluster: Cluster, name: str) -> bool:
-    return cluster.servers[name].call("corosync-quorumtool -s | grep -q 'Nodes: *2'")[0] == 0

@@ -51,8 +51,12 @@ class PatroniRecipe(Recipe):
 
     def start_database(self, first: DebianMachine, second: DebianMachine) -> None:
         self.start_gateways(first, second)
-        apply(first, "amf.conf", self.block("service db {"))
+        apply(first, "amf.conf", self.services())
         create_table(first, second)
+
+    def services(self) -> str:
+        """Return amf.conf."""
+        return self.block("service db {")
 
     def knows_replica(self, machine: DebianMachine) -> bool:
         return members(machine).get(machine.name, {}).get("State") == "streaming"

@@ -31,7 +31,7 @@ def play(seed: int, acts: Sequence[Act], directory: Path, recipe: Recipe) -> Non
                 print(f"{head}: FAILED", flush=True)
                 raise
             print(f"{head}{result}", flush=True)
-        for name in PAIR:
+        for name in recipe.nodes:
             log = "journalctl -u corosync -u aisexec-gateway"
             crashes = cluster.servers[name].call(f"{log} | grep -E '{CRASHES}'")[1]
             assert not crashes, f"{name} has logged:\n{crashes}"

@@ -9,7 +9,7 @@ from abc import ABC, abstractmethod
 from pathlib import Path
 
 from tests.drop_in.debian import DebianMachine
-from tests.drop_in.year.servers import PAIR, Servers
+from tests.drop_in.year.servers import PAIR, SPARE, Servers
 from tests.failover import outlets
 from tests.harness.pages import ROOT, blocks
 from tests.harness.reader import init_cluster, with_fencing
@@ -42,7 +42,8 @@ class Recipe(ABC):
     """The units that each node starts at boot."""
     timeouts: tuple[str, ...]
     """The texts in amf.conf that precede a timeout."""
-    nodes: tuple[str, ...] = PAIR
+    voters: tuple[str, ...] = ()
+    """The nodes that run no services."""
     links = 1
     """With 2, the servers also have a direct cable."""
     has_third_vote = False
@@ -55,6 +56,10 @@ class Recipe(ABC):
             self._page = directory / self._page.name
             self._page.write_bytes(subprocess.check_output(["git", "show", f"{commit}:{path}"], cwd=ROOT))
         self._blocks = [block.text.replace("VERSION", VERSION) for block in blocks([self._page])]
+
+    @property
+    def nodes(self) -> tuple[str, ...]:
+        return (*PAIR, *self.voters)
 
     def block(self, words: str) -> str:
         """Return the first code block that has these words."""
@@ -70,6 +75,9 @@ class Recipe(ABC):
 
     def with_fencing(self, text: str) -> str:
         return with_fencing(text, outlets.NAME)
+
+    def with_fence_for_spare(self, text: str) -> str:
+        return re.sub(rf"( +)name: {SPARE}\n", rf"\g<0>\1fence: plug={SPARE}\n", text)
 
     @abstractmethod
     def prepare(self, machine: DebianMachine) -> None:

@@ -1,4 +1,4 @@
-"""A program that inserts increasing numbers into the database at one of the addresses in its arguments.
+"""A program that inserts increasing numbers into a database: writer.py FIRST_NUMBER ADDRESS...
 
 It prints each acknowledged number with the time. It speaks PostgreSQL's protocol itself, because starting
 psql for every row would load the machine more than the cluster does.
@@ -40,8 +40,8 @@ def exchange(connection, kind, body):
             return
 
 
-def main(addresses):
-    numbers = itertools.count(1)
+def main(first, addresses):
+    numbers = itertools.count(first)
     for address in itertools.cycle(addresses):
         try:
             with connect(address) as connection:
@@ -55,4 +55,4 @@ def main(addresses):
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:])
+    main(int(sys.argv[1]), sys.argv[2:])

@@ -62,6 +62,9 @@ def test_example_is_valid_without_warnings(block: Block, tmp_path: Path) -> None
     text = block.text if kind(block) == "corosync.conf" else ""
     if "without-a-nodelist" not in str(block):
         text = "".join(part for name, part in EVERYWHERE.items() if f"{name} {{" not in text) + text
+    if "node: beta" in text and "node: gamma" not in text:  # The fence devices are those of two servers.
+        text = re.sub(r"node \{\nnodeid: 3\n.*?\}\n", "", text, flags=re.S)
+        text = text.replace("corosync_votequorum\n", "corosync_votequorum\ntwo_node: 1\n")
     if "ocf:aisexec:dlm" in block.text:
         text += "amf {\nfence: /usr/local/sbin/power-off\n}\n"
     (tmp_path / "corosync.conf").write_text(text)

@@ -1,0 +1,55 @@
+"""Stand-ins for the management boards and the switched outlets in the manual's examples.
+
+They use no network. Each finds the machine from the manual's address or plug, and calls the outlets' agent.
+"""
+
+from __future__ import annotations
+
+from tests.drop_in.debian import DebianMachine
+from tests.drop_in.year.servers import OUTLETS, Servers
+from tests.failover import outlets
+
+OPTIONS = "".join(
+    f'<parameter name="{name}"><content type="string"/></parameter>'
+    for name in ("ip", "username", "password_script", "lanplus")
+)
+
+AGENT = f"""\
+#!/bin/sh
+describe() {{ exec sed 's|<parameters>|&{OPTIONS}|' {OUTLETS}/metadata; }}
+[ "$*" != "-o metadata" ] || describe
+while read -r line; do
+    case $line in
+    action=metadata) describe ;;
+    action=*) action=${{line#*=}} ;;
+    ip=192.0.2.101 | plug=1) name=alpha ;;
+    ip=192.0.2.102 | plug=2) name=beta ;;
+    ip=192.0.2.103 | plug=3) name=gamma ;;
+    esac
+done
+BEHAVIOUR
+printf 'action=%s\\nplug=%s\\n' "$action" "$name" | /usr/sbin/{outlets.NAME}
+"""
+
+BEHAVIOURS = {
+    # A dead board refuses nothing. It is silent until the agent gives up.
+    "fence_ipmilan": f'[ ! -e "{OUTLETS}/$name.silent" ] || {{ sleep 20; exit 1; }}',
+    # With the board's timeout and the status call, fencing takes almost the 5 s that patroni.md allows.
+    "fence_apc": '[ "$action" != off ] || sleep 1.5',
+}
+
+
+def install(machine: DebianMachine) -> None:
+    for program, behaviour in BEHAVIOURS.items():
+        agent = machine.path(f"/usr/sbin/{program}")
+        agent.write_text(AGENT.replace("BEHAVIOUR", behaviour))
+        agent.chmod(0o755)
+    machine.run("for script in ipmi pdu; do install -D -m 700 /dev/null /etc/corosync/$script; done")
+
+
+def silence_board(servers: Servers, name: str) -> None:
+    (servers.outlets.directory / f"{name}.silent").touch()
+
+
+def repair_board(servers: Servers, name: str) -> None:
+    (servers.outlets.directory / f"{name}.silent").unlink(missing_ok=True)
