@@ -65,6 +65,7 @@ class Part(StrEnum):
     LATENCY = "latency"
     FAILOVER = "failover"
     UNITS = "units"
+    DEPLOYMENT = "deployment"
     MEMORY = "memory"
     ADDRESSES = "addresses"
     SECAUTH = "secauth"
@@ -200,7 +201,7 @@ QUICK = Effort(
     rounds=1,
     curve=(2, 4),
     curve_rounds=1,
-    parts=frozenset(Part) - {Part.CHECK, Part.SERVICES, Part.UNITS},
+    parts=frozenset(Part) - {Part.CHECK, Part.SERVICES, Part.UNITS, Part.DEPLOYMENT},
 )
 """A two-minute smoke test. Its figures are too noisy to use."""
 

@@ -36,6 +36,7 @@ from tests.bench.rows import (
     durable_rows,
     floor_rows,
     knet_rows,
+    rolling_rows,
     rows,
     sealed_rows,
     service_rows,
@@ -87,6 +88,8 @@ def markdown(measured: Measured, machine: Mapping[str, object], *, brief: bool =
         lines += ["## CPG compared with the floor", "", *table(FLOOR, OURS, found), ""]
     if found := list(unit_rows(measured)):
         lines += ["## Many units compared with Pacemaker", "", *table(PACEMAKER, OURS, found), ""]
+    if found := list(rolling_rows(measured)):
+        lines += ["## Rolling commands compared with one move", "", *table("move", "rolling", found), ""]
     if not (brief and summary):
         lines += _details(measured, machine)
     lines += ["## Problems", "", *(f"* {problem}" for problem in measured.problems or ["none"])]
@@ -278,6 +281,7 @@ def write(directory: Path, measured: Measured, effort: Effort, described: Mappin
         "secauth": [stored("off", "on", row) for row in sealed_rows(measured)],
         "durable": [stored(ETCD, OURS, row) for row in durable_rows(measured)],
         "units": [stored(PACEMAKER, OURS, row) for row in unit_rows(measured)],
+        "rolling": [stored("move", "rolling", row) for row in rolling_rows(measured)],
         "problems": measured.problems,
         "records": [asdict(record) for record in measured.records],
     }

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from aisexec_tools.bench.figures import BenchError, Spread
 from aisexec_tools.bench.wire import Mode
-from tests.bench import floor, services, systems, units, virtual_ips, workloads
+from tests.bench import deployment, floor, services, systems, units, virtual_ips, workloads
 from tests.bench.counts import Figures
 from tests.bench.plan import (
     BEFORE,
@@ -110,6 +110,7 @@ class Bench:
             self._floors()
             self._virtual_ips()
             self._services()
+            self._deployment()
             for kind in self._effort.kinds:
                 self._with_ring(self._idle, {Part.IDLE}, kind, token=DEFAULT_TOKEN)
             for kind in self._effort.kinds:
@@ -128,7 +129,7 @@ class Bench:
             for nodes in self._effort.curve if number <= self._effort.curve_rounds else ():
                 for kind in self._effort.kinds:
                     self._with_ring(partial(self._points, part=Part.CURVE), {Part.CURVE}, kind, nodes)
-        if self._effort.selects(Part.UNITS, units.NAME):
+        if any(self._effort.selects(Part.UNITS, name) for name in units.NAMES):
             self._units()
         if not self.measured.records and not self.measured.problems:
             self._problem("no run is selected; docs/internals/benchmark.md has their names")
@@ -235,14 +236,22 @@ class Bench:
                 except AssertionError as error:
                     self._problem(f"{kind}, {name}: {error}")
 
+    def _deployment(self) -> None:
+        if self._effort.selects(Part.DEPLOYMENT, deployment.NAME):
+            try:
+                self._note(OURS, NODES, Part.DEPLOYMENT, deployment.NAME, 0, deployment.measure())
+            except AssertionError as error:
+                self._problem(f"{deployment.NAME}: {error}")
+
     def _units(self) -> None:
         """Measure only once, because Pacemaker needs minutes."""
         if reason := systems.missing(PACEMAKER):
             progress(f"{units.NAME} is left out: {reason}")
             return
-        for kind in (kind for kind in units.CLUSTERS if kind != PACEMAKER or not self._effort.alone):
+        for kind in (kind for kind in units.KINDS if kind != PACEMAKER or not self._effort.alone):
             try:
-                self._note(kind, units.NODES, Part.UNITS, units.NAME, 0, units.measure(kind))
+                for name, figures in units.measure(kind):
+                    self._note(kind, NODES, Part.UNITS, name, 0, figures)
             except AssertionError as error:
                 self._problem(f"{kind}, {units.NAME}: {error}")
 

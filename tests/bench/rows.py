@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from aisexec_tools.bench.figures import Spread, ratio
 from aisexec_tools.bench.wire import Mode
-from tests.bench import services, units
+from tests.bench import deployment, services, units
 from tests.bench.plan import (
     BEFORE,
     BUSY_PROGRAMS,
@@ -254,10 +254,24 @@ def floor_rows(measured: Measured) -> Iterator[Row]:
 def unit_rows(measured: Measured) -> Iterator[Row]:
     """Yield the rows that compare a standby with Pacemaker's."""
     for figure, unit, goal in (("seconds", "s", units.GOAL), ("clean", "clean stops", Goal(1.0))):
-        run = units.NODES, Part.UNITS, units.NAME, figure
-        base, ours = measured.spread(PACEMAKER, *run), measured.spread(OURS, *run)
-        if base is not None and ours is not None:
-            yield Row(units.NAME, unit, base, ours, goal)
+        base = measured.spread(PACEMAKER, NODES, Part.UNITS, units.NAME, figure)
+        for name in (units.NAME, units.name_of(units.COUNT, units.ROLLING)):
+            ours = measured.spread(OURS, NODES, Part.UNITS, name, figure)
+            if base is not None and ours is not None:
+                yield Row(name, unit, base, ours, goal)
+
+
+def rolling_rows(measured: Measured) -> Iterator[Row]:
+    """Yield the rows that compare the outages of the rolling commands with that of a single move."""
+    run = OURS, NODES, Part.DEPLOYMENT, deployment.NAME
+    move, rolling = measured.spread(*run, "move"), measured.spread(*run, "rolling")
+    if move is not None and rolling is not None:
+        yield Row(f"{deployment.NAME}, longest wait", "s", move, rolling, deployment.GOAL)
+    alone = measured.spread(OURS, NODES, Part.UNITS, units.ALONE, "outage")
+    for name in (units.name_of(count, units.ROLLING) for count in units.COUNTS):
+        outage = measured.spread(OURS, NODES, Part.UNITS, name, "outage")
+        if alone is not None and outage is not None:
+            yield Row(f"{name}, median outage", "s", alone, outage, units.OUTAGE_GOAL)
 
 
 def summary_rows(measured: Measured) -> Iterator[tuple[Target, Row]]:

@@ -110,7 +110,7 @@ class TestWire:
         assert f"BENCH_SIZE_MAX {wire.SIZE_MAX}u" in (SOURCES / "wire.h").read_text()
 
 
-AMF_PARTS = (Part.SERVICES, Part.UNITS, Part.ADDRESSES)
+AMF_PARTS = (Part.SERVICES, Part.UNITS, Part.DEPLOYMENT, Part.ADDRESSES)
 NO_RUNS = (*plan.PYTHON_PARTS, *AMF_PARTS, Part.FAILOVER, Part.IDLE, Part.MEMORY)
 
 
@@ -121,6 +121,7 @@ def no_others() -> Iterator[None]:
         patch.setattr(systems, "missing", lambda kind: "a real cluster")
         patch.setattr("tests.bench.services.KINDS", {})
         patch.setattr("tests.bench.rounds.MOVES", {})
+        patch.setattr("tests.bench.rounds.Bench._deployment", lambda bench: None)
         yield
 
 
