@@ -193,6 +193,15 @@ def test_next_copy_waits_for_the_services_that_restart_with_the_last(lines):
     assert cluster.stopped("web") == ["alpha", "beta"]
 
 
+def test_last_old_copy_stays_if_a_new_one_fails_its_check_while_a_dependent_starts():
+    web = plain("web", *CHECK, "copies = all", "after = shop")
+    cluster = Operated(SHOPS["copies"].replace("every", "fall = 100\nevery") + web)
+    inject(cluster, "ill", 5, "alpha", name="web")
+    cluster.later(3, lambda: inject(cluster, "ill", 100, "alpha"))
+    assert "alpha to recover" in cluster.aisctl(f"{RESTART} --timeout 5", 1).errors
+    assert cluster.stopped() == ["alpha"]
+
+
 LEADS = "node_check leads {\n run = /bin/leads\n}\n"
 
 

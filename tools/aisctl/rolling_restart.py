@@ -86,7 +86,7 @@ class RollingRestart:
             raise StepFailed(f"no standby could take over; see `aisctl service why {self._label}`")
 
     def _next(self) -> UnitProgress | None:
-        self._wait(self._awaited_change)
+        self._wait(lambda: self._awaited_change() or self._awaited_recovery())
         left = (unit for unit in self._plan.units if unit.should_run and unit.name not in self._restarted)
         return min(
             left, key=lambda unit: (bool(unit.active_for), not unit.trouble, unit.is_standby), default=None
@@ -207,6 +207,11 @@ class RollingRestart:
         if plan.awaited_dependent:
             return f"{plan.awaited_dependent}, which depends on it"
         return "the services that depend on it" if plan.dependents < self._dependents else ""
+
+    def _awaited_recovery(self) -> str:
+        """Name a restarted unit whose check has begun to fail since it was watched."""
+        troubled = (unit for unit in self._plan.units if unit.trouble and unit.name in self._restarted)
+        return next((f"{unit.node} to recover ({unit.trouble})" for unit in troubled), "")
 
     def _check_for_failure(self, earlier: UnitProgress) -> None:
         now = self._current(earlier)
