@@ -1,4 +1,4 @@
-"""The manual's two ways from a running database to the Patroni setup. With -rP, each prints its downtime."""
+"""The manual's ways from a running database to today's Patroni setup. With -rP, each prints its downtime."""
 
 import re
 import textwrap
@@ -8,6 +8,7 @@ import pytest
 
 from tests.drop_in.year import checks
 from tests.drop_in.year.cluster import other, running_cluster
+from tests.drop_in.year.events import undisturbed
 from tests.drop_in.year.patroni_recipe import CONFIG, PatroniRecipe, create_table, members
 from tests.drop_in.year.recipe import CLIENT_ACCESS, VERSION, ask
 from tests.drop_in.year.servers import PAIR, TIMEOUT
@@ -20,6 +21,7 @@ ADDRESSES = ("192.0.2.1", "192.0.2.2")
 """The client tries both nodes, because it has no virtual IP before the change."""
 
 DOWNTIME_MAX = 30.0
+READ_LEVEL = "corosync-cmapctl -g runtime.aisexec.protocol_level"
 
 
 class PreviousRecipe(PatroniRecipe):
@@ -114,6 +116,30 @@ def test_previous_setup_survives_the_upgrade_and_is_migrated(tmp_path):
         assert all("/opt/patroni/bin/patroni" in machine.run("ps -ef") for machine in machines)
 
         reboot(cluster, primary)
+        cluster.wait_until_healthy()
+
+
+def test_supervised_setup_of_the_previous_release_survives_the_upgrade(tmp_path):
+    """The package and the page are the previous release's, and no file of the setup is edited."""
+    with running_cluster(tmp_path, PatroniRecipe(tmp_path, PREVIOUS)) as cluster:
+        cluster.start_database()
+        primary, begun = cluster.primary, time.time()
+        for name in (other(primary), primary):
+            level = cluster.run(name, READ_LEVEL)
+            with undisturbed(cluster):
+                cluster.servers.install(name)
+                cluster.aisctl(name, "config check --local")
+                cluster.aisctl(name, "status --wait")
+        assert cluster.run(primary, READ_LEVEL) != level
+        check_downtime(cluster, begun, "upgrade", limit=5.0)
+
+        begun = time.time()
+        cluster.servers.cut_power(primary)
+        cluster.wait_until_degraded()
+        check_downtime(cluster, begun, "power loss of the primary")
+        cluster.servers.switch_on(primary)
+        cluster.wait_until_healthy()
+        reboot(cluster, other(primary))
         cluster.wait_until_healthy()
 
 

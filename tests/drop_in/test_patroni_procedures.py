@@ -11,11 +11,12 @@ from contextlib import contextmanager
 
 import pytest
 
+from tests.drop_in.patroni import page_timeouts
 from tests.drop_in.year import checks
 from tests.drop_in.year.cluster import other, running_cluster
 from tests.drop_in.year.events import undisturbed
 from tests.drop_in.year.patroni_recipe import CONFIG, PATRONICTL, PatroniRecipe
-from tests.drop_in.year.recipe import AS_POSTGRES, PROGRAMS, VERSION, ask
+from tests.drop_in.year.recipe import ADDRESS, AS_POSTGRES, PROGRAMS, VERSION, ask
 from tests.drop_in.year.servers import PAIR
 from tests.failover import outlets
 from tests.harness.pages import ROOT
@@ -31,6 +32,7 @@ ARCHIVING = f"""\
     archive_mode: "on"
     archive_command: cp %p {ARCHIVE}/%f
 """
+SECOND_ADDRESS = "192.0.2.12"
 
 
 class ArchivingRecipe(PatroniRecipe):
@@ -133,6 +135,21 @@ def test_work_by_hand_ends_with_postgresql_in_the_unit(cluster):
     steps.run(name, "maintenance off")
     cluster.wait_until_healthy()
     assert is_in_unit(cluster, name)
+
+
+def test_status_shows_a_second_primary_that_was_started_by_hand(cluster):
+    """The operator omits the restart. Later, Patroni dies and cannot start again."""
+    old, new = cluster.primary, cluster.replica
+    start_by_hand(cluster, old).run(old, "maintenance off")
+    cluster.wait_until_healthy()
+    cluster.run(old, f"chmod 0 {CONFIG}; systemctl kill --signal=KILL patroni")
+    try:
+        cluster.wait(lambda: ask(cluster.servers[new], "select pg_is_in_recovery()") == "f", "a promotion")
+        cluster.wait_for_write()
+        assert ask(cluster.servers[old], "select pg_is_in_recovery()") == "f"
+        wait_for_text(cluster, new, "aisctl status", "is a primary")
+    finally:
+        cluster.run(old, f"{PG_CTL} stop; chmod 600 {CONFIG}; aisctl service clear patroni")
 
 
 def test_minor_upgrade(cluster):
@@ -269,6 +286,45 @@ def test_restore_keeps_clients_out_and_the_old_data_despite_power_losses(cluster
     ask(machine, f"drop table orders; insert into numbers select unnest(array{list(rows.keys() - restored)})")
     for node in PAIR:
         cluster.run(node, f"rm -r {DATA}.old")
+
+
+def for_second_database(text):
+    for old, new in (("8008", "8009"), ("5432", "5433"), (DATA, "/srv/pg/wiki"), (ADDRESS, SECOND_ADDRESS)):
+        text = text.replace(old, new)
+    return text
+
+
+def test_second_database_fails_over_after_its_ttl(cluster):
+    steps = Procedure(cluster, "Add a second database")
+    for name in PAIR:
+        steps.run(name, "daemon-reload")
+        config = for_second_database(cluster.servers[name].path(CONFIG).read_text())
+        config = config.replace("scope: shop", "scope: wiki").replace(ARCHIVING, "  pgpass: /srv/pg/pgpass\n")
+        cluster.servers[name].path(steps.text("wiki.yml")).write_text(config)
+    first = cluster.installed("alpha", "amf.conf")
+    second = for_second_database(first).replace("unit = patroni.service", steps.text("unit ="))
+    names = "|".join(re.findall(r"^\w+ (\S+) \{", first, re.M))
+    second = re.sub(rf"(^\w+ |= )({names})(?=\s)", r"\1wiki-\2", second, flags=re.M)
+    cluster.apply("alpha", "amf.conf", first + second)
+
+    def has_address(name):
+        return f" {SECOND_ADDRESS}/" in cluster.servers[name].host.ip("address")
+
+    cluster.wait(lambda: any(map(has_address, PAIR)), "the second database starts")
+    cluster.wait_until_healthy()
+    (leader,) = filter(has_address, PAIR)
+    assert "/opt/patroni/bin/patroni /etc/patroni/wiki.yml" in cluster.run(leader, "ps -efww")
+    began = time.time()
+    cluster.servers.cut_power(leader)
+    cluster.wait(lambda: has_address(other(leader)), "the second database fails over")
+    seconds, timeouts = time.time() - began, page_timeouts()
+    print(f"second database: failover after {seconds:.1f} s")
+    cluster.servers.switch_on(leader)
+    cluster.wait_until_healthy()
+    cluster.apply("alpha", "amf.conf", first)
+    for name in PAIR:
+        wait_for_text(cluster, name, "systemctl is-active patroni@wiki", "inactive")
+    assert timeouts["ttl"] - timeouts["loop_wait"] <= seconds <= 2 * timeouts["ttl"]
 
 
 def test_tls_is_turned_on_without_an_outage(cluster):
