@@ -152,7 +152,9 @@ def test_failed_patroni_ends_with_its_postgresql(cluster, fault):
         assert len(primaries(cluster)) <= 1
         return not any(cluster.servers[name].path(f"/proc/{number}").exists() for number in (pid, postmaster))
 
-    with outage(cluster, fault, 35):
+    # A hung main loop shows only as a 503, which must outlast a loop because a clock step causes one too.
+    tolerance = page_timeouts()["loop_wait"] if fault == "main loop" else 0
+    with outage(cluster, fault, 35 + tolerance):
         if fault.startswith("SIG"):
             cluster.run(name, f"kill -{fault[3:]} {pid}")
         else:
