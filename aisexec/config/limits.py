@@ -17,7 +17,7 @@ KEY_PATH_MAX = 254
 SERVICES_TESTED = 1000
 """The number of services with which failover is tested. More cause a warning."""
 
-TOKEN_US_PER_SERVICE = 1400
+TOKEN_US_PER_SERVICE = 2800
 """The microseconds of token timeout that a reload needs for each service. Fewer cause a warning."""
 
 ADDRESSES_TESTED = 800

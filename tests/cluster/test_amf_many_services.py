@@ -112,7 +112,9 @@ def test_many_services_cost_no_token_and_no_lease(tmp_path, early_token):
         initialise(cluster, tmp_path)
         for path in (node.configuration for node in cluster.nodes.values()):
             text = path.read_text()
-            path.write_text(text.replace(f"early_token: {INIT_TOKEN}", f"early_token: {early_token}"))
+            for key in ("early_token", "token"):
+                text = text.replace(f" {key}: {TIMING[key]}", f" {key}: {max(TIMING[key], early_token)}")
+            path.write_text(text)
         start(cluster, services(size - CHANGES, SLEEPER))
         check("started", first, size - CHANGES)
         for count in range(size - CHANGES + 1, size + 1):

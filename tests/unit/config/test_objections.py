@@ -129,15 +129,15 @@ def test_a_device_line_is_told_its_syntax(tmp_path: Path, node: Machine, line: s
 
 @pytest.mark.tier("ci")
 @pytest.mark.parametrize("key", ["early_token", "token"])
-@pytest.mark.parametrize("count", [500, 501])
+@pytest.mark.parametrize("count", [250, 251])
 def test_services_that_can_outlast_the_token_get_a_warning(tmp_path, key, count):
     (tmp_path / "amf.conf").write_text(services(count))
     path = Path(configure(tmp_path).path)
     path.write_text(path.read_text().replace("totem {", f"totem {{\n{key}: 700\ntoken_coefficient: 0", 1))
     loaded = load(str(path))
     assert strictly_effective(loaded, machine(), [str(tmp_path / "amf.conf")])
-    advice = f"raise {key} in corosync.conf to at least 701"
-    assert sum(advice in str(warning) for warning in loaded.warnings) == count - 500
+    advice = f"raise {key} in corosync.conf to at least 702"
+    assert sum(advice in str(warning) for warning in loaded.warnings) == count - 250
 
 
 def show(command):

@@ -196,7 +196,8 @@ class Round:
         if self._phase is Phase.VERDICTS:
             self._end(Result.REFUSED, f"The check has not ended on {slow}.")
         else:
-            self._end(Result.UNFINISHED, f"The files were not written on {slow}. Is a disk full?", COMPLETES)
+            problem = f"The files were not written on {slow}. Is a disk full, or a node overloaded?"
+            self._end(Result.UNFINISHED, problem, COMPLETES)
 
     def _end(self, result: Result, *reasons: str) -> None:
         self._alarm.cancel()
