@@ -99,6 +99,8 @@ def test_many_addresses_cost_no_token_and_no_lease(tmp_path):
 @pytest.mark.parametrize("early_token", [INIT_TOKEN, SERVICES_TESTED * TOKEN_US_PER_SERVICE // 1000])
 def test_many_services_cost_no_token_and_no_lease(tmp_path, early_token):
     size = 1000 * early_token // TOKEN_US_PER_SERVICE
+    token = max(TIMING["token"], early_token)
+    timing = {"early_token": early_token, "token": token, "lease": TIMING["lease"] * token // TIMING["token"]}
     need("aaa")
     with Cluster("aaa", tmp_path) as cluster:
         first, second, third = cluster.nodes.values()
@@ -112,8 +114,8 @@ def test_many_services_cost_no_token_and_no_lease(tmp_path, early_token):
         initialise(cluster, tmp_path)
         for path in (node.configuration for node in cluster.nodes.values()):
             text = path.read_text()
-            for key in ("early_token", "token"):
-                text = text.replace(f" {key}: {TIMING[key]}", f" {key}: {max(TIMING[key], early_token)}")
+            for key, value in timing.items():
+                text = text.replace(f" {key}: {TIMING[key]}", f" {key}: {value}")
             path.write_text(text)
         start(cluster, services(size - CHANGES, SLEEPER))
         check("started", first, size - CHANGES)
