@@ -8,13 +8,14 @@ import pytest
 from aisexec.icmap import text
 from aisexec.services.durable.view_change import EPOCH_RINGS
 from aisexec_tools.sim.checkers import rolling_restart
-from aisexec_tools.sim.cluster.history import History, Snapshot, Violation
+from aisexec_tools.sim.cluster.history import History, Notified, Snapshot, Violation
 from aisexec_tools.sim.cluster.shutdowns import SHUTDOWNS, Exited
 from aisexec_tools.sim.durable import acknowledged, complete_state, go_on, two_disks
 from aisexec_tools.sim.durable.samples import Contents, DiskImage, DiskSample, State
 from aisexec_tools.sim.edits import newest_data, one_holder, undisturbed, unrelated
 from aisexec_tools.sim.edits.editions import Service
 from aisexec_tools.sim.edits.observations import CLUSTER, Holding, Maintenance, Observations, Restart, Sample
+from aisexec_tools.sim.services.amf import restarted
 
 NODES = 1, 2, 3
 JOB = 7
@@ -72,6 +73,13 @@ def rename(replica_until):
     return three_nodes(edits=Observations(replicas=replicas, primaries=primaries))
 
 
+def starts(*services):
+    """Return a history in which these services start in this order, well before its end."""
+    names = (f"safApp={service}" for service in (*services, "other"))
+    records = [Notified(10 * index, (1, 0), 0, "runs", (name,)) for index, name in enumerate(names)]
+    return three_nodes(records=records)
+
+
 PAIRS = {
     "no state during a copy": (complete_state, next_view({JOB}), next_view(None)),
     "a new state lacks a job": (complete_state, next_view({JOB}), next_view(set())),
@@ -85,6 +93,7 @@ PAIRS = {
     "moved by a restart without a device": (undisturbed, restart(1, (1,)), restart(1, (1,), device=False)),
     "stale under a new name": (newest_data, rename(60), rename(40)),
     "never started": (unrelated, move(101), move(inf)),
+    "outlasts a restart": (restarted, starts("backend", "near"), starts("backend", "near", "backend")),
 }
 
 

@@ -410,7 +410,7 @@ def test_values_read_back_unchanged_or_are_refused():
         assert sum(not line.startswith("#") for line in result.corosync.splitlines()) in (0, 11)
         for block in root.blocks:
             lines = {item.key: item.value for item in block.items}
-            assert len(lines) == len(block.items) == {"g": 8, "k": 6, "mail": 5}[block.name]
+            assert len(lines) == len(block.items) == {"g": 9, "k": 6, "mail": 5}[block.name]
             if block.name == "g":
                 kept += 1
                 assert shlex.split(lines["agent"])[1:] == [f"state={text}"]
