@@ -40,6 +40,9 @@ STORAGE: Final = (
 )  # fmt: skip
 """The units that take block devices away when they stop."""
 
+GATEWAY: Final = "aisexec-gateway.service"
+"""Services need it until they have stopped. Its unit file orders it only for a daemon that has TARGET."""
+
 RunTool = Callable[[Spawn, Callable[[Event], object]], object]
 
 
@@ -196,7 +199,7 @@ class DropIns:
             for shown in parse_properties(event.output)
         )
         self._later_unit = TARGET if has_target else self._daemon
-        self._write(self._later_unit, f"[Unit]\nAfter={' '.join(STORAGE)}\n")
+        self._write(self._later_unit, f"[Unit]\nAfter={' '.join(STORAGE)} {GATEWAY}\n")
         self._delete(self._path(self._daemon if has_target else TARGET))
         for unit in self._units.values():
             self._order_unit(unit)

@@ -129,6 +129,12 @@ def test_new_guard_leaves_only_the_storage_order(units):
     assert (mount_unit("/"), mount_unit("/.a b/")) == ("-.mount", "\\x2ea\\x20b.mount")
 
 
+def test_daemon_without_the_target_stops_before_the_gateway(units):
+    units.drop_ins.refresh()
+    units.answer(SHOW_TARGET)
+    assert "aisexec-gateway.service" in units.files()["corosync.service"][1]
+
+
 def test_failed_reloads_block_nothing_and_are_logged_once(units):
     assert units.passes_after_one_reload({"db": "db.service"}, status=1)
     assert units.passes_after_one_reload({"db": ""}, status=1)
