@@ -32,32 +32,42 @@ PREVIOUS = "f0524401"
 BUILD_TIMEOUT = 1500.0
 """The timeout in seconds for one build on a busy machine."""
 
+OPTIMISED_VARIABLE = "AISEXEC_PREVIOUS"
+"""Names a checkout of PREVIOUS in which `make libais` has run, to save building one."""
 
-def released(commit: str = PREVIOUS) -> Path:
+
+def optimised() -> Path:
+    """Return a checkout of the previous release that is compiled as users compile it, for benchmarks."""
+    given = os.environ.get(OPTIMISED_VARIABLE)
+    return Path(given).resolve() if given else released(PREVIOUS, optimise=True)
+
+
+def released(commit: str = PREVIOUS, *, optimise: bool = False) -> Path:
     """Return the checkout for `Settings.checkout`, cached in build/released. Skip if the history lacks it."""
     place = ROOT / "build" / "released"
     place.mkdir(parents=True, exist_ok=True)
-    checkout, done = place / commit, place / f"{commit}.built"
+    name = f"{commit}-optimised" if optimise else commit
+    checkout, done = place / name, place / f"{name}.built"
     with (place / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not done.exists():
-            _build(commit, checkout)
+            _build(commit, checkout, optimise)
             done.touch()
     return checkout.resolve()
 
 
-def _build(commit: str, checkout: Path) -> None:
+def _build(commit: str, checkout: Path, optimise: bool) -> None:
     archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=False)
     if archive.returncode:
         pytest.skip(f"needs commit {commit}, which this shallow clone lacks: git fetch --unshallow")
     checkout.mkdir(exist_ok=True)
     subprocess.run(["tar", "-x"], input=archive.stdout, cwd=checkout, check=True)
     _make_environment(checkout)
-    # These builds only have to work, so they are not optimised. They yield to the other workers' nodes.
+    # Builds for tests only have to work, so they are not optimised. All yield to the other workers' nodes.
     subprocess.run(
         ["nice", sys.executable, "setup.py", "-q", "build_ext", "--inplace", "-j", "2"],
         cwd=checkout,
-        env={**os.environ, "CFLAGS": "-O0 -g0"},
+        env={**os.environ, "CFLAGS": "-O2 -g0" if optimise else "-O0 -g0"},
         timeout=BUILD_TIMEOUT,
         check=True,
     )
