@@ -30,6 +30,7 @@ class Node:
         self.environment = Environment()
         self.writer.connect(gevent.get_hub().loop, self.environment, self._done)
         self.change = gevent.event.Event()
+        self.is_busy = False
 
     def put(self, key, value):
         self.values[key] = value
@@ -39,9 +40,11 @@ class Node:
     def pump(self):
         step = self.journal.take()
         if step is not None:
+            self.is_busy = True
             self.writer.start(step)
 
     def _done(self, error):
+        self.is_busy = False
         self.journal.done(error)
         self.pump()
         self.change.set()
@@ -53,7 +56,8 @@ class Node:
                 self.change.clear()
 
     def wait_for_disk(self):
-        self.wait(lambda: self.journal.synced == self.journal.lsn)
+        """Also wait for the deletion of old segments, which must not overlap with the next node's start."""
+        self.wait(lambda: self.journal.synced == self.journal.lsn and not self.is_busy)
 
 
 @pytest.fixture
