@@ -60,7 +60,7 @@ def parts_for(commit):
         "year-postgresql": _year("postgresql", seed),
         "year-patroni": _year("patroni", seed),
         "integrations": _drop_in(INTEGRATIONS),
-        "pairs": Part(_module("pytest", "--tier=all", "-n", 2, PAIRS), is_pytest=True),
+        "pairs": _pairs(int(commit[:7], 16)),
         "simulations": Part(_module("tests.release_check.seeds", seed, SIMULATION_CPU_SECONDS)),
     }
 
@@ -72,6 +72,12 @@ def _module(name, *arguments):
 def _drop_in(cases):
     tests = [f"tests/drop_in/{case}" for case in cases]
     return Part(_module("pytest", "--tier=all", "-v", "--durations=0", *tests), PREPARED, is_pytest=True)
+
+
+def _pairs(number):
+    """The seeds 4 and 5 put the primary on different nodes. Only one of them fits into ten minutes."""
+    command = _module("pytest", "--tier=all", "-n", 2, PAIRS)
+    return Part(["env", f"AISEXEC_PAIRS_SEED={4 + number % 2}", *command], is_pytest=True)
 
 
 def _year(page, seed):
