@@ -158,6 +158,7 @@ def test_service_starts_when_its_device_appears(pair: Pair) -> None:
     for number in pair.nodes:
         pair.plug(number, "br0", f"late{number}")
     wait_until(lambda: pair.logged(": active"), 10, lambda: status_of(pair))
+    wait_until(lambda: "HEALTHY" in status_of(pair), 20, lambda: status_of(pair), poll=0.5)
 
 
 @pytest.mark.tier("ci")
