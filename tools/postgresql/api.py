@@ -6,6 +6,14 @@ GATEWAY_ADVICE = "check that aisexec-gateway is running"
 RESPONSE_BYTES_MAX = 1 << 20
 RESPONSE_TIMEOUT = 10.0
 
+RETRY_INTERVAL = 0.5
+RETRY_TIME = 3.0
+"""The seconds for which a check repeats a request whose bad answer may come from a step of the wall clock.
+
+Patroni's next loop corrects that answer. Two checks in a row, as `fall = 2` demands, outlast a `loop_wait`
+of 5 s.
+"""
+
 
 class UsageError(Exception):
     """The arguments are invalid."""

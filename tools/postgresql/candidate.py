@@ -2,9 +2,10 @@
 
 import json
 import time
+from typing import Any
 
 from aisexec_tools.postgresql import standby
-from aisexec_tools.postgresql.api import GATEWAY_ADVICE, get
+from aisexec_tools.postgresql.api import GATEWAY_ADVICE, RETRY_INTERVAL, RETRY_TIME, get
 
 PSQL_TIMEOUT = 5.0
 DEFAULT_LAG_MAX = 1 << 20
@@ -38,8 +39,7 @@ def _standby_problem(url: str, body: bytes, server: standby.Server) -> str:
     # A Patroni that knows no leader may ask its store for /config, which would block one of its few workers.
     has_leader = not member.get("cluster_unlocked")
     config = json.loads(get(url, "/config")[1]) if has_leader else {}
-    silence = time.time() - member.get("dcs_last_seen", time.time())
-    if silence > _integer(config.get("loop_wait"), DEFAULT_LOOP_WAIT) + LOOP_DURATION_MAX:
+    if _has_lost_store(url, member, _integer(config.get("loop_wait"), DEFAULT_LOOP_WAIT)):
         return f"Patroni does not reach its store; {GATEWAY_ADVICE}"
     if member.get("pause"):
         return "Patroni is paused; run patronictl resume"
@@ -64,6 +64,22 @@ def _standby_problem(url: str, body: bytes, server: standby.Server) -> str:
         if (member.get("timeline") or 0) <= last_ended:
             return "the standby is not on the latest timeline, which Patroni's check_timeline requires"
     return ""
+
+
+def _has_lost_store(url: str, member: dict[str, Any], loop_wait: int) -> bool:
+    """Return True if Patroni has not read its store for too long, also after its next loop.
+
+    A step of the wall clock looks like such a silence until that loop.
+    """
+    last_seen = member.get("dcs_last_seen")
+    if last_seen is None or time.time() - last_seen <= loop_wait + LOOP_DURATION_MAX:
+        return False
+    deadline = time.monotonic() + RETRY_TIME
+    while time.monotonic() < deadline:
+        time.sleep(RETRY_INTERVAL)
+        if json.loads(get(url, "/primary")[1]).get("dcs_last_seen") != last_seen:
+            return False
+    return True
 
 
 def _forbids_failover(tags: dict[str, object]) -> bool:

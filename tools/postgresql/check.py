@@ -10,7 +10,7 @@ import os
 import sys
 import time
 
-from aisexec_tools.postgresql.api import GATEWAY_ADVICE, UsageError, get
+from aisexec_tools.postgresql.api import GATEWAY_ADVICE, RETRY_INTERVAL, RETRY_TIME, UsageError, get
 
 USAGE = """\
 usage: aisexec-pgcheck alive URL                    fail if Patroni hangs
@@ -21,13 +21,6 @@ URL is the local Patroni's REST API, such as http://127.0.0.1:8008. DIRECTORY is
 """
 
 RUNNING_PRIMARY = b'"role": "primary"', b'"state": "running"'
-
-RETRY_INTERVAL = 0.5
-RETRY_TIME = 3.0
-"""The seconds for which a check repeats a request whose 503 may come from a step of the wall clock.
-
-Patroni's next loop ends such a 503. Two checks in a row, as `fall = 2` demands, outlast a `loop_wait` of 5 s.
-"""
 
 
 def _get_with_retries(url: str, path: str, *signs: bytes, has_timeout: bool = True) -> tuple[int, bytes]:

@@ -140,6 +140,22 @@ def test_503_fails_twice_only_if_it_outlasts_a_loop(word, duration, results, clo
     assert clock.now <= 6
 
 
+@pytest.mark.parametrize(("next_loop", "results"), [(2, [0, 0]), (5.9, [1, 0]), (60, [1, 1])])
+def test_standby_blames_the_store_twice_only_if_the_silence_outlasts_a_loop(
+    next_loop, results, clock, monkeypatch
+):
+    """The wall clock has just stepped forward by a minute."""
+    monkeypatch.setattr(standby, "examine", lambda *_: standby.Server(""))
+    positions = {"received_location": 0, "replayed_location": 0}
+    member = {"state": "running", "sync_standby": True, "xlog": positions}
+
+    def respond(path):
+        return reply(503, dcs_last_seen=-60 if clock.now < next_loop else next_loop, **member)
+
+    with api(respond) as url:
+        assert [check.main(["standby", "data", url]) for _ in results] == results
+
+
 @pytest.mark.parametrize(
     ("failure", "statuses", "result", "seconds"),
     [
