@@ -28,7 +28,8 @@ from tests.drop_in.year.cluster import running_cluster
 from tests.drop_in.year.events import undisturbed
 from tests.drop_in.year.forecast import record, single_fault
 from tests.drop_in.year.network_faults import bulk_load, pulled_cable
-from tests.drop_in.year.patroni_recipe import CONFIG, PatroniRecipe, members
+from tests.drop_in.year.patroni_recipe import CONFIG, members
+from tests.drop_in.year.patroni_setups import TwoServers
 from tests.drop_in.year.recipe import ask
 from tests.drop_in.year.servers import PAIR
 from tests.harness.pages import ROOT
@@ -52,9 +53,7 @@ time.sleep({2 * DETECTION})
 """
 
 
-class RecipeWithClock(PatroniRecipe):
-    links = 2
-
+class RecipeWithClock(TwoServers):
     def prepare(self, machine):
         super().prepare(machine)
         machine.run("mkdir /opt/clock; touch /opt/clock/offset")

@@ -9,6 +9,7 @@ import pytest
 from tests.drop_in.year import checks
 from tests.drop_in.year.cluster import other, running_cluster
 from tests.drop_in.year.events import undisturbed
+from tests.drop_in.year.forecast import single_fault
 from tests.drop_in.year.patroni_recipe import CONFIG, PatroniRecipe, create_table, members
 from tests.drop_in.year.recipe import CLIENT_ACCESS, VERSION, ask
 from tests.drop_in.year.servers import PAIR, TIMEOUT
@@ -134,7 +135,8 @@ def test_supervised_setup_of_the_previous_release_survives_the_upgrade(tmp_path)
         check_downtime(cluster, begun, "upgrade", limit=5.0)
 
         begun = time.time()
-        cluster.servers.cut_power(primary)
+        with single_fault(cluster, primary):
+            cluster.servers.cut_power(primary)
         cluster.wait_until_degraded()
         check_downtime(cluster, begun, "power loss of the primary")
         cluster.servers.switch_on(primary)

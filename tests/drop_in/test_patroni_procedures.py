@@ -12,10 +12,12 @@ from contextlib import contextmanager
 import pytest
 
 from tests.drop_in.patroni import page_timeouts
-from tests.drop_in.year import checks
+from tests.drop_in.year import checks, fence_devices
 from tests.drop_in.year.cluster import other, running_cluster
 from tests.drop_in.year.events import undisturbed
-from tests.drop_in.year.patroni_recipe import CONFIG, PATRONICTL, PatroniRecipe
+from tests.drop_in.year.forecast import single_fault
+from tests.drop_in.year.patroni_recipe import CONFIG, PATRONICTL
+from tests.drop_in.year.patroni_setups import TwoServers
 from tests.drop_in.year.recipe import ADDRESS, AS_POSTGRES, PROGRAMS, VERSION, ask
 from tests.drop_in.year.servers import PAIR
 from tests.failover import outlets
@@ -35,7 +37,7 @@ ARCHIVING = f"""\
 SECOND_ADDRESS = "192.0.2.12"
 
 
-class ArchivingRecipe(PatroniRecipe):
+class ArchivingRecipe(TwoServers):
     """Each node archives its WAL in a local directory."""
 
     def write_config(self, machine):
@@ -170,7 +172,8 @@ def test_server_is_replaced(cluster):
     steps, backup = Procedure(cluster, "Replace a server"), Page("backup", cluster.servers)
     servers, name, survivor = cluster.servers, cluster.primary, cluster.replica
     machine = servers[name]
-    servers.cut_power(name)
+    with single_fault(cluster, name):
+        servers.cut_power(name)
     cluster.wait_until_degraded()
     shutil.rmtree(machine.directory / "upper")
 
@@ -183,6 +186,7 @@ def test_server_is_replaced(cluster):
         for file in ("/etc/hosts", servers.package, agent, "/root/corosync-config.tar.gz"):
             shutil.copy(servers[survivor].path(file), machine.path(file))
         servers.install(name)
+        fence_devices.install(machine)
         cluster.run(name, cluster.recipe.block("apt-get install"))
         cluster.recipe.install_newer_patroni(machine)
         cluster.recipe.write_config(machine)

@@ -8,7 +8,9 @@ import pytest
 from aisexec_ipc.limits import CLIENTS_MAX, MESSAGE_SIZE, MESSAGE_SIZE_MIN
 from tests.drop_in.test_patroni_supervised import PLANNED_OUTAGE_MAX, outage, wait_for_primary, wait_for_text
 from tests.drop_in.year.cluster import running_cluster
-from tests.drop_in.year.patroni_recipe import PATRONICTL, PatroniRecipe
+from tests.drop_in.year.forecast import single_fault
+from tests.drop_in.year.patroni_recipe import PATRONICTL
+from tests.drop_in.year.patroni_setups import TwoServers
 from tests.drop_in.year.servers import PAIR
 
 pytestmark = pytest.mark.timeout(1200)
@@ -28,7 +30,7 @@ systemctl daemon-reload
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     directory = tmp_path_factory.mktemp("patroni")
-    with running_cluster(directory, PatroniRecipe(directory)) as cluster:
+    with running_cluster(directory, TwoServers(directory)) as cluster:
         cluster.start_database()
         yield cluster
 
@@ -75,7 +77,7 @@ def test_patroni_fails_over_after_an_application_has_filled_its_share(cluster):
     wait_for_text(cluster, new, "aisctl status", "can still use the reserve")
     assert "too full" not in cluster.servers[new].call(f"aisctl node what-if {old}")[1]
 
-    with outage(cluster, "power loss with a full store", 45):
+    with outage(cluster, "power loss with a full store", 45), single_fault(cluster, old):
         cluster.servers.cut_power(old)
         wait_for_primary(cluster, new)
     cluster._check_rows()
