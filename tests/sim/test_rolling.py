@@ -279,6 +279,14 @@ def test_standby_moves_batches_and_pins_nothing(nodes):
     assert cluster.runs("home", "alpha")
 
 
+def test_standby_restarts_a_dependent_on_another_node_only_once():
+    needed = plain("db") + plain("one") + plain("two") + plain("cache")
+    cluster = Operated(needed + plain("report", "after = db cache", "nodes = beta"))
+    cluster.aisctl(STANDBY)
+    cluster.recover()
+    assert cluster.stopped("report") == ["beta"]
+
+
 def test_standby_asks_for_the_verdict_before_each_batch():
     cluster = Operated(MANY)
     with on_progress("Moving", lambda: cluster.order(Operation.MAINTENANCE_ON, "three")):

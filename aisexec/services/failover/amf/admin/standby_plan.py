@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
 from typing import Final
 
 from aisexec.config.types.cluster import Group
@@ -42,15 +43,17 @@ def standby_plan(table: Table, nodeid: int, first_group: int) -> StandbyPlan:
 def _connected_sets(table: Table, nodeid: int) -> list[list[int]]:
     """Return the groups that must leave the node, in sets that `with` and `after` connect.
 
+    A dependent on another node connects the groups that it needs, because each batch would restart it again.
     Two groups are not connected merely because both need a service that continues to run elsewhere.
     """
     leaving = (group for group in table.cluster.groups if table.occupies(group, nodeid))
     sets = {group.number: {group.number} for group in leaving if has_single_active(group)}
-    for number in sets:
-        for needed in with_dependencies(table.cluster, [number]):
-            if needed in sets and sets[needed] is not sets[number]:
-                sets[needed] |= sets[number]
-                sets.update(dict.fromkeys(sets[number], sets[needed]))
+    for group in table.cluster.groups:
+        connected = [number for number in with_dependencies(table.cluster, [group.number]) if number in sets]
+        for first, second in pairwise(connected):
+            if sets[first] is not sets[second]:
+                sets[first] |= sets[second]
+                sets.update(dict.fromkeys(sets[second], sets[first]))
     return sorted(map(sorted, {id(numbers): numbers for numbers in sets.values()}.values()))
 
 
