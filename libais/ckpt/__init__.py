@@ -135,6 +135,7 @@ class Handle(CheckpointHandle[Event, Checkpoint]):
         attributes: if given, the checkpoint is created with them unless it exists.
         flags: the access that is needed, READ, WRITE or both.
         durable: store the checkpoint on disk from now on, so that it survives a power failure of all nodes.
+        A new checkpoint is then kept until `unlink`, unless `attributes` has a retention_duration.
         Calls then raise TryAgainError (after `retry_for`) while a node that is down may have newer state,
         NoQuorumError without quorum, and NotSupportedError if there is no quorum provider.
         Raises NotExistError, InvalidParamError, ExistError if the checkpoint has different attributes
@@ -258,7 +259,7 @@ def _open_request(
         id=identifier,
         size=CKPT_OPEN_REQUEST.size,
         invocation=invocation,
-        attributes=(attributes or Attributes()).pack(),
+        attributes=(attributes or Attributes()).pack(durable=bool(flags & OpenFlag.DURABLE)),
         checkpoint=number,
         open_flags=flags,
         name=packed_name(what, name),

@@ -10,13 +10,18 @@ from aisexec_ipc.layouts.ckpt import CkptAttributes, CkptCreationFlag, CkptSecti
 from libais._common.sa_types import NANOSECONDS, Name, from_time, to_time
 
 
+class _Omitted(float):
+    """The default retention.  It equals 0, but can be told from a 0 that the program has passed."""
+
+
 @dataclass(frozen=True, slots=True)
 class Attributes:
     """The attributes with which a checkpoint is created (SaCkptCheckpointCreationAttributesT).
 
     checkpoint_size: the limit on the data of all sections; None means max_sections * max_section_size.
     max_sections: with 1, the checkpoint has only the default section b"", which always exists.
-    retention_duration: how long the checkpoint is kept after its last close; None means indefinitely.
+    retention_duration: how long the checkpoint is kept after its last close; None means until it is
+    unlinked.  If omitted, it is None for a checkpoint that is opened with durable=True, and otherwise 0.
     creation_flags: when a write is acknowledged, and whether the checkpoint is COLLOCATED.
     """
 
@@ -24,15 +29,16 @@ class Attributes:
     max_section_size: int = 1_000_000
     max_section_id_size: int = 64
     checkpoint_size: int | None = None
-    retention_duration: float | None = 0.0
+    retention_duration: float | None = _Omitted()
     creation_flags: CkptCreationFlag = CkptCreationFlag.WR_ALL_REPLICAS
 
-    def pack(self) -> CkptAttributes:
-        """Convert the attributes to their IPC form."""
+    def pack(self, *, durable: bool = False) -> CkptAttributes:
+        """Convert the attributes to their IPC form.  `durable` selects the default retention."""
         size = self.checkpoint_size
+        is_kept = durable and isinstance(self.retention_duration, _Omitted)
         return CkptAttributes(
             checkpoint_size=self.max_sections * self.max_section_size if size is None else size,
-            retention_duration=to_time(self.retention_duration),
+            retention_duration=to_time(None if is_kept else self.retention_duration),
             max_section_size=self.max_section_size,
             max_section_id_size=self.max_section_id_size,
             creation_flags=self.creation_flags,

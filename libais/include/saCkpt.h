@@ -46,6 +46,9 @@ typedef struct {
 #define SA_CKPT_CHECKPOINT_READ 0x1
 #define SA_CKPT_CHECKPOINT_WRITE 0x2
 #define SA_CKPT_CHECKPOINT_CREATE 0x4
+/* An aisexec extension: store the checkpoint on disk from now on, and acknowledge changes only under quorum.
+ * Create it with the retentionDuration SA_TIME_END, because 0 deletes it at the last close. */
+#define SA_CKPT_CHECKPOINT_DURABLE 0x10000
 
 typedef SaUint32T SaCkptCheckpointOpenFlagsT;
 

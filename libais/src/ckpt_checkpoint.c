@@ -3,7 +3,8 @@
 
 #include "ckpt.h"
 
-#define OPEN_FLAGS (SA_CKPT_CHECKPOINT_READ | SA_CKPT_CHECKPOINT_WRITE | SA_CKPT_CHECKPOINT_CREATE)
+#define OPEN_FLAGS \
+    (SA_CKPT_CHECKPOINT_READ | SA_CKPT_CHECKPOINT_WRITE | SA_CKPT_CHECKPOINT_CREATE | SA_CKPT_CHECKPOINT_DURABLE)
 
 static void invalidate(struct ckpt_checkpoint *checkpoint)
 {

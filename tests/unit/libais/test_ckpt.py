@@ -145,6 +145,23 @@ def test_attributes_imply_the_create_flag(executive: ScriptedExecutive, handle: 
         handle.open("x" * 257)
 
 
+@pytest.mark.parametrize(
+    ("given", "durable", "sent"),
+    [
+        ({}, True, 2**63 - 1),
+        ({}, False, 0),
+        ({"retention_duration": 0}, True, 0),
+        ({"retention_duration": 0.0}, True, 0),
+        ({"retention_duration": 2}, True, 2 * 10**9),
+    ],
+)
+def test_durable_checkpoint_is_kept_unless_a_retention_is_given(executive, handle, given, durable, sent):
+    executive.respond(CsError.OK)
+    handle.mapping("sessions", ckpt.Attributes(max_sections=100_000, **given), durable=durable)
+    assert layout.CKPT_OPEN_REQUEST.unpack(executive.request()).attributes.retention_duration == sent
+    assert ckpt.Attributes() == ckpt.Attributes(retention_duration=0.0)
+
+
 def test_closed_checkpoint_raises_bad_handle(
     executive: ScriptedExecutive, checkpoint: ckpt.Checkpoint
 ) -> None:

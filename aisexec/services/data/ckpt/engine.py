@@ -333,6 +333,8 @@ class Ckpt(Service):
         error, opened = self.registry.open(
             ident, name, request.open_flags, request.attributes, operation.time
         )
+        if persistence is not None and opened is not None:
+            persistence.check_retention(opened)
         if persistence is None or opened is None or opened.durable:
             self._answer_now(nodeid, operation.serial, error, opened)
             return
@@ -386,6 +388,7 @@ class Ckpt(Service):
             error = self.registry.set_retention(checkpoint, duration, nodeid, operation.serial)
             if self._persistence is not None and checkpoint.durable:
                 self._persistence.changed(checkpoint)
+                self._persistence.check_retention(checkpoint)
             self._answer_when_safe(nodeid, operation.serial, error, checkpoint)
 
     def _on_active_replica_set(self, nodeid: int, message: bytes) -> None:

@@ -26,6 +26,7 @@ from aisexec.services.data.ckpt.state import Checkpoint
 from aisexec.services.durable.engine import Durable
 from aisexec.services.durable.owner import Loading, Slices
 from aisexec.services.durable.persistence import UNDECIDED, BasePersistence
+from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer
 
@@ -56,6 +57,10 @@ def is_being_transferred(checkpoint: Checkpoint | None) -> bool:
     complete.
     """
     return checkpoint is not None and not checkpoint.durable and bool(checkpoint.missing_on)
+
+
+def _name_of(checkpoint: Checkpoint) -> str:
+    return repr(checkpoint.name.decode("utf-8", "backslashreplace"))
 
 
 class Persistence(BasePersistence):
@@ -179,8 +184,26 @@ class Persistence(BasePersistence):
                 pass
         self.changed(checkpoint)
 
+    def check_retention(self, checkpoint: Checkpoint) -> None:
+        """Warn once of a durable checkpoint that a simultaneous restart of its programs would delete."""
+        if checkpoint.attributes.retention_duration or checkpoint.has_warned:
+            return
+        checkpoint.has_warned = True
+        self._context.log(
+            LOG_WARNING,
+            f"Durable checkpoint {_name_of(checkpoint)} has retention 0, so its last close deletes it."
+            " To keep it, call retention_duration_set(None), or set SA_TIME_END in C",
+        )
+
     def removed(self, checkpoint: Checkpoint) -> None:
         """Delete a checkpoint from the journal. `on_resumed` may cause this during a ring change."""
+        if not checkpoint.unlinked:
+            retention = checkpoint.attributes.retention_duration / 1e9
+            self._context.log(
+                LOG_NOTICE if retention else LOG_WARNING,
+                f"Deleted durable checkpoint {_name_of(checkpoint)} with {len(checkpoint.sections)} sections:"
+                f" no program has it open, and its retention is {retention:g} s",
+            )
         if self._service.journal is not None and self._service.is_writable:
             self._forget(checkpoint.id)
         if not self._outbox.transitional and self._service.is_writable:

@@ -68,6 +68,7 @@ class Checkpoint(CheckpointState):
     __slots__ = (
         "active",
         "changed_at",
+        "has_warned",
         "idle_mark",
         "idle_since",
         "name",
@@ -105,6 +106,8 @@ class Checkpoint(CheckpointState):
         self.durable = False
         self.changed_at = 0
         """Position of the checkpoint's last durable change: see aisexec.services.durable.engine."""
+        self.has_warned = False
+        """True once this node has warned that the checkpoint is durable but has no retention."""
         self.missing_on = frozenset()
         self.incoming = None
         self.previous: Checkpoint | None = None
