@@ -12,6 +12,7 @@ from aisexec.services.failover.amf.cluster import restart_moves
 from aisexec.services.failover.amf.engine import Amf
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
+from aisexec_tools.sim.services.amf import program
 from tests.harness.failover import NAMES, Failover, described
 
 pytestmark = pytest.mark.tier("ci")
@@ -77,6 +78,25 @@ def test_crash_hands_over_to_the_standby():
         cluster.pass_time(0.3)
         assert serving(cluster) == before["standby"]
         cluster.pass_time(1)
+
+
+@pytest.mark.parametrize("destination", ["", "beta"])
+def test_move_to_a_program_that_is_restarting_is_refused(destination, monkeypatch):
+    monkeypatch.setattr(program, "SLOW", 0.0)  # a simulated program's late exit would end its successor
+    cluster, register = started(), program.AmfProgram.want_register
+
+    def load_and_register(client):
+        cluster.later(3, lambda: register(client))
+
+    monkeypatch.setattr(program.AmfProgram, "want_register", load_and_register)
+    assert cluster.order(Operation.RESTART, "safSu=beta,safSg=shop,safApp=shop") == "OK"
+    cluster.pass_time(1)
+    assert "it is restarting on beta" in cluster.order(Operation.SI_SWAP, "shop", destination)
+    cluster.pass_time(3)
+    assert serving(cluster) == "alpha"
+    assert cluster.order(Operation.SI_SWAP, "shop", destination) == "OK"
+    cluster.pass_time(0.3)
+    assert serving(cluster) == "beta"
 
 
 def test_disabled_service_runs_no_program():

@@ -32,7 +32,7 @@ from aisexec.services.failover.amf.table.records import NOT_FOLLOWING
 from aisexec.services.failover.amf.table.role_checks import doubt_about_move
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.layouts.amf import NO_OP, Entity, Operation
+from aisexec_ipc.layouts.amf import NO_OP, Entity, Operation, Presence
 from aisexec_ipc.status.advice import Advice, aisctl, confirm_off
 
 
@@ -49,7 +49,8 @@ _OK: Final = Verdict(CsError.OK)
 def validate_request(table: Table, command: AdminCommand) -> Verdict:
     """Validate a command before it is sent.
 
-    Unlike `validate`, also refuse to move a service off a lost node, and what could lose a replica's data.
+    Unlike `validate`, also refuse to move a service off a lost node or to a program that is restarting, and
+    what could lose a replica's data.
     """
     verdict, reason = validate(table, command), ""
     if verdict.error is not CsError.OK:
@@ -70,10 +71,15 @@ def _danger_of_move(table: Table, command: AdminCommand) -> str:
         if unit.nodeid and unit.nodeid not in table.present:
             return f"it may still run on the lost node {unit.node}. {confirm_off(unit.node).text}"
     _, destination = units_to_swap(table, command)
-    if destination is not None and has_trouble(table, target := units[destination], NOT_FOLLOWING):
+    assert destination is not None  # `validate` has accepted the move
+    target = units[destination]
+    if has_trouble(table, target, NOT_FOLLOWING):
         return f"on {target.label}, {NOT_FOLLOWING}; {repair_replica(table, target).clause}"
-    if destination is not None and (doubt := doubt_about_move(table, units[destination])):
-        return f"{units[destination].label} cannot take over now ({doubt})"
+    if doubt := doubt_about_move(table, target):
+        return f"{target.label} cannot take over now ({doubt})"
+    if table.units[destination].presence is Presence.RESTARTING:
+        # The unit keeps its role during a restart, but clients would wait until its program has loaded.
+        return f"it is restarting on {target.label}; repeat the command when it has started there"
     return ""
 
 
