@@ -9,19 +9,22 @@ A program started from amf.conf finds its component name in the environment.  Wi
 during development, the program runs standalone: it is active at once and gets no other role.  The program is
 active on at most one node at a time.  It must have stopped working when the loop asks for the next role.
 A program with several assignments uses `Component.serve`, which runs each role in a thread.
+With asyncio, use `async with`, `Component.aroles` and `Role.await_changed`.
 Errors are raised as exceptions from `libais.errors`, one class per SaAisErrorT.
 """
 
 from __future__ import annotations
 
 import contextlib
+import functools
+import math
 import os
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from types import MappingProxyType, TracebackType
-from typing import NamedTuple, Self
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
+from types import MappingProxyType
+from typing import NamedTuple
 
 from aisexec_ipc.layouts.amf import (
     AMF_COMPONENT_NOTICE,
@@ -46,8 +49,12 @@ from aisexec_ipc.layouts.amf import (
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.sa import name_of
 from aisexec_ipc.waiting import Waiter
+from libais._common.closing import Closing
 from libais._common.handle import ServiceHandle
 from libais._common.sa_types import NANOSECONDS, decode, packed_name
+from libais._common.threads import to_completion
+from libais._common.timeouts import end_of
+from libais._common.waking import Signal
 from libais.errors import BadHandleError, CsError, CsException, InvalidParamError
 
 __all__ = ["Component", "HaState", "Role"]
@@ -77,6 +84,18 @@ class Order(NamedTuple):
         return self.state in (HaState.ACTIVE, HaState.STANDBY)
 
 
+class _SignallingEvent(threading.Event):
+    """An event that also wakes the tasks that wait for a signal."""
+
+    def __init__(self, signal: Signal) -> None:
+        super().__init__()
+        self._signal = signal
+
+    def set(self) -> None:
+        super().set()
+        self._signal.notify()
+
+
 class Role:
     """An assignment of this program, active or standby.  It is valid until `changed` is set."""
 
@@ -90,14 +109,22 @@ class Role:
         """If active, the previously active component or "".  If standby, the currently active component."""
         self.rank = order.rank
         """The standby rank.  Rank 1 takes over first."""
-        self.changed = threading.Event()
-        """Set when the role is revoked.  The program must then stop its work and continue the loop."""
+        self._signal = Signal()
+        self.changed: threading.Event = _SignallingEvent(self._signal)
+        """Set when the role is revoked or the component is closed.
+
+        The program must then stop its work and continue the loop.
+        """
         self._thread: threading.Thread | None = None
 
     @property
     def active(self) -> bool:
         """True if the program is active, and False if it is a standby."""
         return self.state is HaState.ACTIVE
+
+    async def await_changed(self, timeout: float | None = None) -> bool:
+        """Wait as `changed.wait` does, in the event loop."""
+        return await self._signal.await_(self.changed.is_set, end_of(timeout))
 
     def _stop(self) -> None:
         self.changed.set()
@@ -178,8 +205,10 @@ def _confirm(handle: Handle, order: Order) -> None:
             handle.respond(order, AmfRequest.QUIESCING_COMPLETE)
 
 
-class Component:
-    """Registers this program as a component of amf.conf.  Use it as a context manager.
+class Component(Closing):
+    """Registers this program as a component of amf.conf.  Use it in a `with` or `async with` block.
+
+    AMF may make a registered program active at any time, so load the program's state first.
 
     name: the component's name; by default, the environment variable SA_AMF_COMPONENT_NAME.
     healthchecks: keys of health checks in amf.conf.  They pass while `is_well` returns True.
@@ -212,6 +241,8 @@ class Component:
         self._terminate_request: Order | None = None
         """The terminate request, which `close` answers after the program has cleaned up."""
         self._changing = threading.Condition()
+        self._order_signal = Signal()
+        """Wakes `aroles`, as `_changing` wakes `roles`."""
         self._handle: Handle | None = None
         if self.name:
             self._handle = Handle(
@@ -235,25 +266,51 @@ class Component:
         Raises LibraryError if the daemon has exited.  Another node may then have taken over the work.
         """
         if self._handle is None:
-            yield Role(Order(AmfNotice.CSI_SET, 0, HaState.ACTIVE))
+            yield self._standalone_role()
             return
         while True:
             self._handle._check_owner("roles")
             with self._changing:
                 self._changing.wait_for(lambda: self._orders)
-                order = self._orders[0]
-                revoked = [role for role in self._roles.values() if self._revokes(order, role)]
-            for old in revoked:
-                old._stop()
-            role = self._take(revoked)
-            if isinstance(order, BaseException):
-                raise order
+            order, role = self._next_order()
             if order.kind is AmfNotice.TERMINATE:
-                self._terminate_request = order
                 return
             _confirm(self._handle, order)
             if role is not None:
                 yield role
+
+    async def aroles(self) -> AsyncIterator[Role]:
+        """Iterate as `roles` does, from asyncio."""
+        if self._handle is None:
+            yield self._standalone_role()
+            return
+        while True:
+            self._handle._check_owner("aroles")
+            await self._order_signal.await_(lambda: bool(self._orders), math.inf)
+            order, role = self._next_order()
+            if order.kind is AmfNotice.TERMINATE:
+                return
+            await to_completion(functools.partial(_confirm, self._handle, order))
+            if role is not None:
+                yield role
+
+    def _standalone_role(self) -> Role:
+        with self._changing:
+            return self._roles.setdefault("", Role(Order(AmfNotice.CSI_SET, 0, HaState.ACTIVE)))
+
+    def _next_order(self) -> tuple[Order, Role | None]:
+        """End the roles that the first order revokes, and return it with the role that it gives, if any."""
+        with self._changing:
+            order = self._orders[0]
+            revoked = [role for role in self._roles.values() if self._revokes(order, role)]
+        for old in revoked:
+            old._stop()
+        role = self._take(revoked)
+        if isinstance(order, BaseException):
+            raise order
+        if order.kind is AmfNotice.TERMINATE:
+            self._terminate_request = order
+        return order, role
 
     def serve(self, work: Callable[[Role], object]) -> None:
         """Call `work(role)` in a new thread for each role, and return when the program must exit.
@@ -336,25 +393,21 @@ class Component:
                 if self._revokes(order, role):
                     role.changed.set()
             self._changing.notify()
+        self._order_signal.notify()
 
     def close(self) -> None:
-        """Disconnect from the daemon.  A second call has no effect.
+        """End all roles, and disconnect from the daemon.  A second call has no effect.
 
         A program that was told to terminate is then killed if it is still running.  Any other is restarted.
         """
+        with self._changing:
+            for role in self._roles.values():
+                role.changed.set()
         if self._handle is not None and not self._handle.closed:
             if self._terminate_request is not None:
                 with contextlib.suppress(CsException):
                     self._handle.respond(self._terminate_request)
             self._handle.close()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self.close()
 
     def __repr__(self) -> str:
         return f"<libais.amf.Component {self.name or 'standalone'!r}>"

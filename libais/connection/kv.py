@@ -11,13 +11,13 @@ from aisexec_ipc import deadline, kv
 from aisexec_ipc.kv import Answer, Branch, Compare, Entry, Found, Operation, Request
 from libais._common.threads import cancellable
 from libais._common.timeouts import end_of
+from libais._common.waking import Signal
 from libais.connection.base import Opening
 from libais.connection.kv_background import Background, CompactPipeline, Dispatcher
 from libais.connection.kv_leases import RENEWALS_PER_TTL, Lease
 from libais.connection.kv_pause import TtlCheck
 from libais.connection.kv_watches import Watch
 from libais.connection.session import RETRY_PAUSE, H, Link, R, Session
-from libais.connection.waking import Signal
 from libais.errors import LibraryError, TimedOutError, TryAgainError
 from libais.kv import _expiry
 from libais.kv._errors import describe, error_of, unanswered

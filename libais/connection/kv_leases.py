@@ -12,9 +12,9 @@ from aisexec_ipc.kv import Answer
 from libais._common.closing import Closing
 from libais._common.threads import threaded
 from libais._common.timeouts import end_of
+from libais._common.waking import Signal
 from libais.connection.kv_background import Background, Dispatcher
 from libais.connection.session import Loss
-from libais.connection.waking import Signal
 from libais.errors import FORKED, CsException, with_builtin
 from libais.kv._errors import LeaseLostError
 from libais.kv._operations import Operations

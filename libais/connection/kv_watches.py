@@ -12,9 +12,9 @@ from aisexec_ipc import kv
 from aisexec_ipc._cleanup import complete
 from aisexec_ipc.kv import Answer, Error, Event, Failure
 from libais._common.timeouts import end_of, timeout_error
+from libais._common.waking import Signal
 from libais.connection.kv_background import Background, Dispatcher
 from libais.connection.streams import Source
-from libais.connection.waking import Signal
 from libais.errors import (
     FORKED,
     BadHandleError,

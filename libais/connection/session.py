@@ -20,7 +20,7 @@ from libais._common.handle import ServiceHandle
 from libais._common.sa_types import decode
 from libais._common.threads import cancellable
 from libais._common.timeouts import Countdown, check_seconds, timeout_error
-from libais.connection.waking import Signal
+from libais._common.waking import Signal
 from libais.errors import (
     AccessError,
     BadHandleError,

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import signal
+import subprocess
+import sys
+
 import pytest
 
 from aisexec_ipc.errors import CsError
@@ -24,6 +28,43 @@ def test_standalone_component_is_active_at_once(monkeypatch: pytest.MonkeyPatch)
         roles = [(role.active, role.changed.is_set()) for role in component.roles()]
         component.report_error()
     assert roles == [(True, False)]
+
+
+WAITING = """
+import asyncio
+from libais import amf
+
+async def main():
+    async with amf.Component() as component:
+        async for role in component.aroles():
+            asyncio.get_running_loop().call_soon(lambda: print("waiting", flush=True))
+            await {wait}
+
+asyncio.run(main())
+"""
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize("wait", ["asyncio.to_thread(role.changed.wait)", "role.await_changed()"])
+def test_one_ctrl_c_ends_an_asyncio_program(wait, monkeypatch):
+    monkeypatch.delenv(amf.NAME_VARIABLE, raising=False)
+    # A test run in the background passes on an ignored SIGINT.
+    source = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler)" + WAITING
+    command = [sys.executable, "-c", source.format(wait=wait)]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as program:
+        try:
+            assert program.stdout.readline() == b"waiting\n"
+            program.send_signal(signal.SIGINT)
+            assert program.wait(60) == -signal.SIGINT
+        finally:
+            program.kill()
+
+
+def test_close_ends_the_standalone_role(monkeypatch):
+    monkeypatch.delenv(amf.NAME_VARIABLE, raising=False)
+    with amf.Component() as component:
+        role = next(component.roles())
+    assert role.changed.is_set()
 
 
 @pytest.mark.parametrize("attributes", [(), (("a", "1"),), (("a", ""), ("ä", "two words"))])

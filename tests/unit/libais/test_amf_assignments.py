@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import queue
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from aisexec_ipc import deadline
 from aisexec_ipc.layouts.amf import AmfNotice, HaState
 from libais import amf
+from libais.errors import BadHandleError
 
 TIMEOUT = 60.0
 
@@ -98,6 +101,45 @@ def test_serve_confirms_a_stop_only_after_the_work_has_returned(daemon):
         serving.result(TIMEOUT)
         assert daemon.confirmed.index(("b", "returned")) < daemon.confirmed.index(("b", HaState.QUIESCED))
         assert {("a", "returned"), ("c", "returned")} <= set(daemon.confirmed)
+
+
+def test_asyncio_loop_is_woken_and_confirms_a_stop_only_when_it_continues(daemon, monkeypatch):
+    monkeypatch.setattr(deadline, "CHECK_INTERVAL", 10 * TIMEOUT)  # polling must not hide a missing wake-up
+
+    async def after(waiting, *order):
+        task = asyncio.ensure_future(waiting)
+        await asyncio.sleep(0)
+        assert not task.done()
+        daemon.send(*order)
+        return await asyncio.wait_for(task, TIMEOUT)
+
+    async def main():
+        async with amf.Component("program") as component:
+            roles = component.aroles()
+            active = await after(anext(roles), "a", HaState.ACTIVE)
+            assert not await active.await_changed(0)
+            assert await after(active.await_changed(), "a", HaState.STANDBY)
+            assert daemon.confirmed == [("a", HaState.ACTIVE)]
+            standby = await anext(roles)
+            assert (standby.active, daemon.confirmed[-1]) == (False, ("a", HaState.STANDBY))
+            assert await after(anext(roles, None), "", HaState.NONE, AmfNotice.TERMINATE) is None
+            assert len(daemon.confirmed) == 2
+        assert len(daemon.confirmed) == 3
+
+    asyncio.run(main())
+
+
+def test_close_ends_the_role_and_the_asyncio_loop(daemon):
+    async def main():
+        async with amf.Component("program") as component:
+            roles = component.aroles()
+            daemon.send("a", HaState.ACTIVE)
+            role = await anext(roles)
+        assert role.changed.is_set()
+        with pytest.raises(BadHandleError):
+            await anext(roles)
+
+    asyncio.run(main())
 
 
 def test_error_in_one_role_ends_all(daemon):

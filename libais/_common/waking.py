@@ -1,8 +1,10 @@
-"""Waiting for a condition in a thread, or in a task without a thread."""
+"""Waiting for a condition in a thread, or in a task without a thread.
+
+asyncio is imported late, because it slows down short commands.
+"""
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import threading
 import time
@@ -41,6 +43,8 @@ class Signal:
 
     async def await_(self, is_met: Callable[[], bool], end: float) -> bool:
         """Wait as `wait` does, from asyncio."""
+        import asyncio
+
         loop, woken = asyncio.get_running_loop(), asyncio.Event()
 
         def wake() -> None:
