@@ -241,9 +241,9 @@ class TestTheManual:
     @pytest.fixture
     def text(self, tmp_path: Path) -> str:
         page = (ROOT / "docs" / "programming" / "amf.md").read_text()
-        source, program = tmp_path / "orders.c", tmp_path / "orders"
+        source, program = tmp_path / "sessions.c", tmp_path / "sessions"
         source.write_text(re.findall(r"^```c\n(.*?)^```", page, re.M | re.S)[0])
-        flags = [*linking.cflags(), *linking.libs(["amf"])]
+        flags = [*linking.cflags(), *linking.libs(["amf", "ckpt"])]
         subprocess.run(["cc", "-o", program, source, *flags], check=True)
         service = re.findall(r"^    service .*?^    }\n", page, re.M | re.S)[0]
         return textwrap.dedent(re.sub(r"run = .*\n.*address = .*", f"run = {program}", service))

@@ -1,4 +1,4 @@
-"""The example of docs/programming/amf.md loses no acknowledged change. `Sessions.add` checks each answer."""
+"""The examples of docs/programming/amf.md lose no acknowledged change. `Sessions.add` checks each answer."""
 
 from __future__ import annotations
 
@@ -6,13 +6,39 @@ import pytest
 
 from aisexec_tools.aisctl.init import TIMING
 from tests.conftest import need
-from tests.harness.config_file import Settings
-from tests.harness.sessions import EXAMPLES, SERVER, Sessions, running
+from tests.harness.config_file import KNET_TOKEN, Settings, encryption
+from tests.harness.sessions import EXAMPLES, IN_C, UDP, Sessions, running
+
+
+def name_of(example):
+    return example.name
 
 
 @pytest.mark.tier("ci")
-def test_manual_prints_the_shipped_server():
-    assert (EXAMPLES / "sessions.py").read_text().endswith(SERVER)
+@pytest.mark.parametrize("example", [UDP, IN_C], ids=name_of)
+def test_manual_prints_the_shipped_server(example):
+    assert (EXAMPLES / example.name).read_text().endswith(example.source)
+
+
+@pytest.mark.tier("all")
+@pytest.mark.parametrize("example", [IN_C], ids=name_of)
+def test_session_survives_a_crash_a_partition_a_deployment_and_a_restart_of_all_nodes(example, tmp_path):
+    need("aaa")
+    with running(tmp_path, Settings(), example=example) as sessions:
+        for event in (Sessions.crash, Sessions.partition, Sessions.deploy):
+            sessions.longest_wait(event)
+        for event in (Sessions.shut_down_all, Sessions.lose_all):
+            sessions.longest_wait(event)
+
+
+@pytest.mark.tier("all")
+def test_session_survives_a_new_run_line_with_a_raised_limit_on_keys(tmp_path):
+    need("aaa")
+    raised = UDP.source.replace('"sessions", ', '"sessions", ckpt.Attributes(max_sections=100_000), ')
+    assert raised != UDP.source
+    settings = Settings("knet", {"token": KNET_TOKEN, **encryption(tmp_path)})
+    with running(tmp_path, settings, example=UDP._replace(source=raised)) as sessions:
+        sessions.longest_wait(Sessions.apply_new_run_line)
 
 
 @pytest.mark.tier("all")

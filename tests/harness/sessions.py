@@ -1,8 +1,9 @@
-"""Runs the example of docs/programming/amf.md as printed, with a client on a host outside the cluster."""
+"""Runs the examples of docs/programming/amf.md as printed, with a client on a host outside the cluster."""
 
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import signal
 import subprocess
@@ -11,20 +12,48 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from aisexec_ipc.layouts.amf import Operation
-from libais import amf_admin
+from libais import amf_admin, linking
 from libais.errors import CsException
 from tests.harness.cluster import Cluster
+from tests.harness.forking import AISCTL
 from tests.harness.inside import inside
 from tests.harness.pages import ROOT, blocks
 from tests.harness.wait import wait_until
 
 TIMEOUT = 90.0
 PAGE = list(blocks([ROOT / "docs/programming/amf.md"]))
-SERVER = next(block.text for block in PAGE if block.language == "python")
 SERVICE = next(block.text for block in PAGE if block.text.startswith("service sessions"))
 EXAMPLES = ROOT / "libais/examples"
+
+
+class Example(NamedTuple):
+    """A server's file in EXAMPLES, its source as the page prints it, and its client's file."""
+
+    name: str
+    source: str
+    client: str
+
+    def install(self, directory):
+        """Write or compile the server, and return the words that run it. The last one is its path."""
+        path = directory / self.name
+        path.write_text(self.source)
+        if path.suffix == ".py":
+            return [sys.executable, str(path)]
+        program = str(path.with_suffix(""))
+        flags = [*linking.cflags(), *linking.libs(["amf", "ckpt"])]
+        subprocess.run(["cc", "-o", program, path, *flags], check=True)
+        return [program]
+
+
+def _printed(language, part=""):
+    return next(block.text for block in PAGE if block.language == language and part in block.text)
+
+
+UDP = Example("sessions.py", _printed("python"), "sessions_client.py")
+IN_C = Example("sessions.c", _printed("c"), "sessions_client.py")
 
 
 class Sessions:
@@ -47,7 +76,10 @@ class Sessions:
         return float(seconds)
 
     def longest_wait(self, event):
-        """Keep the client busy through an event and its repair. The service must leave its node."""
+        """Keep the client busy through an event and its repair. The service must leave its node.
+
+        After one of the events that stop all programs together, any node may serve.
+        """
         self._wait_for_standby()
         waits, node = [self.add()], self.active
         is_over = threading.Event()
@@ -57,7 +89,7 @@ class Sessions:
                 waits.append(self.add())
 
         def has_moved():
-            return self.active is not node or requests.done()
+            return self.active is not node or requests.done() or event in STOPS_ALL
 
         # The event stays in this thread, because a daemon is killed when the thread that started it ends.
         with ThreadPoolExecutor(1) as pool:
@@ -71,7 +103,7 @@ class Sessions:
             finally:
                 is_over.set()
             requests.result()
-        return max(waits[1:])
+        return max(*waits[1:], self.add())
 
     def _wait_for_standby(self):
         def is_ready(node):
@@ -85,7 +117,7 @@ class Sessions:
     def _pid(self, node):
         for pid in subprocess.check_output(["ip", "netns", "pids", node.host.name], text=True).split():
             with suppress(OSError):
-                if str(self._program) in Path(f"/proc/{pid}/cmdline").read_text():
+                if self._program in Path(f"/proc/{pid}/cmdline").read_text().split("\0"):
                     return int(pid)
         return None
 
@@ -112,23 +144,49 @@ class Sessions:
         node.kill()
         node.end_guard()
 
+    def deploy(self, node):
+        node.run([AISCTL, "service", "restart", "sessions", "--rolling"], TIMEOUT)
+
+    def apply_new_run_line(self, node):
+        """Apply a `run` line with one more argument, and wait until all old programs have exited."""
+        old = {self._pid(one) for one in self._cluster.nodes.values()}
+        draft = node.directory / "draft.conf"
+        draft.write_text(re.sub(r"run = .*", r"\g<0> new", (node.directory / "amf.conf").read_text()))
+        node.run([AISCTL, "config", "apply", draft, "--yes"], TIMEOUT)
+        nodes = self._cluster.nodes.values()
+        wait_until(lambda: old.isdisjoint(map(self._pid, nodes)), TIMEOUT, lambda: node.log.text(0), poll=0.2)
+
+    def shut_down_all(self, _):
+        for node in self._cluster.nodes.values():
+            node.signal(signal.SIGTERM)
+        assert [node.wait() for node in self._cluster.nodes.values()] == [0] * len(self._cluster.nodes)
+
+    def lose_all(self, _):
+        for node in self._cluster.nodes.values():
+            node.signal(signal.SIGKILL)
+        for node in self._cluster.nodes.values():
+            node.wait()
+            node.end_guard()
+
+
+STOPS_ALL = (Sessions.apply_new_run_line, Sessions.shut_down_all, Sessions.lose_all)
+
 
 @contextmanager
-def running(directory, settings, mix="aaa"):
-    """Start a cluster with the example, and yield its `Sessions`."""
-    program = directory / "sessions.py"
-    program.write_text(SERVER)
+def running(directory, settings, mix="aaa", example=UDP):
+    """Start a cluster with an example, and yield its `Sessions`."""
+    server = example.install(directory)
     with Cluster(mix, directory, settings) as cluster:
         address = f"{cluster.network.subnets[0]}.100"
-        service = SERVICE.replace("192.0.2.10", address).replace("/srv/sessions.py", str(program))
+        service = SERVICE.replace("192.0.2.10", address)
+        service = service.replace("/usr/bin/python3 /srv/sessions.py", shlex.join(server))
         for node in cluster.nodes.values():
-            text = service.replace("/usr/bin/python3", shlex.quote(sys.executable))
-            (node.directory / "amf.conf").write_text(text)
+            (node.directory / "amf.conf").write_text(service)
         host = cluster.network.add_host(len(mix) + 1)
         cluster.start()
-        command = host.enter([sys.executable, str(EXAMPLES / "sessions_client.py"), address])
+        command = host.enter([sys.executable, str(EXAMPLES / example.client), address])
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
             try:
-                yield Sessions(cluster, client, program)
+                yield Sessions(cluster, client, server[-1])
             finally:
                 client.kill()
