@@ -141,6 +141,12 @@ CHECKPOINTS: Final = (
         count(ckpt.CKPT_ITERATIONS_PER_CLIENT_MAX),
         NO_RESOURCES,
     ),
+    Limit("Followers of checkpoints per node", count(ckpt.CKPT_FOLLOWERS_MAX), NO_RESOURCES),
+    Limit(
+        "Changed sections that a follower has not asked for",
+        f"{count(ckpt.CKPT_FOLLOWED_IDS_MAX)}, or {size(ckpt_layout.DATA_MAX)} of ids",
+        "The follower gets a reset, and reads everything.",
+    ),
     Limit(
         "Unanswered requests per connection",
         f"{ckpt.CKPT_QUEUE_MAX} requests or {size(ckpt.CKPT_QUEUE_BYTES_MAX)}",

@@ -13,6 +13,9 @@ Variable parts follow their structure without padding, unless stated otherwise. 
 DATA_MAX bytes of data and HEADS_MAX bytes of vectors and section ids.  Libraries split longer calls between
 vectors, and long vectors into pieces.  Only a single request is atomic.  An error response may end after its
 header, unless its structure says otherwise.
+
+A string list is a 32-bit size for each string, followed by all the strings.  A daemon answers a request that
+it does not know with INVALID_PARAM.  The requests from FOLLOW on have that error for no other reason.
 """
 
 from __future__ import annotations
@@ -20,6 +23,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterator, Sequence
 from enum import IntEnum, IntFlag
+from itertools import accumulate, pairwise
 from types import MappingProxyType
 from typing import Annotated, Final
 
@@ -41,6 +45,15 @@ HEADS_MAX: Final = 40_000
 
 SECTION_ID_MAX: Final = 4096
 """The maximum length of a section id in bytes."""
+
+STRING_OVERHEAD: Final = 4
+"""The bytes that a string list needs for each string, besides the string itself."""
+
+READ_SECTIONS_MAX: Final = 2048
+"""The maximum number of sections that one READ_SECTIONS or ITERATION_READ request examines."""
+
+STORE_SECTIONS_MAX: Final = 256
+"""The maximum number of sections in one STORE_SECTIONS request."""
 
 
 class CkptRequest(IntEnum):
@@ -64,6 +77,11 @@ class CkptRequest(IntEnum):
     READ = 15
     SYNCHRONIZE = 16
     SYNCHRONIZE_ASYNC = 17
+    FOLLOW = 18
+    CHANGES = 19
+    READ_SECTIONS = 20
+    ITERATION_READ = 21
+    STORE_SECTIONS = 22
 
 
 class CkptEvent(IntEnum):
@@ -141,7 +159,7 @@ class CkptOpenRequest(NamedTuple):
 
 
 class CkptCheckpointRequest(NamedTuple):
-    """The CHECKPOINT_CLOSE, ACTIVE_REPLICA_SET, STATUS_GET and SYNCHRONIZE requests."""
+    """The CHECKPOINT_CLOSE, ACTIVE_REPLICA_SET, STATUS_GET, SYNCHRONIZE and FOLLOW requests."""
 
     id: WideI32
     size: WideI32
@@ -241,9 +259,9 @@ class CkptIterationInitializeResponse(NamedTuple):
 
 
 class CkptIterationRequest(NamedTuple):
-    """The ITERATION_NEXT and ITERATION_FINALIZE requests.
+    """The ITERATION_NEXT, ITERATION_READ and ITERATION_FINALIZE requests.
 
-    `section_count` is the maximum number of sections to return, at least 1.  ITERATION_FINALIZE ignores it.
+    `section_count` is the maximum number of sections to return, at least 1.  Only ITERATION_NEXT uses it.
     """
 
     id: WideI32
@@ -345,6 +363,68 @@ class CkptOverwriteRequest(NamedTuple):
     data_size: U32
 
 
+class CkptFollowResponse(NamedTuple):
+    """The response to FOLLOW.  The ticket is valid on any connection, until the checkpoint is closed."""
+
+    id: WideI32
+    size: WideI32
+    error: WideI32
+    ticket: U64
+
+
+class CkptChangesRequest(NamedTuple):
+    """The CHANGES request, which waits up to `timeout` nanoseconds for a change.
+
+    `sequence` is that of the last response that the program has got, or 0 to ask for a reset.
+    """
+
+    id: WideI32
+    size: WideI32
+    ticket: U64
+    sequence: U64
+    timeout: I64
+
+
+class CkptChangesResponse(NamedTuple):
+    """The response to CHANGES, followed by a string list of section ids.  With `reset`, any may differ."""
+
+    id: WideI32
+    size: WideI32
+    error: WideI32
+    sequence: U64
+    reset: U32
+    section_count: U32
+
+
+class CkptSectionsRequest(NamedTuple):
+    """The READ_SECTIONS and STORE_SECTIONS requests, followed by a string list of section ids.
+
+    STORE_SECTIONS has a second list with their data, and creates or overwrites each section separately.  Its
+    response is a header and one byte for each section, which is 1 if it was stored.  The library repeats the
+    others singly, and so learns their errors.
+    """
+
+    id: WideI32
+    size: WideI32
+    checkpoint: U32
+    section_count: U32
+
+
+class CkptContentsResponse(NamedTuple):
+    """The response to READ_SECTIONS and ITERATION_READ, followed by string lists of ids and of data.
+
+    It covers the first `examined` ids, and omits the missing sections.  If `ends_with_long` is 1, the last
+    section is too long for a response, and its data is left empty.  NO_SECTIONS ends an iteration.
+    """
+
+    id: WideI32
+    size: WideI32
+    error: WideI32
+    examined: U32
+    section_count: U32
+    ends_with_long: U32
+
+
 class CkptOpenEvent(NamedTuple):
     """The result of CHECKPOINT_OPEN_ASYNC.  `checkpoint` is the number from the request."""
 
@@ -384,6 +464,11 @@ CKPT_WRITE_RESPONSE = Layout(CkptWriteResponse, align=0)
 CKPT_READ_RESPONSE = Layout(CkptReadResponse, align=0)
 CKPT_READ_RESULT = Layout(CkptReadResult, align=0)
 CKPT_OVERWRITE_REQUEST = Layout(CkptOverwriteRequest, align=0)
+CKPT_FOLLOW_RESPONSE = Layout(CkptFollowResponse, align=0)
+CKPT_CHANGES_REQUEST = Layout(CkptChangesRequest, align=0)
+CKPT_CHANGES_RESPONSE = Layout(CkptChangesResponse, align=0)
+CKPT_SECTIONS_REQUEST = Layout(CkptSectionsRequest, align=0)
+CKPT_CONTENTS_RESPONSE = Layout(CkptContentsResponse, align=0)
 CKPT_OPEN_EVENT = Layout(CkptOpenEvent, align=0)
 CKPT_SYNCHRONIZE_EVENT = Layout(CkptSynchronizeEvent, align=0)
 
@@ -414,6 +499,11 @@ CALLS = MappingProxyType(
         CkptRequest.READ: Call(CKPT_VECTORS_REQUEST),
         CkptRequest.SYNCHRONIZE: Call(CKPT_CHECKPOINT_REQUEST, flow_control=True),
         CkptRequest.SYNCHRONIZE_ASYNC: Call(CKPT_SYNCHRONIZE_REQUEST, flow_control=True),
+        CkptRequest.FOLLOW: Call(CKPT_CHECKPOINT_REQUEST),
+        CkptRequest.CHANGES: Call(CKPT_CHANGES_REQUEST),
+        CkptRequest.READ_SECTIONS: Call(CKPT_SECTIONS_REQUEST),
+        CkptRequest.ITERATION_READ: Call(CKPT_ITERATION_REQUEST),
+        CkptRequest.STORE_SECTIONS: Call(CKPT_SECTIONS_REQUEST, flow_control=True),
     }
 )
 
@@ -481,3 +571,60 @@ def unpack_sections(message: Buffer) -> Iterator[tuple[CkptSection, bytes]]:
 
 def _padded(section_id: bytes) -> bytes:
     return section_id + bytes(-len(section_id) % 8)
+
+
+def pack_strings(strings: Sequence[Buffer]) -> bytes:
+    """Encode a string list."""
+    return b"".join((struct.pack(f"<{len(strings)}I", *map(len, strings)), *strings))
+
+
+def unpack_strings(message: bytes, start: int, count: int) -> tuple[list[bytes], int]:
+    """Decode a list of `count` strings at `start`, and return it with its end.  Raises BadMessageError."""
+    first = start + count * STRING_OVERHEAD
+    if first > len(message):
+        raise BadMessageError(f"a message of {len(message)} bytes cannot hold {count} strings")
+    bounds = list(accumulate(struct.unpack_from(f"<{count}I", message, start), initial=first))
+    if bounds[-1] > len(message):
+        raise BadMessageError(f"{count} strings exceed a message of {len(message)} bytes")
+    return [message[begin:end] for begin, end in pairwise(bounds)], bounds[-1]
+
+
+def pack_changes(sequence: int, keys: Sequence[bytes] | None) -> bytes:
+    """Encode the response to CHANGES.  None is a reset."""
+    body = pack_strings(keys or ())
+    size = CKPT_CHANGES_RESPONSE.size + len(body)
+    head = CkptChangesResponse(CkptRequest.CHANGES, size, CsError.OK, sequence, keys is None, len(keys or ()))
+    return CKPT_CHANGES_RESPONSE.pack(head) + body
+
+
+def unpack_changes(message: bytes) -> tuple[int, list[bytes] | None]:
+    """Return the arguments of `pack_changes`.  Raises BadMessageError or ShortBufferError."""
+    head = CKPT_CHANGES_RESPONSE.unpack(message)
+    keys, _ = unpack_strings(message, CKPT_CHANGES_RESPONSE.size, head.section_count)
+    return head.sequence, None if head.reset else keys
+
+
+def pack_contents(
+    request: CkptRequest, examined: int, keys: Sequence[bytes], data: Sequence[Buffer], ends_with_long: bool
+) -> bytes:
+    """Encode the response to READ_SECTIONS or ITERATION_READ."""
+    lists = pack_strings(keys), pack_strings(data)
+    size = CKPT_CONTENTS_RESPONSE.size + sum(map(len, lists))
+    head = CkptContentsResponse(request, size, CsError.OK, examined, len(keys), ends_with_long)
+    return b"".join((CKPT_CONTENTS_RESPONSE.pack(head), *lists))
+
+
+def unpack_contents(message: bytes) -> tuple[int, list[tuple[bytes, bytes | None]]]:
+    """Return the number of ids examined, and the sections found.  One that is too long has the data None.
+
+    Raises BadMessageError or ShortBufferError.
+    """
+    head = CKPT_CONTENTS_RESPONSE.unpack(message)
+    if not head.examined:
+        raise BadMessageError("the response covers no section")
+    keys, at = unpack_strings(message, CKPT_CONTENTS_RESPONSE.size, head.section_count)
+    data, _ = unpack_strings(message, at, head.section_count)
+    found: list[tuple[bytes, bytes | None]] = list(zip(keys, data, strict=True))
+    if head.ends_with_long and found:
+        found[-1] = keys[-1], None
+    return head.examined, found

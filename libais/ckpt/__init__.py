@@ -8,12 +8,13 @@ A checkpoint is a named set of sections that is replicated on every node.  Each 
 Errors are raised as exceptions from `libais.errors`, one class per SaAisErrorT.
 
 For threads, greenlets and fork, see `libais.cpg`.  The blocking calls have an asyncio variant with the prefix
-`a`.  A cancelled `aopen` leaves nothing open.  Any other call completes once it has started, even if its task
-is cancelled.
+`a`.  A cancelled `aopen` leaves nothing open, and a cancelled `achanges` stops waiting.  Any other call
+completes once it has started, even if its task is cancelled.
 """
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -43,12 +44,13 @@ from libais._common.sa_types import Name, packed_name
 from libais._common.types import Dispatch
 from libais.ckpt._checkpoint import Checkpoint
 from libais.ckpt._handle import CheckpointHandle
-from libais.ckpt._mapping import DEFAULT, Mapping
-from libais.ckpt._types import Attributes, Section, Status
-from libais.errors import CsException, InvalidParamError, LibraryError, from_code
+from libais.ckpt._mapping import DEFAULT, Mapping, with_max_keys
+from libais.ckpt._types import Attributes, Changes, Section, Status
+from libais.errors import CsException, ExistError, InvalidParamError, LibraryError, NotExistError, from_code
 
 __all__ = [
     "Attributes",
+    "Changes",
     "Checkpoint",
     "CreationFlag",
     "Dispatch",
@@ -181,18 +183,48 @@ class Handle(CheckpointHandle[Event, Checkpoint]):
         """Open a checkpoint from asyncio.  If the task is cancelled, the checkpoint does not stay open."""
         return await self._aopen(lambda: self.open(name, attributes, flags, durable=durable))
 
-    def mapping(self, name: Name, attributes: Attributes = DEFAULT, *, durable: bool = False) -> Mapping:
+    def mapping(
+        self,
+        name: Name,
+        attributes: Attributes = DEFAULT,
+        *,
+        durable: bool = False,
+        max_keys: int | None = None,
+    ) -> Mapping:
         """Open or create a checkpoint as a cluster-wide dictionary.  See `Mapping`.
 
         By default the checkpoint is kept until `unlink`.  For `durable`, see `open`.
+        max_keys: the limit on keys, by default 16,000.  It cannot be changed later.
+        With `attributes` or `max_keys`, an existing mapping that has other limits raises ExistError.
+        Without them, it is opened whatever its limits.
         """
-        return Mapping(self.open(name, attributes, durable=durable))
+        return Mapping(self._open_mapping(name, attributes, durable, max_keys))
+
+    def _open_mapping(
+        self, name: Name, attributes: Attributes, durable: bool, max_keys: int | None
+    ) -> Checkpoint:
+        if max_keys is not None:
+            attributes = with_max_keys(attributes, max_keys)
+        while True:
+            try:
+                return self.open(name, attributes, durable=durable)
+            except ExistError as error:
+                if attributes is not DEFAULT:
+                    advice = "the mapping exists with other limits: open it without any, or copy it"
+                    raise ExistError(error.what, advice=advice) from None
+            with contextlib.suppress(NotExistError):  # it has just been unlinked
+                return self.open(name, durable=durable)
 
     async def amapping(
-        self, name: Name, attributes: Attributes = DEFAULT, *, durable: bool = False
+        self,
+        name: Name,
+        attributes: Attributes = DEFAULT,
+        *,
+        durable: bool = False,
+        max_keys: int | None = None,
     ) -> Mapping:
         """Open a mapping from asyncio.  If the task is cancelled, the checkpoint does not stay open."""
-        return Mapping(await self.aopen(name, attributes, durable=durable))
+        return Mapping(await self._aopen(lambda: self._open_mapping(name, attributes, durable, max_keys)))
 
     def unlink(self, name: Name) -> None:
         """Remove a checkpoint's name (saCkptCheckpointUnlink).  It is deleted when its last user closes it.

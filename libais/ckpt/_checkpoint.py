@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import contextlib
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from aisexec_ipc.layout import Buffer
@@ -16,6 +17,9 @@ from aisexec_ipc.layouts.ckpt import (
     CKPT_STATUS_RESPONSE,
     CKPT_SYNCHRONIZE_REQUEST,
     DATA_MAX,
+    READ_SECTIONS_MAX,
+    SECTION_ID_MAX,
+    STRING_OVERHEAD,
     CkptCheckpointRequest,
     CkptOverwriteRequest,
     CkptRequest,
@@ -25,15 +29,20 @@ from aisexec_ipc.layouts.ckpt import (
     CkptSectionsChosen,
     CkptSynchronizeRequest,
     pack_vectors,
+    unpack_contents,
 )
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from libais._common.call_thread import CallThread, awaitable
 from libais._common.closing import Closing
 from libais._common.sa_types import Name, as_bytes, to_time
+from libais._common.threads import cancellable
+from libais.ckpt._bulk import batches, pack_sections_request
+from libais.ckpt._following import Follower
 from libais.ckpt._handle import CheckpointHandle
-from libais.ckpt._iteration import SectionIteration
-from libais.ckpt._types import ReadParts, Section, Status, WriteParts, attributes_of
+from libais.ckpt._iteration import ContentIteration, SectionIteration
+from libais.ckpt._types import Changes, ReadParts, Section, Status, WriteParts, attributes_of
 from libais.ckpt._vectors import Reading, section_id, write_batches
-from libais.errors import BadHandleError, InvalidParamError
+from libais.errors import BadHandleError, InvalidParamError, LibraryError, NoSpaceError, NotExistError
 
 
 class Checkpoint(Closing):
@@ -56,6 +65,7 @@ class Checkpoint(Closing):
         self._handle = handle
         self._number = number
         self._closed = False
+        self._follower = Follower(handle, number)
 
     @property
     def closed(self) -> bool:
@@ -68,7 +78,11 @@ class Checkpoint(Closing):
 
     def _request(self, what: str, parts: Sequence[Buffer] | Buffer) -> bytes:
         self._check_open(what)
-        return self._handle._request(what, parts)
+        try:
+            return self._handle._request(what, parts)
+        except NoSpaceError:
+            advice = "the checkpoint has reached its max_sections or its checkpoint_size"
+            raise NoSpaceError(what, advice=advice) from None
 
     def _query(self, what: str, parts: Sequence[Buffer] | Buffer) -> bytes:
         self._check_open(what)
@@ -253,7 +267,86 @@ class Checkpoint(Closing):
                 reading.take(batch, response)
         return reading.results()
 
+    def changes(self, timeout: float | None = 0.0) -> Changes[bytes]:
+        """Return the sections that have changed since the last call (saCkptCheckpointChangesGet).
+
+        If none has, wait up to `timeout` seconds (None: indefinitely), and then return an empty result.  The
+        wait blocks no other call.  Beyond `timeout`, the call waits or fails wherever `read` would.
+        The result is a reset at the first call, after a call that failed or was interrupted, after a merge
+        has replaced the checkpoint, and if too many sections have changed.  Call it from one thread at a
+        time.  Raises NotSupportedError if the daemon is too old.
+        """
+        self._check_open("saCkptCheckpointChangesGet")
+        try:
+            return self._follower.changes(timeout)
+        except BaseException:
+            self._follower.forget()
+            raise
+
+    # --- many whole sections, for Mapping --------------------------------------------------------
+
+    def _contents(self, keys: Iterable[bytes] | None) -> list[tuple[bytes, bytes]]:
+        """Return the ids and data of the named sections that exist.  None names all sections."""
+        wanted = None if keys is None else [key for key in keys if len(key) <= SECTION_ID_MAX]
+        try:
+            found = self._read_all() if wanted is None else list(self._read_named(wanted))
+        except InvalidParamError:  # the daemon is too old for these requests
+            if wanted is None:
+                with self.sections() as sections:
+                    wanted = [section.section_id for section in sections]
+            found = [(key, None) for key in wanted]
+        contents = []
+        for key, data in found:
+            if data is not None:
+                contents.append((key, data))
+            else:
+                with contextlib.suppress(NotExistError):
+                    contents.append((key, self.read(key)))
+        return contents
+
+    def _read_all(self) -> list[tuple[bytes, bytes | None]]:
+        self._check_open("saCkptSectionIterationInitialize")
+        with ContentIteration(self._handle, self._number, CkptSectionsChosen.ANY, 0) as lists:
+            return [entry for entries in lists for entry in entries]
+
+    def _read_named(self, keys: list[bytes]) -> Iterator[tuple[bytes, bytes | None]]:
+        what = "saCkptCheckpointRead"
+        for batch in batches(((key, b"") for key in keys), READ_SECTIONS_MAX):
+            left = list(batch)
+            while left:
+                request = pack_sections_request(CkptRequest.READ_SECTIONS, self._number, left)
+                response = self._query(what, request)
+                try:
+                    examined, found = unpack_contents(response)
+                except ValueError as error:
+                    raise LibraryError(f"{what}: {error}") from None
+                yield from found
+                del left[:examined]
+
+    def _store(self, batch: dict[bytes, bytes]) -> list[bytes]:
+        """Create or overwrite sections, all in flight together.  Return the ids that were not stored."""
+        what = "saCkptSectionOverwrite"
+        keys, values = list(batch), list(batch.values())
+        if sum(map(len, keys + values)) + 2 * STRING_OVERHEAD * len(keys) > DATA_MAX:
+            return keys
+        request = pack_sections_request(CkptRequest.STORE_SECTIONS, self._number, keys, values)
+        try:
+            stored = self._request(what, request)[RESPONSE_HEADER.size :]
+        except InvalidParamError:  # the daemon is too old for this request
+            return keys
+        if len(stored) != len(keys):
+            raise LibraryError(f"{what}: the daemon's response does not match the requested sections")
+        return [key for key, is_stored in zip(keys, stored, strict=True) if not is_stored]
+
     # --- for asyncio ---------------------------------------------------------------------------
+
+    async def achanges(self, timeout: float | None = 0.0) -> Changes[bytes]:
+        """The asyncio form of `changes`.  Cancelling it interrupts the wait, so the next call is a reset."""
+        try:
+            return await cancellable(lambda: self.changes(timeout))
+        except BaseException:
+            self._follower.forget()
+            raise
 
     @awaitable
     def asections(

@@ -5,14 +5,19 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 
-from aisexec_ipc.client import LIMIT_NORMAL
+from aisexec_ipc.addresses import using_directory
+from aisexec_ipc.client import LIMIT_NORMAL, Connection, connect
 from aisexec_ipc.connection import IpcError
 from aisexec_ipc.deadline import Deadline, Expired
+from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.waiting import Waiter
+from libais._common.handle import Retry
 from libais._common.opening import E, OpeningHandle, T
 from libais._common.timeouts import QUORUM_CHECK_INTERVAL
-from libais.errors import NoQuorumError, from_os_error
+from libais._common.waiting_calls import WaitingCalls
+from libais.errors import LibraryError, NoQuorumError, TryAgainError, from_code, from_os_error
 
 R = TypeVar("R")
 
@@ -31,6 +36,50 @@ class CheckpointHandle(OpeningHandle[E, T]):
         self._iterations: dict[int, Callable[[], object]] = {}
         """A weak reference to the iterator for each iteration that is open in the daemon, by number."""
         super().__init__(service, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
+        self._waiting = WaitingCalls(lambda: self._connect_again(service), self._waiter)
+
+    def _connect_again(self, service: str) -> Connection:
+        with using_directory(self._directory):
+            return connect(service, max_msg_size=self._message_size, waiter=self._waiter)
+
+    def close(self) -> None:
+        """Disconnect and close all checkpoints.  This never fails, and a second call has no effect."""
+        super().close()
+        if hasattr(self, "_waiting"):
+            self._waiting.close()
+
+    def _query_aside(self, what: str, request: Callable[[], bytes], timeout: float | None) -> bytes:
+        """Like `_query`, on a separate connection, for a request that the daemon keeps up to `timeout`."""
+        retry = Retry(self.retry_for)
+        seconds = self.retry_for + timeout if self.retry_for and timeout is not None else 0.0
+        while True:
+            try:
+                return self._while_quorate(what, seconds, lambda: self._call_aside(what, request()))
+            except NoQuorumError:
+                raise
+            except TryAgainError:
+                pause = retry.next_pause()
+                if pause is None:
+                    if self.retry_for and self._lacks_quorum():
+                        raise NoQuorumError(what) from None
+                    raise
+                self._waiter.sleep(pause)
+
+    def _call_aside(self, what: str, request: bytes) -> bytes:
+        self._check_open(what)
+        try:
+            response = self._waiting.call(request)
+        except IpcError as error:
+            failure = from_os_error(error, what)
+        else:
+            code = self._unpack(what, RESPONSE_HEADER, response).error
+            if code == CsError.OK:
+                return response
+            failure = from_code(code, what)
+        self._check_open(what)
+        if self._connection.is_broken:  # the other connection may have reached a new daemon
+            raise LibraryError(f"{what}: the daemon has exited or closed the connection")
+        raise failure
 
     def _query(
         self, what: str, parts: Sequence[Buffer] | Buffer, step: Callable[[bytes], object] | None = None

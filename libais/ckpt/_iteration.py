@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import weakref
+from abc import abstractmethod
 from collections import deque
-from typing import Any
+from collections.abc import Iterable
+from typing import Any, ClassVar, TypeVar
 
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.ckpt import (
@@ -16,6 +18,7 @@ from aisexec_ipc.layouts.ckpt import (
     CkptIterationRequest,
     CkptRequest,
     CkptSectionsChosen,
+    unpack_contents,
     unpack_sections,
 )
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
@@ -26,9 +29,17 @@ from libais.errors import BadHandleError
 
 SECTIONS_AT_ONCE = 256
 
+T = TypeVar("T")
 
-class SectionIteration(ServiceIteration[Section]):
-    """An iterator over a snapshot of the sections.  It is finalized when exhausted or by a `with` block."""
+
+class _Iteration(ServiceIteration[T]):
+    """An iterator whose responses each have several entries."""
+
+    _next: ClassVar[CkptRequest]
+
+    @abstractmethod
+    def _entries(self, response: bytes) -> Iterable[T]:
+        """Decode the entries of a response.  Raises ValueError if it is malformed."""
 
     def __init__(
         self, handle: CheckpointHandle[Any, Any], checkpoint: int, chosen: CkptSectionsChosen, time: int
@@ -40,7 +51,7 @@ class SectionIteration(ServiceIteration[Section]):
                 with contextlib.suppress(BadHandleError):
                     self._finalize(number)
                 self._iterations.pop(number, None)
-        self._ready: deque[Section] = deque()
+        self._ready: deque[T] = deque()
         what = "saCkptSectionIterationInitialize"
         request = CkptIterationInitializeRequest(
             CkptRequest.ITERATION_INITIALIZE,
@@ -57,14 +68,14 @@ class SectionIteration(ServiceIteration[Section]):
         if len(response) >= layout.size and RESPONSE_HEADER.unpack(response).error == CsError.OK:
             self._iterations[layout.unpack(response).iteration] = weakref.ref(self)
 
-    def __next__(self) -> Section:
+    def __next__(self) -> T:
         return self._ready.popleft() if self._ready else super().__next__()
 
     def _request_next(self) -> bytes:
-        return self._call("saCkptSectionIterationNext", CkptRequest.ITERATION_NEXT, self._number)
+        return self._call("saCkptSectionIterationNext", self._next, self._number)
 
-    def _decode(self, response: bytes) -> Section:
-        self._ready.extend(section_of(packed, key) for packed, key in unpack_sections(response))
+    def _decode(self, response: bytes) -> T:
+        self._ready.extend(self._entries(response))
         if not self._ready:
             raise ValueError("the response contains no sections")
         return self._ready.popleft()
@@ -79,3 +90,21 @@ class SectionIteration(ServiceIteration[Section]):
     def _call(self, what: str, identifier: CkptRequest, number: int) -> bytes:
         request = CkptIterationRequest(identifier, CKPT_ITERATION_REQUEST.size, number, SECTIONS_AT_ONCE)
         return self._query(what, CKPT_ITERATION_REQUEST.pack(request))
+
+
+class SectionIteration(_Iteration[Section]):
+    """An iterator over a snapshot of the sections.  It is finalized when exhausted or by a `with` block."""
+
+    _next = CkptRequest.ITERATION_NEXT
+
+    def _entries(self, response: bytes) -> Iterable[Section]:
+        return (section_of(packed, key) for packed, key in unpack_sections(response))
+
+
+class ContentIteration(_Iteration[list[tuple[bytes, bytes | None]]]):
+    """An iterator over lists of section ids with their data, which is None if it needs a separate read."""
+
+    _next = CkptRequest.ITERATION_READ
+
+    def _entries(self, response: bytes) -> Iterable[list[tuple[bytes, bytes | None]]]:
+        return [unpack_contents(response)[1]]

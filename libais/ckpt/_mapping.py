@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, MutableMapping
-from typing import Final
+from collections.abc import Iterable, Iterator, MutableMapping
+from dataclasses import replace
+from itertools import chain, repeat
+from typing import Any, Final
 
+from aisexec_ipc.layouts.ckpt import SECTION_ID_MAX, STORE_SECTIONS_MAX
 from libais._common.call_thread import awaitable
 from libais._common.closing import Closing
-from libais._common.sa_types import Name, decode, encode
+from libais._common.sa_types import Name, as_bytes, decode, encode
+from libais.ckpt._bulk import batches
 from libais.ckpt._checkpoint import Checkpoint
-from libais.ckpt._types import Attributes
-from libais.errors import ExistError, NotExistError
+from libais.ckpt._types import Attributes, Changes
+from libais.errors import ExistError, InvalidParamError, NoSpaceError, NotExistError
 
 DEFAULT: Final = Attributes(
     max_sections=16_000,
@@ -20,6 +24,16 @@ DEFAULT: Final = Attributes(
     retention_duration=None,
 )
 """The default attributes of a mapping.  The checkpoint is kept until it is unlinked."""
+
+
+def with_max_keys(attributes: Attributes, max_keys: int) -> Attributes:
+    """Return the attributes of a mapping that has room for `max_keys` keys."""
+    if not 2 <= max_keys < 2**32:
+        raise InvalidParamError(f"mapping: max_keys is {max_keys}", advice=f"it must be 2 to {2**32 - 1}")
+    size = attributes.checkpoint_size
+    if size is not None:
+        size = min(size, max_keys * attributes.max_section_size)
+    return replace(attributes, max_sections=max_keys, checkpoint_size=size)
 
 
 class Mapping(Closing, MutableMapping[Name, bytes]):
@@ -40,7 +54,8 @@ class Mapping(Closing, MutableMapping[Name, bytes]):
 
     Keys are str or bytes and must not be empty; "x" and b"x" are the same key, and iteration yields str.
     Values are bytes.  The mapping is thread-safe.  A missing key raises KeyError; other errors are those of
-    `Checkpoint`.  With asyncio, use `aget`, `aset`, `asetdefault`, `adelete`, `akeys`, `aitems` and `aclose`.
+    `Checkpoint`.  With asyncio, use `aget`, `aset`, `asetdefault`, `aupdate`, `adelete`, `akeys`, `aitems`,
+    `achanges` and `aclose`.
     """
 
     def __init__(self, checkpoint: Checkpoint) -> None:
@@ -55,31 +70,78 @@ class Mapping(Closing, MutableMapping[Name, bytes]):
 
     def __setitem__(self, key: Name, value: bytes) -> None:
         name = _checked(key)
-        while True:
+        for _ in self._attempts():
             try:
                 self.checkpoint.section_overwrite(name, value)
                 return
             except NotExistError:
                 pass
-            try:
-                self.checkpoint.section_create(name, value)
+            except (InvalidParamError, NoSpaceError) as error:
+                raise self._explained(error, name, value, is_new=False) from None
+            if self._create(name, value):
                 return
-            except ExistError:
-                pass
+
+    def _attempts(self) -> Iterator[None]:
+        """Yield for each attempt to assign a key that other programs keep creating and deleting."""
+        yield from (None, None)
+        if self.checkpoint.status_get().attributes.max_sections == 1:  # every creation reports a conflict
+            advice = "this checkpoint has only the default section, so it cannot be a mapping"
+            raise InvalidParamError("saCkptSectionCreate", advice=advice)
+        yield from repeat(None)
+
+    def _create(self, name: bytes, value: bytes) -> bool:
+        """Add a key.  Return False if another program has just added it."""
+        if len(name) > SECTION_ID_MAX:
+            raise self._explained(InvalidParamError("saCkptSectionCreate"), name, value, is_new=True)
+        try:
+            self.checkpoint.section_create(name, value)
+        except ExistError:
+            return False
+        except (InvalidParamError, NoSpaceError) as error:
+            raise self._explained(error, name, value, is_new=True) from None
+        return True
+
+    def _explained(
+        self, error: InvalidParamError | NoSpaceError, name: bytes, value: bytes, *, is_new: bool
+    ) -> InvalidParamError | NoSpaceError:
+        """Return the error of an assignment, with the limit that has caused it."""
+        status = self.checkpoint.status_get()
+        limits, size = status.attributes, len(as_bytes(value, error.what))
+        key_limit = min(limits.max_section_id_size, SECTION_ID_MAX)
+        remedy = "delete keys, or copy it to a larger mapping"
+        if isinstance(error, InvalidParamError) and len(name) > key_limit:
+            advice = f"the key has {len(name):,} bytes, and the limit is {key_limit:,}"
+        elif isinstance(error, InvalidParamError):
+            advice = f"the value has {size:,} bytes, and the limit is {limits.max_section_size:,}"
+        elif is_new and status.memory_used + size <= (limits.checkpoint_size or 0):
+            advice = f"the mapping has reached its limit of {limits.max_sections:,} keys (max_keys): {remedy}"
+        else:
+            advice = f"the mapping has reached its limit of {limits.checkpoint_size:,} bytes: {remedy}"
+        return type(error)(error.what, advice=advice)
+
+    def update(self, other: Any = (), /, **more: bytes) -> None:
+        """Assign many keys, as `dict.update` does, with many changes in flight.
+
+        It is not atomic: after an error, any of the keys may have been assigned.
+        """
+        entries = (
+            (_checked(key), bytes(as_bytes(value, "update"))) for key, value in pairs_of(other, more)
+        )
+        for batch in batches(entries, STORE_SECTIONS_MAX):
+            for name in self.checkpoint._store(batch):
+                self[name] = batch[name]
 
     def setdefault(self, key: Name, default: bytes = b"") -> bytes:
         """Return the value of `key`, after setting it to `default` if the key is missing."""
         name = _checked(key)
-        while True:
+        for _ in self._attempts():
             try:
                 return self.checkpoint.read(name)
             except NotExistError:
                 pass
-            try:
-                self.checkpoint.section_create(name, default)
-                return bytes(default)
-            except ExistError:
-                pass
+            if self._create(name, default):
+                break
+        return bytes(default)
 
     def __delitem__(self, key: Name) -> None:
         try:
@@ -119,13 +181,26 @@ class Mapping(Closing, MutableMapping[Name, bytes]):
         """Return the keys."""
         return list(iter(self))
 
-    def snapshot(self) -> list[tuple[str, bytes]]:
-        """Return the keys and values.  Unlike `items`, this skips a key that is deleted meanwhile."""
-        return [(key, value) for key in self if (value := self.get(key)) is not None]
+    def snapshot(self, keys: Iterable[Name] | None = None) -> list[tuple[str, bytes]]:
+        """Return the given keys, by default all, with their values.  It reads in batches.
+
+        Unlike `items`, this skips a key that is missing or is deleted meanwhile.
+        """
+        names = None if keys is None else dict.fromkeys(map(encode, keys))
+        return [(decode(name), value) for name, value in self.checkpoint._contents(names)]
+
+    def changes(self, timeout: float | None = 0.0) -> Changes[str]:
+        """Return the keys that were assigned or deleted since the last call.  See `Checkpoint.changes`."""
+        return _with_keys(self.checkpoint.changes(timeout))
+
+    async def achanges(self, timeout: float | None = 0.0) -> Changes[str]:
+        """The asyncio form of `changes`.  See `Checkpoint.achanges`."""
+        return _with_keys(await self.checkpoint.achanges(timeout))
 
     aitems = awaitable(snapshot)
     aset = awaitable(__setitem__)
     asetdefault = awaitable(setdefault)
+    aupdate = awaitable(update)
     adelete = awaitable(__delitem__)
 
     async def aclose(self) -> None:
@@ -134,6 +209,16 @@ class Mapping(Closing, MutableMapping[Name, bytes]):
 
     def __repr__(self) -> str:
         return f"<libais.ckpt.Mapping {self.checkpoint.name!r}>"
+
+
+def pairs_of(other: Any, more: dict[str, bytes]) -> Iterable[tuple[Name, bytes]]:
+    """Return the keys and values in the arguments of `update`."""
+    first = ((key, other[key]) for key in other.keys()) if hasattr(other, "keys") else other  # noqa: SIM118
+    return chain(first, more.items())
+
+
+def _with_keys(changes: Changes[bytes]) -> Changes[str]:
+    return Changes(changes.reset, [decode(name) for name in changes.changed])
 
 
 def _checked(key: Name) -> bytes:

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import Generic, TypeVar
 
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.ckpt import CkptAttributes, CkptCreationFlag, CkptSection, CkptSectionState
 from libais._common.sa_types import NANOSECONDS, Name, from_time, to_time
+
+K = TypeVar("K", str, bytes)
 
 
 class _Omitted(float):
@@ -90,6 +93,21 @@ def section_of(packed: CkptSection, section_id: bytes) -> Section:
         last_update=packed.last_update / NANOSECONDS,
         state=CkptSectionState(packed.section_state),
     )
+
+
+@dataclass(frozen=True, slots=True)
+class Changes(Generic[K]):
+    """What has changed since the program last asked (SaCkptChangesT).  It is false if nothing has.
+
+    reset: discard your copy and read everything.  `changed` is then empty.
+    changed: the ids of the sections, or the keys, that were written, created, deleted or have expired.
+    """
+
+    reset: bool
+    changed: list[K]
+
+    def __bool__(self) -> bool:
+        return self.reset or bool(self.changed)
 
 
 WritePart = tuple[Name, int, Buffer]

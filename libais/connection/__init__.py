@@ -195,9 +195,14 @@ class Connection(Closing):
         """
         return Queue(self._session, name, options, timeout)
 
-    def settings(self, name: str, *, durable: bool = True, timeout: float | None = None) -> Settings:
-        """Open a shared dictionary.  Unless it is `durable`, it is lost when all nodes stop."""
-        return Settings(self._session, name, durable, timeout)
+    def settings(
+        self, name: str, *, durable: bool = True, timeout: float | None = None, max_keys: int | None = None
+    ) -> Settings:
+        """Open a shared dictionary.  Unless it is `durable`, it is lost when all nodes stop.
+
+        For `max_keys`, see `libais.ckpt.Handle.mapping`.
+        """
+        return Settings(self._session, name, durable, timeout, max_keys)
 
     def events(
         self, name: str, *patterns: Pattern, subscribe: bool = True, timeout: float | None = None
@@ -279,9 +284,13 @@ class AsyncConnection(Closing):
         """See `Connection.queue`."""
         return Opening(lambda: self.blocking.queue(name, timeout=timeout, **options))
 
-    def settings(self, name: str, *, durable: bool = True, timeout: float | None = None) -> Opening[Settings]:
+    def settings(
+        self, name: str, *, durable: bool = True, timeout: float | None = None, max_keys: int | None = None
+    ) -> Opening[Settings]:
         """See `Connection.settings`."""
-        return Opening(lambda: self.blocking.settings(name, durable=durable, timeout=timeout))
+        return Opening(
+            lambda: self.blocking.settings(name, durable=durable, timeout=timeout, max_keys=max_keys)
+        )
 
     def events(
         self, name: str, *patterns: Pattern, subscribe: bool = True, timeout: float | None = None

@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, MutableMapping
+import math
+from collections.abc import Iterable, Iterator, MutableMapping
+from itertools import islice
+from operator import methodcaller
+from typing import Any
 
+from aisexec_ipc.layouts.ckpt import STORE_SECTIONS_MAX
 from libais import ckpt
-from libais._common.threads import threaded
+from libais._common.threads import cancellable, threaded
+from libais._common.timeouts import Countdown
+from libais.ckpt._mapping import pairs_of
 from libais.connection.base import Named
 from libais.connection.session import Link, Session
 
@@ -14,12 +21,17 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], MutableMapping[str, bytes]):
     """A mapping from str to bytes.  For its guarantees, see `libais.ckpt.Mapping`.
 
     Each access has the connection's timeout, which `libais.timeout` can shorten.  With asyncio, use `aget`,
-    `aset`, `asetdefault`, `adelete`, `akeys` and `aitems`.
+    `aset`, `asetdefault`, `aupdate`, `adelete`, `akeys`, `aitems` and `achanges`.
     """
 
-    def __init__(self, session: Session, name: str, durable: bool, timeout: float | None) -> None:
+    def __init__(
+        self, session: Session, name: str, durable: bool, timeout: float | None, max_keys: int | None = None
+    ) -> None:
+        def open_mapping(handle: ckpt.Handle) -> ckpt.Mapping:
+            return handle.mapping(name, durable=durable, max_keys=max_keys)
+
         # With retry_for, the handle would give up on a read before the connection's timeout.
-        link = Link(session, ckpt.Handle, lambda handle: handle.mapping(name, durable=durable), retry_for=0.0)
+        link = Link(session, ckpt.Handle, open_mapping, retry_for=0.0)
         super().__init__("settings", name, link, timeout)
 
     def __getitem__(self, key: str) -> bytes:
@@ -45,9 +57,36 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], MutableMapping[str, bytes]):
         what = f"writing {key!r} to {self._what}"
         return self._link.call(what, lambda mapping: mapping.setdefault(key, default))
 
-    def snapshot(self) -> list[tuple[str, bytes]]:
-        """Return the keys and values.  Unlike `items`, this skips a key that is deleted meanwhile."""
-        return self._link.call(f"reading {self._what}", ckpt.Mapping.snapshot, is_read=True)
+    def update(self, other: Any = (), /, **more: bytes) -> None:
+        """Assign many keys, with many changes in flight.  After an error, any of them may be assigned."""
+        pairs = iter(pairs_of(other, more))
+        # Each batch has the connection's timeout, so the number of keys is not limited by it.
+        while batch := list(islice(pairs, STORE_SECTIONS_MAX)):
+            self._link.call(f"writing to {self._what}", methodcaller("update", batch))
+
+    def snapshot(self, keys: Iterable[str] | None = None) -> list[tuple[str, bytes]]:
+        """Return the given keys, by default all, with their values.  See `libais.ckpt.Mapping.snapshot`."""
+        wanted = None if keys is None else list(keys)
+        return self._link.call(f"reading {self._what}", lambda one: one.snapshot(wanted), is_read=True)
+
+    def changes(self, timeout: float | None = 0.0) -> ckpt.Changes[str]:
+        """Return the keys that were assigned or deleted since the last call, or wait `timeout` for one.
+
+        See `libais.ckpt.Checkpoint.changes`.  After a reconnection, the result is a reset.
+        """
+        countdown, margin = Countdown(timeout), self._link.session.timeout
+        seconds = math.inf if timeout is None or margin is None else timeout + margin
+        what = f"following {self._what}"
+        return self._link.call(what, lambda mapping: mapping.changes(countdown.left), seconds, is_read=True)
+
+    async def achanges(self, timeout: float | None = 0.0) -> ckpt.Changes[str]:
+        """The asyncio form of `changes`.  Cancelling it interrupts the wait, so the next call is a reset."""
+        try:
+            return await cancellable(lambda: self.changes(timeout))
+        except BaseException:
+            if (mapping := self._link.current()) is not None:
+                mapping.checkpoint._follower.forget()
+            raise
 
     @threaded
     def aget(self, key: str, default: bytes | None = None) -> bytes | None:
@@ -62,4 +101,5 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], MutableMapping[str, bytes]):
     aitems = threaded(snapshot)
     aset = threaded(__setitem__)
     asetdefault = threaded(setdefault)
+    aupdate = threaded(update)
     adelete = threaded(__delitem__)

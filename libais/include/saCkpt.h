@@ -179,6 +179,21 @@ SaAisErrorT saCkptCheckpointSynchronize(SaCkptCheckpointHandleT checkpointHandle
 SaAisErrorT saCkptCheckpointSynchronizeAsync(SaCkptCheckpointHandleT checkpointHandle,
                                              SaInvocationT invocation);
 
+/* ------------------------------------------------------------------ following (an aisexec extension) */
+
+typedef struct {
+    SaBoolT reset; /* discard your copy and read all sections; there are no ids then */
+    SaUint32T numberOfSections;
+    SaCkptSectionIdT *sectionIds; /* NULL, or one allocation with the ids' bytes: pass it to free() */
+} SaCkptChangesT;
+
+/* Return the ids of the sections that were written, created, deleted or expired since the last call with this
+ * handle. The first call reports a reset. If nothing has changed, wait up to `timeout` (0: not at all) without
+ * blocking other calls, and then return SA_AIS_OK with no ids. Beyond `timeout`, the call waits or fails
+ * wherever saCkptCheckpointRead() would. An older daemon gives SA_AIS_ERR_NOT_SUPPORTED. */
+SaAisErrorT saCkptCheckpointChangesGet(SaCkptCheckpointHandleT checkpointHandle, SaTimeT timeout,
+                                       SaCkptChangesT *changes);
+
 /* ------------------------------------------------------------------ freeing library memory */
 
 /* Free a generated section id. Programs that requested version B.02 must also free the ids that an iteration

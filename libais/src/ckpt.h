@@ -8,11 +8,13 @@
 #include "ipc_protocol.h"
 #include "saCkpt.h"
 #include "service.h"
+#include "waiting.h"
 
 /* The object behind a SaCkptHandleT. */
 struct ckpt_service {
     struct ais_service base;
     SaCkptCallbacksT callbacks;
+    struct ais_waiting waiting;
 };
 
 /* The object behind a SaCkptCheckpointHandleT, owned by the service. During an asynchronous open the program
@@ -21,6 +23,8 @@ struct ckpt_checkpoint {
     struct ais_object object;
     uint32_t number; /* identifies the checkpoint in requests to the daemon */
     SaInvocationT invocation;
+    uint64_t ticket;   /* names the follower in the daemon, or 0; atomic */
+    uint64_t sequence; /* of the last report of changes that the program has got, or 0; atomic */
 };
 
 static inline struct ckpt_service *ckpt_service_of(const struct ckpt_checkpoint *checkpoint)

@@ -13,6 +13,28 @@ static int on_event(void *context, const void *event, size_t size)
     return 0;
 }
 
+static void prepare(void *object)
+{
+    struct ckpt_service *service = object;
+
+    ais_waiting_init(&service->waiting, CKPT_SERVICE_NAME);
+}
+
+static void clean(void *object)
+{
+    struct ckpt_service *service = object;
+
+    ais_waiting_destroy(&service->waiting);
+}
+
+static void invalidate_all(void *object)
+{
+    struct ckpt_service *service = object;
+
+    ais_waiting_shut(&service->waiting);
+    ais_owned_remove(service);
+}
+
 static const struct ais_service_type TYPE = {
     .kind = AIS_KIND_CKPT,
     .name = CKPT_SERVICE_NAME,
@@ -22,7 +44,9 @@ static const struct ais_service_type TYPE = {
     .callbacks = offsetof(struct ckpt_service, callbacks),
     .callbacks_size = sizeof(SaCkptCallbacksT),
     .on_event = on_event,
-    .invalidate = ais_owned_remove,
+    .prepare = prepare,
+    .clean = clean,
+    .invalidate = invalidate_all,
 };
 
 SaAisErrorT saCkptInitialize(SaCkptHandleT *ckptHandle, const SaCkptCallbacksT *callbacks,

@@ -4,6 +4,7 @@
  *     ckpt_client data       long sections, long vectors, many sections
  *     ckpt_client threads    finalizes while other threads call and dispatch
  *     ckpt_client closing    closes a checkpoint that has a callback pending
+ *     ckpt_client changes    follows a durable checkpoint; needs a quorum provider
  *     ckpt_client orphan     prints `waiting`; the test then restarts the daemon
  *
  * Prints `== end`, or the check that failed.
@@ -224,6 +225,47 @@ static void close_while_a_callback_is_due(void)
 	CHECK(saCkptFinalize(handle) == SA_AIS_OK);
 }
 
+/* ------------------------------------------------------------------ following */
+
+static SaCkptChangesT changes;
+
+static void *wait_for_changes(void *result)
+{
+	*(SaAisErrorT *)result = saCkptCheckpointChangesGet(checkpoint, SA_TIME_END, &changes);
+	return NULL;
+}
+
+static void follow(void)
+{
+	SaCkptSectionIdT id = { 3, (SaUint8T *)"key" };
+	SaCkptSectionCreationAttributesT section = { &id, SA_TIME_END };
+	SaNameT name = { 6, "client" };
+	SaAisErrorT result;
+	pthread_t thread;
+
+	NEED(saCkptCheckpointOpen(handle, &name, NULL,
+				  SA_CKPT_CHECKPOINT_READ | SA_CKPT_CHECKPOINT_WRITE | SA_CKPT_CHECKPOINT_DURABLE,
+				  SA_TIME_END, &checkpoint));
+	CHECK(saCkptCheckpointChangesGet(checkpoint, 0, NULL) == SA_AIS_ERR_INVALID_PARAM);
+	CHECK(saCkptCheckpointChangesGet(checkpoint, -1, &changes) == SA_AIS_ERR_INVALID_PARAM);
+	NEED(saCkptCheckpointChangesGet(checkpoint, 0, &changes));
+	CHECK(changes.reset && changes.sectionIds == NULL);
+	NEED(saCkptCheckpointChangesGet(checkpoint, SA_TIME_ONE_MILLISECOND, &changes));
+	CHECK(!changes.reset && changes.numberOfSections == 0);
+
+	CHECK(pthread_create(&thread, NULL, wait_for_changes, &result) == 0);
+	NEED(saCkptSectionCreate(checkpoint, &section, "x", 1));
+	pthread_join(thread, NULL);
+	CHECK(result == SA_AIS_OK && !changes.reset && changes.numberOfSections == 1);
+	CHECK(changes.sectionIds[0].idLen == 3 && memcmp(changes.sectionIds[0].id, "key", 3) == 0);
+	free(changes.sectionIds);
+
+	CHECK(pthread_create(&thread, NULL, wait_for_changes, &result) == 0);
+	NEED(saCkptCheckpointClose(checkpoint));
+	pthread_join(thread, NULL);
+	CHECK(result == SA_AIS_ERR_BAD_HANDLE);
+}
+
 /* ------------------------------------------------------------------ daemon exit */
 
 static void survive_daemon_exit(void)
@@ -262,6 +304,8 @@ int main(int argc, char **argv)
 		open_checkpoint("client");
 		if (strcmp(mode, "orphan") == 0) {
 			survive_daemon_exit();
+		} else if (strcmp(mode, "changes") == 0) {
+			follow();
 		} else {
 			long_sections();
 			many_sections();

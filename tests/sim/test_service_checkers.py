@@ -542,6 +542,18 @@ def dead_reader_of(queue: str) -> Corruption:
     return together(lost, adding(*reader, ProgramEnded(4.95, B, 97, "exit")))
 
 
+def followed(keys: tuple[bytes, ...]) -> Corruption:
+    """Return a change in which a standby copies a section before it is written, and is then told `keys`."""
+    records = [Connected(3.0, B, 71, "ckpt"), *call(3.0, B, 71, 1, "ckpt.open", 1, "db", 5 * SECOND)]
+    records += call(3.02, B, 71, 2, "ckpt.changes", 1, "db", result=(None,))
+    records += call(3.04, B, 71, 3, "ckpt.copy", 1, "db", b"a", result=(MESSAGES[1],))
+    records += call(3.5, B, 71, 4, "ckpt.overwrite", 1, "db", b"active", 3)
+    records += call(3.6, B, 71, 5, "ckpt.changes", 1, "db", result=(keys,))
+    for number, key in enumerate(keys, 6):
+        records += call(3.7, B, 71, number, "ckpt.copy", 1, "db", key, result=(MESSAGES[2],))
+    return together(after_a_power_cut(2), adding(*records))
+
+
 def unlinking(name: str) -> Corruption:
     """Return a change that loses a durable write to the checkpoint `db`, and unlinks `name`."""
     return together(after_a_power_cut(1), adding(*call(3.5, A, 70, 99, "ckpt.unlink", name)))
@@ -655,6 +667,7 @@ BAD: list[tuple[str, Checker, Corruption]] = [
     ("lost with its node", failover.check, failed_over(1)),
     ("forgotten", ckpt.quorum.check, under_quorum(1)),
     ("gone with the power", ckpt.power.check, after_a_power_cut(1)),
+    ("a follower is not told", ckpt.following.check, followed(())),
     ("refused and done", ckpt.once.check, instead(WRITTEN, WRITTEN._replace(error=CsError.NOT_EXIST))),
     ("refused and read", ckpt.once.check, refused_and(is_writable=False)),
     ("refused and there for good", ckpt.once.check, refused_and(is_writable=True)),
@@ -871,6 +884,12 @@ def test_surviving_quorate_write_passes() -> None:
     history = good()
     under_quorum(2)(history)
     ckpt.quorum.check(history)
+
+
+def test_follower_that_reads_what_is_named_passes() -> None:
+    history = good()
+    followed((b"a",))(history)
+    ckpt.following.check(history)
 
 
 def test_surviving_durable_write_passes() -> None:

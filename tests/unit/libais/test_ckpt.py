@@ -162,6 +162,21 @@ def test_durable_checkpoint_is_kept_unless_a_retention_is_given(executive, handl
     assert ckpt.Attributes() == ckpt.Attributes(retention_duration=0.0)
 
 
+def test_older_daemon_cannot_be_followed(executive, checkpoint):
+    executive.respond(CsError.INVALID_PARAM)
+    with pytest.raises(errors.NotSupportedError, match="too old"):
+        checkpoint.changes()
+
+
+def test_older_daemon_gets_one_request_for_each_key(executive, checkpoint):
+    for error in (CsError.INVALID_PARAM, CsError.OK, CsError.INVALID_PARAM, CsError.NOT_EXIST):
+        executive.respond(error)
+    ckpt.Mapping(checkpoint).update(a=b"1")
+    assert ckpt.Mapping(checkpoint).snapshot(["b"]) == []
+    sent = [CkptRequest(request_id(executive)).name for _ in range(4)]
+    assert sent == ["STORE_SECTIONS", "OVERWRITE", "READ_SECTIONS", "READ"]
+
+
 def test_closed_checkpoint_raises_bad_handle(
     executive: ScriptedExecutive, checkpoint: ckpt.Checkpoint
 ) -> None:

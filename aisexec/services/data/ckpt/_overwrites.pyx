@@ -193,6 +193,8 @@ cdef class OverwriteMessages:
         checkpoint.version[nodeid] = op.serial
         checkpoint.last_update = op.time
         self.registry.bytes += <int64_t>request.data_size - <int64_t>old
+        for follower in checkpoint.followers:
+            follower.note(key)
         if persistence is not None:
             persistence.overwritten(checkpoint, key)
             if nodeid == self.here and (pending := self.outbox.sent.pop(op.serial, None)) is not None:
@@ -207,7 +209,7 @@ cdef class OverwriteMessages:
         if pending is None:
             return 0
         user = pending.user
-        if user is None or user.queue or user.id not in self.requests.users:
+        if user is None or pending.number or user.queue or user.id not in self.requests.users:
             self.requests.on_applied(pending, CsError.OK)
             return 0
         self.context.respond(user.id, DONE)

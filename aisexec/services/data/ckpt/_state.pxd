@@ -19,6 +19,7 @@ cdef class CheckpointState:
     cdef public bint inactive
     cdef public bint durable
     cdef public object snapshots
+    cdef public list followers
 
 
 cdef class OutboxState:

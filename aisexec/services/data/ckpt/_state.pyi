@@ -1,5 +1,6 @@
 from collections import deque
 
+from aisexec.services.data.ckpt.follower import Follower
 from aisexec.services.data.ckpt.messages import CheckpointId, Version
 from aisexec.services.data.ckpt.receiver import Incoming
 from aisexec.services.data.ckpt.state import Checkpoint, Section
@@ -47,6 +48,7 @@ class CheckpointState:
     """The progress of the transfer to this node, or None if the local copy is complete."""
     snapshots: int
     """The number of section indexes being sent to other nodes. While it is above 0, writes copy sections."""
+    followers: list[Follower]
 
 class OutboxState:
     """The fields of `outbox.Outbox` that the compiled fast paths use."""
@@ -78,7 +80,7 @@ class Pending:
     checkpoint: Checkpoint | None
     request: bytes
     number: int
-    """The client's handle number for the checkpoint."""
+    """For an open, the client's handle number. For a part of a batch, its place from 1. Otherwise 0."""
 
     def __init__(
         self, user: User | None, function: int, checkpoint: Checkpoint | None, request: bytes, number: int = 0

@@ -5,6 +5,8 @@ then answers. Reads are answered from the local copy. The guarantees are in docs
 and the protocol is in docs/protocol/services.md.
 
     requests, queries, user       client requests and connections
+    batches                       requests that store many sections
+    follower, following           clients that follow a checkpoint's changes
     outbox                        this node's operations in flight
     state, registry, ops          checkpoints, and the effect of operations on them
     expiry                        expiration and retention timers
@@ -46,6 +48,7 @@ from aisexec.services.data.ckpt.ops import NOT_EXIST, OPERATIONS, Operation, new
 from aisexec.services.data.ckpt.outbox import Outbox, Undecided
 from aisexec.services.data.ckpt.persistence import Persistence, is_being_transferred
 from aisexec.services.data.ckpt.quorum import Quorum
+from aisexec.services.data.ckpt.records import touched
 from aisexec.services.data.ckpt.registry import Registry
 from aisexec.services.data.ckpt.requests import Requests
 from aisexec.services.data.ckpt.state import Checkpoint
@@ -98,7 +101,7 @@ class Ckpt(Service):
         """The persistence layer, or None if the node has no durable-state service."""
         if durable is not None:
             self._persistence = self._requests.persistence = Persistence(
-                context, self.registry, self._outbox, durable, self._answer_deferred, self._requests.retry
+                context, self.registry, self._outbox, durable, self._answer_deferred, self._requests.resume
             )
         self._quorum = Quorum(context, self.registry)
         self._exchange = Exchange(context, RingId(0, 0))
@@ -232,6 +235,8 @@ class Ckpt(Service):
                     self._expiry.watch_section(checkpoint, *new_expiration(message, detail))
                 elif function == Function.EXPIRE_SECTIONS:
                     self._expiry.watch_again(checkpoint)
+                if checkpoint.followers and error is CsError.OK:
+                    _notify_followers(checkpoint, function, message, detail)
             if persistence is not None:
                 persistence.on_applied(checkpoint, function, message, error, detail)
             if nodeid == here and (pending := outbox.pop(serial)) is not None:
@@ -516,7 +521,7 @@ class Ckpt(Service):
 
         for user in self._requests.users.values():
             for handle in user.handles.values():
-                handle.checkpoint = successor(handle.checkpoint)
+                handle.move_to(successor(handle.checkpoint))
         for pending in list(self._outbox):
             if pending.checkpoint is not None:
                 pending.checkpoint = successor(pending.checkpoint)
@@ -537,6 +542,12 @@ class Ckpt(Service):
         self._outbox.flush()
         self._requests.retry(list(self._requests.users))
         self._receiver.advance()
+
+
+def _notify_followers(checkpoint: Checkpoint, function: int, message: bytes, detail: int | bytes) -> None:
+    for key, _, _ in touched(function, message, detail):
+        for follower in checkpoint.followers:
+            follower.note(key)
 
 
 def _size(function: int) -> int:

@@ -52,6 +52,15 @@ CKPT_ITERATION_SECTIONS_MAX: Final = 4 * 1024 * 1024
 CKPT_SECTIONS_PER_ANSWER_MAX: Final = 128
 """Maximum number of sections in one response to ITERATION_NEXT."""
 
+CKPT_FOLLOWERS_MAX: Final = 256
+"""Maximum number of open checkpoints whose changes the clients of one node follow."""
+
+CKPT_FOLLOWED_IDS_MAX: Final = 65_536
+"""Maximum number of changed sections that are remembered for one follower."""
+
+CKPT_FOLLOW_INTERVAL: Final = 0.02
+"""Seconds between two reports to a follower that can wait. Without it, each write would cost a report."""
+
 
 class Limits(NamedTuple):
     """The configurable limits. Each field is named after its ckpt.* key."""

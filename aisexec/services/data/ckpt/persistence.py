@@ -72,14 +72,17 @@ class Persistence(BasePersistence):
 
     def __init__(
         self, context: Context, registry: Registry, outbox: Outbox, service: Durable,
-        answer: Callable[[Undecided, CsError], None], retry: Callable[[list[int]], None],
+        answer: Callable[[Undecided, CsError], None], resume: Callable[[list[int], int], None],
     ) -> None:  # fmt: skip
-        """Join the durable-state service. `answer` responds to a client; `retry` serves deferred reads."""
+        """Join the durable-state service.
+
+        `answer` responds to a change. `resume` continues the reads of some clients at a commit position.
+        """
         super().__init__(context, service)
         self._registry = registry
         self._outbox = outbox
         self._answer = answer
-        self._retry = retry
+        self._resume = resume
         self._written: dict[CheckpointId, dict[bytes, tuple[int, int]]] = {}
         """The revision and expiration of each section as the journal has it."""
         self._heads: dict[CheckpointId, bytes] = {}
@@ -132,14 +135,24 @@ class Persistence(BasePersistence):
         return self._was_writable
 
     def waits(self, checkpoint: Checkpoint, client: int) -> bool:
-        """Defer a read and return True if the read could see an uncommitted change.
+        """Defer a read and return True if a merge may still replace what it would see.
 
         While durable state is unavailable, all reads are deferred, because any local data may be uncommitted.
         """
         changed_at = checkpoint.changed_at if self._service.is_writable else UNDECIDED
-        if changed_at <= self._service.stored:
+        if changed_at <= self._service.stored or (changed_at != UNDECIDED and not self._outbox.transitional):
             return False
         self._readers.append((changed_at, client))
+        return True
+
+    def holds(self, checkpoint: Checkpoint, client: int) -> bool:
+        """Return True if the answer to a read must wait until `checkpoint.changed_at` is committed.
+
+        The answer is made at once and sent later, because overlapping writes may never all be committed.
+        """
+        if checkpoint.changed_at <= self._service.stored:
+            return False
+        self._readers.append((checkpoint.changed_at, client))
         return True
 
     # Changes, in total order.
@@ -229,7 +242,7 @@ class Persistence(BasePersistence):
         while self._readers and self._readers[0][0] <= stored:
             readers.append(self._readers.popleft()[1])
         if readers:
-            self._retry(readers)
+            self._resume(readers, stored)
 
     def stop(self) -> None:
         """Move the uncommitted operations to the outbox at a ring change. The merge decides which survive."""

@@ -9,19 +9,23 @@ from collections.abc import Callable, Mapping
 
 from aisexec.services.base.calls import request_table, with_client_state
 from aisexec.services.base.service import Client, Context, Request
+from aisexec.services.data.ckpt import batches, queries
+from aisexec.services.data.ckpt.following import Following
 from aisexec.services.data.ckpt.limits import CKPT_QUEUE_BYTES_MAX, CKPT_QUEUE_MAX, Limits
 from aisexec.services.data.ckpt.outbox import Outbox
 from aisexec.services.data.ckpt.persistence import Persistence
-from aisexec.services.data.ckpt.queries import Queries, requested_checkpoint
+from aisexec.services.data.ckpt.queries import requested_checkpoint
 from aisexec.services.data.ckpt.registry import Registry, check_attributes
 from aisexec.services.data.ckpt.state import Checkpoint
-from aisexec.services.data.ckpt.user import Handle, Pending, User
+from aisexec.services.data.ckpt.user import Answer, Batch, Handle, Held, Iteration, Pending, User
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import ShortBufferError
 from aisexec_ipc.layouts.calls import BadMessageError, pack_response
 from aisexec_ipc.layouts.ckpt import (
     CALLS,
+    CKPT_CHANGES_REQUEST,
     CKPT_CHECKPOINT_REQUEST,
+    CKPT_FOLLOW_RESPONSE,
     CKPT_ITERATION_INITIALIZE_REQUEST,
     CKPT_ITERATION_REQUEST,
     CKPT_OPEN_EVENT,
@@ -31,27 +35,33 @@ from aisexec_ipc.layouts.ckpt import (
     CKPT_SECTION_CREATE_REQUEST,
     CKPT_SECTION_CREATE_RESPONSE,
     CKPT_SECTION_REQUEST,
+    CKPT_SECTIONS_REQUEST,
     CKPT_SYNCHRONIZE_EVENT,
     CKPT_SYNCHRONIZE_REQUEST,
     CKPT_UNLINK_REQUEST,
     CKPT_VECTORS_REQUEST,
     CKPT_WRITE_RESPONSE,
+    DATA_MAX,
     ONE_VECTOR,
+    STORE_SECTIONS_MAX,
     CkptCreationFlag,
     CkptEvent,
+    CkptFollowResponse,
     CkptOpenEvent,
     CkptOpenFlag,
     CkptRequest,
     CkptSectionCreateResponse,
     CkptSynchronizeEvent,
     CkptWriteResponse,
+    unpack_strings,
     unpack_vectors,
 )
-from aisexec_ipc.layouts.headers import REQUEST_HEADER
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, ResponseHeader
 from aisexec_ipc.layouts.sa import SaName, name_of
 
 Handler = Callable[[User, bytes], None]
-Query = Callable[[User, Checkpoint, bytes], None]
+Query = Callable[[User, Checkpoint, bytes], Answer]
+IterationStep = Callable[[Iteration, Checkpoint, int], Answer]
 
 OPEN_FLAGS = int(CkptOpenFlag.READ | CkptOpenFlag.WRITE | CkptOpenFlag.CREATE | CkptOpenFlag.DURABLE)
 """All valid open flags. This is an int, because the complement of an IntFlag omits unknown bits."""
@@ -77,7 +87,7 @@ class Requests:
         self.persistence: Persistence | None = None
         """The persistence layer, or None if this node does not support durable checkpoints."""
         self.deferred = 0
-        self._queries = queries = Queries(context)
+        self._following = Following(context, self.retry)
         self._handlers: dict[int, Handler] = {
             CkptRequest.CHECKPOINT_OPEN: self._open,
             CkptRequest.CHECKPOINT_OPEN_ASYNC: self._open,
@@ -93,7 +103,8 @@ class Requests:
                 queries.iteration_initialize,
                 lambda message: CKPT_ITERATION_INITIALIZE_REQUEST.unpack(message).checkpoint,
             ),
-            CkptRequest.ITERATION_NEXT: self._iteration_next,
+            CkptRequest.ITERATION_NEXT: self._iteration_step(queries.iteration_next),
+            CkptRequest.ITERATION_READ: self._iteration_step(queries.iteration_read),
             CkptRequest.ITERATION_FINALIZE: self._iteration_finalize,
             CkptRequest.WRITE: self._write,
             CkptRequest.OVERWRITE: self._overwrite,
@@ -104,6 +115,12 @@ class Requests:
             ),
             CkptRequest.SYNCHRONIZE: self._synchronize,
             CkptRequest.SYNCHRONIZE_ASYNC: self._synchronize,
+            CkptRequest.FOLLOW: self._follow,
+            CkptRequest.CHANGES: self._changes,
+            CkptRequest.READ_SECTIONS: self._query(
+                queries.read_sections, requested_checkpoint, CkptOpenFlag.READ
+            ),
+            CkptRequest.STORE_SECTIONS: self._store_sections,
         }
 
     # Queueing.
@@ -169,10 +186,35 @@ class Requests:
             user = self.users.get(number)
             if user is not None and user.deferred:
                 message, user.deferred = user.deferred, b""
+                held, user.held = user.held, None
+                if held is not None and held.answer.undo is not None:
+                    held.answer.undo()
                 user.busy = False
                 self._serve(user, message)
                 if not user.busy:
                     self._serve_queued(user)
+
+    def resume(self, users: list[int], committed: int) -> None:
+        """Continue the reads of the given clients, now that the position `committed` is."""
+        for number in users:
+            user = self.users.get(number)
+            if user is None or user.held is None:
+                self.retry([number])
+            elif user.held.position <= committed:
+                self._context.respond(number, user.held.answer.response)
+                self._following.end(number)
+                user.held = None
+                user.deferred = b""
+                self._serve_queued(user)
+
+    def _answer(self, user: User, checkpoint: Checkpoint, message: bytes, answer: Answer) -> None:
+        """Send the answer to a read, as soon as all that it shows is committed."""
+        persistence = self.persistence if checkpoint.durable else None
+        if persistence is not None and persistence.holds(checkpoint, user.id):
+            user.busy, user.deferred = True, message
+            user.held = Held(checkpoint.changed_at, answer)
+        else:
+            self._context.respond(user.id, answer.response)
 
     # Clients.
 
@@ -182,7 +224,9 @@ class Requests:
     def disconnected(self, client: Client) -> None:
         """Forget a connection and close the checkpoints that it had open."""
         user = self.users.pop(client.id)
+        self._following.end(user.id)
         for handle in user.handles.values():
+            self._following.remove(handle)
             self._release(None, handle.checkpoint)
 
     def _release(self, user: User | None, checkpoint: Checkpoint | None) -> None:
@@ -243,6 +287,7 @@ class Requests:
         if handle is None:
             self._refuse(user, message, CsError.BAD_HANDLE)
             return
+        self._following.remove(handle)
         for ident in [ident for ident, one in user.iterations.items() if one.checkpoint == number]:
             del user.iterations[ident]
         if handle.checkpoint is None:
@@ -267,7 +312,11 @@ class Requests:
         The handle must have been opened with all of `flags`. If `complete` is set, the request is deferred
         until the checkpoint's content has arrived.
         """
-        handle = user.handles.get(number)
+        return self._usable(user, message, user.handles.get(number), flags, complete)
+
+    def _usable(
+        self, user: User, message: bytes, handle: Handle | None, flags: int, complete: bool
+    ) -> Checkpoint | None:
         if handle is None:
             self._refuse(user, message, CsError.BAD_HANDLE)
         elif flags & ~handle.flags:
@@ -332,19 +381,24 @@ class Requests:
         def handle(user: User, message: bytes) -> None:
             checkpoint = self._opened(user, message, number(message), flags)
             if checkpoint is not None:
-                query(user, checkpoint, message)
+                self._answer(user, checkpoint, message, query(user, checkpoint, message))
 
         return handle
 
-    def _iteration_next(self, user: User, message: bytes) -> None:
-        request = CKPT_ITERATION_REQUEST.unpack(message)
-        iteration = user.iterations.get(request.iteration)
-        if iteration is None:
-            self._refuse(user, message, CsError.BAD_HANDLE)
-            return
-        checkpoint = self._opened(user, message, iteration.checkpoint)
-        if checkpoint is not None:
-            self._queries.iteration_next(user, iteration, checkpoint, request.section_count)
+    def _iteration_step(self, step: IterationStep) -> Handler:
+        flags = CkptOpenFlag.READ if step is queries.iteration_read else 0
+
+        def handle(user: User, message: bytes) -> None:
+            request = CKPT_ITERATION_REQUEST.unpack(message)
+            iteration = user.iterations.get(request.iteration)
+            if iteration is None:
+                self._refuse(user, message, CsError.BAD_HANDLE)
+                return
+            checkpoint = self._opened(user, message, iteration.checkpoint, flags)
+            if checkpoint is not None:
+                self._answer(user, checkpoint, message, step(iteration, checkpoint, request.section_count))
+
+        return handle
 
     def _iteration_finalize(self, user: User, message: bytes) -> None:
         known = user.iterations.pop(CKPT_ITERATION_REQUEST.unpack(message).iteration, None)
@@ -434,6 +488,69 @@ class Requests:
         else:
             self._submit(user, checkpoint, message)
 
+    def _store_sections(self, user: User, message: bytes) -> None:
+        request = CKPT_SECTIONS_REQUEST.unpack(message)
+        if request.section_count > STORE_SECTIONS_MAX or len(message) > CKPT_SECTIONS_REQUEST.size + DATA_MAX:
+            raise BadMessageError(f"more than {STORE_SECTIONS_MAX} sections or {DATA_MAX} bytes to store")
+        keys, at = unpack_strings(message, CKPT_SECTIONS_REQUEST.size, request.section_count)
+        values, _ = unpack_strings(message, at, request.section_count)
+        checkpoint = self._opened(user, message, request.checkpoint, _WRITE)
+        if checkpoint is None:
+            return
+        room = self.limits.sections - self._registry.sections, self.limits.bytes - self._registry.bytes
+        operations = list(batches.operations(user, checkpoint, keys, values, *room))
+        if not operations:
+            self._context.respond(user.id, _stored_response(bytes(len(keys))))
+            return
+        user.busy = True
+        user.batch = Batch(bytearray(len(keys)), len(operations))
+        for pending in operations:
+            self._outbox.submit(pending)
+
+    def _on_part_applied(self, user: User, number: int, error: CsError) -> None:
+        batch = user.batch
+        assert batch is not None
+        batch.stored[number - 1] = error is CsError.OK
+        batch.unanswered -= 1
+        if not batch.unanswered:
+            user.batch = None
+            self._context.respond(user.id, _stored_response(bytes(batch.stored)))
+            self._serve_queued(user)
+
+    # Followers.
+
+    def _follow(self, user: User, message: bytes) -> None:
+        handle = user.handles.get(requested_checkpoint(message))
+        if handle is None:
+            self._refuse(user, message, CsError.BAD_HANDLE)
+        elif not handle.flags & CkptOpenFlag.READ:
+            self._refuse(user, message, CsError.ACCESS)
+        elif (follower := self._following.add(handle)) is None:
+            self._refuse(user, message, CsError.NO_RESOURCES)
+        else:
+            size = CKPT_FOLLOW_RESPONSE.size
+            response = CkptFollowResponse(CkptRequest.FOLLOW, size, CsError.OK, follower.ticket)
+            self._context.respond(user.id, CKPT_FOLLOW_RESPONSE.pack(response))
+
+    def _changes(self, user: User, message: bytes) -> None:
+        """Report changes under the conditions of a read, even if there are none."""
+        request, following = CKPT_CHANGES_REQUEST.unpack(message), self._following
+        following.begin(user.id, request)
+        handle = following.handles.get(request.ticket)
+        checkpoint = self._usable(user, message, handle, CkptOpenFlag.READ, complete=True)
+        if checkpoint is not None and checkpoint.inactive:
+            self._refuse(user, message, CsError.NOT_EXIST)
+        elif checkpoint is not None:
+            # During a ring change, this node does not know yet whether its copy is the newest.
+            is_synchronised = not (self._outbox.transitional or self._outbox.closed)
+            answer = following.answer(user.id, request) if is_synchronised else None
+            if answer is None:
+                user.busy, user.deferred = True, message
+            else:
+                self._answer(user, checkpoint, message, answer)
+        if not user.busy:
+            following.end(user.id)
+
     # Responses.
 
     def on_applied(
@@ -452,6 +569,9 @@ class Requests:
             if opened is not None:
                 flags = CKPT_OPEN_REQUEST.unpack(pending.request).open_flags
                 user.handles[pending.number] = Handle(opened, flags)
+        elif pending.number:
+            self._on_part_applied(user, pending.number, error)
+            return
         if function in _EVENTS:
             self._context.event(user.id, _EVENTS[function](pending, error))
             return
@@ -473,6 +593,11 @@ def _write_response(error: CsError, index: int) -> bytes:
     return CKPT_WRITE_RESPONSE.pack(
         CkptWriteResponse(CkptRequest.WRITE, CKPT_WRITE_RESPONSE.size, error, index)
     )
+
+
+def _stored_response(stored: bytes) -> bytes:
+    size = RESPONSE_HEADER.size + len(stored)
+    return RESPONSE_HEADER.pack(ResponseHeader(CkptRequest.STORE_SECTIONS, size, CsError.OK)) + stored
 
 
 _WRITTEN = _write_response(CsError.OK, 0)

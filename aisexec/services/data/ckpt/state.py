@@ -120,6 +120,7 @@ class Checkpoint(CheckpointState):
         self.watched = False
         """True once Expiry has scheduled the expiration of the sections."""
         self.snapshots = 0
+        self.followers = []
 
     @property
     def chooses_replica(self) -> bool:

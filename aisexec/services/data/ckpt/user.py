@@ -3,21 +3,55 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from aisexec.services.data.ckpt._state import Pending as Pending
+from aisexec.services.data.ckpt.follower import Follower
 from aisexec.services.data.ckpt.state import Checkpoint
 
 
 class Handle:
     """A client's handle of an open checkpoint."""
 
-    __slots__ = ("checkpoint", "flags")
+    __slots__ = ("checkpoint", "flags", "follower")
 
     def __init__(self, checkpoint: Checkpoint, flags: int) -> None:
         self.checkpoint: Checkpoint | None = checkpoint
         """The open checkpoint, or None if all nodes with a complete copy of it have been lost."""
         self.flags = flags
+        self.follower: Follower | None = None
+
+    def move_to(self, checkpoint: Checkpoint | None) -> None:
+        """Use the copy of the checkpoint that a merge has chosen."""
+        self.checkpoint = checkpoint
+        if self.follower is not None:
+            self.follower.attach(checkpoint)
+
+
+class Answer(NamedTuple):
+    """The response to a request that changes no checkpoint."""
+
+    response: bytes
+    undo: Callable[[], object] | None = None
+    """Restores the client's iteration or follower, if the request is served again instead."""
+
+
+class Held(NamedTuple):
+    """An answer that shows changes which are not committed before `position` is."""
+
+    position: int
+    answer: Answer
+
+
+@dataclass(slots=True)
+class Batch:
+    """A STORE_SECTIONS request in progress."""
+
+    stored: bytearray
+    """One byte for each section, which is 1 once it is stored."""
+    unanswered: int
 
 
 @dataclass(slots=True)
@@ -39,7 +73,10 @@ class User:
     queue: deque[bytes] = field(default_factory=deque)
     queued_bytes: int = 0
     deferred: bytes = b""
-    """The current request, if it is waiting for a state transfer or for a commit."""
+    """The current request, if it is waiting for a state transfer, a commit or a change."""
+    held: Held | None = None
+    """The answer to `deferred`, if only a commit is missing."""
+    batch: Batch | None = None
     handles: dict[int, Handle] = field(default_factory=dict)
     opening: set[int] = field(default_factory=set)
     """The handle numbers of the opens in progress."""

@@ -6,6 +6,7 @@ from typing import Any
 
 from aisexec.services.data.ckpt import engine as ckpt
 from aisexec.services.data.ckpt import expiry, merge, persistence
+from aisexec.services.data.ckpt.follower import Follower
 from aisexec.services.data.ckpt.ops import DONE, OPERATIONS
 from aisexec.services.data.ckpt.requests import Requests
 from aisexec.services.data.ckpt.state import includes
@@ -97,6 +98,25 @@ def _ckpt_quorum_ignored() -> Patches:
           "checkpoint quorum", profile="merges")  # fmt: skip
 def _ckpt_answers_at_the_break() -> Patches:
     return [(ckpt.Ckpt, "on_configuration", lambda self, change: self._quorum.end())]
+
+
+@mutation("ckpt-changes-unreported", "followers do not learn of changed sections",
+          "checkpoint following", profile="power")  # fmt: skip
+def _ckpt_changes_unreported() -> Patches:
+    return [(Follower, "note", lambda self, key: None)]
+
+
+@mutation("ckpt-no-reset", "followers do not learn that a merge has replaced the checkpoint",
+          "checkpoint following", profile="power")  # fmt: skip
+def _ckpt_no_reset() -> Patches:
+    exact = Follower.attach
+
+    def attach(self: Follower, checkpoint: Any) -> None:
+        changed = self._changed
+        exact(self, checkpoint)
+        self._changed = changed
+
+    return [(Follower, "attach", attach)]
 
 
 @mutation("durable-answers-early", "durable changes are acknowledged before they are on any disk",

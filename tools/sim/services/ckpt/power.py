@@ -29,11 +29,8 @@ def is_unavailable_at_end(history: History) -> bool:
 def check(history: History) -> None:
     """Check the snapshots taken after each synchronisation and at the end."""
     using = programs(history, "ckpt")
-    if history.corrupted or not history.keys.get("ckpt.durable") or not using:
+    if history.corrupted or not history.keys.get("ckpt.durable") or not using or has_lost_all_disks(history):
         return
-    nodes = {record.incarnation[0] for record in history.records if isinstance(record, Started)}
-    if history.disks_lost and history.disks_lost >= nodes - history.corosync:
-        return  # all disks were lost, so no node can know of the earlier state
     writes = Writes(history)
     answered = sorted(writes.by_call.values(), key=lambda write: write.call.until)
     removals = [call for program in using for call in program.calls.values() if may_remove(call)]
@@ -41,6 +38,12 @@ def check(history: History) -> None:
         if record.content.is_writable:
             kept = [write for write in answered if not is_removed(write, removals, record.at)]
             _check(record, since, kept, writes)
+
+
+def has_lost_all_disks(history: History) -> bool:
+    """Return True if all disks were lost, so that no node can know of the earlier state."""
+    nodes = {record.incarnation[0] for record in history.records if isinstance(record, Started)}
+    return bool(history.disks_lost) and history.disks_lost >= nodes - history.corosync
 
 
 def may_remove(call: Call) -> bool:

@@ -19,6 +19,9 @@ SECTION_SIZE = 65_536
 SECTIONS = 32
 """Maximum number of sections of a checkpoint."""
 
+COPIED = (b"a", b"b", b"c")
+"""The sections that a follower reads after a reset. They are those that the workloads write."""
+
 GENERATED = "-"
 """In a plan, the section id that asks the service to generate one."""
 
@@ -35,7 +38,7 @@ class CkptProgram(Caller):
     * create: section id, message, expiration time
     * write: section id, offset, message
     * overwrite: section id, message
-    * read, delete: section id
+    * read, copy, delete: section id
     * expire: section id, expiration time
 
     For unlink it holds only the name. Durations and times are in nanoseconds.
@@ -53,6 +56,7 @@ class CkptProgram(Caller):
         "write": "NODE PID SECTION OFFSET COUNT SIZE: write SIZE bytes at OFFSET, COUNT times",
         "overwrite": "NODE PID SECTION COUNT SIZE: replace the section with SIZE bytes, COUNT times",
         "read": "NODE PID SECTION",
+        "changes": "NODE PID TIME: wait up to TIME seconds for changes, and read the sections that are named",
     }
 
     def __init__(self, recorder: Recorder, incarnation: Incarnation, client: int, pid: int) -> None:
@@ -62,6 +66,10 @@ class CkptProgram(Caller):
         """The name of the checkpoint that will be open once all queued calls have completed."""
         self._refused = 0
         """The handle number of the last open that failed."""
+        self._followed = 0
+        """The handle number for which a ticket has been requested."""
+        self._ticket = 0
+        self._sequence = 0
 
     # Plan verbs.
 
@@ -176,6 +184,16 @@ class CkptProgram(Caller):
         vector = Vector(key, 0, SECTION_SIZE, SECTION_SIZE)
         self._with(what, b"".join(ckpt.pack_vectors(CkptRequest.READ, self._number, [vector])), key)
 
+    def want_changes(self, time: str) -> None:
+        """Ask what has changed. `ready` fills in the ticket and the sequence number."""
+        if self._followed != self._number:
+            self._followed = self._number
+            layout = ckpt.CKPT_CHECKPOINT_REQUEST
+            self._with("follow", pack(layout, CkptRequest.FOLLOW, layout.size, self._number))
+        size = ckpt.CKPT_CHANGES_REQUEST.size
+        request = pack(ckpt.CKPT_CHANGES_REQUEST, CkptRequest.CHANGES, size, 0, 0, _nanoseconds(time))
+        self._with("changes", request)
+
     def _with(self, what: str, request: bytes, *about: Any) -> None:
         """Queue a call on the open checkpoint, if there is one."""
         if self._name:
@@ -190,21 +208,37 @@ class CkptProgram(Caller):
 
     def ready(self, pending: Pending) -> Pending | None:
         """Drop a call on a checkpoint whose open has failed."""
-        return None if pending.about.about[0] == self._refused else pending
+        if pending.about.about[0] == self._refused:
+            return None
+        if pending.what == "changes":
+            layout = ckpt.CKPT_CHANGES_REQUEST
+            request = layout.unpack(pending.request)._replace(ticket=self._ticket, sequence=self._sequence)
+            return pending._replace(request=layout.pack(request))
+        return pending
 
     def answered(self, pending: Pending, error: int, answer: bytes) -> None:
-        """Record an answer, and remember a failed open."""
+        """Record an answer, read what a report names, and remember a failed open."""
         super().answered(pending, error, answer)
+        if pending.what == "follow" and error == CsError.OK:
+            self._ticket = ckpt.CKPT_FOLLOW_RESPONSE.unpack(answer).ticket
+            self._sequence = 0
+        if pending.what == "changes" and error == CsError.OK:
+            self._sequence, keys = ckpt.unpack_changes(answer)
+            for key in COPIED if keys is None else keys:
+                self.look_up(key, "copy")
         if pending.what == "open" and error != CsError.OK:
             self._refused = pending.about.about[0]
             if self._refused == self._number:
                 self._name = ""
 
     def result(self, pending: Pending, error: int, answer: bytes) -> tuple[Any, ...]:
-        """Return the section id for a create, and the data for a read."""
+        """Return the section id for a create, the data for a read, and the ids or None for a report."""
+        if error == CsError.OK and pending.what == "changes":
+            _, keys = ckpt.unpack_changes(answer)
+            return (None if keys is None else tuple(keys),)
         if error == CsError.OK and pending.what == "create":
             return (answer[ckpt.CKPT_SECTION_CREATE_RESPONSE.size :],)
-        if error == CsError.OK and pending.what in ("read", "look up"):
+        if error == CsError.OK and pending.what in ("read", "look up", "copy"):
             return (answer[ckpt.CKPT_READ_RESPONSE.size + ckpt.CKPT_READ_RESULT.size :],)
         return ()
 

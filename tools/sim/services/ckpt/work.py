@@ -88,6 +88,23 @@ def draw_durable_checkpoints(draw: random.Random, nodes: Sequence[int], times: T
                     steps.append(worker.step("ckpt.write", section, draw.choice((0, 10)), count, size))
                 case _:
                     steps.append(worker.step("ckpt.read", section))
+    return steps + _draw_followers(random.Random(repr(steps[:1])), nodes, times)
+
+
+def _draw_followers(draw: random.Random, nodes: Sequence[int], times: Times) -> list[Step]:
+    """Return the steps of standbys. A change of their own stands for the message that makes them active."""
+    steps: list[Step] = []
+    for pid, node in enumerate(nodes, 6501):
+        begin = round(draw.uniform(0.02, 0.6) * times.end, 4)
+        worker = Worker(draw, str(node), str(pid), times, begin, True)
+        steps.append(worker.step("use", "ckpt", at=begin))
+        steps.append(worker.step("ckpt.open", "one", "end", at=begin))
+        steps.append(worker.step("ckpt.changes", 0, at=begin))
+        for _ in range(draw.randint(2, 6)):
+            at = worker.at()
+            if draw.random() < 0.6:
+                steps.append(worker.step("ckpt.create", "active", 20, "end", at=at))
+            steps.append(worker.step("ckpt.changes", draw.choice((0, 0, 0.05)), at=at))
     return steps
 
 

@@ -1,0 +1,65 @@
+"""Asks the daemon which sections of a checkpoint have changed."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from aisexec_ipc.layouts.ckpt import (
+    CKPT_CHANGES_REQUEST,
+    CKPT_CHECKPOINT_REQUEST,
+    CKPT_FOLLOW_RESPONSE,
+    CkptChangesRequest,
+    CkptCheckpointRequest,
+    CkptRequest,
+    unpack_changes,
+)
+from libais._common.sa_types import to_time
+from libais._common.timeouts import Countdown
+from libais.ckpt._handle import CheckpointHandle
+from libais.ckpt._types import Changes
+from libais.errors import InvalidParamError, LibraryError, NotSupportedError
+
+WHAT = "saCkptCheckpointChangesGet"
+
+
+class Follower:
+    """The client's side of following one open checkpoint."""
+
+    def __init__(self, handle: CheckpointHandle[Any, Any], checkpoint: int) -> None:
+        self._handle = handle
+        self._checkpoint = checkpoint
+        self._ticket = 0
+        self._sequence = 0
+        """The number of the last report that the program has got, or 0 if it may have missed one."""
+
+    def forget(self) -> None:
+        """Make the next report a reset, because the program has not got the last one."""
+        self._sequence = 0
+
+    def changes(self, timeout: float | None) -> Changes[bytes]:
+        """See `Checkpoint.changes`."""
+        countdown = Countdown(timeout)
+        sequence = self._sequence
+        self.forget()
+        self._ticket = self._ticket or self._follow()
+
+        def request() -> bytes:
+            size, time = CKPT_CHANGES_REQUEST.size, to_time(countdown.left)
+            fields = CkptChangesRequest(CkptRequest.CHANGES, size, self._ticket, sequence, time)
+            return CKPT_CHANGES_REQUEST.pack(fields)
+
+        response = self._handle._query_aside(WHAT, request, countdown.left)
+        try:
+            self._sequence, keys = unpack_changes(response)
+        except ValueError as error:
+            raise LibraryError(f"{WHAT}: {error}") from None
+        return Changes(keys is None, keys or [])
+
+    def _follow(self) -> int:
+        head = CkptCheckpointRequest(CkptRequest.FOLLOW, CKPT_CHECKPOINT_REQUEST.size, self._checkpoint)
+        try:
+            response = self._handle._query(WHAT, CKPT_CHECKPOINT_REQUEST.pack(head))
+        except InvalidParamError:  # the answer to an unknown request
+            advice = "the running daemon is too old to report changes: upgrade aisexec and restart it"
+            raise NotSupportedError(WHAT, advice=advice) from None
+        return self._handle._unpack(WHAT, CKPT_FOLLOW_RESPONSE, response).ticket
