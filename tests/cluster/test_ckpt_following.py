@@ -33,7 +33,9 @@ def connect(node):
 
 
 def test_follower_learns_every_kind_of_change(cluster):
-    with connect(cluster[1]) as one, connect(cluster[2]) as two, ThreadPoolExecutor() as pool:
+    one, two = connect(cluster[1]), connect(cluster[2])
+    # The follower opens its second connection on first use. Closing its handle lets the pool end.
+    with inside(cluster[2]), ThreadPoolExecutor() as pool, one, two:
         active, standby = one.mapping("state", durable=True), two.mapping("state", durable=True)
         assert (standby.changes(), standby.changes(), standby.changes(0.01)) == (RESET, NOTHING, NOTHING)
         for change in (
