@@ -7,7 +7,7 @@ import pytest
 from aisexec_tools.aisctl.init import TIMING
 from tests.conftest import need
 from tests.harness.config_file import KNET_TOKEN, Settings, encryption
-from tests.harness.sessions import EXAMPLES, IN_C, UDP, Sessions, running
+from tests.harness.sessions import EXAMPLES, IN_C, TCP, UDP, Sessions, running
 
 
 def name_of(example):
@@ -15,13 +15,20 @@ def name_of(example):
 
 
 @pytest.mark.tier("ci")
-@pytest.mark.parametrize("example", [UDP, IN_C], ids=name_of)
+@pytest.mark.parametrize("example", [UDP, TCP, IN_C], ids=name_of)
 def test_manual_prints_the_shipped_server(example):
     assert (EXAMPLES / example.name).read_text().endswith(example.source)
 
 
+@pytest.mark.tier("ci")
+def test_hot_standby_has_the_last_change_after_a_crash(tmp_path):
+    need("aa")
+    with running(tmp_path, Settings(quorum={"two_node": 1}), "aa", TCP) as sessions:
+        sessions.longest_wait(Sessions.crash)
+
+
 @pytest.mark.tier("all")
-@pytest.mark.parametrize("example", [IN_C], ids=name_of)
+@pytest.mark.parametrize("example", [TCP, IN_C], ids=name_of)
 def test_session_survives_a_crash_a_partition_a_deployment_and_a_restart_of_all_nodes(example, tmp_path):
     need("aaa")
     with running(tmp_path, Settings(), example=example) as sessions:

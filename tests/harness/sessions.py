@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from aisexec_ipc.layouts.amf import Operation
-from libais import amf_admin, linking
+from libais import amf_admin, ckpt, linking
 from libais.errors import CsException
 from tests.harness.cluster import Cluster
 from tests.harness.forking import AISCTL
@@ -53,6 +53,7 @@ def _printed(language, part=""):
 
 
 UDP = Example("sessions.py", _printed("python"), "sessions_client.py")
+TCP = Example("sessions_tcp.py", _printed("python", "import asyncio"), "sessions_tcp_client.py")
 IN_C = Example("sessions.c", _printed("c"), "sessions_client.py")
 
 
@@ -74,6 +75,13 @@ class Sessions:
         assert int(total) == self._total
         self.active = self._cluster[int(name.removeprefix("node"))]
         return float(seconds)
+
+    def fill(self, count):
+        """Store more sessions for the TCP example."""
+        self._wait_for_standby()
+        with inside(self._cluster[1]), ckpt.Handle(retry_for=TIMEOUT) as handle:
+            stored = handle.mapping("tcp-sessions", durable=True)
+            stored.update((f"{number:032x}", b"1 1") for number in range(count))
 
     def longest_wait(self, event):
         """Keep the client busy through an event and its repair. The service must leave its node.
