@@ -11,6 +11,7 @@ from aisexec_ipc.layouts.ckpt import SECTION_ID_MAX, STORE_SECTIONS_MAX
 from libais._common.call_thread import awaitable
 from libais._common.closing import Closing
 from libais._common.sa_types import Name, as_bytes, decode, encode
+from libais._common.threads import cancellable
 from libais.ckpt._bulk import batches
 from libais.ckpt._checkpoint import Checkpoint
 from libais.ckpt._types import Attributes, Changes
@@ -191,11 +192,23 @@ class Mapping(Closing, MutableMapping[Name, bytes]):
 
     def changes(self, timeout: float | None = 0.0) -> Changes[str]:
         """Return the keys that were assigned or deleted since the last call.  See `Checkpoint.changes`."""
-        return _with_keys(self.checkpoint.changes(timeout))
+        try:
+            return _with_keys(self.checkpoint.changes(timeout))
+        except BaseException:
+            self._forget_report()
+            raise
 
     async def achanges(self, timeout: float | None = 0.0) -> Changes[str]:
         """The asyncio form of `changes`.  See `Checkpoint.achanges`."""
-        return _with_keys(await self.checkpoint.achanges(timeout))
+        try:
+            return await cancellable(lambda: self.changes(timeout))
+        except BaseException:
+            self._forget_report()
+            raise
+
+    def _forget_report(self) -> None:
+        """Make the next report a reset, because an interruption may have lost one on its way here."""
+        self.checkpoint._follower.forget()
 
     aitems = awaitable(snapshot)
     aset = awaitable(__setitem__)

@@ -77,16 +77,23 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], MutableMapping[str, bytes]):
         countdown, margin = Countdown(timeout), self._link.session.timeout
         seconds = math.inf if timeout is None or margin is None else timeout + margin
         what = f"following {self._what}"
-        return self._link.call(what, lambda mapping: mapping.changes(countdown.left), seconds, is_read=True)
+        try:
+            return self._link.call(what, lambda one: one.changes(countdown.left), seconds, is_read=True)
+        except BaseException:
+            self._forget_report()
+            raise
 
     async def achanges(self, timeout: float | None = 0.0) -> ckpt.Changes[str]:
         """The asyncio form of `changes`.  Cancelling it interrupts the wait, so the next call is a reset."""
         try:
             return await cancellable(lambda: self.changes(timeout))
         except BaseException:
-            if (mapping := self._link.current()) is not None:
-                mapping.checkpoint._follower.forget()
+            self._forget_report()
             raise
+
+    def _forget_report(self) -> None:
+        if (mapping := self._link.current()) is not None:
+            mapping._forget_report()
 
     @threaded
     def aget(self, key: str, default: bytes | None = None) -> bytes | None:

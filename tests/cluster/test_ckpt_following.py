@@ -14,6 +14,7 @@ from tests.harness.config_file import Settings
 from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT
 from tests.harness.programs import compiled
+from tests.harness.released import BUILD_TIMEOUT, released
 from tests.harness.wait import wait_until
 
 NOTHING = ckpt.Changes(False, [])
@@ -133,3 +134,20 @@ def test_durable_checkpoint_without_retention_is_logged(cluster):
     log = cluster[1].log.path
     wait_until(lambda: "Deleted durable checkpoint 'brief'" in log.read_text(), TIMEOUT, "the deletion")
     assert log.read_text().count("has retention 0") == 1
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.timeout(BUILD_TIMEOUT + 120)
+def test_mappings_work_beside_the_previous_release(new_cluster):
+    cluster = new_cluster("aa", Settings(quorum={"provider": "corosync_votequorum"}, checkout=released()))
+    cluster[2].install(None)
+    cluster.start()
+    with connect(cluster[1]) as one, connect(cluster[2]) as two, inside(cluster[2]):
+        old, new = one.mapping("state", durable=True), two.mapping("state", durable=True)
+        with pytest.raises(errors.NotSupportedError, match="too old"):
+            old.changes()
+        assert new.changes() == RESET
+        old.update(a=b"1")
+        assert new.changes(TIMEOUT).changed == ["a"]
+        new.update(a=b"2", b=b"3")
+        wait_until(lambda: old.snapshot() == [("a", b"2"), ("b", b"3")], TIMEOUT, "the keys on the old node")

@@ -195,7 +195,7 @@ class Requests:
                     self._serve_queued(user)
 
     def resume(self, users: list[int], committed: int) -> None:
-        """Continue the reads of the given clients, now that the position `committed` is."""
+        """Continue the reads of the given clients, after a commit up to the position `committed`."""
         for number in users:
             user = self.users.get(number)
             if user is None or user.held is None:
