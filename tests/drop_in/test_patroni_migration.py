@@ -100,7 +100,7 @@ def test_previous_setup_survives_the_upgrade_and_is_migrated(tmp_path):
         primary = other(primary)
 
         begun, recipe = time.time(), PatroniRecipe(tmp_path)
-        upgrading = blocks([ROOT / "docs/operating/upgrading.md"])
+        upgrading = blocks([ROOT / "docs/reference/older-releases.md"])
         (remove_ordering,) = (block.text for block in upgrading if "order.conf" in block.text)
         for machine in machines:
             machine.run(recipe.block("apt-get install"), TIMEOUT)

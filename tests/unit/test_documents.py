@@ -56,12 +56,13 @@ def test_index_links_to_every_page() -> None:
     assert set(PAGES) - linked == {index, ROOT / "README.md"}
 
 
-def test_only_the_upgrade_page_names_releases() -> None:
+def test_only_the_upgrade_pages_name_releases() -> None:
     releases = "|".join(map(re.escape, re.findall(r"^## (\S+) ", (ROOT / "CHANGES.md").read_text(), re.M)))
     # A version of other software follows that software's name.
     release = re.compile(rf"(?<![\w.])(?<!corosync )(?<!OpenAIS )({releases})(?!\.?\d)")
     pages = [*PAGES, *(ROOT / "docs" / "man").iterdir()]
-    assert {page.name for page in pages if release.search(page.read_text())} == {"upgrading.md"}
+    naming = {page.name for page in pages if release.search(page.read_text())}
+    assert naming == {"upgrading.md", "older-releases.md"}
 
 
 def test_page_of_commands_is_current() -> None:
