@@ -185,7 +185,7 @@ FAILOVER: Final = (
     ),
     Limit(
         "Changed or removed steps that one node reports as still running",
-        count(amf.REMAINS_MAX),
+        count(amf.REPORT_ENTRIES_MAX),
         "All new steps wait for that node, and its removed services stop even in maintenance mode.",
     ),
     Limit(

@@ -177,6 +177,6 @@ def test_node_of_the_previous_release_rejoins_during_a_wait(owner):
         assert cluster.order(Operation.LOCK, "c/beta") == "OK"
         cluster.pass_time(1)
         table = cluster.engine("gamma").table
-        assert table.orphans == {2: {1}}
+        assert table.awaited_leftovers == {2: {1}}
         assert not any(assignment.may_be_active for assignment in table.assignments[2].values())
     assert_disk_moves_only_after_maintenance(cluster, "gamma" if owner == "c" else "beta")

@@ -105,7 +105,7 @@ def test_failed_unmount_is_fenced_unless_the_guard_is_old_or_fencing_is_off(
 def test_mount_that_was_removed_from_the_file_is_awaited_and_fenced(monkeypatch, step, release, is_fenced):
     script, stops = Script(monkeypatch, FENCE, release), []
     monkeypatch.setattr(SerialActions, "stop", lambda actions, number, *rest: stops.append(number))
-    script.cluster.engine().local.inventory.add_orphan(f"safComp={step},safSu=alpha,safSg=old,safApp=old")
+    script.cluster.engine().local.inventory.inherit_orphan(f"safComp={step},safSu=alpha,safSg=old,safApp=old")
     script.cluster.engine().settle()
     script.report(Busy(stops[0], USERS), 10)
     assert (len(stops), script.alpha.powered) == (1, True)

@@ -297,7 +297,7 @@ def test_primary_whose_configuration_has_changed_is_not_reported_as_a_standby(cl
     name = runner.unit.replica.name
     runner.on_guard_stopped_all()
     runner.on_guard_resumed({name: Held(name, "another key+", 0)})
-    assert runner.unit.outdated == {name}
+    assert runner.unit.inherited == {name}
     assert not runner.unit.claim.standby
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.services.failover.amf.limits import STEPS_AT_ONCE_MAX
+from aisexec.services.failover.amf.limits import TASKS_AT_ONCE_MAX
 from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec_ipc.layouts.amf import Entity, Operation, Presence
 from aisexec_tools.sim.cluster.history import Notified
@@ -296,16 +296,16 @@ def test_unit_whose_steps_never_wait_does_not_hang_the_daemon(monkeypatch):
     assert cluster.wait(lambda: cluster.running("db", "exporter") == ["alpha"], 10.0)
     asked = []
 
-    def empty_step(runner):
+    def empty_task(runner):
         asked.append(runner)
         assert len(asked) < 100_000, "the loop never yields"
         return (step for step in ())
 
     with monkeypatch.context() as patch:
-        patch.setattr(UnitRunner, "_next_step", empty_step)
+        patch.setattr(UnitRunner, "_next_task", empty_task)
         cluster.node("alpha").guard.kill("db")
         cluster.pass_time(0.5)
-    assert len(asked) > STEPS_AT_ONCE_MAX
+    assert len(asked) > TASKS_AT_ONCE_MAX
     assert cluster.wait(lambda: len(cluster.running("db", "exporter")) == 1, 10.0)
 
 

@@ -222,7 +222,7 @@ def test_planted_fault_of_using_the_own_file_at_once_is_caught(monkeypatch):
     monkeypatch.setattr(Definitions, "_restore", lambda self: "")
     plan = parse(RENAME_BY_RESTART.replace("upgrade", "kill"))
     assert not run(plan).failed, "rule CLEAR still waits for the old name to stop"
-    for name in ("is_leftover", "is_detached"):
+    for name in ("is_leftover", "is_orphan"):
         monkeypatch.setattr(Record, name, False)
     assert "one active" in run(plan).what
 

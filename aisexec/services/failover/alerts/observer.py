@@ -373,7 +373,7 @@ def _is_left_to_operator(view: View, instance: Instance) -> bool:
     if len(holders) > 1 and has_single_active(group):  # running twice is never intended
         return False
     nodes = {table.cluster.units[number].nodeid for number in holders}
-    nodes |= table.orphans.get(instance.number, set())
+    nodes |= table.awaited_leftovers.get(instance.number, set())
     if group.number in table.maintained and table.actives(instance.number) and nodes <= table.present:
         return True
     return all(map(table.is_in_maintenance, nodes or table.nodes_of(group) or {0}))

@@ -14,11 +14,14 @@ docs/internals/amf.md describes the design. The comments use these terms:
     lease        the time for which a node is allowed to run services after its last token rotation in a term
     host         the object through which the local units reach the guard, the table and timers (`Host`)
     mode         what the local units do: follow their assignments (RUN), keep what runs (HOLD), or STOP
-    step         one action of a unit, such as starting a component; a unit takes one step at a time
+    step         amf.conf's word for a component
+    task         one thing that a unit's runner does, such as starting a step; it runs one task at a time
     claim        what a partition is allowed to run (`Claim`), or a node's request to keep its running units
-    stray        a service that was started outside the cluster's control, at boot or by hand
-    copy         the same, if it is found later than at the start of the node's guard
-    orphan       a component or unit that might still run although it has been removed from amf.conf
+    stray        a step that runs outside cluster control; a "boot stray" ran before the guard started
+    leftover     a step that may still run under a definition that amf.conf no longer has
+    orphan       a leftover that no unit of amf.conf owns
+    inherited    said of a leftover that the guard has kept for an earlier daemon
+    copy         a service on one node, if it may run on several
     fitness      how well a node can host a service, judged by node checks, links and installed systemd units
     record       for a replicated service, the stored list of the replicas that have current data
     stamp        the time of the last change to one administrative setting; the later stamp wins a merge

@@ -27,7 +27,6 @@ from aisexec.services.failover.amf.messages import (
     AssignmentDone,
     ComponentPresence,
     Continue,
-    CopyReport,
     DaemonRestarting,
     DiskClaim,
     DiskClaims,
@@ -46,6 +45,7 @@ from aisexec.services.failover.amf.messages import (
     LeaseConfirmed,
     Leftover,
     LeftoverReport,
+    LeftoversStopped,
     MismatchIdle,
     MountSource,
     MountSources,
@@ -55,7 +55,6 @@ from aisexec.services.failover.amf.messages import (
     NodeStopping,
     NotifyAgents,
     OldGuardMounts,
-    OrphansStopped,
     RecordStatus,
     ReleaseNode,
     ReleaseUnit,
@@ -69,6 +68,7 @@ from aisexec.services.failover.amf.messages import (
     Shortfall,
     SnapshotEntry,
     StepPending,
+    StrayReport,
     TableChecksum,
     TroubleReport,
     UnitFailed,
@@ -147,7 +147,7 @@ _DISK_CLAIMS, _DISK_CLAIM = 80, struct.Struct("<II?")
 _MOUNT_SOURCES, _MOUNT_SOURCE = 81, struct.Struct("<IBHH")
 _DISKS_FREE, _OLD_GUARD = 56, 57
 _FAILURES = 58
-_COPIES = 60
+_STRAYS = 60
 _RELOAD_POSITION = 91
 _LEFTOVERS, _WAITS = 70, 71
 # The entries of those two reports. Each ends with the sizes of the two texts that follow it.
@@ -190,8 +190,8 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
         Function.CONTINUE, m.term, _DISKS_FREE, m.nodeid, payload=_pack_numbers(m.instances)
     ),
     OldGuardMounts: lambda m: _Fields(Function.CONTINUE, m.ring, _OLD_GUARD, payload=_pack_numbers(m.groups)),
-    CopyReport: lambda m: _Fields(
-        Function.CONTINUE, m.ring, _COPIES, len(m.unchecked), payload=_pack_numbers(m.unchecked + m.found)
+    StrayReport: lambda m: _Fields(
+        Function.CONTINUE, m.ring, _STRAYS, len(m.unchecked), payload=_pack_numbers(m.unchecked + m.found)
     ),
     LeftoverReport: lambda m: _Fields(
         Function.CONTINUE, m.ring, _LEFTOVERS, len(m.new or ()), m.new is not None, _pack_leftovers(m)
@@ -215,7 +215,7 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
     DaemonRestarting: lambda m: _Fields(Function.RETURNS),
     TableChecksum: lambda m: _Fields(Function.CONTINUE, m.position, _CHECKSUM, m.epoch, m.checksum),
     RenewLease: lambda m: _Fields(Function.RENEW, m.serial),
-    OrphansStopped: lambda m: _Fields(Function.GONE, instance=m.instance),
+    LeftoversStopped: lambda m: _Fields(Function.GONE, instance=m.instance),
     AssignmentDone: lambda m: _Fields(Function.DONE, m.serial, 0, m.unit, m.instance),
     StepPending: lambda m: _Fields(Function.DONE, 0, m.component << 1 | m.stopping, m.unit, m.instance),
     UnitPresence: lambda m: _Fields(Function.PRESENCE, 0, m.presence, m.unit, 0, _pack_text(m.note)),
@@ -300,9 +300,9 @@ def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
     lists = {_LEFTOVERS: _unpack_leftovers, _WAITS: _unpack_waits, _MOUNT_SOURCES: _unpack_sources}
     if op.detail in lists:
         return lists[op.detail](op, payload)
-    if op.detail == _COPIES:
+    if op.detail == _STRAYS:
         groups = _unpack_numbers(payload)
-        return CopyReport(op.number, groups[: op.unit], groups[op.unit :])
+        return StrayReport(op.number, groups[: op.unit], groups[op.unit :])
     if op.detail == _OLD_GUARD:
         return OldGuardMounts(op.number, _unpack_numbers(payload))
     if op.detail in (_MISMATCH_IDLE, _STOPPING):
@@ -365,7 +365,7 @@ _DECODERS: Final[Mapping[Function, Callable[[AmfOp, bytes], AmfMessage]]] = {
     Function.ADMIN: lambda op, _: AdminCommand(
         Operation(op.detail), EntityRef(Entity(op.instance), op.unit), op.number
     ),
-    Function.GONE: lambda op, _: OrphansStopped(op.instance),
+    Function.GONE: lambda op, _: LeftoversStopped(op.instance),
     Function.ERROR: _decode_error,
     Function.ORDERS: lambda _, payload: AdminState(payload),
     Function.ATTRIBUTE: _decode_attribute,

@@ -51,7 +51,6 @@ from aisexec.services.failover.amf.messages import (
     AgentNotified,
     AmfMessage,
     Continue,
-    CopyReport,
     DaemonRestarting,
     DiskClaims,
     DisksFree,
@@ -75,6 +74,7 @@ from aisexec.services.failover.amf.messages import (
     RestoreAttribute,
     SetAttribute,
     SnapshotEntry,
+    StrayReport,
     TableChecksum,
     UnitFailed,
     UnitReport,
@@ -457,8 +457,8 @@ class Amf(Service):
                 self._supervisor.on_hello(sender, message)
             case DaemonRestarting():
                 self._ledger.fences.on_restart_announced(sender)
-            case ReloadApplied() | LeftoverReport() | CopyReport() | WaitReport():
-                self._supervisor.remains.on_report(sender, message)
+            case ReloadApplied() | LeftoverReport() | StrayReport() | WaitReport():
+                self._supervisor.leftover_exchange.on_report(sender, message)
             case FitnessReport():
                 self._fitness.on_delivered(message)
             case ReloadPosition():
@@ -612,7 +612,7 @@ class Amf(Service):
         self._supervisor.holdings.record()
         self._coordinator.on_new_table()
         self._supervisor.readoption.on_new_ring()
-        self._supervisor.remains.on_new_ring()
+        self._supervisor.leftover_exchange.on_new_ring()
         self._handshake.on_new_ring()
         self._takeover.disks.on_new_ring(members)
         self._old_guards.on_new_table()

@@ -64,8 +64,8 @@ Even an overloaded node begins this many in each SLOT_TIME, so a small machine m
 SLOT_TIME: Final = 1.0
 """Seconds after which a start or monitor frees its slot, so that hung ones starve nothing."""
 
-STEPS_AT_ONCE_MAX: Final = 100
-"""The maximum number of steps that a unit takes in a row before it yields to the event loop."""
+TASKS_AT_ONCE_MAX: Final = 100
+"""The maximum number of tasks that a unit runs in a row before it yields to the event loop."""
 
 HANDOVER_WAIT_MAX: Final = 30.0
 """During a shutdown, the seconds that a local service waits for its dependents on other nodes to stop.
@@ -85,7 +85,7 @@ STOP_RETRY_INTERVAL: Final = 5.0
 NOTIFICATIONS_REMEMBERED_MAX: Final = 4096
 """The most agent notifications that a node remembers in order to run each once. It forgets the oldest."""
 
-REMAINS_MAX: Final = 1024
+REPORT_ENTRIES_MAX: Final = 1024
 """The most leftovers, new steps or waits in one report. New steps wait for a node with more leftovers."""
 
 MOUNT_SOURCES_MAX: Final = 1024

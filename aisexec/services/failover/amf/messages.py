@@ -188,7 +188,7 @@ class ReloadApplied(NamedTuple):
     """The sender has loaded the amf.conf with this message's digest, and runs nothing removed from it."""
 
 
-class OrphansStopped(NamedTuple):
+class LeftoversStopped(NamedTuple):
     """The sender has stopped everything that it ran for `instance` under an earlier amf.conf."""
 
     instance: int
@@ -245,7 +245,7 @@ class OldGuardMounts(NamedTuple):
     groups: tuple[int, ...]
 
 
-class CopyReport(NamedTuple):
+class StrayReport(NamedTuple):
     """The results of the sender's probes for services that run outside cluster control.
 
     The message does not change the table.
@@ -253,9 +253,9 @@ class CopyReport(NamedTuple):
 
     ring: int
     unchecked: tuple[int, ...]
-    """The groups that must not start for the first time, because a copy might be running on the sender."""
+    """The groups that must not start for the first time, because a stray might be running on the sender."""
     found: tuple[int, ...]
-    """The groups of which the sender has found a copy that it will not or cannot stop."""
+    """The groups of which the sender has found a stray that it will not or cannot stop."""
 
 
 class Leftover(NamedTuple):
@@ -280,13 +280,13 @@ class LeftoverReport(NamedTuple):
 
 
 class WaitReason(IntEnum):
-    """Why a unit does not take its next step. health/waits.py has a sentence for each."""
+    """Why a unit does not begin its next task. health/waits.py has a sentence for each."""
 
     LEFTOVER = 1
     STUCK_LEFTOVER = 2
     UNREPORTED = 3
     UNCHECKED = 4
-    STUCK_COPY = 5
+    STUCK_STRAY = 5
     DISK = 6
     CONFLICT = 7
     APART = 8
@@ -550,10 +550,11 @@ UnitReport = (
 
 AmfMessage = (
     Go | EnterPhase | ReleaseNode | Continue | Hello | NodeIdle | NodeLeaving | NodeRunning | DaemonRestarting
-    | RenewLease | LeaseConfirmed | MismatchIdle | ReloadApplied | OrphansStopped | UnitReport | AdminCommand
+    | RenewLease | LeaseConfirmed | MismatchIdle | ReloadApplied | LeftoversStopped | UnitReport
+    | AdminCommand
     | AdminState | SetAttribute | RestoreAttribute | NotifyAgents | AgentNotified | TableChecksum
     | LeftoverReport | WaitReport | MountSources
-    | ReplicaReport | CopyReport | ReloadPosition
+    | ReplicaReport | StrayReport | ReloadPosition
     | FitnessReport | ReleaseUnit | Keep | NodeStopping | DisksFree | DiskClaims | OldGuardMounts
 )  # fmt: skip
 
@@ -575,7 +576,7 @@ class EntryKind(IntEnum):
     ADMIN = 5
     HANDOVER = 6
     MAINTENANCE = 7
-    ORPHAN = 8
+    AWAITED_LEFTOVER = 8
     REGISTRATION = 9
     EVENT = 10
     """An event of the history. Only snapshots from before release 1.6.0 have these, and they are ignored."""

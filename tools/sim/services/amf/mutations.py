@@ -22,7 +22,7 @@ from aisexec.services.failover.amf.drivers import csi_assignments
 from aisexec.services.failover.amf.drivers.agent import AgentDriver
 from aisexec.services.failover.amf.drivers.csi import Csi
 from aisexec.services.failover.amf.drivers.csi_assignments import CsiAssignments
-from aisexec.services.failover.amf.drivers.dispatcher import Steps
+from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.drivers.mount import MountDriver
 from aisexec.services.failover.amf.drivers.program import ProgramDriver
@@ -39,7 +39,7 @@ from aisexec.services.failover.amf.runner.sweeper import Sweeper
 from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
-from aisexec.services.failover.amf.runner.unit_steps import UnitSteps
+from aisexec.services.failover.amf.runner.unit_tasks import UnitTasks
 from aisexec.services.failover.amf.table import fitness, preferences, reload, role_checks, scheduler
 from aisexec.services.failover.amf.table.replica_record import ReplicaRecord
 from aisexec.services.failover.amf.table.state import Table
@@ -203,14 +203,14 @@ def _amf_failures_add_up() -> Patches:
 
 @mutation("amf-failed-step-alone", "a failed step is restarted without the steps after it", "steps")
 def _amf_failed_step_alone() -> Patches:
-    return [(UnitSteps, "stop_from", UnitSteps.stop)]
+    return [(UnitTasks, "stop_from", UnitTasks.stop)]
 
 
 @mutation("amf-mount-forgotten", "a failed unmount counts as a success", "one active")
 def _amf_mount_forgotten() -> Patches:
     stop = MountDriver.stop
 
-    def ignore_failure(self: MountDriver, component: Component) -> Steps:
+    def ignore_failure(self: MountDriver, component: Component) -> Task:
         yield from stop(self, component)
         return ""
 
@@ -382,7 +382,7 @@ def _amf_standby_unprobed() -> Patches:
 
 @mutation("amf-probe-stops", "a periodic probe stops the copy that it finds", "copies")
 def _amf_probe_stops() -> Patches:
-    return [(Sweeper, "_on_periodic_result", Sweeper._on_copy_in_the_way)]
+    return [(Sweeper, "_on_periodic_result", Sweeper._on_stray_in_the_way)]
 
 
 @mutation("alert-every-node", "every member reports what it notices", "alerts once")

@@ -103,7 +103,7 @@ def _why_failures(table: Table, group: Group) -> Iterator[str]:
 
 def _why_held_back(table: Table, instance: Instance) -> Iterator[str]:
     names = {node.nodeid: node.name for node in table.cluster.nodes}
-    for nodeid in sorted(table.orphans.get(instance.number, ())):
+    for nodeid in sorted(table.awaited_leftovers.get(instance.number, ())):
         name = names.get(nodeid, f"node {nodeid}")
         yield f"It waits for {name}, which may still run it under an earlier amf.conf."
 

@@ -26,7 +26,7 @@ class ConfigMismatch:
         self._reports.send(MismatchIdle, MismatchIdle(self._status.ring_seq))
 
     def on_idle(self, nodeid: int, message: MismatchIdle) -> bool:
-        """Release the services of a mismatched node. Return False if the message is outdated."""
+        """Release the services of a mismatched node. Return False if the message is stale."""
         if message.ring != self._status.ring_seq or nodeid not in self._status.table.mismatched:
             return False
         self._takeover.idle.add(nodeid)

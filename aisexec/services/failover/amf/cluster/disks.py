@@ -295,7 +295,7 @@ class ExclusiveDisks:
         self._learn_former_hosts()
         if status.synchronised and self._former_hosts:
             clean = {nodeid for nodeid in table.present if status.leftovers.get(nodeid) == ()}
-            self._former_hosts -= clean.difference(table.leftovers, *table.orphans.values())
+            self._former_hosts -= clean.difference(table.leftover_nodes, *table.awaited_leftovers.values())
         self._former_hosts = {nodeid for nodeid in self._former_hosts if not self._is_gone(nodeid)}
         if not self._former_hosts:
             self._new.clear()
@@ -381,8 +381,9 @@ class ExclusiveDisks:
 
         A service's other steps prove nothing, because the disk may have been added while they ran.
         """
-        units = (unit for unit in self._local_units(disk) if not (unit.lacks_proof or unit.takes_over_stray))
-        return any(self._steps_on(unit, disk) - unit.outdated for unit in units)
+        units = self._local_units(disk)
+        proven = (unit for unit in units if not (unit.lacks_proof or unit.takes_over_boot_stray))
+        return any(self._steps_on(unit, disk) - unit.inherited for unit in proven)
 
     def _set_free(self, disks: Iterable[Disk]) -> None:
         self._free.update([(disk, nodeid) for disk in disks for nodeid in self._absent])

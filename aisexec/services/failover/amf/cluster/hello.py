@@ -1,6 +1,6 @@
 """The hello handshake, which delays new assignments until each member has checked the table.
 
-The table that wins a merge might be outdated: the nodes with a newer table might have lost it in a daemon
+The table that wins a merge might be stale: the nodes with a newer table might have lost it in a daemon
 restart, while their guards kept the services running. Each member therefore sends `Hello` after
 synchronisation. The hello is "sure" if the table shows everything that might be active on the member.
 Otherwise it is "unsure", and the member sends a sure one after it has reported its services.

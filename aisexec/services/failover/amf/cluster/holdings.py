@@ -2,7 +2,7 @@
 
 While an absent node might still be running services, a partition is restricted to the services that its
 members report as held. The table cannot replace these reports, because the table that won a merge might be
-outdated.
+stale.
 """
 
 from __future__ import annotations
@@ -87,5 +87,5 @@ class Holdings:
         """
         for unit in map(self._local.neighbours.owners.__getitem__, units):
             claim = unit.claim if unit.running and is_adoptable(unit.group) else None
-            if claim is not None and not (claim.standby or unit.lacks_proof or unit.takes_over_stray):
+            if claim is not None and not (claim.standby or unit.lacks_proof or unit.takes_over_boot_stray):
                 yield unit.group.instances[0]

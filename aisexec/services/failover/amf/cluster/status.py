@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Final
 
-from aisexec.services.failover.amf.messages import CopyReport, Leftover, Wait
+from aisexec.services.failover.amf.messages import Leftover, StrayReport, Wait
 from aisexec.services.failover.amf.table.state import Table
 
 
@@ -80,7 +80,7 @@ class NodeStatus:
 
     A member confirms that with a "sure" hello (see hello.py). No work is assigned until the set is empty.
     """
-    copies: dict[int, CopyReport] = field(default_factory=dict)
+    strays: dict[int, StrayReport] = field(default_factory=dict)
     """Each member's latest report of its probes, if it has sent one in this ring and for this amf.conf."""
     leftovers: dict[int, tuple[Leftover, ...]] = field(default_factory=dict)
     """The possible leftovers of each node that has reported to this daemon, until the node is released."""

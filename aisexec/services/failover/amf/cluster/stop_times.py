@@ -146,8 +146,8 @@ class StopTimes:
     def own_stages(self) -> Stages:
         """Return this node's stages. Steps of an earlier amf.conf that still run stop in the new order."""
         here, local = self._status.nodeid, self._local.neighbours.units.values()
-        outdated = [replace(one.config, components=one.components) for one in local if one.runs_outdated]
-        units = self._units_on(here) + outdated
+        earlier = [replace(one.config, components=one.components) for one in local if one.runs_leftover]
+        units = self._units_on(here) + earlier
         ordered = ordered_stop_time(self._status.table.cluster, units, self._timeouts)
         return self.stages(here)._replace(ordered=ordered)
 

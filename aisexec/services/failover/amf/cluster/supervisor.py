@@ -12,9 +12,9 @@ from aisexec.services.failover.amf.cluster.config_mismatch import ConfigMismatch
 from aisexec.services.failover.amf.cluster.handover import Handover
 from aisexec.services.failover.amf.cluster.hello import Handshake
 from aisexec.services.failover.amf.cluster.holdings import Holdings
+from aisexec.services.failover.amf.cluster.leftover_exchange import LeftoverExchange
 from aisexec.services.failover.amf.cluster.maintenance import Maintenance
 from aisexec.services.failover.amf.cluster.readoption import Readoption
-from aisexec.services.failover.amf.cluster.remains import Remains
 from aisexec.services.failover.amf.cluster.restarts import restart_obstacle
 from aisexec.services.failover.amf.cluster.service_lease import ServiceLease
 from aisexec.services.failover.amf.cluster.status import Lifecycle, LifecycleEvent, NodeStatus
@@ -70,7 +70,7 @@ class Supervisor:
         self._handover = Handover(status, local, self.recheck)
         self.maintenance = Maintenance(context, status, reports)
         self.mismatch = ConfigMismatch(status, reports, takeover)
-        self.remains = Remains(status, local, takeover)
+        self.leftover_exchange = LeftoverExchange(status, local, takeover)
         self._reload_grace: Alarm | None = None
         self.readoption = Readoption(context, status, local, self._on_readoption_refused)
         self.service_lease = ServiceLease(
@@ -136,7 +136,8 @@ class Supervisor:
             is_on = is_stored or table.is_in_maintenance(status.nodeid)
         else:  # no command can name this node, and so none could end its own maintenance
             is_on = 0 in table.maintenance or (is_stored and not table.may_assign)
-        return is_on and self.remains.can_report and not (self._must_report_idle or status.is_leaving)
+        must_stop = self._must_report_idle or status.is_leaving
+        return is_on and self.leftover_exchange.can_report and not must_stop
 
     def _update_disks(self) -> list[int]:
         """Return the local units whose wait for a disk has changed."""
@@ -164,7 +165,7 @@ class Supervisor:
         local, units, self._due_units = self._local, [*units, *self._due_units], []
         local.note_assignments(local.runners if self._are_all_units_due or has_new_mode else units)
         self._start_and_confirm_lease()
-        if self.remains.update():
+        if self.leftover_exchange.update():
             units += [unit.config.number for unit in local.neighbours.waits]
         are_all_due, self._are_all_units_due = self._are_all_units_due or has_new_mode, False
         if are_all_due:
@@ -172,9 +173,9 @@ class Supervisor:
         else:
             local.reconcile(units)
         local.sweep()
-        self.remains.report()
-        self.remains.release_instances()
-        self.remains.report_waits()
+        self.leftover_exchange.report()
+        self.leftover_exchange.release_instances()
+        self.leftover_exchange.report_waits()
         self._report_if_due()
         self._report_holdings()
         if self._handshake.sent_unsure and self._status.synchronised and not self._is_unsure:
@@ -285,12 +286,12 @@ class Supervisor:
         status, readoption = self._status, self.readoption
         is_stopping = self._must_report_idle or status.is_leaving or not status.is_ready
         is_listed = not (readoption.has_unreported or (is_stopping and readoption.has_unlisted))
-        return not (self.remains.is_all_named and is_listed)
+        return not (self.leftover_exchange.is_all_named and is_listed)
 
     def send_hello(self) -> None:
         """Send the reports that must precede this node's hello, if they are due, and then the hello."""
         self._report_holdings()
-        self.remains.report(at_once=True)
+        self.leftover_exchange.report(at_once=True)
         hello = self._handshake.make_hello(unsure=self._is_unsure, busy=self._local.is_busy)
         self._reports.send(Hello, hello, again=True)
 
@@ -310,7 +311,7 @@ class Supervisor:
         status, local = self._status, self._local
         if not (status.synchronised and local.is_known):
             return
-        if self.remains.owes_reload_applied and not self._is_unsure:
+        if self.leftover_exchange.owes_reload_applied and not self._is_unsure:
             self._reports.send(ReloadApplied, ReloadApplied())
         if not status.participates:
             if local.runs_nothing:
@@ -337,7 +338,7 @@ class Supervisor:
         status = self._status
         if self._local.host.guard_stop_failure is None or status.table.protocol_level < LEVEL_1_8_0:
             return False
-        return status.has_units and self.remains.is_all_named and not status.is_leaving
+        return status.has_units and self.leftover_exchange.is_all_named and not status.is_leaving
 
     def _report_stuck_units(self) -> None:
         """Have the table show what the guard cannot stop, so that only those services wait for this node."""
@@ -358,20 +359,20 @@ class Supervisor:
         stuck |= {running.unit for running in local.running_units if not running.standby} & serving.keys()
         if stuck != shown or not status.table.is_stuck(status.nodeid):
             listed = tuple(RunningUnit(number, standby=False, complete=False) for number in sorted(stuck))
-            self.remains.report(at_once=True)
+            self.leftover_exchange.report(at_once=True)
             self._report(NodeRunning(status.ring_seq, listed, is_stuck=True))
 
     def _claim_running_units(self) -> None:
         local = self._local
-        if local.inventory.count(Origin.STRAY, State.STUCK) and not self._status.is_leaving:
-            # A stray has failed to stop, so this node cannot report that it is idle. Instead it reports the
-            # stray's unit as running, with `NodeRunning`.
+        if local.inventory.count(Origin.BOOT_STRAY, State.STUCK) and not self._status.is_leaving:
+            # A boot stray has failed to stop, so this node cannot report that it is idle. Instead it reports
+            # the stray's unit as running, with `NodeRunning`.
             self._must_report_idle = False
             self.readoption.start()
             self.update_mode()
-        # `NodeRunning` must list every unit that is doing work, including the units of strays that could not
-        # be stopped. So it waits until the search for strays has finished.
-        is_complete = self.remains.is_all_named and not local.inventory.is_searching
+        # `NodeRunning` must list every unit that is doing work, including those with a boot stray that
+        # could not be stopped. So it waits until the search for boot strays has finished.
+        is_complete = self.leftover_exchange.is_all_named and not local.inventory.is_searching
         may_claim = is_complete and local.host.mode is not Mode.STOP
         if may_claim and (units := self.readoption.claim()) is not None:
             self._report(NodeRunning(self._status.ring_seq, tuple(units)))
@@ -394,7 +395,7 @@ class Supervisor:
 
     def on_reload(self) -> None:
         """Follow the new steps, and look again when all nodes have had enough time to load the file."""
-        self.remains.on_reload()
+        self.leftover_exchange.on_reload()
         if self._reload_grace is not None:
             self._reload_grace.cancel()
         self._reload_grace = self._context.call_later(2 * MISMATCH_GRACE_TIME, self.recheck)
@@ -402,7 +403,7 @@ class Supervisor:
     def on_table_adopted(self) -> None:
         """Start re-adopting the local services, because the table received in a merge might not show them."""
         status = self._status
-        self.remains.on_table_adopted()
+        self.leftover_exchange.on_table_adopted()
         if status.has_units and not self._must_report_idle and self._local.is_busy:
             self.readoption.start()
 
@@ -414,7 +415,7 @@ class Supervisor:
         self._local.host.is_back_late = event.is_late
         self._unfencing.on_services_resumed()
         self._local.on_guard_resumed(event.held)
-        self.remains.trust_running()
+        self.leftover_exchange.trust_running()
         self._on_guard_ready()
         self.recheck()
 
@@ -433,7 +434,7 @@ class Supervisor:
         status = self._status
         if not self._unstopped or status.lifecycle is not Lifecycle.STARTING:
             return
-        if status.synchronised and self.remains.can_report:
+        if status.synchronised and self.leftover_exchange.can_report:
             self.update_mode()
             self._local.inherit_unstopped(self._unstopped)
             self._are_all_units_due = True

@@ -58,7 +58,7 @@ class Takeover:
 
         A reload does not lower these times while components of the old amf.conf might still run here.
         """
-        self._awaits_outdated = False
+        self._awaits_leftovers = False
         """True while this node's stop times have to allow for components of an earlier amf.conf."""
         self._workload: Counter[int] = Counter()
         self._planned_for: object = None
@@ -74,9 +74,9 @@ class Takeover:
     def update_ledger(self, *, may_run_unleased: bool) -> None:
         """Pass the ledger everything that it needs to know about AMF, as one `facts.Services` value."""
         table = self._status.table
-        if self._awaits_outdated and self.stop_times.is_read and self._local.runs_as_configured:
+        if self._awaits_leftovers and self.stop_times.is_read and self._local.runs_as_configured:
             self._read_own_stop_times()
-        hosts = frozenset(table.nodes.keys() | self.lost | table.leftovers)
+        hosts = frozenset(table.nodes.keys() | self.lost | table.leftover_nodes)
         # Outside a term no proof counts, and the next term must not fence a node for which it has one.
         suspected = self.disks.suspected_nodes if self.ledger.decision.term else ()
         services = facts.Services(
@@ -135,8 +135,8 @@ class Takeover:
         """
         here = self._status.nodeid
         stages, digest = self.stop_times.own_stages(), self.stop_times.digest(here)
-        self._awaits_outdated = not self._local.runs_as_configured
-        if self._awaits_outdated:
+        self._awaits_leftovers = not self._local.runs_as_configured
+        if self._awaits_leftovers:
             stages = stages.at_least(self._stages)
             digest *= digest == self._digest
         self._stages, self._digest = stages, digest
@@ -188,7 +188,7 @@ class Takeover:
         """Start waiting for the `lost` nodes, which no longer take part in AMF but may still run services."""
         table = self._status.table
         self._without_ledger = (self._without_ledger | table.present) - self.ledger.members
-        self.lost = {*lost, *(table.leftovers - table.present)}
+        self.lost = {*lost, *(table.leftover_nodes - table.present)}
         self.idle, self._releasing, self._planned_for = set(), set(), None
         self._logged &= self.lost
         self.stop_times.on_new_ring()

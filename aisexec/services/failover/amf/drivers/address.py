@@ -6,14 +6,14 @@ from collections.abc import Sequence
 
 from aisexec.config.types.cluster import Component
 from aisexec.services.base.programs import Ended
-from aisexec.services.failover.amf.drivers.dispatcher import Steps
+from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.process import ProcessDriver
 
 
 class AddressDriver(ProcessDriver):
     """Adds and removes a unit's virtual IP addresses, through the guard process."""
 
-    def start_batch(self, batch: Sequence[Component]) -> Steps:
+    def start_batch(self, batch: Sequence[Component]) -> Task:
         """Add all addresses at once, and then await their first checks in turn.
 
         No further check is awaited after a failure, because each could take its whole start timeout.
@@ -34,7 +34,7 @@ class AddressDriver(ProcessDriver):
                 problems[step.name] = yield from self._await_first_check(step)
         return problems
 
-    def stop_batch(self, batch: Sequence[Component]) -> Steps:
+    def stop_batch(self, batch: Sequence[Component]) -> Task:
         env = self._env
         for number, step in zip(env.waiter.expect_all(len(batch)), batch, strict=True):
             self._unwatch(step)

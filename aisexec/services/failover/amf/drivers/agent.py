@@ -9,7 +9,7 @@ from aisexec.config.types.agent_metadata import reloadable_variables
 from aisexec.config.types.cluster import SHIPPED_SCRIPTS, Check, Component, Group
 from aisexec.services.base.programs import Command, Ran
 from aisexec.services.failover.amf.drivers import ocf, replicas
-from aisexec.services.failover.amf.drivers.dispatcher import Steps
+from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import Mode, UnitEnvironment
 from aisexec.services.failover.amf.drivers.ocf import Action
 from aisexec.services.failover.amf.drivers.process import NO_OPERATION, ProcessDriver
@@ -69,8 +69,8 @@ class AgentDriver(ProcessDriver):
         demotion = self._timeout(component, "demote", ocf.START_TIMEOUT) if is_promoted else 0.0
         return demotion + super().stop_timeout(component)
 
-    def start(self, component: Component) -> Steps:
-        """Read the agent's metadata, probe the resource, stop any leftover, then start and monitor it."""
+    def start(self, component: Component) -> Task:
+        """Read the agent's metadata, probe the resource, stop any stray, then start and monitor it."""
         self.may_not_follow &= not component.promotes
         yield from self._read_metadata(component)
         times = self.effective(component).times
@@ -79,7 +79,7 @@ class AgentDriver(ProcessDriver):
             return ocf.describe_result(probe)
         may_stay = () if component.promotes else ocf.RUNNING
         if probe.status not in (*may_stay, ocf.NOT_RUNNING):
-            command = self.stop_remains_command(component, times.terminate, keeps=True)
+            command = self.stop_stray_command(component, times.terminate, keeps=True)
             stopped = yield from self._env.run(component, command, times.terminate)
             if stopped.status:
                 problem = self._describe(stopped, "stop", times.terminate, "stop")
@@ -100,19 +100,19 @@ class AgentDriver(ProcessDriver):
                 problem = yield from self.check_now(component)
         return problem and f"it was started, but {problem}"
 
-    def take_over(self, component: Component) -> Steps:
+    def take_over(self, component: Component) -> Task:
         timeout = ocf.START_TIMEOUT
         command = self.action_command(component, Action("start", timeout), keeps=True)
         return self._env.run(component, command._replace(argv=NO_OPERATION, keeps=False), timeout)
 
-    def update_stop_command(self, component: Component) -> Steps:
+    def update_stop_command(self, component: Component) -> Task:
         return self.take_over(component)
 
-    def read_reloadable(self, component: Component) -> Steps:
+    def read_reloadable(self, component: Component) -> Task:
         """Return the variables that the agent can reload. It may have been upgraded since the start."""
         return reloadable_variables((yield from self._ask_for_metadata(component)))
 
-    def reload(self, component: Component) -> Steps:
+    def reload(self, component: Component) -> Task:
         """Have the agent apply new parameters, and monitor the resource with them.
 
         The guard keeps the stop command with the old parameters, because the new ones may be invalid.
@@ -122,7 +122,7 @@ class AgentDriver(ProcessDriver):
         result = yield from self._env.run(component, command, action.timeout)
         return ocf.describe_result(result) if result.status else (yield from self.check_now(component))
 
-    def stop(self, component: Component) -> Steps:
+    def stop(self, component: Component) -> Task:
         """Have the guard run the agent's stop action, which it recorded when the resource was started."""
         self._unwatch(component)
         times = self.effective(component).times
@@ -131,7 +131,7 @@ class AgentDriver(ProcessDriver):
             self._notify_after(component, "stop", is_announced=is_announced)
         return problem
 
-    def readopt(self, component: Component) -> Steps:
+    def readopt(self, component: Component) -> Task:
         """Read the metadata and the current role of a resource that an earlier daemon started."""
         yield from self._read_metadata(component)
         if component.promotes:
@@ -141,7 +141,7 @@ class AgentDriver(ProcessDriver):
             elif probe.status in (*ocf.RUNNING, ocf.NOT_RUNNING):  # other results say nothing about the role
                 self.promoted = ""
 
-    def change_role(self, component: Component, operation: str) -> Steps:
+    def change_role(self, component: Component, operation: str) -> Task:
         """Promote or demote a replica.
 
         `promoted` names the replica from the beginning of either operation until a monitor action has
@@ -170,7 +170,7 @@ class AgentDriver(ProcessDriver):
             return ""
         return "failed: " + self._check_timeout(component, ocf.describe_result(result), "action monitor")
 
-    def check_now(self, component: Component) -> Steps:
+    def check_now(self, component: Component) -> Task:
         check = self._monitor(component)
         result = yield from self._env.run(component, self.check_command(component, check), check.duration)
         return self.check_problem(component, result)
@@ -181,8 +181,8 @@ class AgentDriver(ProcessDriver):
         variables = replicas.action_variables(self._env.host.table, unit, component, action.name)
         return ocf.build_command(self._with_variables(component), unit.node, action, variables, keeps=keeps)
 
-    def stop_remains_command(self, component: Component, timeout: float, *, keeps: bool = False) -> Command:
-        """Return the command that stops a leftover resource, which a probe may find after a power failure.
+    def stop_stray_command(self, component: Component, timeout: float, *, keeps: bool = False) -> Command:
+        """Return the command that stops a stray resource, which a probe may find after a power failure.
 
         For a replica, the command first runs the agent's notify action, as in a Pacemaker recovery. That lets
         the agent repair the crashed resource, so that the stop action can then shut it down cleanly.
@@ -211,7 +211,7 @@ class AgentDriver(ProcessDriver):
         # `keeps` makes the guard track the processes of that resource instead of killing them.
         return ocf.build_command(component, unit.node, action, variables, keeps=has_failed), timeout
 
-    def _prepare(self, component: Component) -> Steps:
+    def _prepare(self, component: Component) -> Task:
         self.preparing_for = self.other_primaries
         try:
             return (yield from super()._prepare(component))
@@ -231,21 +231,21 @@ class AgentDriver(ProcessDriver):
         directory = self._env.host.context.machine.agent_environment.get("HA_SBIN_DIR")
         return f"{directory}/{word}" if directory and word in SHIPPED_SCRIPTS else word
 
-    def _act(self, component: Component, action: Action, *, keeps: bool = False) -> Steps:
+    def _act(self, component: Component, action: Action, *, keeps: bool = False) -> Task:
         """Run an action and return the `Ran` event."""
         return self._env.run(component, self.action_command(component, action, keeps=keeps), action.timeout)
 
     def _describe(self, result: Ran, action: str, timeout: float, key: str) -> str:
         return self._env.explain_timeout(ocf.describe_result(result), f"action {action}", timeout, key)
 
-    def _probe(self, component: Component) -> Steps:
+    def _probe(self, component: Component) -> Task:
         return self._act(component, Action("monitor", self._monitor(component).duration))
 
-    def _ask_for_metadata(self, component: Component) -> Steps:
+    def _ask_for_metadata(self, component: Component) -> Task:
         timeout = ocf.action_timeout(component, "", "meta-data", ocf.METADATA_TIMEOUT)
         return (yield from self._act(component, Action("meta-data", timeout))).output
 
-    def _read_metadata(self, component: Component) -> Steps:
+    def _read_metadata(self, component: Component) -> Task:
         self._metadata[component.name] = yield from self._ask_for_metadata(component)
         plan = self._env.stop_plans[component.name]
         self._env.plan_stop(plan._replace(timeout=self.effective(component).times.terminate))
@@ -279,7 +279,7 @@ class AgentDriver(ProcessDriver):
         is_notified = self.is_notified(component) and bool(self._notify_timeout(component))
         return is_notified and self._env.host.mode is Mode.RUN
 
-    def _notify_before(self, component: Component, operation: str) -> Steps:
+    def _notify_before(self, component: Component, operation: str) -> Task:
         """Announce an operation to the agents of all replicas, and wait for them or for the timeout.
 
         Return True if the operation has been announced.
@@ -304,5 +304,7 @@ class AgentDriver(ProcessDriver):
     def _notification(self, operation: str, request: int) -> Current:
         env, after = self._env, not request
         return lambda: (
-            None if env.host.is_detached else NotifyAgents(env.unit.number, operation, after, request)
+            None
+            if env.host.is_for_removed_units
+            else NotifyAgents(env.unit.number, operation, after, request)
         )

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterator
 
 from aisexec.config.types.cluster import Component
 from aisexec.services.failover.amf.drivers.csi import NO_INSTANCE, Csi, csis_of, describe_change
-from aisexec.services.failover.amf.drivers.dispatcher import Answered, Steps
+from aisexec.services.failover.amf.drivers.dispatcher import Answered, Task
 from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
 from aisexec.services.failover.amf.table.records import ACTIVE, NONE, QUIESCED, STANDBY
 from aisexec_ipc.errors import CsError
@@ -102,8 +102,8 @@ class CsiAssignments:
         self._roles |= {key: (csi, ACTIVE) for key, csi in self._stopping.items()}
         self._stopping.clear()
 
-    def next_withdrawal(self, running: Collection[str], *, follows_table: bool) -> Steps | None:
-        """Return the next step that quiesces or removes an unwanted assignment, or None if there is none.
+    def next_withdrawal(self, running: Collection[str], *, follows_table: bool) -> Task | None:
+        """Return the next task that quiesces or removes an unwanted assignment, or None if there is none.
 
         If `follows_table` is False, all assignments are unwanted.
         """
@@ -123,14 +123,14 @@ class CsiAssignments:
                 return self._remove(csi)
         return None
 
-    def remove_all(self, component: str) -> Steps:
+    def remove_all(self, component: str) -> Task:
         """Remove all assignments of a component. Return True if the component confirmed that it stopped."""
         while csi := next((csi for key, (csi, _) in self._roles.items() if key[0] == component), None):
             yield from self._remove(csi)
         return all(key[0] != component for key in self._stopping)
 
-    def next_assignment(self, running: Collection[str], *, follows_table: bool) -> Steps | None:
-        """Return the next step that gives a component a readiness state or role, or None if none is due."""
+    def next_assignment(self, running: Collection[str], *, follows_table: bool) -> Task | None:
+        """Return the next task that gives a component a readiness state or role, or None if none is due."""
         unit = self._env.unit
         legacy = [
             sibling
@@ -165,7 +165,7 @@ class CsiAssignments:
         registration = self._registry.registered.get(component.name)
         return registration is not None and registration.uses_readiness
 
-    def _set(self, csi: Csi, role: HaState) -> Steps:
+    def _set(self, csi: Csi, role: HaState) -> Task:
         key, env, component = _key(csi), self._env, csi.component
         details = describe_change(env.host.table, env.unit, csi, role, is_new=key not in self._roles)
         times, number = component.times, env.waiter.expect(component.name)
@@ -184,7 +184,7 @@ class CsiAssignments:
             if self._roles.get(key, (csi, NONE))[1] is role:
                 self._roles[key] = self._roles[key][0], QUIESCED
 
-    def _remove(self, csi: Csi) -> Steps:
+    def _remove(self, csi: Csi) -> Task:
         key, component = _key(csi), csi.component
         self._removing[key] = self._roles.pop(key)[1]
         try:
@@ -199,7 +199,7 @@ class CsiAssignments:
         finally:
             del self._removing[key]
 
-    def _set_readiness(self, component: Component, in_service: bool) -> Steps:
+    def _set_readiness(self, component: Component, in_service: bool) -> Task:
         (self._in_service.add if in_service else self._in_service.discard)(component.name)
         state = Readiness.IN_SERVICE if in_service else Readiness.OUT_OF_SERVICE
         number, timeout = self._env.waiter.expect(component.name), component.times.set_role
@@ -208,7 +208,7 @@ class CsiAssignments:
 
     def _await_answer(
         self, component: Component, number: int, timeout: float, request: str, *, sent: bool
-    ) -> Steps:
+    ) -> Task:
         """Wait for the answer to a callback, and return True if it is OK.
 
         A timeout or an error answer is reported as a fault of the component.

@@ -9,7 +9,7 @@ from aisexec.services.base.deadlines import Deadlines
 from aisexec.services.base.programs import Addressed, Busy, Mounted, Started, Watched
 from aisexec.services.base.service import Context
 
-Steps = Generator[None, Any, Any]
+Task = Generator[None, Any, Any]
 """A coroutine that yields to wait, and is resumed with the result of its latest request."""
 
 Handler = Callable[[Any], None]
@@ -130,7 +130,7 @@ class Waiter:
         self.awaited, self.asked = self._dispatcher.register(self), answer_from
         return self.awaited
 
-    def sleep(self, seconds: float) -> Steps:
+    def sleep(self, seconds: float) -> Task:
         """Suspend the coroutine for `seconds`."""
         self.awaited = self._dispatcher.call_later(self, seconds)
         yield

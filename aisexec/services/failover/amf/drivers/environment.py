@@ -11,7 +11,7 @@ from aisexec.config.types.cluster import Component, Recovery, Unit, is_service_b
 from aisexec.services.base.programs import Command, Programs, StopPlan
 from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.drivers.agent_notifier import AgentNotifier
-from aisexec.services.failover.amf.drivers.dispatcher import Dispatcher, Steps, Waiter
+from aisexec.services.failover.amf.drivers.dispatcher import Dispatcher, Task, Waiter
 from aisexec.services.failover.amf.drivers.registry import Registry
 from aisexec.services.failover.amf.drivers.slots import Slots
 from aisexec.services.failover.amf.reports import Reports
@@ -45,8 +45,8 @@ class Host:
     reports: Reports
     notifier: AgentNotifier
     slots: Slots
-    is_detached: bool = False
-    """True in the copy that removed units keep. Their numbers are outdated, so they send no reports."""
+    is_for_removed_units: bool = False
+    """True in the host that removed units keep. Their numbers are invalid, so they send no reports."""
     restarts: int = 0
     """The number of times that a unit has been restarted in place."""
     mode: Mode = Mode.STOP
@@ -148,12 +148,12 @@ class UnitEnvironment:
         """Return the reason for a component's pending fault, or an empty string."""
         return self.faults[component.name].reason if component.name in self.faults else ""
 
-    def run(self, component: Component, command: Command, timeout: float) -> Steps:
+    def run(self, component: Component, command: Command, timeout: float) -> Task:
         """Have the guard run a command for a component, and return the `Ran` event."""
         self.host.programs.run(self.waiter.expect(), component.name, command, timeout)
         return (yield)
 
-    def call_back(self, component: Component, callback: AmfNotice, timeout: float) -> Steps:
+    def call_back(self, component: Component, callback: AmfNotice, timeout: float) -> Task:
         """Invoke a component's callback and wait. Return `Answered`, or else `TimerFired` or `NoAnswer`."""
         number = self.waiter.expect(component.name)
         sent = self.host.registry.invoke(callback, component.name, number)

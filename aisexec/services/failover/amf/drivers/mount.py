@@ -6,7 +6,7 @@ from typing import Final
 
 from aisexec.config.types.cluster import Check, Component
 from aisexec.services.base.programs import RELEASE_WITH_STOP_PLANS, Command, Mount, Programs, is_at_least
-from aisexec.services.failover.amf.drivers.dispatcher import Steps
+from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.process import ProcessDriver
 
 CLUSTER_FILE_SYSTEMS: Final = ("gfs2", "ocfs2")
@@ -24,13 +24,13 @@ def frees_busy_mounts(programs: Programs) -> bool:
 class MountDriver(ProcessDriver):
     """Mounts and unmounts a unit's file systems, through the guard process."""
 
-    def _launch(self, component: Component) -> Steps:
+    def _launch(self, component: Component) -> Task:
         mount, timeout = Mount(*component.mount), component.times.instantiate
         number = self._env.waiter.expect()
         self._env.host.programs.mount(number, component.name, mount, timeout)
         return (yield from self._await_start(component, number))
 
-    def check_repaired(self, component: Component) -> Steps:
+    def check_repaired(self, component: Component) -> Task:
         """Check the file system. If the guard has lost it, have the guard take it back or refuse it."""
         problem = yield from self.check_now(component)
         if problem or component.name in self._env.exit_requests:
@@ -43,7 +43,7 @@ class MountDriver(ProcessDriver):
             check = check._replace(argv=("findmnt", "--types", mount.type, "--source", mount.device))
         return super().check_command(component, check)
 
-    def stop(self, component: Component) -> Steps:
+    def stop(self, component: Component) -> Task:
         self._unwatch(component)
         directory, timeout = Mount(*component.mount).directory, component.times.terminate
         number = self._env.waiter.expect()

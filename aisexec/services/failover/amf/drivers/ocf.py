@@ -108,7 +108,7 @@ def with_notification(stop: Command, variables: Mapping[str, str]) -> Command:
     """Return a command that runs the notify action with these variables, and then the stop action.
 
     The notify action may start a process that has to survive until the stop action ends it. If notify were a
-    command of its own, the guard could kill that process as a leftover as soon as the command exits.
+    command of its own, the guard could kill that process as soon as the command exits.
     """
     program, action = stop.argv[-2:]
     script = f'{META}name=notify "$0" notify; exec "$0" "$1"'

@@ -1,6 +1,6 @@
 """The driver for components that are controlled by commands, and the base of all drivers.
 
-Methods that return `Steps` are coroutines. Unless documented otherwise, their result is the reason for a
+Methods that return `Task` are coroutines. Unless documented otherwise, their result is the reason for a
 failure, or an empty string on success.
 """
 
@@ -13,7 +13,7 @@ from aisexec.config.types.cluster import Check, Component, Kind, Times
 from aisexec.config.types.stop_time import command_timeout
 from aisexec.config.types.wrappers import UNLESS_MISSING
 from aisexec.services.base.programs import DECLARED_TIMEOUT, Command, Ran, describe_failure
-from aisexec.services.failover.amf.drivers.dispatcher import Steps
+from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
 from aisexec.services.failover.amf.drivers.systemd import (
     is_inconclusive,
@@ -50,17 +50,17 @@ class ProcessDriver:
         """Return the seconds that a clean stop of the component may take."""
         return self.effective(component).times.terminate
 
-    def start_batch(self, batch: Sequence[Component]) -> Steps:
+    def start_batch(self, batch: Sequence[Component]) -> Task:
         """Start components together. Return the result of each start that was completed, by name."""
         (component,) = batch  # only virtual IPs form larger batches
         return {component.name: (yield from self.start(component))}
 
-    def stop_batch(self, batch: Sequence[Component]) -> Steps:
+    def stop_batch(self, batch: Sequence[Component]) -> Task:
         """Stop components together. Return the result of each stop, by name."""
         (component,) = batch
         return {component.name: (yield from self.stop(component))}
 
-    def start(self, component: Component) -> Steps:
+    def start(self, component: Component) -> Task:
         """Start a component, and wait until it has registered and passed its check, where those apply."""
         timed = yield from with_start_timeout(self._env, component)
         problem = (yield from self._prepare(timed)) or (yield from self._launch(timed))
@@ -70,32 +70,32 @@ class ProcessDriver:
         asks_systemd = is_systemd_check(component)
         return problem or (yield from self._await_first_check(component if asks_systemd else timed))
 
-    def take_over(self, component: Component) -> Steps:
+    def take_over(self, component: Component) -> Task:
         """Give the guard the stop command of a component that might already be running.
 
         The guard can then stop the component even if the start that follows fails early.
         """
         return self._run(component, NO_OPERATION, component.times.instantiate)
 
-    def update_stop_command(self, component: Component) -> Steps:
+    def update_stop_command(self, component: Component) -> Task:
         """Give the guard the stop command of a running component again, with a changed timeout or order."""
         is_last = component.carries or component.kind is Kind.CLEANUP
         command = self._command(component, NO_OPERATION)._replace(last=is_last)
         if command.ending:
             yield from self._env.run(component, command, component.times.instantiate)
 
-    def readopt(self, component: Component) -> Steps:
+    def readopt(self, component: Component) -> Task:
         """Resume the control of a component that an earlier daemon started."""
         yield from ()
 
-    def stop(self, component: Component) -> Steps:
+    def stop(self, component: Component) -> Task:
         """Run a component's stop commands, then have the guard kill whatever is left of it."""
         self._unwatch(component)
         if component.kind is not Kind.CLEANUP:  # for CLEANUP, the guard runs the command in the stop below
             yield from self._run_stop_commands(component)
         return (yield from self._stop_by_guard(component, self.effective(component).times))
 
-    def stop_outdated(self, component: Component) -> Steps:
+    def stop_inherited(self, component: Component) -> Task:
         """Stop a component that was started under another configuration.
 
         The guard uses the stop command that it recorded when the component was started.
@@ -123,7 +123,7 @@ class ProcessDriver:
             return ""
         return "failed: " + self._check_timeout(component, f"its check {describe_failure(result)}", "it")
 
-    def check_now(self, component: Component) -> Steps:
+    def check_now(self, component: Component) -> Task:
         """Run a component's check at once. A component without a check counts as failed."""
         check = component.check
         if check is None:
@@ -131,7 +131,7 @@ class ProcessDriver:
         result = yield from self._env.run(component, self.check_command(component, check), check.duration)
         return self._check_timeout(component, _problem(check.argv, result))
 
-    def check_repaired(self, component: Component) -> Steps:
+    def check_repaired(self, component: Component) -> Task:
         """Test whether an operator has repaired a component that failed during maintenance."""
         return self.check_now(component)
 
@@ -139,7 +139,7 @@ class ProcessDriver:
         check = self.effective(component).check
         return self._env.explain_timeout(problem, action, check.duration if check else 0.0, "check_timeout")
 
-    def _prepare(self, component: Component) -> Steps:
+    def _prepare(self, component: Component) -> Task:
         if not component.prepare:
             return ""
         timeout = self.effective(component).times.instantiate
@@ -153,7 +153,7 @@ class ProcessDriver:
     def _prepare_command(self, component: Component) -> Command:
         return self._command(component, component.prepare)
 
-    def _launch(self, component: Component) -> Steps:
+    def _launch(self, component: Component) -> Task:
         env, timeout = self._env, component.times.instantiate
         if component.kind is Kind.CLEANUP:
             # Nothing is started. A no-op command registers the cleanup command with the guard.
@@ -169,7 +169,7 @@ class ProcessDriver:
         problem = yield from self._run(component, component.instantiate, timeout, keeps=True)
         return env.explain_timeout(problem, "the start", timeout, "start")
 
-    def _await_start(self, component: Component, number: int) -> Steps:
+    def _await_start(self, component: Component, number: int) -> Task:
         """Wait for the result of a start request.
 
         On success, remember `number`, because the guard will report the component's exit under that number.
@@ -178,7 +178,7 @@ class ProcessDriver:
             self._env.exit_requests[component.name] = number
         return self._env.explain_timeout(problem, "the start", component.times.instantiate, "start")
 
-    def _await_registration(self, component: Component) -> Steps:
+    def _await_registration(self, component: Component) -> Task:
         waited = 0.0
         while component.name not in self._env.host.registry.registered:
             if fault := self._env.fault_of(component):
@@ -189,7 +189,7 @@ class ProcessDriver:
             waited += REGISTRATION_POLL_INTERVAL
         return ""
 
-    def _await_first_check(self, component: Component) -> Steps:
+    def _await_first_check(self, component: Component) -> Task:
         check, context = component.check, self._env.host.context
         if check is None:
             return ""
@@ -211,7 +211,7 @@ class ProcessDriver:
         if component.systemd_unit and number:
             self._env.host.programs.unwatch(number)
 
-    def _run_stop_commands(self, component: Component) -> Steps:
+    def _run_stop_commands(self, component: Component) -> Task:
         """Run the terminate command, and the cleanup command if that fails. Return True if one succeeds."""
         times = component.times
         for argv, timeout in ((component.terminate, times.terminate), (component.cleanup, times.cleanup)):
@@ -219,7 +219,7 @@ class ProcessDriver:
                 return True
         return False
 
-    def _stop_by_guard(self, component: Component, times: Times, *, asked: bool = False) -> Steps:
+    def _stop_by_guard(self, component: Component, times: Times, *, asked: bool = False) -> Task:
         self._env.host.programs.stop(self._env.waiter.expect(), component.name, times.terminate, asked=asked)
         problem = (yield).problem
         if component.kind is Kind.CLEANUP:  # no key sets its timeout
@@ -247,7 +247,7 @@ class ProcessDriver:
 
     def _run(
         self, component: Component, argv: tuple[str, ...], timeout: float, *, keeps: bool = False
-    ) -> Steps:
+    ) -> Task:
         result = yield from self._env.run(component, self._command(component, argv, keeps=keeps), timeout)
         return _problem(argv, result)
 

@@ -22,7 +22,7 @@ from aisexec.services.base.programs import (
     StopSettings,
     describe_failure,
 )
-from aisexec.services.failover.amf.drivers.dispatcher import Steps
+from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
 from aisexec.services.failover.amf.drivers.process import NO_OPERATION, ProcessDriver, declared_timeout
 from aisexec.services.failover.amf.names import short_name
@@ -37,8 +37,8 @@ class ProgramDriver(ProcessDriver):
         self._is_strict: dict[str, bool] = {}
         """Whether a non-zero exit status of the stop command counts as a failed stop, by component name."""
 
-    def start(self, component: Component) -> Steps:
-        """Stop any remains of the workload, give the guard the stop command, and start the program."""
+    def start(self, component: Component) -> Task:
+        """Stop any stray of the workload, give the guard the stop command, and start the program."""
         if component.terminate:
             command = self.stop_command(component)
             result = yield from self._env.run(component, command, component.times.terminate)
@@ -60,7 +60,7 @@ class ProgramDriver(ProcessDriver):
             yield from self.take_over(component)
         return (yield from super().start(component))
 
-    def take_over(self, component: Component) -> Steps:
+    def take_over(self, component: Component) -> Task:
         if not component.terminate:
             return (yield from super().take_over(component))
         command = self.stop_command(component)
@@ -70,7 +70,7 @@ class ProgramDriver(ProcessDriver):
         variables = {STOP_SETTINGS: json.dumps(settings._asdict()), **declared_timeout(component)}
         return (yield from self._record(component, (STOPPER, *command.argv), variables))
 
-    def update_stop_command(self, component: Component) -> Steps:
+    def update_stop_command(self, component: Component) -> Task:
         if not component.terminate:
             return super().update_stop_command(component)
         # Only the daemon that started the program has tested the command. Overlooking a failed stop is worse
@@ -78,7 +78,7 @@ class ProgramDriver(ProcessDriver):
         self._is_strict.setdefault(component.name, True)
         return self.take_over(component)
 
-    def readopt(self, component: Component) -> Steps:
+    def readopt(self, component: Component) -> Task:
         """Give the guard the stop command if a daemon of release 1.4.0 might have started the program.
 
         That release did not give the guard a program's terminate command.
@@ -86,7 +86,7 @@ class ProgramDriver(ProcessDriver):
         if component.terminate and self._env.host.programs.guard_release() in ("", RELEASE_WITHOUT_HANDOVER):
             yield from self.take_over(component)
 
-    def stop(self, component: Component) -> Steps:
+    def stop(self, component: Component) -> Task:
         if not component.terminate:
             return (yield from super().stop(component))
         self._unwatch(component)
@@ -108,7 +108,7 @@ class ProgramDriver(ProcessDriver):
         yield from self.take_over(component)
         return (yield from self._stop_by_guard(component, times))
 
-    def _record(self, component: Component, ending: tuple[str, ...], variables: dict[str, str]) -> Steps:
+    def _record(self, component: Component, ending: tuple[str, ...], variables: dict[str, str]) -> Task:
         """Replace the command that the guard runs when it stops the component."""
         command = Command(NO_OPERATION, variables, ending, keeps=False, last=component.carries)
         return self._env.run(component, command, component.times.instantiate)

@@ -10,7 +10,7 @@ from typing import Final
 
 from aisexec.config.types.cluster import Component
 from aisexec.services.failover.amf.drivers.csi_assignments import CsiAssignments
-from aisexec.services.failover.amf.drivers.dispatcher import Answered, Steps
+from aisexec.services.failover.amf.drivers.dispatcher import Answered, Task
 from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
 from aisexec.services.failover.amf.drivers.process import ProcessDriver
 from aisexec_ipc.errors import CsError
@@ -34,7 +34,7 @@ class ProxiedDriver(ProcessDriver):
             return False
         return _PROXY_CALLBACKS in registration.callbacks and bool(self._env.unit.nodeid)
 
-    def start(self, component: Component) -> Steps:
+    def start(self, component: Component) -> Task:
         """Ask the proxy to instantiate the component.
 
         Do nothing for an on-demand component: the proxy starts that when it gets an active assignment.
@@ -47,7 +47,7 @@ class ProxiedDriver(ProcessDriver):
             self._started.add(component.name)
         return problem
 
-    def stop(self, component: Component) -> Steps:
+    def stop(self, component: Component) -> Task:
         """Ask the proxy to terminate the component.
 
         Ask for a cleanup if the component has failed or does not stop.
@@ -58,9 +58,9 @@ class ProxiedDriver(ProcessDriver):
         registry.on_proxied_stopped(component.name)
         return problem if component.name in registry.registered else ""
 
-    stop_outdated = stop
+    stop_inherited = stop
 
-    def _terminate(self, component: Component) -> Steps:
+    def _terminate(self, component: Component) -> Task:
         """Try to stop the component gracefully, and return True on success."""
         if component.on_demand:
             return (yield from self._csis.remove_all(component.name))
@@ -68,7 +68,7 @@ class ProxiedDriver(ProcessDriver):
         self._started.discard(component.name)
         return is_healthy and not (yield from self._ask(component, AmfNotice.TERMINATE, component.times.end))
 
-    def _ask(self, component: Component, callback: AmfNotice, timeout: float) -> Steps:
+    def _ask(self, component: Component, callback: AmfNotice, timeout: float) -> Task:
         event = yield from self._env.call_back(component, callback, timeout)
         if not isinstance(event, Answered):
             return f"its proxy has not answered in {timeout:g} s"

@@ -1,6 +1,6 @@
 """Runs the actions of each OCF resource one at a time, as Pacemaker does and as agents assume.
 
-A unit's steps, periodic monitors, notifications and the search for strays all request actions independently.
+A unit's tasks, periodic monitors, notifications and the search for strays all request actions independently.
 Every request reaches the guard through `SerialActions`, so these callers need not coordinate.
 """
 

@@ -8,7 +8,7 @@ from typing import Final
 
 from aisexec.config.types.cluster import DEFAULT_TIMES, Component
 from aisexec.services.base.programs import Command, Ran
-from aisexec.services.failover.amf.drivers.dispatcher import Steps
+from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
 from aisexec_guard.core.unit_members import SHOW_START_TIMEOUT
 
@@ -45,7 +45,7 @@ def parse_start_timeout(output: str) -> float:
     return sum(float(span[1]) * _SECONDS[span[2]] for span in spans if span)
 
 
-def with_start_timeout(env: UnitEnvironment, component: Component) -> Steps:
+def with_start_timeout(env: UnitEnvironment, component: Component) -> Task:
     """Return the component with its systemd unit's start timeout, if amf.conf leaves the default.
 
     The definitions do not tell `start = 30s` from the default. A shorter timeout of the unit is not adopted:

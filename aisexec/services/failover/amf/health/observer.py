@@ -129,7 +129,7 @@ class Observer:
             disk_suspects=self._takeover.disks.suspects,
             mounted_twice=self._takeover.disks.mounted_twice,
             disk_release_of=self.disk_release_of,
-            copies=status.copies,
+            strays=status.strays,
             leftovers=status.leftovers,
             waits=status.waits,
             old_guards=self._old_guards.nodes_with,

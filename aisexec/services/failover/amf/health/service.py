@@ -176,7 +176,7 @@ class _Service:
         state, reason, advice, since, in_transition = (
             self._runs_twice()
             or self._is_mounted_twice()
-            or self._has_copy()
+            or self._has_stray()
             or self._cannot_stop()
             or self._on_stuck_node()
             or self._awaits_disk()
@@ -326,7 +326,7 @@ class _Service:
         wait, reason = found
         advice = advice_for(view, wait)
         # A service that the table holds back may itself be what still runs, under an earlier definition.
-        state = Health.UNKNOWN if self.instance.number in self.table.orphans else Health.FAILED
+        state = Health.UNKNOWN if self.instance.number in self.table.awaited_leftovers else Health.FAILED
         return Verdict(state, reason, NOT_BY_HAND | advice, in_transition=advice == WAIT)
 
     def _on_lost_node(self) -> Verdict | None:
@@ -334,7 +334,7 @@ class _Service:
             return None
         table, number = self.table, self.instance.number
         nodes = {unit.nodeid for unit in self.units if unit not in self.holders and self._may_be_active(unit)}
-        nodes |= table.orphans.get(number, set())
+        nodes |= table.awaited_leftovers.get(number, set())
         if table.phase is Phase.GATHERING or (table.retained is not None and number not in table.retained):
             nodes |= {
                 nodeid for nodeid in table.nodes_of(self.group) if nodeid and not table.nodes[nodeid].ready
@@ -369,9 +369,9 @@ class _Service:
         what = self.view.mounted_twice(self.group) if self.holders else ""
         return Verdict(Health.FAILED, f"{what}, which can destroy its files.", MOUNT_ONCE) if what else None
 
-    def _has_copy(self) -> Verdict | None:
+    def _has_stray(self) -> Verdict | None:
         view, group = self.view, self.group
-        nodes = sorted(nodeid for nodeid, copies in view.copies.items() if group.number in copies.found)
+        nodes = sorted(nodeid for nodeid, report in view.strays.items() if group.number in report.found)
         if not nodes:
             return None
         names, where = [view.names[nodeid] for nodeid in nodes], view.named(nodes)
@@ -385,7 +385,7 @@ class _Service:
             reason = f"It should be stopped, but runs on {where} outside cluster control.{members}"
             return Verdict(Health.DEGRADED, reason, advice)
         reason = f"A second copy runs on {where} outside cluster control, which can corrupt its data."
-        if unchecked := [nodeid for nodeid in nodes if group.number in view.copies[nodeid].unchecked]:
+        if unchecked := [nodeid for nodeid in nodes if group.number in view.strays[nodeid].unchecked]:
             reason = f"A copy may be running on {where} outside cluster control, and"
             is_paused = self.table.is_in_maintenance(unchecked[0])
             if is_paused or group.number in self.table.maintained:

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from aisexec.config.types.cluster import Group
 from aisexec.services.corosync.quorum import MemberVotes
-from aisexec.services.failover.amf.messages import CopyReport, Leftover, Wait
+from aisexec.services.failover.amf.messages import Leftover, StrayReport, Wait
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.fencing.messages import Departure
 from aisexec.services.history.engine import History
@@ -65,7 +65,7 @@ class View:
     absences: Mapping[int, Absence]
     quorate: bool
     is_synchronised: bool
-    """False while a ring is being formed. The table might be outdated during that time."""
+    """False while a ring is being formed. The table might be stale during that time."""
     participates: bool
     may_run_twice: bool
     """True if a partitioned node might run the services at the same time as this partition (split brain)."""
@@ -87,7 +87,7 @@ class View:
     """Describes a disk of a group that several members have mounted, or returns an empty string."""
     disk_release_of: Callable[[Group, int], Release]
     """Returns what a takeover of a group's exclusive disk from a node waits for, or TIME without one."""
-    copies: Mapping[int, CopyReport]
+    strays: Mapping[int, StrayReport]
     """What each member's probes have found."""
     leftovers: Mapping[int, Iterable[Leftover]]
     """What each node may still run under an earlier amf.conf."""

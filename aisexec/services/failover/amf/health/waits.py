@@ -24,7 +24,7 @@ _SENTENCES: Final[Mapping[WaitReason, str]] = {
     WaitReason.STUCK_LEFTOVER: f"{_LEFTOVER} That stop has failed, and is retried.",
     WaitReason.UNREPORTED: "Its start waits for {node}, which may still run steps of an earlier amf.conf.",
     WaitReason.UNCHECKED: "Its start waits until {node} has ruled out or stopped a copy.",
-    WaitReason.STUCK_COPY: "Its start waits for a copy that runs on {node} outside cluster control.",
+    WaitReason.STUCK_STRAY: "Its start waits for a copy that runs on {node} outside cluster control.",
     WaitReason.DISK: "Its start on {here} waits, because {detail}.",
     WaitReason.CONFLICT: "On {here}, it waits until no other copy can be running.",
     WaitReason.APART: "Its start on {here} waits for {service} to stop, from which it must stay apart.",
@@ -37,7 +37,7 @@ _SENTENCES: Final[Mapping[WaitReason, str]] = {
 
 _FOR_RESOURCE: Final = (
     WaitReason.LEFTOVER, WaitReason.STUCK_LEFTOVER, WaitReason.UNREPORTED, WaitReason.UNCHECKED,
-    WaitReason.STUCK_COPY,
+    WaitReason.STUCK_STRAY,
 )  # fmt: skip
 """The reasons that the table cannot show."""
 
@@ -65,7 +65,7 @@ def advice_for(view: View, wait: Wait) -> Advice:
         units = filter(None, (table.ties.units.get((group.number, wait.nodeid)) for group in users))
         roles = (given.role for unit in units for given in table.unit_assignments[unit.number].values())
         return MOUNT_ONCE if ACTIVE in roles else WAIT  # otherwise the other service is stopping
-    if wait.reason is WaitReason.STUCK_COPY:
+    if wait.reason is WaitReason.STUCK_STRAY:
         return Advice.of(act(Act.STOP_BY_HAND, name, subject=wait.service))
     if wait.reason is WaitReason.STUCK_LEFTOVER:
         return Advice.of(act(Act.REMOVE_CAUSE, name))

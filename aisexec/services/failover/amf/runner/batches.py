@@ -29,7 +29,7 @@ def to_start(unit: LocalUnit, first: Component) -> list[Component]:
 
 def to_stop(unit: LocalUnit, last: Component, is_due: Callable[[Component], bool]) -> list[Component]:
     """Return the next step to stop, with the addresses beside it for which `is_due` holds."""
-    known = unit.running - unit.outdated  # only the guard knows the address of an outdated step
+    known = unit.running - unit.inherited  # only the guard knows the address of an inherited step
     beside = consecutive_addresses(unit.components, last) if last.name in known else ()
     others = (step for step in reversed(beside) if step.name != last.name and step.name in known)
     return [last, *filter(is_due, others)][:ADDRESSES_AT_ONCE_MAX]

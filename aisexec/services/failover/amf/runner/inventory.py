@@ -80,16 +80,16 @@ class Origin(Enum):
     """The cluster has started it under the definition in its record."""
     INHERITED = auto()
     """The guard has kept it for an earlier daemon, but not as amf.conf describes it."""
-    ORPHAN = auto()
+    INHERITED_ORPHAN = auto()
     """The guard has kept it for an earlier daemon, and amf.conf lacks its name."""
     PROXIED = auto()
     """It has registered, or a proxy has started it. It might run on another machine."""
-    STRAY = auto()
-    """It ran before the guard started."""
-    FOREIGN = auto()
-    """It ran before a reload added it, or before this daemon started."""
-    OBSERVED = auto()
-    """A later probe has found it."""
+    BOOT_STRAY = auto()
+    """It ran outside cluster control before the guard started."""
+    EARLY_STRAY = auto()
+    """It ran outside cluster control before a reload added it, or before this daemon started."""
+    LATE_STRAY = auto()
+    """A later probe has found it outside cluster control. A stopped step has this origin, too."""
 
 
 class Policy(NamedTuple):
@@ -106,11 +106,11 @@ class Policy(NamedTuple):
 POLICIES: Final[Mapping[Origin, Policy]] = {
     Origin.STARTED: Policy(is_owned=True, occupies=True, fences=True),
     Origin.INHERITED: Policy(is_owned=True, occupies=True, fences=True),
-    Origin.ORPHAN: Policy(is_owned=False, occupies=True, fences=True),
+    Origin.INHERITED_ORPHAN: Policy(is_owned=False, occupies=True, fences=True),
     Origin.PROXIED: Policy(is_owned=True, occupies=True, fences=False),
-    Origin.STRAY: Policy(is_owned=False, occupies=True, fences=False),
-    Origin.FOREIGN: Policy(is_owned=False, occupies=False, fences=False),
-    Origin.OBSERVED: Policy(is_owned=False, occupies=False, fences=False),
+    Origin.BOOT_STRAY: Policy(is_owned=False, occupies=True, fences=False),
+    Origin.EARLY_STRAY: Policy(is_owned=False, occupies=False, fences=False),
+    Origin.LATE_STRAY: Policy(is_owned=False, occupies=False, fences=False),
 }
 
 
@@ -132,7 +132,7 @@ class Record:
     configured: Component | None
     """The step's definition in the current amf.conf, if that has one."""
     state: State = State.STOPPED
-    origin: Origin = Origin.OBSERVED
+    origin: Origin = Origin.LATE_STRAY
     remembered: Resource | None = None
     """The resource of a step whose definition is lost. `component` then only stands in for that."""
 
@@ -157,7 +157,7 @@ class Record:
         return old is not new and old != new and old.setup != new.setup  # the cheapest comparison is first
 
     @property
-    def is_detached(self) -> bool:
+    def is_orphan(self) -> bool:
         """True for a leftover that no unit of amf.conf owns, so that no assignment can stand for it."""
         is_owned = self.policy.is_owned and not self.unit.is_removed
         return self.policy.occupies and self.configured is None and not is_owned
@@ -197,8 +197,8 @@ class Inventory:
         self.leftovers: dict[Record, None] = {}
         self.leftovers_version = 0
         """This number grows whenever a leftover appears, changes or ends."""
-        self.detached: dict[str, dict[Record, None]] = {}
-        """The detached leftovers, by service."""
+        self.orphans: dict[str, dict[Record, None]] = {}
+        """The leftovers that no unit of amf.conf owns, by service."""
         self.unowned: dict[Record, None] = {}
         self.stuck: dict[Record, None] = {}
         self.remembered: dict[str, Resource] = {}
@@ -214,8 +214,8 @@ class Inventory:
 
     @property
     def is_searching(self) -> bool:
-        """True until every stray has been ruled out, has stopped or has failed to stop."""
-        return bool(self.count(Origin.STRAY, State.UNCHECKED, State.RUNNING, State.STOPPING))
+        """True until every boot stray has been ruled out, has stopped or has failed to stop."""
+        return bool(self.count(Origin.BOOT_STRAY, State.UNCHECKED, State.RUNNING, State.STOPPING))
 
     def holders(self, key: ResourceKey) -> Collection[Record]:
         """Return the steps that occupy the node with a resource."""
@@ -250,7 +250,7 @@ class Inventory:
         self._index(record, is_member=False)
         record.state, record.origin = state, origin or record.origin
         if state is State.STOPPED:
-            record.origin = Origin.OBSERVED
+            record.origin = Origin.LATE_STRAY
         if state in (State.STOPPED, State.STARTING):
             _take_definition(record)
         self._index(record, is_member=True)
@@ -281,8 +281,8 @@ class Inventory:
         if record.is_leftover:
             _put(self.leftovers, record, is_member=is_member)
             self.leftovers_version += 1
-        if record.is_detached:
-            _put_under(self.detached, service_of(name), record, is_member=is_member)
+        if record.is_orphan:
+            _put_under(self.orphans, service_of(name), record, is_member=is_member)
 
     def _update_occupied(self, unit: UnitRecords) -> None:
         _put(self.occupied, unit, is_member=bool(unit.running or unit.held or unit.has_unowned_work))
@@ -301,7 +301,8 @@ class Inventory:
             self._index(record, is_member=False)
             self._index_probed(record, is_member=False)
             record.configured = None
-        known = {_slot(record.component): record for record in records if record.origin is not Origin.ORPHAN}
+        defined = (record for record in records if record.origin is not Origin.INHERITED_ORPHAN)
+        known = {_slot(record.component): record for record in defined}
         unit.configured, unit.is_removed, added = {}, steps is None, []
         for step in steps or ():
             if (same := known.get(_slot(step))) is None:
@@ -309,12 +310,12 @@ class Inventory:
             same.configured, unit.configured[step.name] = step, same
             self._index_probed(same, is_member=True)
         for record in records:
-            is_changed_copy = not record.policy.occupies and record.component != record.configured
-            if is_changed_copy:
+            is_changed_stray = not record.policy.occupies and record.component != record.configured
+            if is_changed_stray:
                 _take_definition(record)
                 self._due[record] = None
             self._index(record, is_member=True)
-            if is_changed_copy and record.configured is None:  # it is no longer the cluster's business
+            if is_changed_stray and record.configured is None:  # it is no longer the cluster's business
                 self.apply(record, Input.GONE)
         return added
 
@@ -337,12 +338,12 @@ class Inventory:
             self._recall(record)
         self.apply(record, Input.FOUND, Origin.INHERITED)
 
-    def add_orphan(self, name: str, unit: UnitRecords | None = None) -> None:
+    def inherit_orphan(self, name: str, unit: UnitRecords | None = None) -> None:
         """Add a step whose definition is lost, with its unit if amf.conf still has that."""
         kind = Kind.MOUNT if _MOUNT_NAME.fullmatch(short_name(name)) else Kind.COMMANDS
         record = Record(unit or UnitRecords(is_removed=True), Component(name, kind), UNKNOWN_KEY, None)
         self._recall(record)
-        self.apply(record, Input.FOUND, Origin.ORPHAN)
+        self.apply(record, Input.FOUND, Origin.INHERITED_ORPHAN)
         self._due[record] = None
 
     def _recall(self, record: Record) -> None:
@@ -356,7 +357,7 @@ class Inventory:
         for record in (*unit.running.values(), *unit.unowned):
             if record.origin is Origin.PROXIED:
                 self.apply(record, Input.FOUND)
-            elif record.policy.is_owned or record.origin is Origin.ORPHAN:
+            elif record.policy.is_owned or record.origin is Origin.INHERITED_ORPHAN:
                 self.apply(record, Input.GONE)
 
 

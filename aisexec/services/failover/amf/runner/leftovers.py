@@ -1,4 +1,7 @@
-"""Matches the steps of amf.conf with what may still run on any node. cluster/remains.py supplies the data."""
+"""Matches the steps of amf.conf with what may still run on any node.
+
+cluster/leftover_exchange.py supplies the data.
+"""
 
 from __future__ import annotations
 
@@ -91,7 +94,7 @@ class Outlook:
     unreported: list[int] = field(default_factory=list)
     """The nodes that may have any leftover."""
     unchecked: dict[int, int] = field(default_factory=dict)
-    """For each group of which a first probe has yet to rule out a copy, a node with such a probe."""
+    """For each group of which a first probe has yet to rule out a stray, a node with such a probe."""
     new: set[Use] = field(default_factory=set)
     """The uses that a reload has or may have added, until nothing is left for them to wait for."""
     is_complete: bool = False

@@ -41,10 +41,10 @@ from aisexec.services.failover.amf.runner.inventory import (
 )
 from aisexec.services.failover.amf.runner.prober import Prober, can_be_probed
 from aisexec.services.failover.amf.runner.recovery import Budget
-from aisexec.services.failover.amf.runner.sweeper import STRAY_KEY, Sweeper
+from aisexec.services.failover.amf.runner.sweeper import BOOT_STRAY_KEY, Sweeper
 from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours
-from aisexec.services.failover.amf.runner.unit_steps import PROMOTED_SUFFIX
+from aisexec.services.failover.amf.runner.unit_tasks import PROMOTED_SUFFIX
 from aisexec.services.failover.amf.table.renaming import (
     held_addresses,
     match_units,
@@ -121,7 +121,7 @@ class LocalUnits:
                 kept.request_restart("restarting because a node has been renamed")
         # Removed units get a copy of the host that keeps the old table, because their unit numbers are valid
         # only in that table.
-        detached = replace(host, mode=Mode.HOLD, is_supervising=False, is_detached=True)
+        old_host = replace(host, mode=Mode.HOLD, is_supervising=False, is_for_removed_units=True)
         host.table, self.runners, self.neighbours.units = table, {}, {}
         self.components = {
             component.name: Located(unit, component)
@@ -147,7 +147,7 @@ class LocalUnits:
             added = self.inventory.configure(records, runner.unit.config.components)
             self._check(added if self._is_guard_ready() else ())  # the guard's report has all steps checked
         for runner in removed:
-            runner.unit.env.host = detached
+            runner.unit.env.host = old_host
             runner.unit.set_wait(None)
             runner.unit.hold_only(())
             runner.on_removed()
@@ -162,7 +162,7 @@ class LocalUnits:
         """Give the stopped steps among these their first probe."""
         for record in records:
             if record.state is State.STOPPED and can_be_probed(record.component):
-                self.inventory.apply(record, Input.CHECK, Origin.FOREIGN)
+                self.inventory.apply(record, Input.CHECK, Origin.EARLY_STRAY)
 
     def _configure(self, runner: UnitRunner, unit: Unit, names: Iterable[str], running: Steps) -> None:
         """Give a runner its unit's new configuration. `names` are the component names that the guard knows.
@@ -210,7 +210,7 @@ class LocalUnits:
 
     @property
     def _removed_runners(self) -> list[UnitRunner]:
-        units = {record.unit: None for records in self.inventory.detached.values() for record in records}
+        units = {record.unit: None for records in self.inventory.orphans.values() for record in records}
         return [self._runner_of[unit] for unit in units if unit.is_removed and unit.running]
 
     @property
@@ -230,7 +230,7 @@ class LocalUnits:
     def is_busy(self) -> bool:
         """True if anything runs, or may run, on this node."""
         busy = (unit.is_busy or unit.held or unit.records.has_unowned_work for unit in self._occupied)
-        return bool(self.inventory.detached) or any(busy)
+        return bool(self.inventory.orphans) or any(busy)
 
     @property
     def has_failed_stop(self) -> bool:
@@ -248,7 +248,7 @@ class LocalUnits:
         """Return True if a local unit of a group might be active without an ACTIVE assignment.
 
         That can happen if a reload has renamed the node. It can also happen if a reload has put the unit back
-        on this node, and the unit has a stray or was re-adopted after a daemon restart.
+        on this node, and the unit has a boot stray or was re-adopted after a daemon restart.
         """
         units = filter(None, map(self.neighbours.units.get, self.host.table.cluster.groups[group].units))
         return any(
@@ -283,7 +283,7 @@ class LocalUnits:
         Units for which amf.conf names no node are left out. Their components are started externally, and are
         reported in `ComponentPresence` messages when they register.
         """
-        strays = (number for number, unit in self.neighbours.units.items() if unit.has_stuck_stray)
+        strays = (number for number, unit in self.neighbours.units.items() if unit.has_stuck_boot_stray)
         found = {unit: RunningUnit(unit, standby=False, complete=False) for unit in strays}
         claims = (unit.claim for unit in self.neighbours.units.values() if unit.config.nodeid)
         return sorted((found | {claim.unit: claim for claim in claims if claim is not None}).values())
@@ -408,13 +408,14 @@ class LocalUnits:
                 and located.unit.number in self.runners
                 and located.component.name == resource.component
             ):
-                if resource.key == STRAY_KEY:
+                if resource.key == BOOT_STRAY_KEY:
                     records = self.runners[located.unit.number].unit.records
-                    self.sweeper.on_stray_remembered(records.configured[resource.component])
+                    self.sweeper.on_boot_stray_remembered(records.configured[resource.component])
                 else:
                     by_unit.setdefault(located.unit.number, {})[resource.component] = resource
             else:
-                self.inventory.add_orphan(resource.component, by_service.get(service_of(resource.component)))
+                owner = by_service.get(service_of(resource.component))
+                self.inventory.inherit_orphan(resource.component, owner)
         for unit, components in by_unit.items():
             self.runners[unit].on_guard_resumed(components)
 
@@ -422,7 +423,7 @@ class LocalUnits:
         """Count the components that the guard cannot stop as running. Any replica may be a primary."""
         replicas = {without_node(name) for name, found in self.components.items() if found.component.promotes}
         self._adopt([Held(name, PROMOTED_SUFFIX * (without_node(name) in replicas), 0) for name in names])
-        self.sweeper.search()  # only the earlier daemon knew the strays
+        self.sweeper.search()  # only the earlier daemon knew the boot strays
 
     def on_guard_stopped_others(self, unstopped: Collection[str]) -> None:
         """Reset the units of all services but those of which the guard cannot stop a component."""

@@ -1,4 +1,4 @@
-"""Asks whether systemd units and OCF resources run, and stops copies that the cluster has not started.
+"""Asks whether systemd units and OCF resources run, and stops those that are strays.
 
 Only these two kinds of component can be probed. The check of any other component might get its answer from
 the copy on another node.
@@ -136,7 +136,7 @@ class Prober:
         """Run a component's stop command."""
         command, timeout = Command(component.terminate, {}), component.times.terminate or ocf.STOP_TIMEOUT
         if component.kind is Kind.AGENT:
-            command = agent.stop_remains_command(component, timeout)
+            command = agent.stop_stray_command(component, timeout)
         elif members := self._members.get(component.systemd_unit):
             command = Command(("systemctl", "stop", *members), {})
         elif command_timeout(component):
@@ -144,14 +144,14 @@ class Prober:
         self._run(done, component.name, command, timeout)
 
     def log_found(self, component: Component) -> None:
-        """Log that a copy is about to be stopped."""
+        """Log that a stray is about to be stopped."""
         text = f"{short_name(component.name)} is already running outside cluster control; stopping it"
         if active := self._host.active_members.get(component.systemd_unit):
             text += f" ({', '.join(active)})"
         self._host.context.log(LOG_WARNING, text)
 
     def log_stuck(self, component: Component, problem: str) -> None:
-        """Log that the stop of a copy has failed."""
+        """Log that the stop of a stray has failed."""
         name = short_name(component.name)
         text = f"Cannot stop {name}, which is running outside cluster control: {problem}"
         self._host.context.log(LOG_ERR, text)

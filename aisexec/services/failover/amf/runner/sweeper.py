@@ -18,11 +18,11 @@ from aisexec.services.failover.amf.runner.prober import UNITS_PER_QUERY, Finding
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 
-STRAY_KEY: Final = "stray"
-"""The key under which the guard remembers a stray that could not be stopped."""
+BOOT_STRAY_KEY: Final = "stray"
+"""The key under which the guard remembers a boot stray that could not be stopped."""
 
 ORPHAN_STOP_TIMEOUT: Final = 10.0
-"""Seconds between asking an orphan to stop and killing it."""
+"""Seconds between asking an inherited orphan to stop and killing it."""
 
 LEFTOVER_POLL_INTERVAL: Final = 0.5
 """Seconds between tests of whether a leftover has stopped, or may be stopped."""
@@ -42,7 +42,7 @@ class Sweeper:
         self._due_units: dict[Record, None] = {}
         self._due_agents: dict[Record, None] = {}
         self._unclear: set[Record] = set()
-        """The strays whose agent has failed its probe."""
+        """The boot strays whose agent has failed its probe."""
         self._open_probes = 0
         self._round = 0
         """The number of the timer for the next round of periodic probes, or 0."""
@@ -53,13 +53,14 @@ class Sweeper:
     # What the cluster is told.
 
     def groups(self) -> tuple[tuple[int, ...], tuple[int, ...]]:
-        """Return the groups of which a first probe has yet to rule out a copy, and those with a copy."""
+        """Return the groups of which a first probe has yet to rule out a stray, and those with a stray."""
         records, count = self._inventory.unowned, self._inventory.count
         if not records:
             return (), ()
-        if len(records) == count(Origin.STRAY, *State) + count(Origin.OBSERVED, State.UNCHECKED):
+        if len(records) == count(Origin.BOOT_STRAY, *State) + count(Origin.LATE_STRAY, State.UNCHECKED):
             return (), ()
-        unchecked = {self._unit(record).config.group for record in records if record.origin is Origin.FOREIGN}
+        early = (record for record in records if record.origin is Origin.EARLY_STRAY)
+        unchecked = {self._unit(record).config.group for record in early}
         found = {self._unit(record).config.group for record in records if self._needs_operator(record)}
         return tuple(sorted(unchecked)), tuple(sorted(found))
 
@@ -76,32 +77,32 @@ class Sweeper:
     def on_reload(self) -> None:
         """Use the new parameters of an agent that has failed its probe, because they may be the remedy."""
         for record in [record for record in self._inventory.unowned if record in self._unclear]:
-            if record.origin is Origin.STRAY and record.configured is not None:
+            if record.origin is Origin.BOOT_STRAY and record.configured is not None:
                 self._inventory.redefine(record, record.configured)
         if not self._round and self._inventory.probed:
             self._round = self._host.dispatcher.call_later(self._on_round, PROBE_INTERVAL)
 
     def search(self) -> None:
-        """Look for strays. A step that cannot be probed gets its stop command, if it has one."""
+        """Look for boot strays. A step that cannot be probed gets its stop command, if it has one."""
         for unit in self._neighbours.units.values():
             for record in unit.records.configured.values():
                 step = record.component
                 has_stop = command_timeout(step) and not (step.aware or step.kind is Kind.CLEANUP)
                 if (can_be_probed(step) or has_stop) and record.state is State.STOPPED:
-                    self._inventory.apply(record, Input.CHECK, Origin.STRAY)
+                    self._inventory.apply(record, Input.CHECK, Origin.BOOT_STRAY)
 
-    def on_stray_remembered(self, record: Record) -> None:
-        """Resume stopping a stray that an earlier daemon could not stop."""
+    def on_boot_stray_remembered(self, record: Record) -> None:
+        """Resume stopping a boot stray that an earlier daemon could not stop."""
         for event in (Input.FOUND, Input.STOP, Input.STOP_FAILED):
-            self._inventory.apply(record, event, Origin.STRAY)
+            self._inventory.apply(record, event, Origin.BOOT_STRAY)
         self._enqueue(record)
 
     def on_guard_stopped_all(self) -> None:
         """Repeat what the guard may have dropped."""
         self._awaited = {record: token for record, token in self._awaited.items() if record.policy.occupies}
         for record in self._inventory.unowned:
-            if record.origin is Origin.STRAY and record.state is State.STUCK:
-                self._host.programs.keep(record.component.name, STRAY_KEY)
+            if record.origin is Origin.BOOT_STRAY and record.state is State.STUCK:
+                self._host.programs.keep(record.component.name, BOOT_STRAY_KEY)
             self._enqueue(record)
 
     def _on_round(self, timer: object) -> None:
@@ -115,7 +116,7 @@ class Sweeper:
     def _enqueue(self, record: Record) -> None:
         if record in self._awaited:
             return
-        if record.policy.occupies or (record.origin, record.state) == (Origin.OBSERVED, State.UNCHECKED):
+        if record.policy.occupies or (record.origin, record.state) == (Origin.LATE_STRAY, State.UNCHECKED):
             self._urgent[record] = None
         else:
             (self._due_agents if record.component.kind is Kind.AGENT else self._due_units)[record] = None
@@ -172,11 +173,11 @@ class Sweeper:
                 yield record
 
     def _visit(self, record: Record) -> bool:
-        """Take a record's next step, or return True if that is a probe."""
+        """Do what a record needs next, or return True if that is a probe."""
         holders = self._inventory.holders(record.key)
         if record.state is State.STOPPED:
             return not holders and self._should_be_stopped(record)
-        if record.origin is Origin.ORPHAN and self._host.keeps_removed:
+        if record.origin is Origin.INHERITED_ORPHAN and self._host.keeps_removed:
             self._retry(record, LEFTOVER_POLL_INTERVAL)
         elif record.policy.occupies:
             if record.state is State.UNCHECKED and can_be_probed(record.component):
@@ -200,20 +201,20 @@ class Sweeper:
         if record.configured is None or record.policy.occupies:
             return False
         unit = self._unit(record)
-        is_in_charge = unit.mode is Mode.RUN and not (unit.may_be_run_by_hand or unit.runs_outdated)
+        is_in_charge = unit.mode is Mode.RUN and not (unit.may_be_run_by_hand or unit.runs_leftover)
         return is_in_charge and not unit.should_run(record.component)
 
     def _is_in_the_way(self, record: Record) -> bool:
-        """Return True if a start waits for a step, so that a copy is stopped and not merely reported."""
-        return record.origin is not Origin.OBSERVED or self._unit(record).should_run(record.component)
+        """Return True if a start waits for a step, so that a stray is stopped and not merely reported."""
+        return record.origin is not Origin.LATE_STRAY or self._unit(record).should_run(record.component)
 
     def _may_be_leftover(self, record: Record) -> bool:
         """Return True if a probe may have found a leftover, or something that one has started.
 
-        A leftover has to stop in the order of its own service, so it must not be stopped as a copy.
+        A leftover has to stop in the order of its own service, so it must not be stopped as a stray.
         """
         unit, command = self._unit(record), record.component.instantiate
-        return (unit.runs_outdated and not unit.may_be_run_by_hand) or any(
+        return (unit.runs_leftover and not unit.may_be_run_by_hand) or any(
             other.key.may_be(record.key)
             if other.remembered
             else other.key == record.key or other.component.instantiate == command
@@ -242,7 +243,7 @@ class Sweeper:
     def _on_finding(self, record: Record, finding: Finding) -> None:
         self._host.slots.release(record)
         # Without an answer from systemd, a failover and the node's first report go ahead.
-        is_urgent = record.state is State.UNCHECKED and record.origin is not Origin.FOREIGN
+        is_urgent = record.state is State.UNCHECKED and record.origin is not Origin.EARLY_STRAY
         if finding is Finding.STOPPED or (finding is Finding.UNANSWERED and is_urgent):
             self._inventory.apply(record, Input.GONE)
         elif record.state is State.STOPPED or not self._is_in_the_way(record):
@@ -250,10 +251,10 @@ class Sweeper:
         elif finding is Finding.UNANSWERED:
             self._retry(record)
         else:
-            self._on_copy_in_the_way(record, finding)
+            self._on_stray_in_the_way(record, finding)
 
     def _on_periodic_result(self, record: Record, finding: Finding) -> None:
-        """Only a clear result counts. A copy is probed more often, so that the status soon shows its end."""
+        """Only a clear result counts. A stray is probed more often, so that the status soon shows its end."""
         is_news = finding is Finding.RUNNING and record.state in (State.STOPPED, State.UNCHECKED)
         if is_news and self._should_be_stopped(record) and not self._may_be_leftover(record):
             self._inventory.apply(record, Input.FOUND)
@@ -263,9 +264,9 @@ class Sweeper:
         if record.state is not State.STOPPED:
             self._retry(record)
 
-    def _on_copy_in_the_way(self, record: Record, finding: Finding) -> None:
+    def _on_stray_in_the_way(self, record: Record, finding: Finding) -> None:
         self._inventory.apply(record, Input.FOUND)
-        if record.origin is Origin.STRAY:
+        if record.origin is Origin.BOOT_STRAY:
             if finding is Finding.UNCLEAR:
                 self._unclear.add(record)
         elif self._may_be_leftover(record):
@@ -282,7 +283,7 @@ class Sweeper:
 
     def _stop(self, record: Record) -> None:
         self._inventory.apply(record, Input.STOP)
-        if record.origin is Origin.ORPHAN:  # only the guard knows its stop command
+        if record.origin is Origin.INHERITED_ORPHAN:  # only the guard knows its stop command
             number = self._host.dispatcher.register(self._expect(record, self._on_guard_answer))
             self._host.programs.stop(number, record.component.name, ORPHAN_STOP_TIMEOUT)
         else:
@@ -299,15 +300,15 @@ class Sweeper:
     def _on_stop_command(self, record: Record, result: Ran) -> None:
         step, was_stuck = record.component, record.state is State.STUCK
         # Without a probe, a stop command might fail merely because there is nothing to stop.
-        is_blind = record.origin is Origin.STRAY and bool(command_timeout(step))
+        is_blind = record.origin is Origin.BOOT_STRAY and bool(command_timeout(step))
         has_failed = result.timed_out or bool(result.status and not is_blind)
         if has_failed and not was_stuck:
             self._prober.log_stuck(step, result.output or f"its stop command {describe_failure(result)}")
         elif result.status and not has_failed:
             text = f"Assuming that {short_name(step.name)} does not run: its stop {describe_failure(result)}"
             self._host.context.log(LOG_NOTICE, text)
-        if record.origin is Origin.STRAY and has_failed != was_stuck:
-            self._host.programs.keep(step.name, STRAY_KEY if has_failed else "")
+        if record.origin is Origin.BOOT_STRAY and has_failed != was_stuck:
+            self._host.programs.keep(step.name, BOOT_STRAY_KEY if has_failed else "")
         self._on_stop_ended(record, has_failed=has_failed)
 
     def _on_stop_ended(self, record: Record, *, has_failed: bool) -> None:

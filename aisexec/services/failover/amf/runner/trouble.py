@@ -63,8 +63,8 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
         if component.name in unit.running and (parts := unit.neighbours.parts.get(component.systemd_unit)):
             return TroubleReport(number, f"{component.systemd_unit}{ONLY_GROUPS}{abbreviate(parts)}")
     for record in unit.records.configured.values() if host.active_members else ():
-        is_copy = record.state in (State.RUNNING, State.STUCK) and not record.policy.is_owned
-        if is_copy and (active := host.active_members.get(record.component.systemd_unit)):
+        is_stray = record.state in (State.RUNNING, State.STUCK) and not record.policy.is_owned
+        if is_stray and (active := host.active_members.get(record.component.systemd_unit)):
             return TroubleReport(number, f"{ACTIVE_MEMBERS}{abbreviate(active)}")
     if (unit.config.replica or unit.config.is_sa_aware) and not unit.is_active:
         return TroubleReport(number)  # any trouble would count as an obstacle to this standby's takeover
@@ -91,7 +91,7 @@ def interruption_of(unit: LocalUnit) -> str:
             return f"{name} is stopping"
         if component.name not in unit.running or unit.starting is component:
             return f"{name} is not running"
-        if component.promotes and component.name not in (unit.agent.promoted, unit.outdated_primary):
+        if component.promotes and component.name not in (unit.agent.promoted, unit.inherited_primary):
             return f"{name} is not promoted"
     # When the lease expires, the guard stops everything by itself, and reports that only when it has
     # finished. In mode STOP, components that seem to run may therefore be gone already.

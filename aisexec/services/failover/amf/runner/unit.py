@@ -1,7 +1,7 @@
-"""The control loop of one unit: compare what runs with what is assigned, take one step, and repeat.
+"""The control loop of one unit: compare what runs with what is assigned, run one task, and repeat.
 
-The loop is a coroutine. A step yields to wait for the guard, a timer or a client, and is resumed with the
-result. A unit takes only one step at a time.
+The loop is a coroutine. A task yields to wait for the guard, a timer or a client, and is resumed with the
+result. A unit runs only one task at a time.
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ from typing import Any, Final
 from aisexec.config.types.canonical import hash_of, key_of
 from aisexec.config.types.cluster import Component, Kind, Recovery, Unit
 from aisexec.services.base.programs import Busy, Ended, Held, Watched, describe_exit
-from aisexec.services.failover.amf.drivers.dispatcher import NoAnswer, Steps, Waiter
+from aisexec.services.failover.amf.drivers.dispatcher import NoAnswer, Task, Waiter
 from aisexec.services.failover.amf.drivers.environment import Host, Mode, UnitEnvironment
-from aisexec.services.failover.amf.limits import STEPS_AT_ONCE_MAX
+from aisexec.services.failover.amf.limits import TASKS_AT_ONCE_MAX
 from aisexec.services.failover.amf.messages import UnitFailed, UnitReport, Wait, WaitReason
 from aisexec.services.failover.amf.runner import batches, waits
 from aisexec.services.failover.amf.runner.inventory import Input
@@ -23,12 +23,12 @@ from aisexec.services.failover.amf.runner.recovery import RETRY_DELAY_MIN, Escal
 from aisexec.services.failover.amf.runner.unit_changes import UnitChanges
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours
-from aisexec.services.failover.amf.runner.unit_steps import (
+from aisexec.services.failover.amf.runner.unit_tasks import (
     DEPENDENCY_POLL_INTERVAL,
     PROMOTED_SUFFIX,
     StartCancelled,
     StopPostponed,
-    UnitSteps,
+    UnitTasks,
 )
 from aisexec_ipc.layouts.amf import Presence
 
@@ -37,7 +37,7 @@ _POLLED: Final = (WaitReason.APART, WaitReason.DEPENDENT)
 
 
 class UnitRunner:
-    """Receives the events of one unit and chooses its next step.
+    """Receives the events of one unit and chooses its next task.
 
     Calls `on_availability` when the local units that depend on this one may start or have to stop.
     """
@@ -53,26 +53,26 @@ class UnitRunner:
         self._env = UnitEnvironment(config, host, self._waiter)
         self.unit = LocalUnit(self._env, neighbours)
         self._reporter = UnitReporter(self.unit)
-        self._steps = UnitSteps(self.unit, self._reporter, lambda: on_availability(self.unit))
-        self._changes = UnitChanges(self.unit, self._steps)
+        self._tasks = UnitTasks(self.unit, self._reporter, lambda: on_availability(self.unit))
+        self._changes = UnitChanges(self.unit, self._tasks)
         self._start_loop()
 
     def _start_loop(self) -> None:
         self._waiter.awaited, self._waiter.asked = 0, ""
         self._probed_for: Component | None = None
-        """The step whose start is waiting for the results of `look_for_copies`."""
+        """The step whose start is waiting for the results of `look_for_strays`."""
         self._retry_timer = 0
         self._restart_note = ""
         """Why a restart has been requested, or an empty string."""
         self._is_executing = False
-        self._steps_without_waiting = 0
+        self._tasks_without_waiting = 0
         self._loop = self._run()
         next(self._loop)
 
     # The loop.
 
     def reconcile(self) -> None:
-        """Re-evaluate the unit: take the next step if none is in progress, or cancel an unwanted start."""
+        """Re-evaluate the unit: begin the next task if none is in progress, or cancel an unwanted start."""
         if self._is_executing:
             return
         unit, starting = self.unit, self.unit.starting
@@ -104,8 +104,8 @@ class UnitRunner:
             self._reporter.send_failure()
 
     def _resume(self, event: Any, error: Exception | None = None) -> None:
-        assert not self._is_executing, "a step must not resume its own unit"
-        self._waiter.awaited, self._is_executing, self._steps_without_waiting = 0, True, 0
+        assert not self._is_executing, "a task must not resume its own unit"
+        self._waiter.awaited, self._is_executing, self._tasks_without_waiting = 0, True, 0
         try:
             if error is None:
                 self._loop.send(event)
@@ -114,20 +114,20 @@ class UnitRunner:
         finally:
             self._is_executing = False
 
-    def _run(self) -> Steps:
+    def _run(self) -> Task:
         yield  # the inventory and the other units are not ready until the first `reconcile`
         while True:
-            self._steps_without_waiting += 1
+            self._tasks_without_waiting += 1
             with suppress(StopPostponed):
-                yield from self._next_step() or self._steps.idle()
+                yield from self._next_task() or self._tasks.idle()
             if self._probed_for is None:
                 self._env.host.slots.release(self)
-            if self._steps_without_waiting > STEPS_AT_ONCE_MAX:
+            if self._tasks_without_waiting > TASKS_AT_ONCE_MAX:
                 yield from self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)
 
-    def _next_step(self) -> Steps | None:
-        """Return the most urgent step, or None if there is nothing to do. Stops come before starts."""
-        unit, steps, faults, mode = self.unit, self._steps, self._env.faults, self.unit.mode
+    def _next_task(self) -> Task | None:
+        """Return the most urgent task, or None if there is nothing to do. Stops come before starts."""
+        unit, tasks, faults, mode = self.unit, self._tasks, self._env.faults, self.unit.mode
         unit.update_held()
         unit.set_wait(None)
         probed_for, self._probed_for = self._probed_for, None
@@ -135,66 +135,66 @@ class UnitRunner:
             return None
         unit.checks.resume()
         if mode is Mode.HOLD and not unit.restarts_in_place:
-            return steps.readopt(unit.to_readopt.pop()) if unit.to_readopt and unit.is_supervised else None
+            return tasks.readopt(unit.to_readopt.pop()) if unit.to_readopt and unit.is_supervised else None
         follows_table = mode is Mode.RUN
         if self._restart_note and follows_table:
             note, self._restart_note = self._restart_note, ""
             if unit.has_controlled_running:
-                return steps.restart(note)
+                return tasks.restart(note)
         if wait := waits.may_change(unit):
-            return steps.readopt(unit.to_readopt.pop()) if unit.to_readopt else self._wait(wait)
-        if (change := self._changes.next_step()) is not None:
+            return tasks.readopt(unit.to_readopt.pop()) if unit.to_readopt else self._wait(wait)
+        if (change := self._changes.next_task()) is not None:
             return change
         if faults:
-            return steps.recover(next(faults[step.name] for step in unit.components if step.name in faults))
-        if unit.outdated:
-            return steps.stop_from(next(step for step in unit.components if step.name in unit.outdated))
+            return tasks.recover(next(faults[step.name] for step in unit.components if step.name in faults))
+        if unit.inherited:
+            return tasks.stop_from(next(step for step in unit.components if step.name in unit.inherited))
         if unit.to_readopt:
-            return steps.readopt(unit.to_readopt.pop())
+            return tasks.readopt(unit.to_readopt.pop())
         if wait := waits.may_withdraw(unit):
             return self._wait(wait)
         if unit.is_available and unit.is_winding_down:
-            steps.withdraw()
+            tasks.withdraw()
         if wait := waits.may_stop(unit):
             return self._wait(wait)
         stop = self._next_stop(follows_table=follows_table)
         return stop or self._next_start(probed_for, follows_table=follows_table)
 
-    def _wait(self, wait: Wait) -> Steps:
+    def _wait(self, wait: Wait) -> Task:
         self.unit.set_wait(wait)
         if wait.reason in _POLLED and self._env.host.mode is not Mode.STOP:
             yield from self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)
         else:
             yield
 
-    def _next_stop(self, *, follows_table: bool) -> Steps | None:
-        unit, steps = self.unit, self._steps
+    def _next_stop(self, *, follows_table: bool) -> Task | None:
+        unit, tasks = self.unit, self._tasks
         withdrawal = unit.csis.next_withdrawal(unit.running, follows_table=follows_table)
         if withdrawal is not None and unit.gives_up_role_first:
             return withdrawal
         for component in reversed(unit.components):
             if component.name in unit.running and unit.controls(component) and not unit.should_run(component):
                 batch = batches.to_stop(unit, component, lambda step: not unit.should_run(step))
-                return steps.demotion_before(component) or steps.stop(*batch)
+                return tasks.demotion_before(component) or tasks.stop(*batch)
             if component.name == unit.agent.promoted and not unit.is_assigned_active:
-                return steps.demote(component)
+                return tasks.demote(component)
         return withdrawal
 
-    def _start(self, component: Component, probed_for: Component | None) -> Steps:
-        """Start a step or wait. The probes for copies come last, so that their results are fresh."""
+    def _start(self, component: Component, probed_for: Component | None) -> Task:
+        """Start a step or wait. The probes for strays come last, so that their results are fresh."""
         unit = self.unit
         wait = waits.may_start(unit, component)
-        if wait is None or wait == waits.for_copy(unit, component):
+        if wait is None or wait == waits.for_stray(unit, component):
             if probed_for is not component:
                 needs_slot = component.kind is not Kind.ADDRESS  # adding an address takes no process
                 if needs_slot and not self._env.host.slots.take(self, self.reconcile):
                     return _await_slot()
-                self._steps.look_for_copies(component)
+                self._tasks.look_for_strays(component)
                 wait = waits.may_start(unit, component)
             self._probed_for = component if wait else None
-        return self._wait(wait) if wait else self._steps.start(component)
+        return self._wait(wait) if wait else self._tasks.start(component)
 
-    def _next_start(self, probed_for: Component | None, *, follows_table: bool) -> Steps | None:
+    def _next_start(self, probed_for: Component | None, *, follows_table: bool) -> Task | None:
         unit = self.unit
         if follows_table:
             unit.is_unproven &= self._env.host.table.retained is not None
@@ -210,7 +210,7 @@ class UnitRunner:
                 return self._start(component, probed_for)
             if component.promotes and follows_table and unit.is_assigned_active and not unit.agent.promoted:
                 wait = waits.may_promote(unit, component)
-                return self._wait(wait) if wait else self._steps.promote(component)
+                return self._wait(wait) if wait else self._tasks.promote(component)
         unit.set_wait(waits.for_dependency(unit))
         if unit.config.is_sa_aware:
             return unit.csis.next_assignment(unit.running, follows_table=follows_table)
@@ -294,7 +294,7 @@ class UnitRunner:
             else:
                 unit.neighbours.inventory.inherit(unit.records.configured[component.name], is_known=is_known)
                 if key.endswith(PROMOTED_SUFFIX):
-                    unit.outdated_primary = component.name
+                    unit.inherited_primary = component.name
         unit.plan_stops()
 
     # Events from clients.
@@ -309,7 +309,7 @@ class UnitRunner:
     def on_unregistered(self, component: Component, reason: str) -> None:
         """Handle an unregistration. It is a fault unless the component is external or is stopping."""
         if component.kind is Kind.EXTERNAL:
-            self._steps.drop_external(component)
+            self._tasks.drop_external(component)
         else:
             self.unit.csis.forget(component.name)
             if not self.unit.is_stopping(component):
@@ -395,7 +395,7 @@ class UnitRunner:
         self.reconcile()
 
     def request_restart(self, note: str) -> None:
-        """Have a later step restart the running components. The history gets `note`."""
+        """Have a later task restart the running components. The history gets `note`."""
         self._restart_note = note if self.unit.has_controlled_running else ""
 
     def reconfigure(self, config: Unit) -> None:
@@ -407,9 +407,9 @@ class UnitRunner:
         self.unit.plan_stops()
 
 
-def _await_slot() -> Steps:
+def _await_slot() -> Task:
     yield
 
 
-def _await_delivery() -> Steps:
+def _await_delivery() -> Task:
     yield

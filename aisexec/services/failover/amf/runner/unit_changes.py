@@ -4,32 +4,32 @@ from __future__ import annotations
 
 from aisexec.config.types.cluster import Component, Kind
 from aisexec.config.types.step_changes import StepChanges, changed_variables
-from aisexec.services.failover.amf.drivers.dispatcher import Steps
+from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.names import resource_name
 from aisexec.services.failover.amf.runner.inventory import Input, Origin
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
-from aisexec.services.failover.amf.runner.unit_steps import UnitSteps
+from aisexec.services.failover.amf.runner.unit_tasks import UnitTasks
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 
 
 class UnitChanges:
     """Makes `LocalUnit.components` equal to the configured ones. `step_changes` decides what has to stop."""
 
-    def __init__(self, unit: LocalUnit, steps: UnitSteps) -> None:
+    def __init__(self, unit: LocalUnit, tasks: UnitTasks) -> None:
         self._unit = unit
-        self._steps = steps
+        self._tasks = tasks
 
-    def next_step(self) -> Steps | None:
-        """Return the next step of a pending change, or None once the unit has the configured components."""
+    def next_task(self) -> Task | None:
+        """Return the next task of a pending change, or None once the unit has the configured components."""
         unit = self._unit
         if unit.components == unit.config.components:
             return None
         if unit.has_controlled_running and unit.mode is not Mode.RUN:
             # The other nodes may not know of a longer stop timeout, and everything stops anyway.
-            return self._steps.stop_all()
+            return self._tasks.stop_all()
         if unit.to_readopt:
-            return self._steps.readopt(unit.to_readopt.pop())
+            return self._tasks.readopt(unit.to_readopt.pop())
         if unit.has_controlled_running:
             return self._advance()
         self._finish(unit.pending_changes({}))
@@ -38,27 +38,27 @@ class UnitChanges:
     def _is_up(self, component: Component) -> bool:
         return component.name in self._unit.running and self._unit.controls(component)
 
-    def _advance(self) -> Steps:
+    def _advance(self) -> Task:
         """Stop the affected steps, or else update one of the others, or else finish the change."""
         unit, reloadable = self._unit, {}
         wanted = {component.name: component for component in unit.config.components}
         for old in (step for step in unit.components if step.kind is Kind.AGENT):
-            is_sound = self._is_up(old) and old.name not in (*unit.env.faults, *unit.outdated)
+            is_sound = self._is_up(old) and old.name not in (*unit.env.faults, *unit.inherited)
             if is_sound and changed_variables(old, wanted.get(old.name, old)):
                 reloadable[old.name] = yield from unit.agent.read_reloadable(old)
         if unit.mode is not Mode.RUN:
             return
         changes = unit.pending_changes(reloadable)
         if any(map(self._is_up, changes.stopped)):
-            yield from self._steps.stop_some(changes.stopped)
+            yield from self._tasks.stop_some(changes.stopped)
             return
         for old in filter(self._is_up, unit.components):
-            if old != changes.kept[old.name] and old.name not in unit.outdated:
+            if old != changes.kept[old.name] and old.name not in unit.inherited:
                 yield from self._update(old, changes.kept[old.name])
                 return
         self._finish(changes)
 
-    def _update(self, old: Component, new: Component) -> Steps:
+    def _update(self, old: Component, new: Component) -> Task:
         """Switch a running step to its new definition, or stop it and those below it if a reload fails."""
         unit, log = self._unit, self._unit.env.host.context.log
         if changed_variables(old, new):
@@ -66,18 +66,18 @@ class UnitChanges:
             if problem := (yield from unit.agent.reload(new)):
                 log(LOG_WARNING, f"Restarting {resource_name(old.name)} after a failed reload: {problem}")
                 unit.checks.schedule(old)  # maintenance can postpone the stop
-                yield from self._steps.stop_some(unit.pending_changes({}).stopped)
+                yield from self._tasks.stop_some(unit.pending_changes({}).stopped)
                 return
             log(LOG_NOTICE, f"Reloaded the parameters of {resource_name(old.name)}")
         if _stop_settings(old) != _stop_settings(new):
             yield from unit.drivers[new.kind].update_stop_command(new)
-        # Only now does `runs_outdated` end, so that this node announces no shorter time than its guard has.
+        # Only now does `runs_leftover` end, so that this node announces no shorter time than its guard has.
         if new.name in unit.running:
             unit.neighbours.inventory.redefine(unit.records.running[new.name], new)
         unit.components = tuple(new if step.name == new.name else step for step in unit.components)
         unit.plan_stops()
         if old.setup != new.setup:
-            self._steps.keep_across_restart(new)
+            self._tasks.keep_across_restart(new)
         unit.checks.replace(old, new)
         if new.name in (faults := unit.env.faults):
             faults[new.name] = faults[new.name]._replace(component=new)

@@ -59,11 +59,11 @@ class UnitReporter:
             self._reports.forget((self, kind))
 
     def _state(self, kind: type, current: Current, *, at_once: bool = False) -> None:
-        if not self._env.host.is_detached:
+        if not self._env.host.is_for_removed_units:
             self._reports.state((self, kind), current, at_once=at_once)
 
     def _post(self, kind: type, current: Current) -> None:
-        self._reports.post((self, kind), lambda: None if self._env.host.is_detached else current())
+        self._reports.post((self, kind), lambda: None if self._env.host.is_for_removed_units else current())
 
     def correct_table(self) -> None:
         """Report the registrations, failures and trouble that the table shows wrongly.
@@ -90,7 +90,7 @@ class UnitReporter:
         self._post(UnitPresence, lambda: UnitPresence(self._unit.config.number, presence, note))
 
     def send_restart(self, note: str) -> None:
-        """Report a restart that `restart_with` concerns, unless the step has reported it already."""
+        """Report a restart that `restart_with` concerns, unless the task has reported it already."""
         table, config = self._env.host.table, self._unit.config
         actives = {unit for instance in self._unit.group.instances for unit in table.actives(instance)}
         if actives == {config.number}:
@@ -186,7 +186,7 @@ class UnitReporter:
 
     def send_failure(self, *, node_failed: bool = False) -> None:
         """Report that the unit has failed and stopped. The report ends all of the unit's assignments."""
-        if not self._env.host.is_detached:
+        if not self._env.host.is_for_removed_units:
             if (failovers := self._unit.neighbours.failovers) is not None:
                 node_failed |= not failovers.take(self._env.host.context.now)
             self._failure = partial(self._failure_report, node_failed=node_failed)
@@ -202,7 +202,7 @@ class UnitReporter:
         return UnitFailed(unit.config.number, serial, reason, unit.auto_repair, node_failed)
 
     def send_steady_state(self) -> None:
-        """Report the presence state and confirm all assignments. Called when the unit has no step left."""
+        """Report the presence state and confirm all assignments. Called when the unit has no task left."""
         unit, config = self._unit, self._unit.config
         floating = not config.nodeid
         follows_table = unit.mode is Mode.RUN

@@ -126,8 +126,8 @@ class LocalUnit:
         """Why the stop of `subject` has failed, while it is being retried."""
         self.stop_obstacle = ""
         """What keeps the guard from finishing the stop of `subject`, such as the users of a file system."""
-        self.outdated_primary = ""
-        """The outdated component that is promoted, if any.
+        self.inherited_primary = ""
+        """The inherited component that is promoted, if any.
 
         The guard demotes that component before stopping it.
         """
@@ -149,11 +149,11 @@ class LocalUnit:
         self.is_unproven = False
         """True if `NodeRunning` listed the unit as active merely as a precaution.
 
-        That happens if the unit has a stray that could not be stopped, or an SA-aware process whose role is
-        unknown because an earlier daemon started it.
+        That happens if the unit has a boot stray that could not be stopped, or an SA-aware process whose role
+        is unknown because an earlier daemon started it.
         """
-        self.takes_over_stray = False
-        """True while the unit is starting a component that was a stray, and that might be active already."""
+        self.takes_over_boot_stray = False
+        """True while the unit is starting a component that was a boot stray, and might be active already."""
         self.is_available = False
         """True if units that depend on this one may run. It stays True while a single component restarts."""
         self.is_restarting = False
@@ -185,7 +185,7 @@ class LocalUnit:
     def add_fault(
         self, component: Component, reason: str, recovery: int = Recovery.NO_RECOMMENDATION
     ) -> None:
-        """Record the failure of a running component. The unit's next step will recover from it."""
+        """Record the failure of a running component. The unit's next task will recover from it."""
         if component.promotes and component.name != self.agent.promoted:
             recovery = Recovery.COMPONENT_RESTART  # an unpromoted replica has no work to fail over
         if component.name in self.running:
@@ -265,7 +265,7 @@ class LocalUnit:
     @property
     def runs_as_assigned(self) -> bool:
         """True if the unit has confirmed its assignments, and runs exactly the components that they need."""
-        is_promoted = bool(self.agent.promoted) or self.outdated_primary in self.outdated
+        is_promoted = bool(self.agent.promoted) or self.inherited_primary in self.inherited
         return (
             all(assignment.done for assignment in self.assignments.values())
             and self.running == {step.name for step in self.components if self._is_assigned(step)}
@@ -323,7 +323,7 @@ class LocalUnit:
             self.neighbours.inventory.hold(self.records, self.held | {component.name})
 
     def update_held(self) -> None:
-        """Drop components from `held`. The runner calls this before each step.
+        """Drop components from `held`. The runner calls this before each task.
 
         In mode RUN, a component is dropped when no assignment calls for it, and in mode STOP all are dropped.
         In both cases the unit may soon report the component as stopped, which lets another node start it. In
@@ -354,9 +354,9 @@ class LocalUnit:
         """True if the unit's mode is HOLD, but it may still restart the components in `held` if they fail."""
         if not (self.held and self.mode is Mode.HOLD and self.is_supervised):
             return False
-        if self.outdated or self.components != self.config.components or self.env.host.is_back_late:
+        if self.inherited or self.components != self.config.components or self.env.host.is_back_late:
             return False
-        if self.orphans:
+        if self.inherited_orphans:
             return False
         table = self.env.host.table
         return not any(table.conflicts(instance, self.config.number) for instance in self.assignments)
@@ -406,27 +406,27 @@ class LocalUnit:
     @property
     def is_complete(self) -> bool:
         """True if all components run as amf.conf describes them."""
-        return not self.outdated and all(component.name in self.running for component in self.components)
+        return not self.inherited and all(component.name in self.running for component in self.components)
 
     @property
-    def has_stuck_stray(self) -> bool:
-        """True if the unit has a stray that could not be stopped, even if a reload has removed that step."""
+    def has_stuck_boot_stray(self) -> bool:
+        """True if the unit has a boot stray that could not be stopped, even if a reload has removed it."""
         return any(
-            found.origin is Origin.STRAY and found.state is State.STUCK for found in self.records.unowned
+            found.origin is Origin.BOOT_STRAY and found.state is State.STUCK for found in self.records.unowned
         )
 
     @property
-    def orphans(self) -> list[Record]:
+    def inherited_orphans(self) -> list[Record]:
         """The steps that an earlier daemon has started for this unit, and that amf.conf lacks."""
-        return [record for record in self.records.unowned if record.origin is Origin.ORPHAN]
+        return [record for record in self.records.unowned if record.origin is Origin.INHERITED_ORPHAN]
 
     @property
-    def outdated(self) -> set[str]:
+    def inherited(self) -> set[str]:
         """The components that kept running during a daemon restart, but whose settings have changed."""
         return {name for name, record in self.records.running.items() if record.origin is Origin.INHERITED}
 
     @property
-    def runs_outdated(self) -> bool:
+    def runs_leftover(self) -> bool:
         """True if a component runs, or is still stopping, under an earlier amf.conf."""
         return any(record in self.neighbours.inventory.leftovers for record in self.records.running.values())
 
@@ -445,11 +445,11 @@ class LocalUnit:
 
         It is None if the unit is doing no work.
         """
-        by_csis = self.config.is_sa_aware and not self.outdated
-        has_active_step = bool(self._active_steps) or self.takes_over_stray
+        by_csis = self.config.is_sa_aware and not self.inherited
+        has_active_step = bool(self._active_steps) or self.takes_over_boot_stray
         if not (self.is_busy or self.held) or (by_csis and not (self.csis.has_any or has_active_step)):
             return None
-        is_promoted = bool(self.agent.promoted) or self.outdated_primary in self.outdated
+        is_promoted = bool(self.agent.promoted) or self.inherited_primary in self.inherited
         active = self.csis.may_be_active if by_csis else self.replica is None or is_promoted
         complete = self.is_complete and self.activity is Activity.IDLE and (active or not has_active_step)
         return RunningUnit(self.config.number, standby=not (active or has_active_step), complete=complete)
@@ -474,8 +474,8 @@ class LocalUnit:
     @property
     def lacks_proof(self) -> bool:
         """True if the unit may be active, but there is no evidence that the cluster assigned it that role."""
-        has_unknown_role = self.config.is_sa_aware and bool(self.outdated) and not self._active_steps
-        return has_unknown_role or (not self.running and self.has_stuck_stray)
+        has_unknown_role = self.config.is_sa_aware and bool(self.inherited) and not self._active_steps
+        return has_unknown_role or (not self.running and self.has_stuck_boot_stray)
 
     @property
     def serves_unlisted_instance(self) -> bool:
@@ -496,8 +496,8 @@ class LocalUnit:
             if component.name in self.running and not component.aware
         )
         if (
-            self.takes_over_stray
-            or self.has_stuck_stray
+            self.takes_over_boot_stray
+            or self.has_stuck_boot_stray
             or any(not self.should_run(component) for component in unwanted)
         ):
             return True
@@ -568,7 +568,7 @@ class LocalUnit:
         return self.units_of(groups) if groups else []
 
     def units_of(self, groups: Iterable[int]) -> list[LocalUnit]:
-        """Return the local units of some groups. A removed unit has none, as its numbers are outdated."""
+        """Return the local units of some groups. A removed unit has none, as its numbers are not valid."""
         cluster, units = self.env.host.table.cluster, self.neighbours.units
         numbers = (number for group in groups for number in cluster.groups[group].units)
         return [] if self.records.is_removed else [units[number] for number in numbers if number in units]

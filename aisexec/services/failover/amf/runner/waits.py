@@ -1,4 +1,4 @@
-"""Decides whether a unit may take its next step. The runner obeys the `Wait`, and the status prints it.
+"""Decides whether a unit may begin its next task. The runner obeys the `Wait`, and the status prints it.
 
 A wait for a resource holds one start, and never a stop. Otherwise two services that swap mounts would wait
 for each other.
@@ -47,7 +47,7 @@ def _has_conflict(unit: LocalUnit) -> bool:
         if assignment.role is ACTIVE and table.retained is not None and instance not in table.retained:
             # While nodes are absent, this partition may run only the instances in `retained`. This
             # instance is not among them, so an absent node might be running it. The ACTIVE assignment
-            # does not rule that out, because the table may be outdated.
+            # does not rule that out, because the table may be stale.
             return True
         if assignment.done and assignment.may_be_active and table.conflicts(instance, number):
             # The scheduler never activates a unit while another may be active for the same instance. Yet
@@ -68,7 +68,7 @@ def _has_conflict(unit: LocalUnit) -> bool:
                 return True
             continue
         if assignment.role is not ACTIVE:
-            return unit.has_stuck_stray
+            return unit.has_stuck_boot_stray
         if table.is_contested(instance, number):
             return True
     return False
@@ -84,7 +84,8 @@ def may_activate(unit: LocalUnit) -> Wait | None:
     if not excluded or not unit.is_assigned_active or unit.is_active:
         return None
     others = unit.units_of(excluded)
-    return _first(WaitReason.APART, (other for other in others if other.is_active or other.has_stuck_stray))
+    active = (other for other in others if other.is_active or other.has_stuck_boot_stray)
+    return _first(WaitReason.APART, active)
 
 
 def for_dependency(unit: LocalUnit) -> Wait | None:
@@ -96,11 +97,11 @@ def for_dependency(unit: LocalUnit) -> Wait | None:
 def may_start(unit: LocalUnit, step: Component) -> Wait | None:
     """Return what the start of a step waits for."""
     if step.name in unit.held:  # a restart in place takes nothing from another node
-        return None if unit.records.configured[step.name].state is State.STOPPED else for_copy(unit, step)
+        return None if unit.records.configured[step.name].state is State.STOPPED else for_stray(unit, step)
     wait = (
-        _for_leftover(unit, unit.neighbours.inventory.detached.get(service_of(step.name), ()))
+        _for_leftover(unit, unit.neighbours.inventory.orphans.get(service_of(step.name), ()))
         or _for_resource(unit, step, is_active=not (step.standby or step.aware))
-        or for_copy(unit, step)
+        or for_stray(unit, step)
     )
     # The `prepare` command of a replica that is not current needs a running primary.
     if wait is None and step.promotes and step.prepare and unit.data_state is not DataState.CURRENT:
@@ -124,16 +125,16 @@ def _for_resource(unit: LocalUnit, step: Component, *, is_active: bool) -> Wait 
     return unit.neighbours.outlook.wait_for(Use.of(step), unit.config.group, is_exclusive=is_exclusive)
 
 
-def for_copy(unit: LocalUnit, step: Component) -> Wait | None:
+def for_stray(unit: LocalUnit, step: Component) -> Wait | None:
     """Return a wait if one of the unit's steps may already run here, outside cluster control."""
     for record in unit.records.unowned:
-        if record.origin is Origin.STRAY and record.state is State.STUCK:
-            # The unit takes such a stray over, but must not put a file system under it.
+        if record.origin is Origin.BOOT_STRAY and record.state is State.STUCK:
+            # The unit takes such a boot stray over, but must not put a file system under it.
             is_in_the_way = step.kind in (Kind.MOUNT, Kind.AGENT) and record.configured != step
         else:
-            is_in_the_way = record.origin is not Origin.OBSERVED or unit.should_run(record.component)
+            is_in_the_way = record.origin is not Origin.LATE_STRAY or unit.should_run(record.component)
         if is_in_the_way:
-            reason = WaitReason.STUCK_COPY if record.state is State.STUCK else WaitReason.UNCHECKED
+            reason = WaitReason.STUCK_STRAY if record.state is State.STUCK else WaitReason.UNCHECKED
             return Wait(reason, unit.env.host.context.nodeid, unit.group.label)
     return None
 
@@ -145,15 +146,15 @@ def may_change(unit: LocalUnit) -> Wait | None:
     """Return what keeps a unit from stopping or updating any step for a new amf.conf."""
     if unit.mode is not Mode.RUN:
         return None
-    # An orphan may be using the unit's other steps, and the unit must not report a stop without it.
-    if wait := _for_leftover(unit, unit.orphans):
+    # An inherited orphan may be using the unit's other steps, and the unit must not report a stop without it.
+    if wait := _for_leftover(unit, unit.inherited_orphans):
         return wait
     if not unit.env.host.table.maintained:
         return None
-    is_changed = unit.outdated or unit.components != unit.config.components
+    is_changed = unit.inherited or unit.components != unit.config.components
     if not is_changed or unit.env.faults or not unit.runs_as_assigned or unit.lacks_dependency:
         return None
-    if not (unit.outdated or any(step.name in unit.running for step in unit.pending_changes({}).stopped)):
+    if not (unit.inherited or any(step.name in unit.running for step in unit.pending_changes({}).stopped)):
         return None
     dependents = unit.dependents
     for other in dependents:  # the list grows

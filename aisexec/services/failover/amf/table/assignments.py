@@ -48,7 +48,7 @@ def _add_to_checksum(table: Table, instance: int, unit: int, assignment: Assignm
 
 
 def confirm(table: Table, unit: int, instance: int, serial: int, nodeid: int, time: int) -> None:
-    """Record that a node has carried out its part of an assignment. An outdated serial is ignored."""
+    """Record that a node has carried out its part of an assignment. A stale serial is ignored."""
     assignment = table.assignments[instance].get(unit)
     if assignment is not None and assignment.serial == serial:
         assignment.unconfirmed.discard(nodeid)

@@ -58,14 +58,14 @@ def _note_leftover_primaries(table: Table, sender: int, leftovers: Sequence[Left
     groups, matches = table.cluster.groups, table.record_matches()
     served = {match.name for number, match in matches.items() if table.has_primary(groups[number])}
     users = {match.name: groups[number] for number, match in matches.items()}
-    stored = stored_data_sets(table.attributes) if table.leftovers else {}
+    stored = stored_data_sets(table.attributes) if table.leftover_nodes else {}
     for name in stored.keys() - served:
         record = read_record(table.attributes, record_key(name), frozenset())
         group, reported = users.get(name), leftovers if sender == record.primary else ()
         if group and group.label == stored[name].service and not _may_be_promoted(table, group, reported):
             continue
         following = {record.primary} if table.is_in_maintenance(record.primary) else table.present
-        if record.primary in table.leftovers & table.present and not record.current <= following:
+        if record.primary in table.leftover_nodes & table.present and not record.current <= following:
             text = record._replace(current=record.current & following).text
             table.attributes.put(record_key(name), text, record.version + 1)
 
@@ -75,7 +75,7 @@ def _may_be_promoted(table: Table, group: Group, leftovers: Sequence[Leftover]) 
     instance, replica = group.instances[0], table.cluster.units[group.units[0]].replica
     assert replica is not None
     return (
-        instance in table.orphans
+        instance in table.awaited_leftovers
         or any(given.may_be_active for given in table.assignments[instance].values())
         or any(leftover.key.may_be(resource_key(replica)) for leftover in leftovers)
     )
@@ -174,7 +174,7 @@ def _forward_attributes(table: Table, stored: Mapping[str, DataSet]) -> None:
         if owner in successors:
             copy = _renamed(key, owner, successors[owner])
             table.attributes.put(copy, value, time if value is None else time + 1, if_newer=True)
-            if value is not None and not table.leftovers:
+            if value is not None and not table.leftover_nodes:
                 table.attributes.put(key, None, time + 1)
 
 

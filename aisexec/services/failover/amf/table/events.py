@@ -17,11 +17,11 @@ from aisexec.services.failover.amf.messages import (
     Keep,
     LeaseConfirmed,
     LeftoverReport,
+    LeftoversStopped,
     NodeIdle,
     NodeLeaving,
     NodeRunning,
     NodeStopping,
-    OrphansStopped,
     ReleaseNode,
     ReleaseUnit,
     ReloadApplied,
@@ -81,9 +81,9 @@ def on_message(table: Table, ring: Ring, sender: int, message: AmfMessage, time:
             if sender in table.nodes:
                 table.nodes[sender].unleased = False
         case ReloadApplied():
-            table.leftovers.discard(sender)
-        case OrphansStopped():
-            updates.clear_orphans(table, message.instance, sender)
+            table.leftover_nodes.discard(sender)
+        case LeftoversStopped():
+            updates.clear_awaited_leftovers(table, message.instance, sender)
         case FitnessReport():
             apply_fitness(table, message, sender, time)
         case SetAttribute() | RestoreAttribute():
@@ -179,7 +179,7 @@ def on_new_ring(table: Table, *, all_report: bool) -> None:
     """Forget what held only in the old ring. Nothing is assigned until the next `Go`."""
     if not table.all_have_ledger:
         table.admin_stamps = Stamps(table.admin_time)
-        table.leftovers.clear()
+        table.leftover_nodes.clear()
         forget_preferences(table)
         forget_fitness(table)
     table.may_assign, table.stopping, table.newcomers = False, frozenset(), frozenset()
@@ -200,4 +200,4 @@ def release_lost(table: Table, time: int) -> None:
     """Release all lost nodes at once, as a cluster without a quorum provider does."""
     for nodeid in sorted(table.lost):
         updates.release_node(table, nodeid, time, "node lost")
-    table.leftovers &= table.present
+    table.leftover_nodes &= table.present

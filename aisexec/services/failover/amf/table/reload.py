@@ -43,9 +43,9 @@ def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
             if unit in units:
                 new.assignments[after][units[unit]] = new.unit_assignments[units[unit]][after] = assignment
             elif assignment.may_be_active:
-                new.orphans.setdefault(after, set()).add(old.cluster.units[unit].nodeid)
-        if before in old.orphans:
-            new.orphans.setdefault(after, set()).update(old.orphans[before])
+                new.awaited_leftovers.setdefault(after, set()).add(old.cluster.units[unit].nodeid)
+        if before in old.awaited_leftovers:
+            new.awaited_leftovers.setdefault(after, set()).update(old.awaited_leftovers[before])
     if has_all_hellos or len(old.present) == 1 or old.all_have_ledger:
         _hold_back_new_instances(old, new, units, instances)
     return new
@@ -57,8 +57,8 @@ def _hold_back_new_instances(
     """Keep the instances that this reload adds from starting while they might already be running.
 
     An added instance might be running on an absent node, or might be a removed instance under a new name. One
-    reload can remove the old name and a later one add the new name. `Table.leftovers` therefore remembers
-    each node that ran a removed instance, until the node has stopped it or has been released.
+    reload can remove the old name and a later one add the new name. `Table.leftover_nodes` therefore
+    remembers each node that ran a removed instance, until the node has stopped it or has been released.
 
     `units` and `instances` map old numbers to new ones, for the entities that are in both configurations.
     """
@@ -71,19 +71,20 @@ def _hold_back_new_instances(
             for unit, assignment in old.assignments[number].items()
             if assignment.may_be_active
         )
-        nodes.update(filter(None, hosts), old.orphans.get(number, ()))
+        nodes.update(filter(None, hosts), old.awaited_leftovers.get(number, ()))
     if old.all_have_ledger:
-        nodes |= old.leftovers | (old.unreleased - old.present) | _hosts_of_removed_steps(old, new, units)
-        new.leftovers = nodes
+        nodes |= old.leftover_nodes | (old.unreleased - old.present)
+        nodes |= _hosts_of_removed_steps(old, new, units)
+        new.leftover_nodes = nodes
     for number in set(range(len(new.assignments))) - set(instances.values()) if nodes else ():
-        new.orphans[number] = set(nodes)
+        new.awaited_leftovers[number] = set(nodes)
 
 
 def _hosts_of_removed_steps(old: Table, new: Table, units: Mapping[int, int]) -> set[int]:
     """Return the nodes that may still run a component that the reload has removed from its unit.
 
     The reload might have moved such a component into a new instance. That instance must not start until the
-    old copy of the component has stopped.
+    leftover of the component has stopped.
     """
     nodes = set()
     for was in old.cluster.units:

@@ -152,7 +152,9 @@ def _may_run_elsewhere(table: Table, group: Group, instance: int, unit: int) -> 
     if table.is_splitting:
         # The other partition may deliver different messages, and so may activate a different unit.
         return True
-    return has_single_active(group) and (instance in table.orphans or bool(table.conflicts(instance, unit)))
+    if not has_single_active(group):
+        return False
+    return instance in table.awaited_leftovers or bool(table.conflicts(instance, unit))
 
 
 def _may_meet_excluded(table: Table, unit: Unit) -> bool:
@@ -164,7 +166,7 @@ def _may_meet_excluded(table: Table, unit: Unit) -> bool:
         ):
             return True
         if any(
-            unit.nodeid in table.orphans.get(instance, ())
+            unit.nodeid in table.awaited_leftovers.get(instance, ())
             for instance in table.cluster.groups[number].instances
         ):
             return True

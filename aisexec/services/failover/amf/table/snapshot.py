@@ -27,7 +27,7 @@ _DONE, _MAY_BE_ACTIVE, _MUST_RESTART = 1, 2, 4
 _READY, _UNLEASED = 1, 2
 # The parts of `number` in the snapshot entry UNIT.
 _FAILBACK_MASK, _HAS_FAILED, _IS_CHOSEN = 3, 4, 8
-# Values of `flags` in the extra CLUSTER entries, which carry `Table.admin_stamps` and `Table.leftovers`.
+# Values of `flags` in the extra CLUSTER entries, which carry `Table.admin_stamps` and `Table.leftover_nodes`.
 _STATE_STAMP, _MAINTENANCE_STAMP, _FLOOR, _LEFTOVER = 1, 2, 3, 4
 # A flag of the snapshot entry UNIT: the unit's group is in `Table.maintained`.
 _MAINTAINED = 1
@@ -42,7 +42,7 @@ def snapshot(table: Table) -> Iterator[SnapshotEntry]:
     for setting, time in sorted(table.admin_stamps.recent.items()):
         flags = _MAINTENANCE_STAMP if setting.is_maintenance else _STATE_STAMP
         yield entry(kind.CLUSTER, setting.number, setting.entity, table.phase, flags, since=time)
-    for nodeid in sorted(table.leftovers):
+    for nodeid in sorted(table.leftover_nodes):
         yield entry(kind.CLUSTER, unit=nodeid, detail=table.phase, flags=_LEFTOVER)
     if table.admin_stamps.floor != table.admin_time:
         yield entry(kind.CLUSTER, detail=table.phase, flags=_FLOOR, since=table.admin_stamps.floor)
@@ -73,9 +73,9 @@ def snapshot(table: Table) -> Iterator[SnapshotEntry]:
         yield entry(kind.ADMIN, number, entity, state)
     for nodeid in sorted(table.maintenance):
         yield entry(kind.MAINTENANCE, unit=nodeid)
-    for instance, nodes in table.orphans.items():
+    for instance, nodes in table.awaited_leftovers.items():
         for nodeid in sorted(nodes):
-            yield entry(kind.ORPHAN, nodeid, instance)
+            yield entry(kind.AWAITED_LEFTOVER, nodeid, instance)
     for instance, text in table.handovers.items():
         yield entry(kind.HANDOVER, instance=instance, text=text)
     for key, (value, time) in table.attributes.items():
@@ -97,7 +97,7 @@ def restore(table: Table, entries: Iterable[SnapshotEntry]) -> None:
             case EntryKind.CLUSTER if flags == _FLOOR:
                 floor = since
             case EntryKind.CLUSTER if flags == _LEFTOVER:
-                table.leftovers.add(unit)
+                table.leftover_nodes.add(unit)
             case EntryKind.CLUSTER if flags:
                 recent[Setting(flags == _MAINTENANCE_STAMP, Entity(instance), unit)] = since
             case EntryKind.CLUSTER:
@@ -124,8 +124,8 @@ def restore(table: Table, entries: Iterable[SnapshotEntry]) -> None:
                 table.admin[Entity(instance), unit] = Admin(detail)
             case EntryKind.MAINTENANCE:
                 table.maintenance.add(unit)
-            case EntryKind.ORPHAN:
-                table.orphans.setdefault(instance, set()).add(unit)
+            case EntryKind.AWAITED_LEFTOVER:
+                table.awaited_leftovers.setdefault(instance, set()).add(unit)
             case EntryKind.HANDOVER:
                 table.handovers[instance] = text
             case EntryKind.ATTRIBUTE:

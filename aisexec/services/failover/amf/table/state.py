@@ -101,9 +101,9 @@ class Table:
     """The current assignments, by instance and then by unit."""
     unit_assignments: list[dict[int, Assignment]] = field(default_factory=list)
     """The same objects as in `assignments`, by unit and then by instance."""
-    orphans: dict[int, set[int]] = field(default_factory=dict)
-    """For each instance, the nodes that might still run it in a unit that a reload has removed."""
-    leftovers: set[int] = field(default_factory=set)
+    awaited_leftovers: dict[int, set[int]] = field(default_factory=dict)
+    """For each instance, the nodes with a leftover that might be doing its work, such as a removed unit."""
+    leftover_nodes: set[int] = field(default_factory=set)
     """The nodes that might still run an instance that a reload has removed.
 
     An instance that a later reload adds waits for these nodes, because it could be the removed one under a
@@ -160,7 +160,8 @@ class Table:
         self.plan = {instance.number: {} for instance in self.cluster.instances}
         self.assignments = [{} for _ in self.cluster.instances]
         self.unit_assignments = [{} for _ in self.cluster.units]
-        self.orphans, self.leftovers = {}, set()
+        self.awaited_leftovers = {}
+        self.leftover_nodes = set()
         self.previous_active = {}
         self.handovers = {}
         self.attributes = Attributes()
@@ -509,13 +510,13 @@ class Table:
         a reload has removed.
         """
         ready = {nodeid for nodeid, node in self.nodes.items() if node.ready}
-        return ready.union(self.leftovers, *self.orphans.values())
+        return ready.union(self.leftover_nodes, *self.awaited_leftovers.values())
 
     @property
     def lost(self) -> set[int]:
         """The nodes that do not participate, but might still run an instance of this amf.conf."""
         ready = {nodeid for nodeid, node in self.nodes.items() if node.ready}
-        return ready.union(*self.orphans.values()) - self.present
+        return ready.union(*self.awaited_leftovers.values()) - self.present
 
     @property
     def unreported(self) -> set[int]:

@@ -58,10 +58,10 @@ def enter_phase(table: Table, phase: Phase) -> None:
 
 def release_node(table: Table, nodeid: int, time: int, reason: str) -> None:
     """Remove the assignments, registrations and transient attributes of a node on which nothing runs."""
-    table.leftovers.discard(nodeid)
+    table.leftover_nodes.discard(nodeid)
     table.newcomers -= {nodeid}
-    for instance in list(table.orphans):
-        clear_orphans(table, instance, nodeid)
+    for instance in list(table.awaited_leftovers):
+        clear_awaited_leftovers(table, instance, nodeid)
     for number, state in enumerate(table.units):
         for component in [index for index, host in state.registered_on.items() if host == nodeid]:
             _set_registration(table, ComponentPresence(number, component, registered=False), nodeid, time)
@@ -120,15 +120,15 @@ def adopt_running(
 def set_node_stuck(table: Table, nodeid: int, units: Iterable[RunningUnit], time: int) -> None:
     """Record that a node has stopped all but these units, and can start nothing until they have stopped."""
     stuck = [table.cluster.units[running.unit] for running in units]
-    had_leftovers = nodeid in table.leftovers
-    orphaned = [instance for instance, nodes in table.orphans.items() if nodeid in nodes]
+    had_leftovers = nodeid in table.leftover_nodes
+    waiting = [instance for instance, nodes in table.awaited_leftovers.items() if nodeid in nodes]
     set_node_idle(table, nodeid, time, "stopped by the guard")
     set_node_fault(table, nodeid, CANNOT_STOP)
     # The node's leftovers may be stuck too, and have reports of their own.
     if had_leftovers:
-        table.leftovers.add(nodeid)
-    for instance in orphaned:
-        table.orphans.setdefault(instance, set()).add(nodeid)
+        table.leftover_nodes.add(nodeid)
+    for instance in waiting:
+        table.awaited_leftovers.setdefault(instance, set()).add(nodeid)
     for unit in stuck:
         for instance in table.cluster.groups[unit.group].instances if unit.nodeid == nodeid else ():
             _stop_conflicting(table, instance, unit.number)
@@ -146,7 +146,7 @@ def _adopt_unit(
     if displaces and complete and not standby:
         while conflicts:
             _stop_conflicting(table, instance, conflicts.pop())
-    if not standby and (instance in table.orphans or conflicts):
+    if not standby and (instance in table.awaited_leftovers or conflicts):
         _stop_conflicting(table, instance, unit)
         return
     table.plan[instance][unit] = role = STANDBY if standby else ACTIVE
@@ -162,13 +162,13 @@ def _stop_conflicting(table: Table, instance: int, unit: int) -> None:
     table.assignments[instance][unit].may_be_active = True
 
 
-def clear_orphans(table: Table, instance: int, nodeid: int) -> None:
+def clear_awaited_leftovers(table: Table, instance: int, nodeid: int) -> None:
     """Record that a node no longer runs the instance in any unit that a reload has removed."""
-    if instance not in table.orphans:
+    if instance not in table.awaited_leftovers:
         return
-    table.orphans[instance].discard(nodeid)
-    if not table.orphans[instance]:
-        del table.orphans[instance]
+    table.awaited_leftovers[instance].discard(nodeid)
+    if not table.awaited_leftovers[instance]:
+        del table.awaited_leftovers[instance]
     table.mark_group(table.cluster.instances[instance].group)
 
 

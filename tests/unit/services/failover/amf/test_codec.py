@@ -24,7 +24,6 @@ from aisexec.services.failover.amf.messages import (
     AssignmentDone,
     ComponentPresence,
     Continue,
-    CopyReport,
     DaemonRestarting,
     DiskClaim,
     DiskClaims,
@@ -43,6 +42,7 @@ from aisexec.services.failover.amf.messages import (
     LeaseConfirmed,
     Leftover,
     LeftoverReport,
+    LeftoversStopped,
     MismatchIdle,
     MountSource,
     MountSources,
@@ -52,7 +52,6 @@ from aisexec.services.failover.amf.messages import (
     NodeStopping,
     NotifyAgents,
     OldGuardMounts,
-    OrphansStopped,
     RecordStatus,
     ReleaseNode,
     ReleaseUnit,
@@ -65,6 +64,7 @@ from aisexec.services.failover.amf.messages import (
     SetAttribute,
     Shortfall,
     StepPending,
+    StrayReport,
     TableChecksum,
     TroubleReport,
     UnitFailed,
@@ -131,7 +131,7 @@ MESSAGES = [
      " 0200000000000000 03000000 fbffffffffffffff 01 00"),
     (RenewLease(7),
      "01001700000000003800000000000000 0700000000000000 00000000 00000000 00000000 00000000"),
-    (OrphansStopped(4),
+    (LeftoversStopped(4),
      "0a001700000000003800000000000000 0000000000000000 00000000 00000000 04000000 00000000"),
     (AssignmentDone(3, 4, 7),
      "05001700000000003800000000000000 0700000000000000 00000000 03000000 04000000 00000000"),
@@ -202,7 +202,7 @@ def test_message_round_trips_through_the_released_encoding(message, text):
 
 NEW_MESSAGES = [Keep(8, (0, 3)), NodeStopping(8), DisksFree(2**62, 3, (0, 3)), OldGuardMounts(8, (1,))]
 NEW_MESSAGES += [DiskClaims(8, (DiskClaim(0, 2, True), DiskClaim(1, 0, False)))]
-NEW_MESSAGES += [CopyReport(8, (0, 3), (3,))]
+NEW_MESSAGES += [StrayReport(8, (0, 3), (3,))]
 WITH_ENTRIES = [
     MountSources((MountSource(2, "srv.mount", MountKind.BIND),)),
     LeftoverReport(8, (Leftover(UNKNOWN_KEY, "db,safApp=db", "/dev/sdb", True, False),), None),

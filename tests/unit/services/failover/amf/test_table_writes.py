@@ -66,9 +66,9 @@ def test_no_other_package_calls_the_single_updates():
     "statement",
     [
         "before, table.mismatched = 1, 2",
-        "self._status.table.leftovers.discard(1)",
-        "table.leftovers &= present",
-        "del self.table.orphans[1]",
+        "self._status.table.leftover_nodes.discard(1)",
+        "table.leftover_nodes &= present",
+        "del self.table.awaited_leftovers[1]",
         "state = table.units[1]; state.fault = ''",
         "for node in table.nodes.values(): node.ready = False",
     ],

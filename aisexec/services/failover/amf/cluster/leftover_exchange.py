@@ -1,7 +1,7 @@
-"""Tells the members what remains of earlier definitions on this node, and collects their reports.
+"""Reports this node's leftovers, strays and waits to the members, and collects their reports.
 
 In each ring and after each reload, a member sends `ReloadApplied` if it has no leftovers, and otherwise a
-`LeftoverReport`. Its `CopyReport` comes first, if it has anything to say. A new step waits until every node
+`LeftoverReport`. Its `StrayReport` comes first, if it has anything to say. A new step waits until every node
 has reported or is released, and then only for what matches it (runner/leftovers.py).
 """
 
@@ -17,13 +17,13 @@ from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.resource_note import ResourceNote
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
-from aisexec.services.failover.amf.limits import REMAINS_MAX, TROUBLE_DELAY
+from aisexec.services.failover.amf.limits import REPORT_ENTRIES_MAX, TROUBLE_DELAY
 from aisexec.services.failover.amf.messages import (
-    CopyReport,
     Leftover,
     LeftoverReport,
-    OrphansStopped,
+    LeftoversStopped,
     ReloadApplied,
+    StrayReport,
     Wait,
     WaitReason,
     WaitReport,
@@ -44,7 +44,7 @@ class _Step(NamedTuple):
     short_name: str
 
 
-class Remains:
+class LeftoverExchange:
     """Keeps the runner's `Outlook` up to date, and the reports in `NodeStatus`."""
 
     def __init__(self, status: NodeStatus, local: LocalUnits, takeover: Takeover) -> None:
@@ -73,7 +73,7 @@ class Remains:
         self._report_inputs: object = None
         self._own = LeftoverIndex({}, frozenset())
         self._withheld: dict[int, Wait] = {}
-        """The groups for which this node's leftovers hold up `OrphansStopped`."""
+        """The groups for which this node's leftovers hold up `LeftoversStopped`."""
         self._wait_delay: Alarm | None = None
 
     def _load(self) -> None:
@@ -134,7 +134,7 @@ class Remains:
         """Await new reports. The known leftovers count until then."""
         self._reported.clear()
         self._old_on.clear()
-        self._status.copies.clear()
+        self._status.strays.clear()
         self._status.waits.clear()
         self._version += 1
 
@@ -151,7 +151,7 @@ class Remains:
         self._version += 1
 
     def on_report(
-        self, sender: int, report: ReloadApplied | LeftoverReport | CopyReport | WaitReport
+        self, sender: int, report: ReloadApplied | LeftoverReport | StrayReport | WaitReport
     ) -> None:
         """Record a member's report, unless it was sent for an earlier ring."""
         status = self._status
@@ -161,8 +161,8 @@ class Remains:
             status.waits[sender] = dict(report.waits)
             return
         self._version += 1
-        if isinstance(report, CopyReport):
-            status.copies[sender] = report
+        if isinstance(report, StrayReport):
+            status.strays[sender] = report
             return
         self._reported.add(sender)
         if isinstance(report, ReloadApplied):
@@ -207,7 +207,7 @@ class Remains:
         outlook.leftovers = LeftoverIndex(known, self._groups.keys())
         outlook.unreported = sorted((table.present - self._reported) | (suspects - known.keys()))
         outlook.unchecked = {
-            group: nodeid for nodeid, report in status.copies.items() for group in report.unchecked
+            group: nodeid for nodeid, report in status.strays.items() for group in report.unchecked
         }
         self._own = LeftoverIndex({status.nodeid: known.get(status.nodeid, ())}, self._groups.keys())
         self._withheld = {}
@@ -245,13 +245,13 @@ class Remains:
     @property
     def can_report(self) -> bool:
         """True if a `LeftoverReport` can tell all members about this node's leftovers."""
-        fits = len(self._inventory.leftovers) <= REMAINS_MAX
+        fits = len(self._inventory.leftovers) <= REPORT_ENTRIES_MAX
         return fits and self._status.participates
 
     @property
     def is_all_named(self) -> bool:
         """True if all that may run here belongs to a unit of amf.conf, or is in this node's report."""
-        return self._local.is_known and (not self._inventory.detached or self.can_report)
+        return self._local.is_known and (not self._inventory.orphans or self.can_report)
 
     def report(self, *, at_once: bool = False) -> None:
         """Send the reports that are out of date. Unless `at_once`, each awaits the delivery of the last."""
@@ -259,16 +259,16 @@ class Remains:
         if not (status.synchronised and status.participates):
             return
         is_first = status.nodeid not in self._reported and reports.sent(LeftoverReport) is None
-        if at_once or is_first or reports.in_flight(CopyReport) is None:
-            self._report_copies()
+        if at_once or is_first or reports.in_flight(StrayReport) is None:
+            self._report_strays()
         is_due = at_once or reports.in_flight(LeftoverReport) is None
         if is_due and self._local.is_known and self.can_report:
             self._report_leftovers()
 
-    def _report_copies(self) -> None:
+    def _report_strays(self) -> None:
         unchecked, found = self._local.sweeper.groups()
-        if unchecked or found or self._reports.sent(CopyReport) is not None:
-            self._reports.send(CopyReport, CopyReport(self._status.ring_seq, unchecked, found))
+        if unchecked or found or self._reports.sent(StrayReport) is not None:
+            self._reports.send(StrayReport, StrayReport(self._status.ring_seq, unchecked, found))
 
     def _report_leftovers(self) -> None:
         """Report local leftovers. While any node may have some, tell restarted daemons what is new."""
@@ -281,7 +281,7 @@ class Remains:
         has_any = self._inventory.leftovers or any(status.leftovers.get(nodeid) for nodeid in self._reported)
         if has_any or (self._suspects and self._groups):
             uses = self._groups.keys() - (self._old or ())
-            is_known = self._old is not None and len(uses) <= REMAINS_MAX
+            is_known = self._old is not None and len(uses) <= REPORT_ENTRIES_MAX
             new = tuple(sorted(use.checksum for use in uses)) if is_known else None
             leftovers = tuple(sorted(self._leftovers()))
             leftovers += tuple(self._note.replacements.entries(leftovers, self._groups.keys()))
@@ -292,27 +292,27 @@ class Remains:
         for record in self._inventory.leftovers:
             step, unit = record.component, self._local.neighbours.owners.get(record.unit)
             service = service_of(step.name)
-            if record.is_detached or record.remembered or Use(service, record.key) not in self._groups:
+            if record.is_orphan or record.remembered or Use(service, record.key) not in self._groups:
                 may_be_active = unit is None or not record.policy.is_owned or is_active(unit)
                 is_stuck = record.state is State.STUCK or self._local.host.guard_stop_failure is not None
-                blocks_service = record.is_detached and may_be_active
+                blocks_service = record.is_orphan and may_be_active
                 yield Leftover(record.key, service, record.label, blocks_service, is_stuck)
 
     @property
     def owes_reload_applied(self) -> bool:
         """True if this node has no leftovers, and has yet to say so in this ring and for this amf.conf."""
         table = self._status.table
-        is_awaited = bool(table.cluster.units or table.leftovers)
+        is_awaited = bool(table.cluster.units or table.leftover_nodes)
         return is_awaited and self._reports.sent(ReloadApplied) is None and self._local.runs_as_configured
 
     def release_instances(self) -> None:
-        """Send `OrphansStopped` for the instances that wait for this node in the table, and need not."""
+        """Send `LeftoversStopped` for the instances that wait for this node in the table, and need not."""
         status, local, table = self._status, self._local, self._status.table
-        if not (table.orphans and local.is_known):
+        if not (table.awaited_leftovers and local.is_known):
             return
         can_match = cache(self._can_match)
-        for instance, nodes in table.orphans.items():
-            group, subject = table.cluster.instances[instance].group, (OrphansStopped, instance)
+        for instance, nodes in table.awaited_leftovers.items():
+            group, subject = table.cluster.instances[instance].group, (LeftoversStopped, instance)
             if status.nodeid not in nodes or self._reports.sent(subject) is not None:
                 continue
             if self._inventory.leftovers:
@@ -321,7 +321,7 @@ class Remains:
                     self._withheld[group] = wait
                     continue
             if not local.may_serve_unassigned(group):
-                self._reports.send(subject, OrphansStopped(instance))
+                self._reports.send(subject, LeftoversStopped(instance))
 
     def _can_match(self) -> bool:
         """Return False if only the end of all leftovers frees an instance. Keys say nothing about CSIs."""
@@ -348,5 +348,5 @@ class Remains:
         waits = self._withheld | {unit.config.group: wait for unit, wait in of_units.items()}
         is_needed = waits or self._reports.sent(WaitReport) is not None
         if is_needed and status.synchronised and status.participates:
-            listed = tuple(sorted(waits.items())[:REMAINS_MAX])
+            listed = tuple(sorted(waits.items())[:REPORT_ENTRIES_MAX])
             self._reports.send(WaitReport, WaitReport(status.ring_seq, listed))

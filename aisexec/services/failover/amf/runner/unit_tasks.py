@@ -1,4 +1,4 @@
-"""The steps that a unit can take, as coroutines: start, stop, promote, demote and recover."""
+"""The tasks of a unit, as coroutines: start, stop, promote, demote and recover."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from aisexec.config.types.canonical import key_of
 from aisexec.config.types.cluster import Component, Kind, Recovery
 from aisexec.config.types.step_changes import consecutive_addresses
 from aisexec.services.base.programs import NO_DEVICE
-from aisexec.services.failover.amf.drivers.dispatcher import Steps
+from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import Fault, Mode
 from aisexec.services.failover.amf.limits import STOP_RETRY_INTERVAL
 from aisexec.services.failover.amf.messages import Wait
@@ -41,15 +41,15 @@ _NODE_RECOVERIES: Final = (
 
 
 class StartCancelled(Exception):
-    """Thrown into `UnitSteps.start` when the component should no longer run."""
+    """Thrown into `UnitTasks.start` when the component should no longer run."""
 
 
 class StopPostponed(Exception):
     """Raised to interrupt a sequence of stops, because the node has entered maintenance."""
 
 
-class UnitSteps:
-    """The steps of one unit. Calls `on_availability` when dependent units may start or have to stop."""
+class UnitTasks:
+    """The tasks of one unit. Calls `on_availability` when dependent units may start or have to stop."""
 
     def __init__(self, unit: LocalUnit, reporter: UnitReporter, on_availability: Callable[[], None]) -> None:
         self._unit = unit
@@ -61,7 +61,7 @@ class UnitSteps:
     def _now(self) -> float:
         return self._env.host.context.now
 
-    def idle(self) -> Steps:
+    def idle(self) -> Task:
         """Report that the unit has reached its assigned state, and wait for a change."""
         self._end_restart()
         self._reporter.send_steady_state()
@@ -91,7 +91,7 @@ class UnitSteps:
             self._on_availability()
 
     def _end_restart(self) -> None:
-        """End the restart of a unit that has no step left, unless the unit is only waiting."""
+        """End the restart of a unit that has no task left, unless the unit is only waiting."""
         unit = self._unit
         if not unit.is_restarting:
             return
@@ -102,7 +102,7 @@ class UnitSteps:
 
     # Starting.
 
-    def look_for_copies(self, first: Component) -> None:
+    def look_for_strays(self, first: Component) -> None:
         """Have the steps probed that might already run, so that no disk is mounted over a running server.
 
         Systemd is asked about the later units before the service's first step and before a mount.
@@ -112,16 +112,16 @@ class UnitSteps:
         for record in unit.records.configured.values():
             step = record.component
             is_unknown = is_due and record.state is State.STOPPED and step.systemd_unit and step != first
-            is_known = record.state is State.RUNNING and record.origin is Origin.OBSERVED
+            is_known = record.state is State.RUNNING and record.origin is Origin.LATE_STRAY
             if (is_unknown or is_known) and unit.should_run(step):
                 unit.neighbours.inventory.apply(record, Input.CHECK)
 
-    def start(self, component: Component) -> Steps:
+    def start(self, component: Component) -> Task:
         """Make one attempt to start a component and its batch. Fail the unit after the last allowed attempt.
 
         The coroutine must not yield between the decision to start and adding the component to `running`.
         Otherwise the unit could be reported as stopped in between. A start delay is therefore a separate
-        step, after which the runner decides again whether to start.
+        task, after which the runner decides again whether to start.
         """
         unit, name = self._unit, component.name
         if unit.start_delay:
@@ -135,7 +135,7 @@ class UnitSteps:
         attempts = {step.name: unit.failed_starts.pop(step.name, 0) + 1 for step in batch}
         unit.enter(Activity.STARTING, *batch)
         self._reporter.start_slow_step_timer()
-        unit.takes_over_stray = unit.records.configured[name].state is State.STUCK
+        unit.takes_over_boot_stray = unit.records.configured[name].state is State.STUCK
         for step in batch:
             unit.note(step, Input.START)
             unit.hold(step)
@@ -146,14 +146,14 @@ class UnitSteps:
         driver = unit.drivers[component.kind]
         is_cancelled = False
         try:
-            if unit.takes_over_stray:
+            if unit.takes_over_boot_stray:
                 self._env.host.programs.keep(name, "")
                 yield from driver.take_over(component)
             problems = yield from driver.start_batch(batch)
         except StartCancelled:
             is_cancelled = True
         finally:
-            unit.takes_over_stray = False
+            unit.takes_over_boot_stray = False
             for step in batch:
                 unit.note(step, Input.START_ENDED)
             unit.enter(Activity.IDLE)
@@ -175,7 +175,7 @@ class UnitSteps:
 
     def _retry_or_fail(
         self, stopped: Sequence[Component], problems: Mapping[str, str], attempts: Mapping[str, int]
-    ) -> Steps:
+    ) -> Task:
         """Handle a failed start. Each step has its own attempts, but the unit counts one failure."""
         unit = self._unit
         unit.start_delay = unit.escalation.next_start_delay(self._now)
@@ -196,7 +196,7 @@ class UnitSteps:
                 unit.start_delay = max(unit.start_delay, step.pause)
         unit.failed_starts |= failures
 
-    def _back_off(self, component: Component) -> Steps:
+    def _back_off(self, component: Component) -> Task:
         """Wait for the start delay.
 
         If the node is waiting to be unfenced, end the wait as soon as it is unfenced.
@@ -217,7 +217,7 @@ class UnitSteps:
         finally:
             unit.enter(Activity.IDLE)
 
-    def readopt(self, component: Component) -> Steps:
+    def readopt(self, component: Component) -> Task:
         """Resume monitoring a component that kept running during a daemon restart."""
         if component.name in self._unit.running:
             yield from self._unit.drivers[component.kind].readopt(component)
@@ -236,7 +236,7 @@ class UnitSteps:
 
     # Replicas.
 
-    def promote(self, component: Component) -> Steps:
+    def promote(self, component: Component) -> Task:
         """Promote a replica, and record a fault if that fails."""
         unit = self._unit
         if unit.data_state is DataState.STALE:
@@ -254,7 +254,7 @@ class UnitSteps:
         else:
             unit.checks.schedule(component)
 
-    def demote(self, component: Component) -> Steps:
+    def demote(self, component: Component) -> Task:
         """Demote a replica, and stop it if that fails."""
         unit = self._unit
         unit.checks.pause(component)
@@ -265,8 +265,8 @@ class UnitSteps:
             self.keep_across_restart(component)
             unit.checks.schedule(component)
 
-    def demotion_before(self, component: Component) -> Steps | None:
-        """Return the step that demotes the unit's replica, if that must precede stopping `component`.
+    def demotion_before(self, component: Component) -> Task | None:
+        """Return the task that demotes the unit's replica, if that must precede stopping `component`.
 
         A promoted replica is demoted before it is stopped, and before any of the unit's addresses is removed.
         """
@@ -277,15 +277,15 @@ class UnitSteps:
 
     # Failures.
 
-    def restart(self, note: str) -> Steps:
-        """Stop all components for a requested restart. Later steps start them again."""
+    def restart(self, note: str) -> Task:
+        """Stop all components for a requested restart. Later tasks start them again."""
         unit, replica = self._unit, self._unit.replica
         self._reporter.send_presence(Presence.RESTARTING, note)
-        if replica and replica.takes_node_list and replica.name in unit.running - unit.outdated:
+        if replica and replica.takes_node_list and replica.name in unit.running - unit.inherited:
             yield from unit.agent.update_stop_command(replica)  # the guard's may have a node's old name
         yield from self.stop_all()
 
-    def recover(self, fault: Fault) -> Steps:
+    def recover(self, fault: Fault) -> Task:
         """Recover from a fault by restarting the component, restarting the unit, or failing over."""
         unit, component = self._unit, fault.component
         if not unit.controls(component):
@@ -332,7 +332,7 @@ class UnitSteps:
         self._env.faults.pop(component.name, None)
         self._reporter.send_registration(component, registered=False)
 
-    def _fail(self, reason: str, *, node_failed: bool = False, moves: bool = False) -> Steps:
+    def _fail(self, reason: str, *, node_failed: bool = False, moves: bool = False) -> Task:
         """Stop the whole unit, then report its failure so that another unit takes over.
 
         `moves` says that a better node is ready. The unit is then barred just long enough for the scheduler
@@ -360,16 +360,16 @@ class UnitSteps:
 
     # Stopping.
 
-    def stop_all(self) -> Steps:
+    def stop_all(self) -> Task:
         """Wait for the local units that depend on this unit to stop, then stop this unit's components."""
         return self.stop_some(self._unit.components)
 
-    def stop_some(self, components: Sequence[Component]) -> Steps:
+    def stop_some(self, components: Sequence[Component]) -> Task:
         """Like `stop_all`, for some of the unit's components."""
         yield from self._await_dependents()
         yield from self._stop_in_reverse(components)
 
-    def stop_from(self, first: Component) -> Steps:
+    def stop_from(self, first: Component) -> Task:
         """Stop the component `first`. If the unit is `in_order`, also stop the steps that depend on it."""
         if first.kind is Kind.MOUNT:
             yield from self._await_dependents()
@@ -381,7 +381,7 @@ class UnitSteps:
         rest = first, *components[components.index(last) + 1 :]
         yield from self._stop_in_reverse(rest if self._unit.config.in_order else (first,))
 
-    def stop(self, component: Component, *others: Component) -> Steps:
+    def stop(self, component: Component, *others: Component) -> Task:
         """Stop a batch, retrying indefinitely: no other unit may take over until it has stopped."""
         unit, env = self._unit, self._env
         if env.host.mode is Mode.STOP and not env.fault_of(component):
@@ -402,13 +402,13 @@ class UnitSteps:
         unit.stop_failure = ""
         unit.enter(Activity.IDLE)
 
-    def _try_to_stop(self) -> Steps:
+    def _try_to_stop(self) -> Task:
         """Make one attempt to stop the unit's batch, and leave in it only what has failed to stop."""
         unit, env = self._unit, self._env
         batch = list(unit.batch.values())
         driver = unit.drivers[batch[0].kind]
-        if batch[0].name in unit.outdated:
-            problems = {batch[0].name: (yield from driver.stop_outdated(batch[0]))}
+        if batch[0].name in unit.inherited:
+            problems = {batch[0].name: (yield from driver.stop_inherited(batch[0]))}
         else:
             problems = yield from driver.stop_batch(batch)
         for step in batch:
@@ -425,17 +425,17 @@ class UnitSteps:
             env.stop_plans.pop(step.name, None)
             del unit.batch[step.name]
 
-    def _await_dependents(self) -> Steps:
+    def _await_dependents(self) -> Task:
         self.withdraw()
         yield from self._await(waits.for_dependents)
 
-    def _await(self, find_wait: Callable[[LocalUnit], Wait | None]) -> Steps:
+    def _await(self, find_wait: Callable[[LocalUnit], Wait | None]) -> Task:
         while wait := find_wait(self._unit):
             self._unit.set_wait(wait)
             yield from self._env.waiter.sleep(DEPENDENCY_POLL_INTERVAL)
         self._unit.set_wait(None)
 
-    def _stop_in_reverse(self, components: Sequence[Component]) -> Steps:
+    def _stop_in_reverse(self, components: Sequence[Component]) -> Task:
         unit, names = self._unit, {step.name for step in components}
         for component in reversed(components):
             if component.name in unit.running and unit.controls(component):
@@ -450,7 +450,7 @@ class UnitSteps:
         if self._unit.is_in_maintenance and self._unit.mode is Mode.HOLD:
             raise StopPostponed
 
-    def _stop_proxied_by(self, proxy: Component) -> Steps:
+    def _stop_proxied_by(self, proxy: Component) -> Task:
         """Stop the components that a proxy manages, before the proxy itself is stopped.
 
         Components in other units are stopped by those units, so this waits for them, up to a timeout.
