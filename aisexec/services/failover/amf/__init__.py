@@ -32,6 +32,7 @@ Each layer imports only layers that are listed before it:
 
     names, limits                        entity names and limits
     messages                             one type for each message between nodes
+    cause_codec                          the sentences by which messages carry a cause
     table/                               the replicated table and the placement of services
     codec                                the wire format of messages and table snapshots
     reports                              sends this node's reports, also after a reload or a new ring

@@ -16,6 +16,7 @@ from aisexec.config.types.mount_units import MountKind
 from aisexec.config.types.resources import KEY_SIZE, unpack_key
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.base.service import AnomalyError
+from aisexec.services.failover.amf.cause_codec import decode_trouble, is_planned_restart
 from aisexec.services.failover.amf.limits import ATTRIBUTE_BYTES_MAX, TEXT_MAX
 from aisexec.services.failover.amf.messages import (
     AGENT_OPERATIONS,
@@ -288,7 +289,8 @@ def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
         reasons = map(_unpack_text, payload.split(_TEXT_SEPARATOR, 2))
         return FitnessReport(op.unit, Fitness(Shortfall(op.instance), op.number, *reasons))
     if op.detail == _TROUBLE:
-        return TroubleReport(op.unit, _unpack_text(payload), bool(op.number), bool(op.instance))
+        reason = _unpack_text(payload)
+        return TroubleReport(op.unit, reason, bool(op.number), bool(op.instance), decode_trouble(reason))
     if op.detail == _FAILURES:
         return FailuresCounted(op.unit, op.number)
     if op.detail == _KEEP:
@@ -326,7 +328,8 @@ def _decode_presence(op: AmfOp, payload: bytes) -> AmfMessage:
     presence = Presence(op.detail)
     if op.instance:
         return ComponentPresence(op.unit, op.instance - 1, presence is Presence.INSTANTIATED, op.number)
-    return UnitPresence(op.unit, presence, _unpack_text(payload))
+    note = _unpack_text(payload)
+    return UnitPresence(op.unit, presence, note, is_planned_restart(note))
 
 
 def _decode_error(op: AmfOp, payload: bytes) -> AmfMessage:

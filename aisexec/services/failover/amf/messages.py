@@ -8,7 +8,7 @@ message was created; receivers ignore the message in any other ring.
 from __future__ import annotations
 
 from collections.abc import Callable
-from enum import IntEnum
+from enum import Enum, IntEnum, auto
 from typing import Final, NamedTuple
 
 from aisexec.config.types.mount_units import MountKind
@@ -339,6 +339,8 @@ class UnitPresence(NamedTuple):
     unit: int
     presence: Presence
     note: str = ""
+    is_planned_restart: bool = False
+    """True if the note describes no failure. The decoder derives this from `note` (see cause_codec.py)."""
 
 
 class ComponentPresence(NamedTuple):
@@ -385,6 +387,28 @@ class FailbackDue(NamedTuple):
     unit: int
 
 
+class TroubleCause(Enum):
+    """The kinds of trouble that a decision depends on. cause_codec.py has their encodings."""
+
+    OTHER = auto()
+    STOP_HELD_UP = auto()
+    """The stop of a step waits for something, such as the users of a file system."""
+    HELD_BY_FAILED_STOP = auto()
+    """The unit ran when its guard began to stop everything, which the guard has failed to do."""
+    RESTART_LOOP = auto()
+    """The unit has recently failed again and again."""
+    NOT_FOLLOWING = auto()
+    """The replica may not follow the new primary, because its notify action has not finished."""
+    PROMOTED_BY_HAND = auto()
+    """The replica has been promoted during its service's maintenance."""
+    ACTIVE_MEMBERS = auto()
+    """Members of a systemd unit, such as a target, run as strays."""
+    ONLY_GROUPS_UNITS = auto()
+    """A systemd unit only groups others, which the cluster does not supervise."""
+    CHECK_STARTS_PROCESSES = auto()
+    """A node check keeps leaving processes running."""
+
+
 class TroubleReport(NamedTuple):
     """A unit has a problem but keeps its assignments. An empty `reason` means that the problem is over.
 
@@ -397,6 +421,8 @@ class TroubleReport(NamedTuple):
     """True if a component has failed or is not running. False if the unit works despite the problem."""
     is_unknown: bool = False
     """True if the sender's guard has not reported what runs."""
+    cause: TroubleCause = TroubleCause.OTHER
+    """The decoder derives this from `reason` (see cause_codec.py)."""
 
 
 class FailuresCounted(NamedTuple):
@@ -551,9 +577,8 @@ UnitReport = (
 AmfMessage = (
     Go | EnterPhase | ReleaseNode | Continue | Hello | NodeIdle | NodeLeaving | NodeRunning | DaemonRestarting
     | RenewLease | LeaseConfirmed | MismatchIdle | ReloadApplied | LeftoversStopped | UnitReport
-    | AdminCommand
-    | AdminState | SetAttribute | RestoreAttribute | NotifyAgents | AgentNotified | TableChecksum
-    | LeftoverReport | WaitReport | MountSources
+    | AdminCommand | AdminState | SetAttribute | RestoreAttribute | NotifyAgents | AgentNotified
+    | TableChecksum | LeftoverReport | WaitReport | MountSources
     | ReplicaReport | StrayReport | ReloadPosition
     | FitnessReport | ReleaseUnit | Keep | NodeStopping | DisksFree | DiskClaims | OldGuardMounts
 )  # fmt: skip

@@ -15,7 +15,7 @@ from aisexec.services.failover.amf.admin.service_maintenance import (
     obstacle_to_maintenance,
 )
 from aisexec.services.failover.amf.health.replicas import has_trouble, repair_replica, switchover_by_hand
-from aisexec.services.failover.amf.messages import AdminCommand
+from aisexec.services.failover.amf.messages import AdminCommand, TroubleCause
 from aisexec.services.failover.amf.names import EntityRef, in_words, units_of
 from aisexec.services.failover.amf.table.commands import (
     MAINTENANCE,
@@ -28,7 +28,6 @@ from aisexec.services.failover.amf.table.commands import (
 )
 from aisexec.services.failover.amf.table.fitness import assess, shortfalls
 from aisexec.services.failover.amf.table.preferences import follower_problems
-from aisexec.services.failover.amf.table.records import NOT_FOLLOWING
 from aisexec.services.failover.amf.table.role_checks import doubt_about_move
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.errors import CsError
@@ -73,8 +72,9 @@ def _danger_of_move(table: Table, command: AdminCommand) -> str:
     _, destination = units_to_swap(table, command)
     assert destination is not None  # `validate` has accepted the move
     target = units[destination]
-    if has_trouble(table, target, NOT_FOLLOWING):
-        return f"on {target.label}, {NOT_FOLLOWING}; {repair_replica(table, target).clause}"
+    if has_trouble(table, target, TroubleCause.NOT_FOLLOWING):
+        reason = table.troubles[target.number].reason
+        return f"on {target.label}, {reason}; {repair_replica(table, target).clause}"
     if doubt := doubt_about_move(table, target):
         return f"{target.label} cannot take over now ({doubt})"
     if table.units[destination].presence is Presence.RESTARTING:

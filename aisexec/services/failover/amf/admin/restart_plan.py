@@ -10,16 +10,10 @@ from aisexec.services.failover.amf.admin.operations import validate_request
 from aisexec.services.failover.amf.admin.planned_moves import tie_to_leader
 from aisexec.services.failover.amf.health.targets import reachable
 from aisexec.services.failover.amf.limits import TROUBLE_DELAY
-from aisexec.services.failover.amf.messages import AdminCommand
+from aisexec.services.failover.amf.messages import AdminCommand, TroubleCause
 from aisexec.services.failover.amf.names import EntityRef
 from aisexec.services.failover.amf.table.preferences import is_pinned_by_move
-from aisexec.services.failover.amf.table.records import (
-    ACTIVE,
-    FAILED_REPEATEDLY,
-    ONLY_GROUPS,
-    STANDBY,
-    STARTS_PROCESSES,
-)
+from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
 from aisexec.services.failover.amf.table.state import Table, has_single_active
 from aisexec_ipc.layouts.amf import Entity, Operation, Presence
 from aisexec_ipc.status.rolling import RestartPlan, UnitProgress
@@ -30,8 +24,12 @@ WithDefaults = Callable[[Unit, Component], Component]
 DEFAULT_INTERVAL: Final = Check("").period
 """The seconds for which a service is watched if it has no check, or if this node does not know the agent."""
 
-_WARNINGS: Final = (FAILED_REPEATEDLY, ONLY_GROUPS, STARTS_PROCESSES)
-"""Parts of the troubles that say nothing about the program that runs now."""
+_WARNINGS: Final = (
+    TroubleCause.RESTART_LOOP,
+    TroubleCause.ONLY_GROUPS_UNITS,
+    TroubleCause.CHECK_STARTS_PROCESSES,
+)
+"""The causes of the troubles that say nothing about the program that runs now."""
 
 _FAILED: Final = (Presence.INSTANTIATION_FAILED, Presence.TERMINATION_FAILED)
 
@@ -84,7 +82,7 @@ def _progress(table: Table, group: Group, unit: Unit) -> UnitProgress:
     confirmed = {number: has.role if has.done else None for number, has in assignments.items()}
     served = [table.cluster.instances[number].name for number, role in planned.items() if role is ACTIVE]
     should_run = bool(served or (planned and unit.replica)) or table.should_instantiate(unit)
-    trouble = table.troubles[unit.number].reason if unit.number in table.troubles else ""
+    trouble = table.troubles.get(unit.number)
     move = AdminCommand(Operation.SI_SWAP, EntityRef(Entity.INSTANCE, group.instances[0]), unit.nodeid)
     return UnitProgress(
         name=unit.name,
@@ -95,8 +93,8 @@ def _progress(table: Table, group: Group, unit: Unit) -> UnitProgress:
         is_changing=planned != confirmed or (should_run and state.presence is not Presence.INSTANTIATED),
         has_failed=bool(state.fault) or state.presence in _FAILED,
         since=state.since,
-        last_failure="" if state.note.startswith("restarting ") else state.note,
-        trouble="" if any(warning in trouble for warning in _WARNINGS) else trouble,
+        last_failure=state.last_failure,
+        trouble="" if trouble is None or trouble.cause in _WARNINGS else trouble.reason,
         move_refusal=validate_request(table, move).reason,
     )
 

@@ -8,7 +8,7 @@ from typing import Final
 
 from aisexec.config.types.cluster import Kind, Node, Unit
 from aisexec.services.failover.amf.admin.why_replicas import data_note
-from aisexec.services.failover.amf.messages import FIT
+from aisexec.services.failover.amf.messages import FIT, TroubleCause
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.table.records import ACTIVE, NONE, STANDBY, Assignment, PendingStep
 from aisexec.services.failover.amf.table.state import Table
@@ -88,7 +88,8 @@ def status_rows(
 def current_note(table: Table, unit: Unit) -> str:
     """Return a unit's current problem. Failures that are over appear only in the history."""
     state, trouble = table.units[unit.number], table.troubles.get(unit.number)
-    is_held_up = state.presence is Presence.RESTARTING and trouble is not None and trouble.holds_up_stop
+    is_stop_held_up = trouble is not None and trouble.cause is TroubleCause.STOP_HELD_UP
+    is_held_up = state.presence is Presence.RESTARTING and is_stop_held_up
     if state.fault or (state.presence in _AILING and not is_held_up):
         return state.note
     return trouble.reason if trouble is not None and unit.nodeid in table.present else ""

@@ -6,7 +6,6 @@ from dataclasses import replace
 from typing import Final
 
 from aisexec.services.failover.amf.health.view import Absence, View
-from aisexec.services.failover.amf.table.records import CANNOT_STOP
 from aisexec.services.fencing.messages import Departure
 from aisexec_ipc.layouts.amf import Entity
 from aisexec_ipc.status.advice import (
@@ -50,7 +49,8 @@ def node_health(view: View, nodeid: int) -> NodeHealth:
         state, reason = NodeState.STANDBY, "An operator has barred it from running services."
         advice = Advice.of(aisctl("node", "unstandby", name, purpose="to use it again"))
     if fault := table.nodes[nodeid].fault if nodeid in table.nodes else "":
-        reason, advice = f"It has failed and gets no services: {fault}.", clear_node(name, fault)
+        reason = f"It has failed and gets no services: {fault}."
+        advice = clear_node(name, is_stuck=table.is_stuck(nodeid))
     if not view.accepts_commands:
         advice = NO_ADVICE
     if nodeid in table.mismatched:
@@ -67,9 +67,9 @@ def node_health(view: View, nodeid: int) -> NodeHealth:
     )
 
 
-def clear_node(name: str, fault: str) -> Advice:
+def clear_node(name: str, *, is_stuck: bool) -> Advice:
     """Return the advice for a node that has failed."""
-    if fault == CANNOT_STOP:  # this fault ends with the stop
+    if is_stuck:  # this fault ends with the stop
         return Advice.of(act(Act.REMOVE_CAUSE, name))
     return Advice.of(act(Act.REMOVE_CAUSE, name), aisctl("node", "clear", name))
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.health.view import View
-from aisexec.services.failover.amf.table.records import HELD_BY_FAILED_STOP
+from aisexec.services.failover.amf.messages import TroubleCause
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import Ledger
 from aisexec_ipc.status.advice import NAMED_MAX, Act, Advice, Obstacle, act
@@ -44,7 +44,11 @@ def stuck_members(status: NodeStatus, ledger: Ledger) -> dict[int, Obstacle]:
     """
     table, fences = status.table, ledger.fences
     found = {nodeid: fences.describe_failed_stop(nodeid) for nodeid in sorted(fences.failed_stops)}
-    causes = (number for number, trouble in table.troubles.items() if trouble.reason != HELD_BY_FAILED_STOP)
+    causes = (
+        number
+        for number, trouble in table.troubles.items()
+        if trouble.cause is not TroubleCause.HELD_BY_FAILED_STOP
+    )
     troubled = (table.cluster.units[number] for number in sorted(causes))
     for nodeid, unit in {unit.nodeid: unit for unit in troubled if unit.nodeid in status.awaited}.items():
         name = fences.name_of(nodeid)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.failover.amf.table.records import NOT_FOLLOWING, PROMOTED_BY_HAND, STANDBY
+from aisexec.services.failover.amf.messages import TroubleCause
+from aisexec.services.failover.amf.table.records import STANDBY
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.status.advice import NO_ADVICE, Act, Advice, act, aisctl
@@ -16,10 +17,10 @@ NO_DISK: Final = "the node cannot store a promotion in its state directory"
 UNSCORED: Final = "the agent has not scored its replica"
 
 
-def has_trouble(table: Table, unit: Unit, reason: str) -> bool:
-    """Return True if a member's unit reports this trouble."""
+def has_trouble(table: Table, unit: Unit, cause: TroubleCause) -> bool:
+    """Return True if a member's unit reports a trouble with this cause."""
     trouble = table.troubles.get(unit.number)
-    return unit.nodeid in table.present and trouble is not None and trouble.reason == reason
+    return unit.nodeid in table.present and trouble is not None and trouble.cause is cause
 
 
 def _is_standby(table: Table, unit: Unit) -> bool:
@@ -50,7 +51,7 @@ def repair_replica(table: Table, unit: Unit) -> Advice:
     """Return the advice for a replica that runs but may not take over. It is empty for other units."""
     if table.lacks_disk_for_promotion(unit):
         return Advice.of(act(Act.REPAIR_DISK, unit.label))
-    is_late = has_trouble(table, unit, NOT_FOLLOWING)
+    is_late = has_trouble(table, unit, TroubleCause.NOT_FOLLOWING)
     if unit.replica is None or not (is_late or is_barred(table, unit)):
         return NO_ADVICE
     parameters = dict(unit.replica.env)
@@ -63,7 +64,7 @@ def repair_replica(table: Table, unit: Unit) -> Advice:
 def switchover_by_hand(table: Table, group: Group) -> tuple[str, Advice] | None:
     """Describe the replicas that were promoted during a service's maintenance, and say what to do."""
     units = [table.cluster.units[number] for number in group.units]
-    promoted = [unit.label for unit in units if has_trouble(table, unit, PROMOTED_BY_HAND)]
+    promoted = [unit.label for unit in units if has_trouble(table, unit, TroubleCause.PROMOTED_BY_HAND)]
     if not promoted:
         return None
     primary = abbreviate([unit.label for unit in units if unit.number in table.actives(group.instances[0])])

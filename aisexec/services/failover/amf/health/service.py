@@ -34,17 +34,13 @@ from aisexec.services.failover.amf.health.targets import (
 )
 from aisexec.services.failover.amf.health.view import Verdict, View
 from aisexec.services.failover.amf.health.waits import advice_for, is_for_resource, waits_of
-from aisexec.services.failover.amf.messages import FIT, Shortfall
+from aisexec.services.failover.amf.messages import FIT, Shortfall, TroubleCause
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.table.failures import is_exhausted
 from aisexec.services.failover.amf.table.records import (
     ACTIVE,
-    ACTIVE_MEMBERS,
-    HELD_BY_FAILED_STOP,
     MAKE_IT_A_STEP,
-    ONLY_GROUPS,
     STANDBY,
-    STARTS_PROCESSES,
     Phase,
 )
 from aisexec.services.failover.amf.table.state import Table, has_single_active
@@ -379,7 +375,8 @@ class _Service:
         members = "".join(
             f" On {unit.label}, {trouble.reason}."
             for unit in self.present
-            if (trouble := self.table.troubles.get(unit.number)) and ACTIVE_MEMBERS in trouble.reason
+            if (trouble := self.table.troubles.get(unit.number))
+            and trouble.cause is TroubleCause.ACTIVE_MEMBERS
         )
         if not self.holders and _is_switched_off(self.table, group, [self.instance.number]):
             reason = f"It should be stopped, but runs on {where} outside cluster control.{members}"
@@ -405,7 +402,8 @@ class _Service:
                 reason = f"On {unit.label}, {state.note or 'it cannot be stopped'}. The stop is retried."
                 health = Health.DEGRADED if is_served else Health.FAILED
                 return Verdict(health, reason, step, since=_seconds([state.since]))
-            if (trouble := self.table.troubles.get(unit.number)) and trouble.holds_up_stop:
+            trouble = self.table.troubles.get(unit.number)
+            if trouble and trouble.cause is TroubleCause.STOP_HELD_UP:
                 health = (
                     Health.DEGRADED
                     if any(active_unit is not unit for active_unit in self.active)
@@ -423,7 +421,8 @@ class _Service:
             return None
         for unit in self.holders:
             trouble = self.table.troubles.get(unit.number)
-            is_held = self.table.is_stuck(unit.nodeid) or has_trouble(self.table, unit, HELD_BY_FAILED_STOP)
+            reports_held = has_trouble(self.table, unit, TroubleCause.HELD_BY_FAILED_STOP)
+            is_held = reports_held or self.table.is_stuck(unit.nodeid)
             if unit.nodeid in self.view.stuck and trouble and is_held:
                 what, advice = self.view.stuck[unit.nodeid]
                 reason = f"On {unit.label}, {trouble.reason}. A takeover waits for {what}."
@@ -599,7 +598,7 @@ class _Service:
                     Health.DEGRADED, f"On {unit.label}, {NO_VOTE}.", view.repair_vote([unit.nodeid])
                 )
             if trouble := table.troubles.get(unit.number):
-                step = self._advice_for_trouble(trouble.reason)
+                step = self._advice_for_trouble(trouble.cause)
                 return Verdict(Health.DEGRADED, f"On {unit.label}, {trouble.reason}.", step)
             if reason := table.fitness.get(unit.number, FIT).reason:
                 step = repair_shortfall(table.fitness[unit.number].shortfall, unit.label)
@@ -662,7 +661,7 @@ class _Service:
                     Health.DEGRADED, f"It has failed on {unit.label}: {fault}.", clear_unit(table, unit)
                 )
             if trouble := table.troubles.get(unit.number):
-                step = repair_replica(table, unit) or self._advice_for_trouble(trouble.reason)
+                step = repair_replica(table, unit) or self._advice_for_trouble(trouble.cause)
                 return Verdict(Health.DEGRADED, f"On {unit.label}, {trouble.reason}.", step)
         for unit in (unit for unit in self.present if is_exhausted(table, unit.number)):
             reason = f"It has reached its migration_threshold on {unit.label}, which is now its last choice."
@@ -672,10 +671,10 @@ class _Service:
             return Verdict(Health.DEGRADED, reason, self.why, in_transition=True)
         return None
 
-    def _advice_for_trouble(self, reason: str) -> Advice:
-        if STARTS_PROCESSES in reason:
+    def _advice_for_trouble(self, cause: TroubleCause) -> Advice:
+        if cause is TroubleCause.CHECK_STARTS_PROCESSES:
             return configure(MAKE_IT_A_STEP)
-        return NAME_THE_PARTS if ONLY_GROUPS in reason else self.why
+        return NAME_THE_PARTS if cause is TroubleCause.ONLY_GROUPS_UNITS else self.why
 
     def _is_settled(self, unit: Unit) -> bool:
         return unit.number not in self.assignments or self.assignments[unit.number].done

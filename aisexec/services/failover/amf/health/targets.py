@@ -117,7 +117,7 @@ def _remedy(view: View, unit: Unit) -> tuple[int, Advice]:
     if nodeid and table.is_in_maintenance(nodeid):
         return 1, end_maintenance(view, nodeid)
     if nodeid in table.nodes and table.nodes[nodeid].fault:
-        return 2, clear_node(unit.node, table.nodes[nodeid].fault)
+        return 2, clear_node(unit.node, is_stuck=table.is_stuck(nodeid))
     if table.units[unit.number].fault:
         return 2, clear_unit(table, unit)
     if (trouble := table.troubles.get(unit.number)) and trouble.has_failed:

@@ -118,7 +118,7 @@ class LocalUnits:
                 needed.removed_dependents = [*earlier, gone]
         for kept in (runner for number, runner in before.items() if number in staying):
             if restarts_for_node_names(host.table.cluster, kept.unit.group, cluster):
-                kept.request_restart("restarting because a node has been renamed")
+                kept.request_restart("because a node has been renamed")
         # Removed units get a copy of the host that keeps the old table, because their unit numbers are valid
         # only in that table.
         old_host = replace(host, mode=Mode.HOLD, is_supervising=False, is_for_removed_units=True)

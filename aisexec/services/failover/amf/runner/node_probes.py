@@ -15,11 +15,13 @@ from aisexec.services.base.programs import (
     Watched,
     describe_failure,
 )
+from aisexec.services.failover.amf.cause_codec import encode_trouble
 from aisexec.services.failover.amf.drivers.environment import Host
 from aisexec.services.failover.amf.drivers.systemd import MISSING_STATES, SHOW_LOAD_STATE
 from aisexec.services.failover.amf.limits import TEXT_MAX
+from aisexec.services.failover.amf.messages import TroubleCause
 from aisexec.services.failover.amf.runner.prober import PROBE_TIMEOUT, UNITS_PER_QUERY
-from aisexec.services.failover.amf.table.records import MAKE_IT_A_STEP, STARTS_PROCESSES
+from aisexec.services.failover.amf.table.records import MAKE_IT_A_STEP
 from aisexec.totem.types import LOG_WARNING
 
 KILLS_REPORTED_AFTER: Final = 3
@@ -60,8 +62,9 @@ class Probe:
     @property
     def warning(self) -> str:
         """A text for the status while the check keeps leaving processes running, and otherwise ""."""
-        is_repeated = self._kills >= KILLS_REPORTED_AFTER
-        return f"node check {self._check.name}{STARTS_PROCESSES}" if is_repeated else ""
+        if self._kills < KILLS_REPORTED_AFTER:
+            return ""
+        return encode_trouble(TroubleCause.CHECK_STARTS_PROCESSES, f"node check {self._check.name}")
 
     @property
     def is_settled(self) -> bool:

@@ -4,21 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
+from aisexec.services.failover.amf.cause_codec import encode_trouble
 from aisexec.services.failover.amf.drivers.environment import Mode
-from aisexec.services.failover.amf.messages import TroubleReport
+from aisexec.services.failover.amf.messages import TroubleCause, TroubleReport
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.runner.inventory import State
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
-from aisexec.services.failover.amf.table.records import (
-    ACTIVE,
-    ACTIVE_MEMBERS,
-    FAILED_REPEATEDLY,
-    HELD_BY_FAILED_STOP,
-    IS_BUSY,
-    NOT_FOLLOWING,
-    ONLY_GROUPS,
-    PROMOTED_BY_HAND,
-)
+from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec_ipc.layouts.amf import Presence
 from aisexec_ipc.status.advice import abbreviate
 
@@ -32,7 +24,7 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
         cause = "" if host.guard_stop_failure is None else ", because a stop has failed"
         return TroubleReport(number, NO_REPORT + cause, is_unknown=True)
     if unit.stop_obstacle and unit.subject is not None:
-        reason = f"{short_name(unit.subject.name)}{IS_BUSY}{unit.stop_obstacle}"
+        reason = encode_trouble(TroubleCause.STOP_HELD_UP, short_name(unit.subject.name), unit.stop_obstacle)
         return TroubleReport(number, reason, has_failed=bool(failure_of(unit) or _served(unit)))
     problem = host.guard_stop_failure or ""
     for name in (component.name for component in unit.components if component.name in problem):
@@ -41,31 +33,35 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
         # The stop has failed in another partition, whose table a merge has replaced.
         return TroubleReport(number, unit.stop_failure, has_failed=True)
     if _is_held_by_failed_stop(unit) and not unit.stop_failure:
-        return TroubleReport(number, HELD_BY_FAILED_STOP, has_failed=True)
+        return TroubleReport(number, encode_trouble(TroubleCause.HELD_BY_FAILED_STOP), has_failed=True)
     reason = failure_of(unit) or (interruption_of(unit) if _served(unit) else "")
     if unit.is_left_to_owner:  # a recorded fault may be the owner's restart
-        reason = PROMOTED_BY_HAND if unit.checks.is_promoted_by_hand else reason
+        if unit.checks.is_promoted_by_hand:
+            reason = encode_trouble(TroubleCause.PROMOTED_BY_HAND)
         return TroubleReport(number, reason, is_unknown=bool(reason))
     if reason:
         return TroubleReport(number, reason, has_failed=True)
     if host.unfencing_problem and not unit.running:  # a takeover would fail
         return TroubleReport(number, f"the node is not unfenced: {host.unfencing_problem}", has_failed=True)
     if unit.agent.may_not_follow and unit.running:
-        return TroubleReport(number, NOT_FOLLOWING)
+        return TroubleReport(number, encode_trouble(TroubleCause.NOT_FOLLOWING))
     for problem in unit.checks.disks.problems():
         return TroubleReport(number, problem)
     for name, problem in unit.checks.problems.items():
         return TroubleReport(number, f"{short_name(name)} {problem}")
     loop = unit.escalation.loop
     if loop.seconds_left(host.context.now):
-        return TroubleReport(number, f"{FAILED_REPEATEDLY} (last: {loop.reason})")
+        reason = encode_trouble(TroubleCause.RESTART_LOOP, details=f" (last: {loop.reason})")
+        return TroubleReport(number, reason)
     for component in unit.components if unit.neighbours.parts else ():
         if component.name in unit.running and (parts := unit.neighbours.parts.get(component.systemd_unit)):
-            return TroubleReport(number, f"{component.systemd_unit}{ONLY_GROUPS}{abbreviate(parts)}")
+            reason = encode_trouble(TroubleCause.ONLY_GROUPS_UNITS, component.systemd_unit, abbreviate(parts))
+            return TroubleReport(number, reason)
     for record in unit.records.configured.values() if host.active_members else ():
         is_stray = record.state in (State.RUNNING, State.STUCK) and not record.policy.is_owned
         if is_stray and (active := host.active_members.get(record.component.systemd_unit)):
-            return TroubleReport(number, f"{ACTIVE_MEMBERS}{abbreviate(active)}")
+            reason = encode_trouble(TroubleCause.ACTIVE_MEMBERS, details=abbreviate(active))
+            return TroubleReport(number, reason)
     if (unit.config.replica or unit.config.is_sa_aware) and not unit.is_active:
         return TroubleReport(number)  # any trouble would count as an obstacle to this standby's takeover
     return TroubleReport(number, unit.check_warning)
@@ -81,7 +77,7 @@ def failure_of(unit: LocalUnit) -> str:
 def interruption_of(unit: LocalUnit) -> str:
     """Describe the first component of an active unit that is not doing its work, or return "" if all are."""
     if _is_held_by_failed_stop(unit):
-        return HELD_BY_FAILED_STOP
+        return encode_trouble(TroubleCause.HELD_BY_FAILED_STOP)
     served = {"", *_served(unit)}
     for component in unit.components:
         if component.instance not in served or not unit.controls(component):

@@ -13,6 +13,7 @@ from typing import Any, Final
 from aisexec.config.types.canonical import hash_of, key_of
 from aisexec.config.types.cluster import Component, Kind, Recovery, Unit
 from aisexec.services.base.programs import Busy, Ended, Held, Watched, describe_exit
+from aisexec.services.failover.amf.cause_codec import encode_planned_restart
 from aisexec.services.failover.amf.drivers.dispatcher import NoAnswer, Task, Waiter
 from aisexec.services.failover.amf.drivers.environment import Host, Mode, UnitEnvironment
 from aisexec.services.failover.amf.limits import TASKS_AT_ONCE_MAX
@@ -389,14 +390,14 @@ class UnitRunner:
 
     def restart(self) -> None:
         """Restart the unit's running components at an operator's request, or end its wait for a retry."""
-        self.request_restart("restarting at an operator's request")
+        self.request_restart("at an operator's request")
         if self.unit.starting and not self.unit.running:  # only a back-off has nothing in `running`
             self._env.host.dispatcher.set_timeout(self._waiter.awaited, 0.0)
         self.reconcile()
 
-    def request_restart(self, note: str) -> None:
-        """Have a later task restart the running components. The history gets `note`."""
-        self._restart_note = note if self.unit.has_controlled_running else ""
+    def request_restart(self, why: str) -> None:
+        """Have a later task restart the running components. `why` completes the note for the history."""
+        self._restart_note = encode_planned_restart(why) if self.unit.has_controlled_running else ""
 
     def reconfigure(self, config: Unit) -> None:
         """Switch to the unit's configuration in a reloaded amf.conf."""

@@ -148,7 +148,10 @@ class UnitReporter:
             self._has_trouble_lasted = False
             if self._trouble_delay is not None:
                 self._trouble_delay.cancel()
-        is_current = report[1:] == known[:3] if known else not reason
+        is_current = not reason
+        if known is not None:
+            has_same_flags = report.has_failed == known.has_failed and report.is_unknown == known.is_unknown
+            is_current = has_same_flags and reason == known.reason
         if is_current or not config.nodeid:
             return None
         if known or loop_left or self._has_trouble_lasted:

@@ -9,6 +9,7 @@ from aisexec.config.types.canonical import key_of
 from aisexec.config.types.cluster import Component, Kind, Recovery
 from aisexec.config.types.step_changes import consecutive_addresses
 from aisexec.services.base.programs import NO_DEVICE
+from aisexec.services.failover.amf.cause_codec import encode_planned_restart
 from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import Fault, Mode
 from aisexec.services.failover.amf.limits import STOP_RETRY_INTERVAL
@@ -87,7 +88,7 @@ class UnitTasks:
         causes = [group.label for group in missing if group.number in unit.group.restarts_with]
         if causes or unit.restarting_groups:
             unit.is_restarting = True
-            self._reporter.send_restart(f"restarting with {causes[0]}" if causes else "")
+            self._reporter.send_restart(encode_planned_restart(f"with {causes[0]}") if causes else "")
             self._on_availability()
 
     def _end_restart(self) -> None:

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Final, NamedTuple
 
+from aisexec.services.failover.amf.messages import TroubleCause
 from aisexec_ipc.layouts.amf import Entity, HaState, Presence
 
 ACTIVE, STANDBY, QUIESCED, NONE = HaState.ACTIVE, HaState.STANDBY, HaState.QUIESCED, HaState.NONE
@@ -57,29 +58,8 @@ class PendingStep(NamedTuple):
     since: int
 
 
-IS_BUSY: Final = " is still busy: "
-"""Follows a step's name in the reason of a `Trouble` while the step's stop waits for something."""
-
-CANNOT_STOP: Final = "it cannot stop a service"
-"""The fault of a node whose guard has failed to stop everything, and starts nothing until it succeeds."""
-
-HELD_BY_FAILED_STOP: Final = "a failed stop holds all of the node's services"
-"""The trouble of a unit that ran when its guard began to stop everything, which it has failed to do."""
-
-FAILED_REPEATEDLY: Final = "it has failed repeatedly"
-"""Begins the trouble of a unit that has recently been in a restart loop."""
-
-NOT_FOLLOWING: Final = "its replica may not follow the primary: the agent's notify action has not finished"
-PROMOTED_BY_HAND: Final = "its replica has been promoted outside cluster control"
-"""Two reasons of a `Trouble`, for which commands are refused."""
-
-ACTIVE_MEMBERS: Final = "these of its systemd units are active: "
-STARTS_PROCESSES: Final = " starts processes, which are killed after each check"
 MAKE_IT_A_STEP: Final = "start the server with a 'unit' or 'run' step in amf.conf, and not in the check"
-"""Part of the trouble of a unit whose node check leaves processes running, and the remedy."""
-
-ONLY_GROUPS: Final = " only groups units that the cluster does not supervise: "
-"""Follows the name of a systemd unit in the reason of a `Trouble`, and precedes the names of its parts."""
+"""The remedy for a node check that leaves processes running."""
 
 
 class Trouble(NamedTuple):
@@ -89,11 +69,7 @@ class Trouble(NamedTuple):
     has_failed: bool
     is_unknown: bool
     since: int
-
-    @property
-    def holds_up_stop(self) -> bool:
-        """True if the reason says what a stop is waiting for."""
-        return IS_BUSY in self.reason
+    cause: TroubleCause
 
 
 class Failback(IntEnum):
@@ -114,6 +90,8 @@ class UnitState:
     """The failure that bars the unit from assignments until it is repaired, or an empty string."""
     note: str = ""
     """The latest event of the unit, for status output."""
+    last_failure: str = ""
+    """The same as `note`, but empty if that describes a planned restart."""
     since: int = 0
     step: PendingStep | None = None
     registered_on: dict[int, int] = field(default_factory=dict)
@@ -140,6 +118,8 @@ class NodeState:
 
     Until then its services may keep running indefinitely if the node is lost.
     """
+    is_stuck: bool = False
+    """True if `fault` says that the guard has failed to stop everything. It starts nothing until it has."""
 
 
 class PreviousActive(NamedTuple):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from aisexec.services.failover.amf.cause_codec import STUCK_NODE_FAULT
 from aisexec.services.failover.amf.messages import (
     EntryKind,
     SnapshotEntry,
@@ -104,7 +105,12 @@ def restore(table: Table, entries: Iterable[SnapshotEntry]) -> None:
                 table.admin_stamps = Stamps(since if floor is None else floor, recent)
                 table.phase, table.last_serial, table.admin_time = Phase(detail), number, since
             case EntryKind.NODE:
-                table.nodes[unit] = NodeState(bool(detail & _READY), text, bool((detail | flags) & _UNLEASED))
+                table.nodes[unit] = NodeState(
+                    ready=bool(detail & _READY),
+                    fault=text,
+                    unleased=bool((detail | flags) & _UNLEASED),
+                    is_stuck=text == STUCK_NODE_FAULT,
+                )
             case EntryKind.UNIT:
                 table.units[unit] = state = UnitState(Presence(detail), text, since=since)
                 state.has_failed, state.is_chosen = bool(number & _HAS_FAILED), bool(number & _IS_CHOSEN)

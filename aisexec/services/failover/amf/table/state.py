@@ -19,7 +19,6 @@ from aisexec.services.failover.amf.table.data_sets import DataSet, Match, descri
 from aisexec.services.failover.amf.table.dependencies import missing_colocations, related_groups, stays_active
 from aisexec.services.failover.amf.table.records import (
     ACTIVE,
-    CANNOT_STOP,
     STANDBY,
     Assignment,
     HistoryEvent,
@@ -331,7 +330,7 @@ class Table:
 
     def is_stuck(self, nodeid: int) -> bool:
         """Return True if a node has given up all its work, and has reported what it cannot stop."""
-        return nodeid in self.nodes and self.nodes[nodeid].fault == CANNOT_STOP
+        return nodeid in self.nodes and self.nodes[nodeid].is_stuck
 
     def has_rightful_conflict(self, instance: int, unit: int) -> bool:
         """Return True if one of the `conflicts` may be entitled to the instance, unlike a stuck unit."""

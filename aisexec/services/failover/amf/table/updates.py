@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from aisexec.config.types.cluster import Kind
+from aisexec.services.failover.amf.cause_codec import STUCK_NODE_FAULT
 from aisexec.services.failover.amf.messages import (
     AssignmentDone,
     ComponentPresence,
@@ -25,7 +26,6 @@ from aisexec.services.failover.amf.table.attributes import SCORE_PREFIX, Attribu
 from aisexec.services.failover.amf.table.preferences import note_failure
 from aisexec.services.failover.amf.table.records import (
     ACTIVE,
-    CANNOT_STOP,
     QUIESCED,
     STANDBY,
     Failback,
@@ -123,7 +123,7 @@ def set_node_stuck(table: Table, nodeid: int, units: Iterable[RunningUnit], time
     had_leftovers = nodeid in table.leftover_nodes
     waiting = [instance for instance, nodes in table.awaited_leftovers.items() if nodeid in nodes]
     set_node_idle(table, nodeid, time, "stopped by the guard")
-    set_node_fault(table, nodeid, CANNOT_STOP)
+    set_node_fault(table, nodeid, STUCK_NODE_FAULT, is_stuck=True)
     # The node's leftovers may be stuck too, and have reports of their own.
     if had_leftovers:
         table.leftover_nodes.add(nodeid)
@@ -182,10 +182,11 @@ def set_node_stopping(table: Table, nodeid: int) -> None:
     table.mark_all_groups()
 
 
-def set_node_fault(table: Table, nodeid: int, reason: str) -> None:
+def set_node_fault(table: Table, nodeid: int, reason: str, *, is_stuck: bool = False) -> None:
     """Mark a node as failed, so that it gets no assignments. An empty `reason` clears the mark."""
     if nodeid in table.nodes:
         table.nodes[nodeid].fault = reason
+        table.nodes[nodeid].is_stuck = is_stuck
         table.mark_all_groups()
 
 
@@ -245,7 +246,8 @@ def apply_report(table: Table, report: UnitReport, sender: int, time: int) -> No
         case TroubleReport(unit, reason) if table.cluster.units[unit].nodeid == sender:
             table.troubles.pop(unit, None)
             if reason:
-                table.troubles[unit] = Trouble(reason, report.has_failed, report.is_unknown, time)
+                trouble = Trouble(reason, report.has_failed, report.is_unknown, time, report.cause)
+                table.troubles[unit] = trouble
         case FailuresCounted(unit, failures):
             table.mark_group(table.cluster.units[unit].group)
             table.failures.pop(unit, None)
@@ -257,10 +259,11 @@ def apply_report(table: Table, report: UnitReport, sender: int, time: int) -> No
 
 
 def _set_presence(table: Table, report: UnitPresence, time: int) -> None:
-    unit, presence, note = report
+    unit, presence, note, is_planned_restart = report
     state = table.units[unit]
     if note:
         table.record(HistoryEvent(time, Entity.UNIT, unit, unit, note))
+        state.last_failure = "" if is_planned_restart else note
     if presence is not state.presence or note:
         state.presence, state.since, state.note = presence, time, note or state.note
         table.mark_group(table.cluster.units[unit].group)
@@ -296,7 +299,9 @@ def _fail_unit(table: Table, report: UnitFailed, time: int) -> None:
         return
     note_failure(table, unit, time)
     release(table, unit, time, reason, report.serial)
-    state.presence, state.since, state.note = Presence.UNINSTANTIATED, time, reason
+    state.presence = Presence.UNINSTANTIATED
+    state.since = time
+    state.note = state.last_failure = reason
     state.fault, state.step = "" if report.auto_repair else reason, None
     table.record(HistoryEvent(time, Entity.UNIT, unit.number, unit.number, f"failed: {reason}"))
     table.failovers += 1
@@ -314,7 +319,7 @@ def _apply_error(table: Table, report: ErrorReported | ErrorCleared, time: int) 
     if isinstance(report, ErrorCleared):
         repair_unit(table, unit.number)
     elif component.kind is Kind.EXTERNAL:
-        state.fault = state.note = f"{component.name}: {report.reason}"
+        state.fault = state.note = state.last_failure = f"{component.name}: {report.reason}"
         state.since = time
         table.record(HistoryEvent(time, Entity.UNIT, unit.number, unit.number, state.fault))
         table.mark_group(unit.group)

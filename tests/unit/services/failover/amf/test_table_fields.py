@@ -41,7 +41,7 @@ def reloaded(table):
 def without_details(table):
     """Remove the parts of records that snapshots omit."""
     for state in table.units:
-        state.note, state.step = "", None
+        state.note, state.last_failure, state.step = "", "", None
     for assignments in table.assignments:
         for assignment in assignments.values():
             assignment.unconfirmed = set()
