@@ -12,6 +12,8 @@ from aisexec_tools.bench.wire import Mode, Senders
 
 STOCK, OURS, BEFORE = "corosync", "aisexec", "before"
 """Names of the daemons under test. BEFORE is the aisexec of another checkout."""
+PREVIOUS = "previous release"
+"""The name of `tests.harness.released.optimised()`, whose clients are its own too."""
 ETCD, REDIS, NATS = "etcd", "redis", "nats"
 KEEPALIVED = "keepalived"
 PACEMAKER = "pacemaker"
@@ -66,6 +68,7 @@ class Part(StrEnum):
     FAILOVER = "failover"
     UNITS = "units"
     DEPLOYMENT = "deployment"
+    SESSIONS = "sessions"
     MEMORY = "memory"
     ADDRESSES = "addresses"
     SECAUTH = "secauth"
@@ -201,7 +204,7 @@ QUICK = Effort(
     rounds=1,
     curve=(2, 4),
     curve_rounds=1,
-    parts=frozenset(Part) - {Part.CHECK, Part.SERVICES, Part.UNITS, Part.DEPLOYMENT},
+    parts=frozenset(Part) - {Part.CHECK, Part.SERVICES, Part.UNITS, Part.DEPLOYMENT, Part.SESSIONS},
 )
 """A two-minute smoke test. Its figures are too noisy to use."""
 

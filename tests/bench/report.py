@@ -12,7 +12,7 @@ from dataclasses import asdict
 from pathlib import Path
 
 from aisexec_tools.bench.figures import Spread
-from tests.bench import others, services
+from tests.bench import hot_standby, others, services
 from tests.bench.charts import picture
 from tests.bench.counts import GROUPS
 from tests.bench.plan import (
@@ -23,6 +23,7 @@ from tests.bench.plan import (
     NODES,
     OURS,
     PACEMAKER,
+    PREVIOUS,
     STOCK,
     Effort,
     Part,
@@ -40,6 +41,8 @@ from tests.bench.rows import (
     rows,
     sealed_rows,
     service_rows,
+    session_rate_rows,
+    session_wait_rows,
     summary_rows,
     unit_rows,
 )
@@ -90,6 +93,12 @@ def markdown(measured: Measured, machine: Mapping[str, object], *, brief: bool =
         lines += ["## Many units compared with Pacemaker", "", *table(PACEMAKER, OURS, found), ""]
     if found := list(rolling_rows(measured)):
         lines += ["## Rolling commands compared with one move", "", *table("move", "rolling", found), ""]
+    if found := list(session_wait_rows(measured)):
+        few, many = (f"{count:,} sessions" for count in (hot_standby.FEW, hot_standby.MANY))
+        lines += ["## Takeover by a hot standby", "", *table(few, many, found), ""]
+    if found := list(session_rate_rows(measured)):
+        lines += ["## Durable sessions compared with the previous release", ""]
+        lines += [*table(PREVIOUS, OURS, found), ""]
     if not (brief and summary):
         lines += _details(measured, machine)
     lines += ["## Problems", "", *(f"* {problem}" for problem in measured.problems or ["none"])]
@@ -280,6 +289,8 @@ def write(directory: Path, measured: Measured, effort: Effort, described: Mappin
         "table": [stored(STOCK, OURS, row) for row in rows(measured)],
         "secauth": [stored("off", "on", row) for row in sealed_rows(measured)],
         "durable": [stored(ETCD, OURS, row) for row in durable_rows(measured)],
+        "session_waits": [stored("few", "many", row) for row in session_wait_rows(measured)],
+        "session_rates": [stored(PREVIOUS, OURS, row) for row in session_rate_rows(measured)],
         "units": [stored(PACEMAKER, OURS, row) for row in unit_rows(measured)],
         "rolling": [stored("move", "rolling", row) for row in rolling_rows(measured)],
         "problems": measured.problems,

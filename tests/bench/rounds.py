@@ -10,9 +10,12 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
+import pytest
+
 from aisexec_tools.bench.figures import BenchError, Spread
 from aisexec_tools.bench.wire import Mode
-from tests.bench import deployment, floor, services, systems, units, virtual_ips, workloads
+from libais.errors import CsException
+from tests.bench import deployment, floor, hot_standby, services, systems, units, virtual_ips, workloads
 from tests.bench.counts import Figures
 from tests.bench.plan import (
     BEFORE,
@@ -28,6 +31,7 @@ from tests.bench.plan import (
     NODES,
     OURS,
     PACEMAKER,
+    PREVIOUS,
     PYTHON_PARTS,
     SEALED,
     STOCK,
@@ -38,6 +42,7 @@ from tests.bench.plan import (
     flood,
 )
 from tests.bench.ring import Ring
+from tests.harness import released
 
 ATTEMPTS = 2
 """Number of attempts to form a ring."""
@@ -111,6 +116,7 @@ class Bench:
             self._virtual_ips()
             self._services()
             self._deployment()
+            self._sessions()
             for kind in self._effort.kinds:
                 self._with_ring(self._idle, {Part.IDLE}, kind, token=DEFAULT_TOKEN)
             for kind in self._effort.kinds:
@@ -242,6 +248,21 @@ class Bench:
                 self._note(OURS, NODES, Part.DEPLOYMENT, deployment.NAME, 0, deployment.measure())
             except AssertionError as error:
                 self._problem(f"{deployment.NAME}: {error}")
+
+    def _sessions(self) -> None:
+        effort = self._effort
+        events = [name for name in hot_standby.EVENTS if effort.selects(Part.SESSIONS, name)]
+        rates = [name for name in hot_standby.GOALS if effort.selects(Part.SESSIONS, name)]
+        try:
+            if events:
+                for name, figures in hot_standby.measure_waits(events):
+                    self._note(OURS, NODES, Part.SESSIONS, name, 0, figures)
+            if rates:
+                checkouts = {OURS: None} if effort.alone else {PREVIOUS: released.optimised(), OURS: None}
+                for kind, name, figures in hot_standby.measure_rates(checkouts, rates):
+                    self._note(kind, NODES, Part.SESSIONS, name, 0, figures)
+        except (AssertionError, CsException, pytest.skip.Exception) as error:
+            self._problem(f"{Part.SESSIONS}: {error}")
 
     def _units(self) -> None:
         """Measure only once, because Pacemaker needs minutes."""

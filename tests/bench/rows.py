@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from aisexec_tools.bench.figures import Spread, ratio
 from aisexec_tools.bench.wire import Mode
-from tests.bench import deployment, services, units
+from tests.bench import deployment, hot_standby, services, units
 from tests.bench.plan import (
     BEFORE,
     BUSY_PROGRAMS,
@@ -33,6 +33,7 @@ from tests.bench.plan import (
     OTHERS,
     OURS,
     PACEMAKER,
+    PREVIOUS,
     SEALED,
     SEALED_GOAL,
     SEALED_LATENCY_GOAL,
@@ -259,6 +260,26 @@ def unit_rows(measured: Measured) -> Iterator[Row]:
             ours = measured.spread(OURS, NODES, Part.UNITS, name, figure)
             if base is not None and ours is not None:
                 yield Row(name, unit, base, ours, goal)
+
+
+def session_wait_rows(measured: Measured) -> Iterator[Row]:
+    """Yield the rows that compare a client's waits with many sessions and with few."""
+    counts = hot_standby.FEW, hot_standby.MANY
+    for name in hot_standby.EVENTS:
+        few, many = (measured.spread(OURS, NODES, Part.SESSIONS, name, str(count)) for count in counts)
+        if few is not None and many is not None:
+            yield Row(name, "s", few, many, hot_standby.WAIT_GOAL)
+
+
+def session_rate_rows(measured: Measured) -> Iterator[Row]:
+    """Yield the rows that compare loading, creating and writing sessions with the previous release."""
+    for name, goal in hot_standby.GOALS.items():
+        run = NODES, Part.SESSIONS, name
+        base, ours = (measured.spread(version, *run, "rate") for version in (PREVIOUS, OURS))
+        if base is not None and ours is not None:
+            yield Row(name, "per second", base, ours, goal)
+            if followed := measured.spread(OURS, *run, hot_standby.FOLLOWED):
+                yield Row(f"{name}, two followers", "per second", base, followed, hot_standby.FOLLOWED_GOAL)
 
 
 def rolling_rows(measured: Measured) -> Iterator[Row]:

@@ -26,7 +26,7 @@ from aisexec_tools.bench.figures import (
 )
 from aisexec_tools.bench.profiling import by_function, by_package, parse_folded, summary
 from aisexec_tools.bench.wire import Mode, Report, Senders
-from tests.bench import plan, report, systems
+from tests.bench import hot_standby, plan, report, systems
 from tests.bench.charts import picture
 from tests.bench.plan import BEFORE, OURS, STOCK, Goal, Part, points
 from tests.bench.ring import figures_of
@@ -110,7 +110,7 @@ class TestWire:
         assert f"BENCH_SIZE_MAX {wire.SIZE_MAX}u" in (SOURCES / "wire.h").read_text()
 
 
-AMF_PARTS = (Part.SERVICES, Part.UNITS, Part.DEPLOYMENT, Part.ADDRESSES)
+AMF_PARTS = (Part.SERVICES, Part.UNITS, Part.DEPLOYMENT, Part.SESSIONS, Part.ADDRESSES)
 NO_RUNS = (*plan.PYTHON_PARTS, *AMF_PARTS, Part.FAILOVER, Part.IDLE, Part.MEMORY)
 
 
@@ -122,6 +122,7 @@ def no_others() -> Iterator[None]:
         patch.setattr("tests.bench.services.KINDS", {})
         patch.setattr("tests.bench.rounds.MOVES", {})
         patch.setattr("tests.bench.rounds.Bench._deployment", lambda bench: None)
+        patch.setattr("tests.bench.rounds.Bench._sessions", lambda bench: None)
         yield
 
 
@@ -244,6 +245,19 @@ class TestReport:
         assert {row["name"] for row in stored["table"]} == {row.name for row in rows(measured)}
         assert Record(**stored["records"][0]) == measured.records[0]
         ElementTree.parse(tmp_path / "bench.svg")
+
+    def test_session_rows_compare_the_right_figures(self) -> None:
+        event, writes = next(iter(hot_standby.EVENTS)), next(iter(hot_standby.WRITES))
+        runs = [
+            (OURS, event, {"100": 0.1, "100000": 0.2}),
+            (plan.PREVIOUS, writes, {"rate": 100.0}),
+            (OURS, writes, {"rate": 90.0, hot_standby.FOLLOWED: 80.0}),
+        ]
+        records = [Record(1, kind, 3, Part.SESSIONS, name, 0, figures) for kind, name, figures in runs]
+        text = report.markdown(Measured(records), {})
+        assert f"| {event} | s | 0.1 | 0.2 | 2.00 | ≤ 1.5 | no |" in text
+        assert f"| {writes} | per second | 100 | 90 | 0.90 | ≥ 0.95 | no |" in text
+        assert f"| {writes}, two followers | per second | 100 | 80 | 0.80 | ≥ 0.75 | yes |" in text
 
     def test_empty_charts_say_not_measured(self) -> None:
         assert picture(Measured()).count("not measured") == 4
