@@ -93,7 +93,7 @@ OPTIONS: Final = {
     ),
     STOP_COMMAND: Key(
         "COMMAND",
-        "Stops the program with this [command](../operating/stopping.md#stop-commands) instead of SIGTERM."
+        "Stops the program with this [command](../operating/amf.md#stop-commands) instead of SIGTERM."
         " The command also runs before each start, to clean up after a crash.",
     ),
     "prepare": Key("COMMAND", "Runs a command that must succeed before each start."),
@@ -111,11 +111,11 @@ OPTIONS: Final = {
     ),
     "standby": Key(
         "NUMBER",
-        "Runs [replicas](../operating/amf.md#replicas) on this many other nodes. With `all`, every other "
+        "Runs [replicas](../operating/replicas.md) on this many other nodes. With `all`, every other "
         "node runs a replica.",
     ),
     "promoted": Key(
-        "NUMBER", "Runs [primaries](../operating/amf.md#multiple-primaries) on this many nodes, or on `all`."
+        "NUMBER", "Runs [primaries](../operating/replicas.md#multiple-primaries) on this many nodes, or on `all`."
     ),
     "timeouts": Key(
         "ACTION=DURATION ...",
@@ -182,7 +182,7 @@ SERVICE: Final = {
     ),
     "migration_threshold": Key(
         "NUMBER",
-        "[Moves](../operating/amf.md#when-a-service-fails) the service at this many failures on one node."
+        "[Moves](guarantees.md#when-a-service-fails) the service at this many failures on one node."
         " With `0`, a step that keeps failing is always restarted on its node.",
         str(MIGRATION_THRESHOLD),
     ),
@@ -216,7 +216,7 @@ SERVICE: Final = {
     ),
     "address_probe": Key(
         "no",
-        "Adds the [virtual IPs](../operating/amf.md#virtual-ips) without first checking whether another "
+        "Adds the [virtual IPs](guarantees.md#virtual-ips) without first checking whether another "
         "machine uses them.",
         "`yes`",
     ),

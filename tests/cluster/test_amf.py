@@ -41,7 +41,7 @@ service web {{
 """
 
 TAKEOVER = 4.2
-"""The failover time after a node failure with a 1 s token timeout, in seconds (docs/operating/amf.md)."""
+"""The failover time after a node failure with a 1 s token timeout, in seconds, as the manual guarantees."""
 
 
 class WebCluster:

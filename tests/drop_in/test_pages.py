@@ -34,6 +34,7 @@ ELSEWHERE = {
     "recipes": "tests/drop_in/test_recipes.py",
     "gfs2": "tests/vm/test_gfs2.py",
     "kubernetes": "tests/drop_in/test_kubernetes.py",
+    "maintenance": "tests/harness/deployment.py",
     "moving-from-corosync": "tests/drop_in/test_debian.py",
     "pcs-and-crmsh": "tests/drop_in/test_pcs.py and test_crmsh.py",
     "postgresql": "tests/drop_in/test_replica.py and test_paf.py",
@@ -43,6 +44,7 @@ ELSEWHERE = {
     "programming/work-queues": "tests/cluster/test_job_delays.py",
     "rdma": "tests/vm/test_rdma.py",
     "upgrading": "tests/drop_in/test_upgrades.py",
+    "virtual-ip": "tests/drop_in/test_virtual_ip.py",
 }
 """Pages whose commands other tests run."""
 
@@ -79,8 +81,6 @@ def test_installation(site: Site) -> None:
     page.type("corosync-quorumtool", SERVERS, see=THREE)
     page.type("aisexec-top", "alpha", never_exits=True)
 
-    for command in ("ssh root@", "systemctl disable --now nginx", "ssh root@", "aisctl config apply"):
-        page.skip(command, "needs nginx: tests/drop_in/test_readme.py runs the same commands")
     for command in ("python3 -m venv", "/opt/aisexec/bin/pip install"):
         page.skip(command, "needs a checkout: tests/drop_in/test_wheels.py installs with pip")
     for command in ("make install", "systemctl daemon-reload"):
@@ -273,7 +273,7 @@ def test_two_servers(site: Site) -> None:
     init_cluster(pair_of(site), page.command("aisctl init --name"), lambda text: with_fencing(text, agent[1]))
     page.write("service db {", "/etc/corosync/amf.conf", "alpha beta")
     found = site.machines["alpha"].call("aisexec -t")[1]
-    assert "/dev/drbd0" in found
+    assert "/dev/disk/by-id/wwn-" in found
     assert "postgresql@15-main.service" in found
     assert "check = pg_isready" in page.block("service db {"), "a frozen PostgreSQL would be healthy"
     assert "fence_ipmilan" in found
@@ -286,7 +286,7 @@ def test_two_servers(site: Site) -> None:
     on(site, "alpha", f"until {is_active}; do sleep 1; done")
     page.type("aisctl service move db beta", "alpha")
     page.type("aisctl service why db", "alpha", see="beta")
-    page.type("systemctl restart corosync", "beta")
+    Page("maintenance", site).type("systemctl restart corosync", "beta")
     Page("upgrading", site).type("aisctl maintenance on", "alpha")
     on(site, "alpha", "aisctl maintenance off")
 
@@ -294,7 +294,7 @@ def test_two_servers(site: Site) -> None:
         site.machines[name].cut_power()
     site.machines["beta"].boot()
     page.type("aisctl service why db", "beta", see="alpha")
-    page.type_with("aisctl node confirm-off alpha", "beta", {"alpha": "alpha --yes"})
+    Page("fencing", site).type_with("aisctl node confirm-off alpha", "beta", {"alpha": "alpha --yes"})
     on(site, "beta", "until aisctl service list | grep -q 'degraded *beta'; do sleep 1; done")
     page.end()
 

@@ -17,7 +17,7 @@ from tests.drop_in import debian
 from tests.drop_in.deb import package_for
 from tests.drop_in.debian import DebianMachine
 from tests.drop_in.readers import Site
-from tests.harness.pages import PAGES, ROOT, blocks
+from tests.harness.pages import ROOT, blocks
 from tests.harness.reader import TIMEOUT, Page
 from tests.harness.wait import wait_until
 
@@ -142,6 +142,9 @@ def test_printed_steps_add_a_node_that_lacks_the_directory_of_the_key(site: Site
 
 
 def test_the_manual_has_the_same_commands() -> None:
-    (setup,) = (page for page in PAGES if page.name == "installation.md")
-    assert commands(setup) == commands()
-    assert block("service web", setup) == block("service web")
+    installation, guide = (ROOT / "docs/operating" / name for name in ("installation.md", "virtual-ip.md"))
+    assert commands(installation) == commands()[:2]
+    in_guide = {line for one in blocks([guide]) for line in one.text.splitlines()}
+    in_readme = {line.removeprefix("ssh root@192.0.2.2 ") for line in commands()[2:]}
+    assert in_readme - in_guide == {"editor amf.conf"}
+    assert block("service web", guide) == block("service web")

@@ -1,4 +1,4 @@
-"""The Redis example under "Replicas" in docs/operating/amf.md, with Debian's redis.conf."""
+"""The Redis example in docs/operating/replicas.md, with Debian's redis.conf."""
 
 from contextlib import ExitStack
 
@@ -23,7 +23,7 @@ SETTINGS = "bind 0.0.0.0\nrequirepass secret\nmasterauth secret\n"
 def test_data_follows_a_move(tmp_path):
     if reason := debian.missing():
         pytest.skip(reason)
-    page = blocks([ROOT / "docs/operating/amf.md"])
+    page = blocks([ROOT / "docs/operating/replicas.md"])
     (example,) = (block.text for block in page if "ocf:heartbeat:redis" in block.text)
     with ExitStack() as undo:
         servers = Servers(tmp_path, package_for("12"), "redis", undo)

@@ -10,6 +10,9 @@ from typing import NamedTuple
 from tests.harness.pages import PAGES, ROOT
 
 TABLE = ROOT / "docs" / "internals" / "promises.md"
+GUARANTEES = ROOT / "docs" / "reference" / "guarantees.md"
+"""The operators' guarantees. All of its sections need markers."""
+
 MANUAL = [page for page in PAGES if page != TABLE]
 
 SECTION = "What is guaranteed"
@@ -35,7 +38,7 @@ def rows() -> Iterator[Row]:
     """Yield the table's rows. Each belongs to the page that the preceding heading links to."""
     page = None
     for line in TABLE.read_text(encoding="utf-8").splitlines():
-        if heading := re.match(r"## .*\((\S+\.md)\)", line):
+        if heading := re.match(r"## .*\((\S+\.md)(#\S+)?\)", line):
             page = (TABLE.parent / heading[1]).resolve()
         elif page and line.startswith("| ") and not line.startswith("| promise "):
             identifier, checks, mutations = line.strip("| ").split(" | ")
@@ -46,9 +49,12 @@ def _names(cell: str) -> tuple[str, ...]:
     return tuple(name.strip("` ") for name in cell.split(", ") if name.strip("` -"))
 
 
-def unmarked(text: str) -> list[str]:
+def unmarked(text: str, *, all_sections: bool = False) -> list[str]:
     """Return the paragraphs, list items and table rows under SECTION that do not end with a marker."""
-    section = text.partition(f"\n## {SECTION}\n")[2].partition("\n## ")[0]
+    if all_sections:
+        section = text[text.index("\n## ") :]
+    else:
+        section = text.partition(f"\n## {SECTION}\n")[2].partition("\n## ")[0]
     section = re.sub(r"^(#+ .*|\|.*\n\|-.*)$", "", section, flags=re.M)  # headings and table headers
     statements = [part.rstrip("|\n ").lstrip("\n") for part in re.split(r"\n\n|\n(?=[|*] )", section)]
     return [

@@ -12,7 +12,7 @@ import pytest
 from aisexec_tools.sim.checkers.registry import ALL, Checker
 from aisexec_tools.sim.plans.mutations import MUTATIONS
 from tests.harness.pages import ROOT
-from tests.harness.promises import MANUAL, NO_PROMISE, PROMISE, SECTION, TABLE, Row, rows, unmarked
+from tests.harness.promises import GUARANTEES, MANUAL, NO_PROMISE, PROMISE, SECTION, TABLE, Row, rows, unmarked
 from tests.sim.mutation_plans import property_of
 
 ROWS = list(rows())
@@ -23,7 +23,7 @@ CHECKERS: dict[str, Checker] = {property_of(checker): checker for checker in ALL
 @pytest.mark.parametrize("page", MANUAL, ids=lambda page: str(page.relative_to(ROOT)))
 @pytest.mark.tier("test")
 def test_every_guarantee_has_a_marker(page: Path) -> None:
-    assert unmarked(page.read_text(encoding="utf-8")) == [], (
+    assert unmarked(page.read_text(encoding="utf-8"), all_sections=page == GUARANTEES) == [], (
         f"End each statement with <!-- promise: IDENTIFIER --> and add its row to {WHERE},"
         f" or with {NO_PROMISE} if it guarantees nothing."
     )
@@ -55,6 +55,14 @@ Marked. <!-- promise: b --> Appended.
 Ignored.
 """
     assert unmarked(page) == ["Marked. <!-- promise: b --> Appended.", "| plain | row", "* Plain item."]
+    assert unmarked(page, all_sections=True) == [*unmarked(page), "Ignored."]
+
+
+@pytest.mark.tier("test")
+def test_guides_leave_their_guarantees_to_the_reference() -> None:
+    guides = {page.name: page.read_text() for page in MANUAL if page.parent.name == "operating"}
+    assert guides
+    assert [name for name, text in guides.items() if PROMISE.search(text) or SECTION in text] == []
 
 
 @pytest.mark.tier("test")

@@ -30,7 +30,7 @@ def without_code(text: str) -> str:
 
 def anchors(page: Path) -> set[str]:
     """Return the anchors that GitHub generates for the page's headings."""
-    headings = re.findall(r"^#+ (.*)$", without_code(page.read_text()), re.M)
+    headings = re.findall(r"^#+ (.*)$", LINK.sub("", without_code(page.read_text())), re.M)
     return {re.sub(r"[^\w\- ]", "", heading.lower()).strip().replace(" ", "-") for heading in headings}
 
 

@@ -29,18 +29,18 @@ FLAGS = (
 )
 
 SEARCHES = {
-    "virtual IP": "operating/amf",
-    "VIP": "operating/amf",
+    "virtual IP": "operating/virtual-ip",
+    "VIP": "operating/virtual-ip",
     "two_node": "operating/quorum",
-    "confirm-off": "operating/troubleshooting",
+    "confirm-off": "operating/fencing",
     "STONITH": "operating/fencing",
     "split brain": "operating/partitions",
-    "maintenance mode": "operating/amf",
+    "maintenance mode": "operating/maintenance",
     "add a node": "operating/changing-the-configuration",
     "rolling upgrade": "operating/upgrading",
     "firewall ports": "operating/security",
     "qdevice": "operating/quorum-device",
-    "watchdog": "operating/stopping",
+    "watchdog": "operating/fencing",
     "DRBD": "operating/storage",
     "Prometheus": "operating/monitoring",
     "restore backup": "operating/backup",

@@ -60,7 +60,7 @@ class Database:
         lab = self.lab
         self._closing.enter_context(quorum_device(lab))
         slow = f"/dev/watchdog\n    watchdog_timeout: {WATCHDOG_TIMEOUT}"
-        watchdog = replaced(example("stopping", "self_fence"), "/dev/watchdog", slow)
+        watchdog = replaced(example("fencing", "self_fence"), "/dev/watchdog", slow)
         cluster = cluster_with_quorum_device() + watchdog
         self.standby.run("systemctl stop corosync")
         self.active.run("systemctl stop corosync")

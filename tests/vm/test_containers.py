@@ -22,7 +22,7 @@ COUNT = "$(pgrep -fc '^/bin/busybox sleep 9999' || true)"
 
 def services() -> str:
     """Return the recipe, and a copy whose container is started by a server, as those of docker are."""
-    recipe = replaced(example("stopping", "run = podman"), "stop = 15s", "stop = 60s")
+    recipe = replaced(example("amf", "run = podman"), "stop = 15s", "stop = 60s")
     remote = replaced(recipe, "podman ", "podman --remote ").replace("web", "remote")
     return recipe + re.sub(".*address.*\n", "", remote)
 

@@ -24,7 +24,7 @@ def test_lost_node_is_reset_before_the_other_mounts_its_disk(new_lab):
     lab = new_lab(2)
     alpha, beta = lab.guests
     slow = f"/dev/watchdog\n    watchdog_timeout: {WATCHDOG_TIMEOUT}"
-    watchdog = replaced(example("stopping", "self_fence"), "/dev/watchdog", slow)
+    watchdog = replaced(example("fencing", "self_fence"), "/dev/watchdog", slow)
     lab.write("/etc/corosync/corosync.conf", cluster_with_quorum_device() + watchdog)
     lab.write("/etc/corosync/amf.conf", SERVICE)
     lab.write("/usr/local/bin/writer", WRITER, 0o755)

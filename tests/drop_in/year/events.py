@@ -68,7 +68,7 @@ def lose_all_power(cluster: Cluster, random: Random) -> str:
 
 
 def start_alone(cluster: Cluster, random: Random) -> None:
-    """Follow two-servers.md: the replica loses power, then the primary, and only the primary returns."""
+    """Follow fencing.md: the replica loses power, then the primary, and only the primary returns."""
     primary, replica = cluster.primary, cluster.replica
     cluster.servers.cut_power(replica)
     cluster.wait(lambda: cluster.servers.is_outlet_off(replica), f"{replica} is fenced", poll=0.1)
@@ -91,13 +91,14 @@ def restart_the_daemon(cluster: Cluster, random: Random) -> str:
 
 
 def update_a_library(cluster: Cluster, random: Random) -> str:
-    """Reinstall a library of the daemon and of PostgreSQL, and run needrestart as amf.md sets it up."""
+    """Reinstall a library of the daemon and of PostgreSQL, and run needrestart as maintenance.md sets it up."""
     role, name = draw_node(cluster, random)
     machine = cluster.servers[name]
     packages = debian.downloaded("12", cluster.recipe.name, "needrestart")
     shutil.copytree(packages, machine.path("/root/needrestart"), dirs_exist_ok=True)
     cluster.run(name, "dpkg --install --skip-same-version /root/needrestart/*.deb")
-    (setting,) = (one.text for one in blocks([ROOT / "docs/operating/amf.md"]) if "$nrconf" in one.text)
+    page = blocks([ROOT / "docs/operating/maintenance.md"])
+    (setting,) = (one.text for one in page if "$nrconf" in one.text)
     machine.path("/etc/needrestart/conf.d/cluster.conf").write_text(setting)
     show_daemon = "systemctl show --property=MainPID corosync"
     before = machine.run(show_daemon)

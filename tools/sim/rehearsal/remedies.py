@@ -36,7 +36,7 @@ device {{
 
 TO_FENCE: Final = "ADDRESS is each node's management controller; other agents: docs/operating/fencing.md"
 TO_DEVICE: Final = "needs corosync-qnetd on a host outside the cluster, and corosync-qdevice on the nodes"
-TO_WATCHDOG: Final = "needs a watchdog device on each node: docs/operating/stopping.md"
+TO_WATCHDOG: Final = "needs a watchdog device on each node: docs/operating/fencing.md"
 TO_LINK: Final = "needs addresses in a second network, with its own cables and switch"
 
 

@@ -1,0 +1,88 @@
+"""Follows docs/operating/virtual-ip.md from two bare servers to a failover after a crash."""
+
+from contextlib import ExitStack
+
+import pytest
+
+from tests.drop_in import debian
+from tests.drop_in.deb import package_for
+from tests.drop_in.year import fence_devices
+from tests.drop_in.year.servers import PAIR, SPARE, TIMEOUT, Servers
+from tests.harness.reader import CONFIG, Page
+from tests.harness.wait import wait_until
+
+BOTH = " ".join(PAIR)
+PASSWORD_SCRIPT = "/etc/corosync/ipmi"
+
+
+def wait_for_nginx_on(servers, name):
+    """Wait until a client gets the page from the virtual IP, and check that only this server has both."""
+
+    def is_served():
+        output = servers[SPARE].call("curl --silent --max-time 2 http://192.0.2.10/")[1]
+        return "Welcome to nginx" in output and "192.0.2.10/" in servers[name].run("ip address")
+
+    wait_until(is_served, TIMEOUT, lambda: servers[name].call("aisctl status")[1], poll=0.5)
+    for other in set(PAIR) & set(servers.running()) - {name}:
+        assert "192.0.2.10/" not in servers[other].run("ip address")
+        assert "nginx" not in servers[other].run("ps -e -o comm")
+
+
+def install(page, servers):
+    page.type_at_once("apt-get install ./aisexec", BOTH, keys="y\n")
+    page.skip("apt-get install nginx", "the machines have nginx, and get a stand-in for the fence agent")
+    for name in PAIR:
+        fence_devices.install(servers[name])
+        servers[name].path(PASSWORD_SCRIPT).unlink()  # The page creates it.
+    page.type("systemctl disable --now nginx", BOTH)
+
+
+def create_cluster(page, servers):
+    page.type("aisctl init", "alpha")
+    page.type("install -m 700", "alpha")
+    page.write("#!/bin/sh", PASSWORD_SCRIPT, "alpha")
+    with servers["alpha"].path(CONFIG).open("a") as file:
+        file.write(page.block("amf {"))
+    page.type("scp -p", "alpha")
+    assert servers["beta"].run(f"stat --format=%a {PASSWORD_SCRIPT}; {PASSWORD_SCRIPT}") == "700\nPASSWORD\n"
+    for name in PAIR:
+        assert "on" in page.type("aisctl node fence-test", name).split()
+    page.type("systemctl enable --now corosync", BOTH)
+    page.type("aisctl status --wait", "alpha")
+
+
+@pytest.mark.timeout(3000)  # This includes building the package.
+def test_virtual_ip_survives_a_crash(tmp_path):
+    if reason := debian.missing():
+        pytest.skip(reason)
+    with ExitStack() as undo:
+        servers = Servers(tmp_path, package_for("12"), "nginx", undo)
+        page = Page("virtual-ip", servers)
+        install(page, servers)
+        create_cluster(page, servers)
+
+        page.write("service web {", "/root/amf.conf", "alpha")
+        page.type_with("aisctl config apply", "alpha", {"apply": "apply --yes"})
+        headline = page.block("$ aisctl status").splitlines()[1]
+        assert headline in page.type("aisctl status", "alpha", see="web      healthy  alpha   beta")
+        wait_for_nginx_on(servers, "alpha")
+
+        page.type("aisctl service move", "alpha")
+        wait_for_nginx_on(servers, "beta")
+        process = servers["beta"].run("cat /run/nginx.pid")
+        page.type("systemctl restart corosync", "beta")
+        page.type("aisctl status --wait", "alpha")
+        assert servers["beta"].run("cat /run/nginx.pid") == process
+        assert not servers.is_outlet_off("beta")
+
+        # The page's crash would stop the host's kernel. As after a crash, the board still reports "on".
+        servers.cut_power("beta")
+        wait_for_nginx_on(servers, "alpha")
+        assert servers.is_outlet_off("beta")
+        page.type("aisctl service history", "alpha", see="board")
+
+        servers.switch_on("beta")
+        page.type("aisctl status", "alpha", see="web      healthy  alpha   beta")
+        wait_for_nginx_on(servers, "alpha")
+        assert servers.fenced == [], "no running server was powered off"
+        page.end()
