@@ -34,7 +34,7 @@ ELSEWHERE = {
     "recipes": "tests/drop_in/test_recipes.py",
     "gfs2": "tests/vm/test_gfs2.py",
     "kubernetes": "tests/drop_in/test_kubernetes.py",
-    "maintenance": "tests/harness/deployment.py",
+    "maintenance": "tests/cluster/test_deployment.py",
     "moving-from-corosync": "tests/drop_in/test_debian.py",
     "pcs-and-crmsh": "tests/drop_in/test_pcs.py and test_crmsh.py",
     "postgresql": "tests/drop_in/test_replica.py and test_paf.py",
@@ -273,7 +273,7 @@ def test_two_servers(site: Site) -> None:
     init_cluster(pair_of(site), page.command("aisctl init --name"), lambda text: with_fencing(text, agent[1]))
     page.write("service db {", "/etc/corosync/amf.conf", "alpha beta")
     found = site.machines["alpha"].call("aisexec -t")[1]
-    assert "/dev/disk/by-id/wwn-" in found
+    assert "/dev/sdb" in found
     assert "postgresql@15-main.service" in found
     assert "check = pg_isready" in page.block("service db {"), "a frozen PostgreSQL would be healthy"
     assert "fence_ipmilan" in found
