@@ -115,7 +115,8 @@ OPTIONS: Final = {
         "node runs a replica.",
     ),
     "promoted": Key(
-        "NUMBER", "Runs [primaries](../operating/replicas.md#multiple-primaries) on this many nodes, or on `all`."
+        "NUMBER",
+        "Runs [primaries](../operating/replicas.md#multiple-primaries) on this many nodes, or on `all`.",
     ),
     "timeouts": Key(
         "ACTION=DURATION ...",

@@ -12,7 +12,17 @@ import pytest
 from aisexec_tools.sim.checkers.registry import ALL, Checker
 from aisexec_tools.sim.plans.mutations import MUTATIONS
 from tests.harness.pages import ROOT
-from tests.harness.promises import GUARANTEES, MANUAL, NO_PROMISE, PROMISE, SECTION, TABLE, Row, rows, unmarked
+from tests.harness.promises import (
+    GUARANTEES,
+    MANUAL,
+    NO_PROMISE,
+    PROMISE,
+    SECTION,
+    TABLE,
+    Row,
+    rows,
+    unmarked,
+)
 from tests.sim.mutation_plans import property_of
 
 ROWS = list(rows())

@@ -91,7 +91,7 @@ def restart_the_daemon(cluster: Cluster, random: Random) -> str:
 
 
 def update_a_library(cluster: Cluster, random: Random) -> str:
-    """Reinstall a library of the daemon and of PostgreSQL, and run needrestart as maintenance.md sets it up."""
+    """Reinstall a library of the daemon and of PostgreSQL, and run needrestart as in maintenance.md."""
     role, name = draw_node(cluster, random)
     machine = cluster.servers[name]
     packages = debian.downloaded("12", cluster.recipe.name, "needrestart")
