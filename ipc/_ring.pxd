@@ -10,10 +10,13 @@ cdef class Ring:
     cdef ipc_ring *ring
     cdef int busy
     cdef readonly str base
+    cdef public dict payload_size_offsets
 
     cdef int check(self) except -1
     cdef ssize_t wait(self, int timeout_ms) except -2
     cdef bytes take(self, ssize_t size)
+    cdef object take_split(self, const char *chunk, ssize_t size)
+    cdef int copy_out(self, void *to, const char *start, size_t size) except -1
     cpdef bint write(self, parts) except -1
     cdef bint put(self, const void *chunk, size_t size) except -1
     cpdef read(self, int timeout_ms=*)

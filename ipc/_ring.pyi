@@ -31,6 +31,12 @@ class Ring:
     """The count is 1 after creation and 2 while connected.  A libqb client sends only while it is 2."""
     flow_level: int
     """The header's 32-bit user data.  In a request ring it holds the flow-control level."""
+    payload_size_offsets: dict[int, int] | None
+    """For the ids of messages that end with a payload, the offset of the 32-bit field with its size.
+
+    `read` returns such a message as a `SplitMessage` if the payload has at least LONG_PAYLOAD bytes and the
+    header has fewer.
+    """
 
     @staticmethod
     def initialise(

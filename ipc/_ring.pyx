@@ -13,6 +13,9 @@ from aisexec_ipc._event_batch cimport EventBatch, Span
 import os
 from time import monotonic
 
+from aisexec_ipc.limits import LONG_PAYLOAD
+from aisexec_ipc.split_message import SplitMessage
+
 cdef extern from "<sys/uio.h>" nogil:
     struct iovec:
         void *iov_base
@@ -35,6 +38,7 @@ cdef extern from "ring.h" nogil:
     int ipc_ring_writev(ipc_ring *ring, const iovec *parts, int count)
     ssize_t ipc_ring_peek(ipc_ring *ring, const void **chunk, int timeout_ms)
     int ipc_ring_unpeek(ipc_ring *ring)
+    int ipc_ring_reclaim(ipc_ring *ring)
     int ipc_ring_take(ipc_ring *ring, void *buffer, size_t size)
     int64_t ipc_ring_pending(ipc_ring *ring)
     int64_t ipc_ring_free(ipc_ring *ring)
@@ -52,6 +56,8 @@ cdef extern from "guard.h" nogil:
 
 cdef enum:
     PARTS_MAX = 64  # ipc.limits.WRITE_PARTS_MAX
+
+cdef ssize_t _long_payload = LONG_PAYLOAD
 
 
 class RingError(OSError):
@@ -218,7 +224,47 @@ cdef class Ring:
             if size == -ETIMEDOUT or size == -EINTR:
                 return None
             raise _failed(<int>size, self.base)
+        if size > _long_payload and self.payload_size_offsets:
+            return self.take_split(<const char *>chunk, size)
         return self.take(size)
+
+    cdef object take_split(self, const char *chunk, ssize_t size):
+        """Take the peeked chunk, as a SplitMessage if it has a long payload behind a short header."""
+        cdef int32_t ident
+        cdef uint32_t payload_size = 0
+        cdef ssize_t head_size
+        cdef bytes head, payload
+        cdef object message = None
+        cdef int result
+        # No bytecode runs here, so no signal handler can interrupt this between the peek and the reclaim.
+        try:
+            self.copy_out(&ident, chunk, sizeof(ident))
+            offset = self.payload_size_offsets.get(ident)
+            if offset is not None and 0 <= offset <= _long_payload - 4:
+                self.copy_out(&payload_size, chunk + <size_t>offset, sizeof(payload_size))
+            head_size = size - <ssize_t>payload_size
+            if 0 < head_size < _long_payload <= <ssize_t>payload_size:
+                head = PyBytes_FromStringAndSize(NULL, head_size)
+                payload = PyBytes_FromStringAndSize(NULL, payload_size)
+                self.copy_out(PyBytes_AS_STRING(head), chunk, head_size)
+                self.copy_out(PyBytes_AS_STRING(payload), chunk + head_size, payload_size)
+                message = SplitMessage(head)
+                message.payload = payload
+        except MemoryError:
+            ipc_ring_unpeek(self.ring)
+            raise
+        if message is None:
+            return self.take(size)
+        result = ipc_ring_reclaim(self.ring)
+        if result != 0:
+            raise _failed(result, self.base)
+        return message
+
+    cdef int copy_out(self, void *to, const char *start, size_t size) except -1:
+        cdef int result = ipc_guarded_copy(start, size, to, start, size)
+        if result != 0:
+            raise _failed(result, self.base)
+        return 0
 
     cdef bytes take(self, ssize_t size):
         cdef bytes data

@@ -75,6 +75,11 @@ class Connection(Channel):
         self.check_usable()
         return self._sock.fileno()
 
+    def split_payloads(self, responses: dict[int, int], events: dict[int, int]) -> None:
+        """Read these kinds of long messages as `SplitMessage`.  See `Ring.payload_size_offsets`."""
+        self._rings.response.payload_size_offsets = responses
+        self._rings.event.payload_size_offsets = events
+
     @property
     def closed_here(self) -> bool:
         """True after close() in this process."""

@@ -11,6 +11,8 @@ MESSAGE_SIZE_MAX: Final = 8 * 1024 * 1024
 
 # The number of buffers that one write() can gather.
 WRITE_PARTS_MAX: Final = 64
+# From this size on, a payload is passed on as a part of its own.  A shorter one is cheaper to copy.
+LONG_PAYLOAD: Final = 32 * 1024
 
 CLIENTS_MAX: Final = 4096
 # Further connections, which applications cannot use.

@@ -15,4 +15,5 @@ cdef class Dispatch(Sink):
 
     cdef bint hand_in(self, tuple known, message) except -1
     cdef bint hand_over(self, nodeid, bytes message) except -1
+    cdef int deliver(self, nodeid, bytes message) except -1
     cdef int deliver_loopback(self) except -1

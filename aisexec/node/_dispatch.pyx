@@ -98,20 +98,32 @@ cdef class Dispatch(Sink):
         cdef CoreState core = self.totem.core
         cdef object here = self.executive.nodeid
         cdef list waiting = core.loopback_queue
-        cdef const unsigned char *content
         core.loopback_queue = []
         for group, message in waiting:
-            if group != GROUP:
+            if group == GROUP:
+                self.deliver(here, message)
+            else:
                 self.executive.deliver(group, here, message)
-                continue
-            content = <const unsigned char *>PyBytes_AS_STRING(message)
-            if self.multicasts.take_message(here, content, PyBytes_GET_SIZE(message)):
-                continue
-            if self.watch is not None:
-                self.watch(here, message)
-            if not self.hand_over(here, message):
-                self.executive.complain(here, message)
         return 0
+
+    cdef int deliver(self, nodeid, bytes message) except -1:
+        """Deliver a message to the services' group, whose prefix has been removed."""
+        cdef const unsigned char *content = <const unsigned char *>PyBytes_AS_STRING(message)
+        if self.multicasts.take_message(nodeid, content, PyBytes_GET_SIZE(message)):
+            return 0
+        if self.watch is not None:
+            self.watch(nodeid, message)
+        if not self.hand_over(nodeid, message):
+            self.executive.complain(nodeid, message)
+        return 0
+
+    cdef int take_parts(self, uint32_t nodeid, list parts) except -1:
+        if parts[0][:PREFIX_SIZE] != PREFIX:
+            return 0
+        parts[0] = parts[0][PREFIX_SIZE:]
+        if not self.multicasts.take_unjoined(nodeid, parts):
+            self.deliver(nodeid, b"".join(parts))
+        return 1
 
     def message(self, nodeid, bytes message not None):
         return self.hand_over(nodeid, message)

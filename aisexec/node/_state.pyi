@@ -34,7 +34,7 @@ class NodeState(Batches):
 
     def next_timer(self) -> float | None:
         """Return the time at which `handle_timer` must be called next."""
-    def respond(self, client: int, message: bytes) -> None:
+    def respond(self, client: int, message: bytes | tuple[Buffer, ...]) -> None:
         """Emit a `Respond` effect."""
     def tell(self, client: int, parts: tuple[Buffer, ...]) -> None:
         """Emit an event for a client. A short one goes into a batch, which the compiled loop writes itself.

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from aisexec.totem.stack import Totem
+from aisexec_ipc.layout import Buffer
 
 
 class BehindBarrier:
@@ -17,7 +18,7 @@ class BehindBarrier:
     def __init__(self, totem: Totem, group: bytes) -> None:
         self._totem = totem
         self._group = group
-        self._messages: list[tuple[Sequence[bytes], bool]] = []
+        self._messages: list[tuple[Sequence[Buffer], bool]] = []
         self._room = 0
         """An upper bound of the send queue space that they need, assuming that each one starts a frame."""
 
@@ -26,7 +27,7 @@ class BehindBarrier:
         """True while any message is held back."""
         return bool(self._messages)
 
-    def add(self, parts: Sequence[bytes], *, safe: bool) -> bool:
+    def add(self, parts: Sequence[Buffer], *, safe: bool) -> bool:
         """Hold back a message. Return False if the send queue would have no room for it."""
         room = self._room + sum(map(len, parts)) + 2 * self._totem.mtu
         if not self._totem.core.has_room(room):

@@ -31,6 +31,7 @@ from aisexec_ipc._event_batch import Batches
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.limits import LONG_PAYLOAD
 
 _ERROR_AT = RESPONSE_HEADER.offset_of("error")
 _NO_RESOURCES = int(CsError.NO_RESOURCES)
@@ -64,12 +65,12 @@ class Node(Protocol):
 
     def emit(self, effect: ExecutiveEffect) -> None: ...
     def emit_event(self, event: EventEffect) -> None: ...
-    def respond(self, client: int, message: bytes) -> None: ...
+    def respond(self, client: int, message: bytes | tuple[Buffer, ...]) -> None: ...
     def tell(self, client: int, parts: tuple[Buffer, ...]) -> None: ...
     def reached_limit(self, client: int) -> None: ...
     @property
     def batches(self) -> Batches: ...
-    def multicast(self, parts: Sequence[bytes], *, safe: bool, tentative: bool = ...) -> bool: ...
+    def multicast(self, parts: Sequence[Buffer], *, safe: bool, tentative: bool = ...) -> bool: ...
     def cancel_multicast(self, parts: Sequence[bytes]) -> bool: ...
     def call_later(self, delay: float, callback: Callable[[], None]) -> Alarm: ...
     def call_when_token_passed(self) -> None: ...
@@ -188,7 +189,7 @@ class ServiceContext:
     def reopen_logs(self, client: int, done: bytes, failed: bytes) -> None:
         self._executive.emit(ReopenLogs(client, done, failed))
 
-    def multicast(self, parts: Sequence[bytes], *, safe: bool = False) -> bool:
+    def multicast(self, parts: Sequence[Buffer], *, safe: bool = False) -> bool:
         return self._executive.multicast(parts, safe=safe)
 
     def multicast_tentatively(self, parts: Sequence[bytes]) -> bool:
@@ -201,6 +202,9 @@ class ServiceContext:
         if message[_ERROR_AT] == _NO_RESOURCES:
             self._executive.reached_limit(client)
         self._executive.respond(client, message)
+
+    def respond_with(self, client: int, head: bytes, payload: Buffer) -> None:
+        self._executive.respond(client, head + payload if len(payload) < LONG_PAYLOAD else (head, payload))
 
     def event(self, client: int, *parts: Buffer) -> None:
         self._executive.tell(client, parts)

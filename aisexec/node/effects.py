@@ -13,10 +13,10 @@ from aisexec_ipc.layout import Buffer
 
 
 class Respond(NamedTuple):
-    """Answer a client's synchronous request."""
+    """Answer a client's synchronous request. A long response is a tuple of immutable parts."""
 
     client: int
-    message: bytes
+    message: bytes | tuple[Buffer, ...]
 
 
 class Event(NamedTuple):

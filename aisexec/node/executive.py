@@ -77,6 +77,7 @@ from aisexec.totem.types import (
 )
 from aisexec_ipc._event_batch import Batches
 from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts import quorum, votequorum
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, ResponseHeader
 from aisexec_ipc.ratelimit import RateLimit
@@ -677,7 +678,7 @@ class Executive(NodeState):
         if service in self.services and not self.services[service].is_absent:
             self.anomaly(nodeid, f"message {function} of service {service} with {len(message)} bytes")
 
-    def multicast(self, parts: Sequence[bytes], *, safe: bool, tentative: bool = False) -> bool:
+    def multicast(self, parts: Sequence[Buffer], *, safe: bool, tentative: bool = False) -> bool:
         """Implements `Context.multicast`.
 
         Sending is refused between two rings. Such a message would go to the new ring before its services are

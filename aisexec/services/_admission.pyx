@@ -136,7 +136,7 @@ cdef class MulticastAdmission:
                 mcast.msglen = request.msglen
             if self.prompt and WHOLE_MIN <= size <= self.whole_room and len(core.memb) == 1:
                 self.whole_room -= size
-                payload = (<const char *>request + sizeof(McastRequest))[:request.msglen]
+                payload = memoryview(message)[sizeof(McastRequest) : sizeof(McastRequest) + request.msglen]
                 if not totem.mailbox.submit(self.group, (copied[:head_size], payload), safe=safe):
                     break
                 index += 1
@@ -147,7 +147,7 @@ cdef class MulticastAdmission:
                 wakes = False
             parts[3].iov_base = <char *>request + sizeof(McastRequest)
             parts[3].iov_len = request.msglen
-            packer.add_vector(parts, PARTS, safe)
+            packer.add_vector(parts, PARTS, safe, <bytes>message)
             index += 1
         if is_cpg:
             self.cpg_taken += index - first

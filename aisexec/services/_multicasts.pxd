@@ -21,7 +21,10 @@ cdef class Multicasts(Sink):
     cdef public object watch
     cdef public unsigned long long taken
     cdef public object evs_receivers
+    cdef public object send_parts
 
     cdef Target target(self, uint32_t nodeid, const unsigned char *group)
     cdef int take_message(self, uint32_t nodeid, const unsigned char *message, size_t size) except -1
+    cdef int take_unjoined(self, uint32_t nodeid, list parts) except -1
+    cdef Target accept(self, uint32_t nodeid, const unsigned char *head, size_t size)
     cdef int take_evs(self, uint32_t nodeid, const unsigned char *message, size_t size) except -1

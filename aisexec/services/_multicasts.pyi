@@ -16,6 +16,8 @@ class Multicasts(Sink):
     """The number of CPG multicasts delivered so far."""
     evs_receivers: Callable[[bytes], tuple[int, ...]] | None
     """Returns the EVS clients in any of the concatenated group names. None disables the EVS fast path."""
+    send_parts: Callable[..., object] | None
+    """Sends a long event as `Context.event_to_all` does. With None, its parts are copied into a batch."""
 
     def __init__(
         self,

@@ -1,6 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Compiled delivery of multicasts to local clients (see _multicasts.pyi)."""
 
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from libc.stdint cimport int32_t, uint16_t, uint32_t
 from libc.string cimport memcmp, memcpy
 
@@ -58,6 +59,21 @@ cdef class Target:
     pass
 
 
+cdef inline uint32_t u32(const unsigned char *at) noexcept:
+    cdef uint32_t value
+    memcpy(&value, at, 4)
+    return value
+
+
+cdef inline void write_event_head(char *event, Target target, const unsigned char *message) noexcept:
+    """Write the header of the event that delivers the CPG multicast `message`."""
+    cdef uint32_t event_size = <uint32_t>EVENT_HEAD + u32(message + MSGLEN_AT)
+    memcpy(event, PyBytes_AS_STRING(target.head), EVENT_HEAD)
+    memcpy(event + EVENT_SIZE_AT, &event_size, 4)
+    memcpy(event + EVENT_MSGLEN_AT, message + MSGLEN_AT, 4)
+    memcpy(event + EVENT_PID_AT, message + PID_AT, 4)
+
+
 cdef class Multicasts(Sink):
     def __init__(self, Batches batches not None, receivers):
         self.batches = batches
@@ -70,6 +86,7 @@ cdef class Multicasts(Sink):
         copied.__init__(*copy.deepcopy((self.batches, self.receivers), memo))
         copied.watch = copy.deepcopy(self.watch, memo)
         copied.evs_receivers = copy.deepcopy(self.evs_receivers, memo)
+        copied.send_parts = copy.deepcopy(self.send_parts, memo)
         return copied
 
     def forget(self):
@@ -114,7 +131,6 @@ cdef class Multicasts(Sink):
         """Deliver a message whose Totem group prefix has been removed. Return 1 if it was taken."""
         cdef int32_t ident
         cdef uint32_t msglen
-        cdef uint32_t event_size
         cdef Target target
         cdef char *event
         if size < EVS_MCAST_HEAD:
@@ -122,30 +138,52 @@ cdef class Multicasts(Sink):
         memcpy(&ident, message + ID_AT, 4)
         if ident == EVS_MCAST_ID:
             return self.take_evs(nodeid, message, size)
-        if size < MCAST_HEAD:
+        target = self.accept(nodeid, message, size) if ident == MCAST_ID and size >= MCAST_HEAD else None
+        if target is None:
             return 0
-        memcpy(&msglen, message + MSGLEN_AT, 4)
-        if ident != MCAST_ID or msglen > LONGEST or msglen > size - MCAST_HEAD:
-            return 0
-        try:
-            target = self.target(nodeid, message + GROUP_AT)
-        except AnomalyError:
-            return 0
-        self.taken += 1
         if self.watch is not None:
             self.watch(nodeid, (<const char *>message)[:size])
         if not target.receivers:
             return 1
         if self.batch is None:
             self.batch = self.batches.open_batch()
-        event_size = <uint32_t>EVENT_HEAD + msglen
-        event = self.batch.reserve(target.receivers, event_size)
-        memcpy(event, <const char *>target.head, EVENT_HEAD)
-        memcpy(event + EVENT_SIZE_AT, &event_size, 4)
-        memcpy(event + EVENT_MSGLEN_AT, &msglen, 4)
-        memcpy(event + EVENT_PID_AT, message + PID_AT, 4)
+        msglen = u32(message + MSGLEN_AT)
+        event = self.batch.reserve(target.receivers, EVENT_HEAD + msglen)
+        write_event_head(event, target, message)
         memcpy(event + EVENT_HEAD, message + MCAST_HEAD, msglen)
         return 1
+
+    cdef int take_unjoined(self, uint32_t nodeid, list parts) except -1:
+        """Deliver a CPG multicast whose parts become those of the event. Return 1 if it was taken."""
+        cdef bytes head = bytes(parts[0][:MCAST_HEAD])
+        cdef const unsigned char *message = head
+        cdef size_t size = sum(map(len, parts))
+        cdef Target target
+        cdef bytes event_head
+        if self.send_parts is None or <size_t>len(head) < MCAST_HEAD or <int32_t>u32(message + ID_AT) != MCAST_ID:
+            return 0
+        target = self.accept(nodeid, message, size) if u32(message + MSGLEN_AT) == size - MCAST_HEAD else None
+        if target is None:
+            return 0
+        if self.watch is not None:
+            self.watch(nodeid, b"".join(parts))
+        event_head = PyBytes_FromStringAndSize(NULL, EVENT_HEAD)
+        write_event_head(PyBytes_AS_STRING(event_head), target, message)
+        self.send_parts(target.receivers, event_head, parts[0][MCAST_HEAD:], *parts[1:])
+        return 1
+
+    cdef Target accept(self, uint32_t nodeid, const unsigned char *head, size_t size):
+        """Count a CPG multicast of `size` bytes and return its target, or return None if it is invalid."""
+        cdef uint32_t msglen = u32(head + MSGLEN_AT)
+        cdef Target target
+        if msglen > LONGEST or msglen > size - MCAST_HEAD:
+            return None
+        try:
+            target = self.target(nodeid, head + GROUP_AT)
+        except AnomalyError:
+            return None
+        self.taken += 1
+        return target
 
     cdef int take_evs(self, uint32_t nodeid, const unsigned char *message, size_t size) except -1:
         cdef uint32_t count

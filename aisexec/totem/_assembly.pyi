@@ -8,7 +8,10 @@ class PacketError(ValueError):
     """The piece count and lengths in a packet do not match the packet's size."""
 
 class Sink:
-    """Base class of compiled receivers, which consume messages before Python objects are made of them."""
+    """Base class of compiled receivers, which consume messages before Python objects are made of them.
+
+    A message of at least UNJOINED_SIZE_MIN bytes that came in long pieces is offered as views of its frames.
+    """
 
 class Assembly:
     """A set of reassembly buffers, one for each sender.

@@ -2,6 +2,7 @@ from collections.abc import Callable, Sequence
 
 from aisexec.totem._packing import Packer
 from aisexec.totem.core import Core
+from aisexec_ipc.layout import Buffer
 
 class Mailbox:
     """Accepts messages for totally ordered multicast and passes them to the packer.
@@ -13,7 +14,7 @@ class Mailbox:
     def __init__(self, core: Core, packer: Packer, wake: Callable[[], object]) -> None:
         """`wake` is called just before a message is passed to the packer, to request a held token."""
     def submit(
-        self, group: bytes, parts: Sequence[bytes], *, safe: bool = False, tentative: bool = False
+        self, group: bytes, parts: Sequence[Buffer], *, safe: bool = False, tentative: bool = False
     ) -> bool:
         """Queue the concatenation of `parts` as one message. Return False if the send queue is full.
 

@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Passes submitted messages down to the ring (see _mailbox.pyi)."""
 
-from cpython.bytes cimport PyBytes_GET_SIZE
+from cpython.bytes cimport PyBytes_CheckExact, PyBytes_GET_SIZE
 
 from aisexec.totem._packing cimport Packer
 from aisexec.totem._state cimport CoreState
@@ -39,7 +39,7 @@ cdef class Mailbox:
         cdef CoreState core = self.core
         cdef Py_ssize_t size = 0
         for part in parts:
-            size += PyBytes_GET_SIZE(<bytes?>part)
+            size += PyBytes_GET_SIZE(part) if PyBytes_CheckExact(part) else len(<memoryview?>part)
         if size > _message_max:
             raise ValueError(f"message of {size} bytes exceeds the limit of {_message_max}")
         if not core.has_room(size):

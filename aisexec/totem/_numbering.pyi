@@ -1,10 +1,10 @@
 from collections import deque
 
-from aisexec.totem.interrupted import InterruptedMessage
+from aisexec.totem.interrupted import InterruptedMessage, Queued
 from aisexec.totem.types import RingId
 
 def number_queued(
-    pending: deque[tuple[bytes, int]],
+    pending: deque[Queued],
     allowed: int,
     open_message: InterruptedMessage,
     me: int,

@@ -2,6 +2,7 @@
 """Turns packets from the send queue into numbered frames (see _numbering.pyi)."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
+from cpython.memoryview cimport PyMemoryView_GET_BUFFER
 from libc.stdint cimport int32_t, uint32_t, uint64_t
 from libc.string cimport memcpy
 
@@ -23,6 +24,7 @@ cdef list number(pending, Py_ssize_t allowed, open_message, uint32_t me, uint32_
     cdef bytes packet
     cdef bytes frame
     cdef Py_ssize_t size
+    cdef const Py_buffer *rest
     cdef McastHead *head
     while left > 0:
         left -= 1
@@ -31,7 +33,8 @@ cdef list number(pending, Py_ssize_t allowed, open_message, uint32_t me, uint32_
         size = PyBytes_GET_SIZE(packet)
         if size < <Py_ssize_t>sizeof(PacketHead):
             raise ValueError(f"packet of {size} bytes")
-        frame = PyBytes_FromStringAndSize(NULL, sizeof(McastHead) + size)
+        rest = PyMemoryView_GET_BUFFER(<memoryview?>entry[2]) if len(entry) > 2 else NULL
+        frame = PyBytes_FromStringAndSize(NULL, sizeof(McastHead) + size + (0 if rest is NULL else rest.len))
         head = <McastHead *>PyBytes_AS_STRING(frame)
         seq += 1
         head.magic = MAGIC
@@ -48,6 +51,8 @@ cdef list number(pending, Py_ssize_t allowed, open_message, uint32_t me, uint32_
         head.node_id = 0
         head.guarantee = <int32_t>entry[1]
         memcpy(<char *>head + sizeof(McastHead), PyBytes_AS_STRING(packet), size)
+        if rest is not NULL:
+            memcpy(<char *>head + sizeof(McastHead) + size, rest.buf, rest.len)
         this_seqno += 1
         frames.append(frame)
         taken.append(entry)

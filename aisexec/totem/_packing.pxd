@@ -22,6 +22,7 @@ cdef class Packer:
     cdef public bint tentative
     cdef bint taken_back
 
-    cdef int add_vector(self, const iovec *parts, int count, int guarantee) except -1
-    cdef int close_packet(self, Py_ssize_t piece, bint more) except -1
-    cdef int emit(self, int fragmented, int continuation) except -1
+    # Packets may refer to the parts that lie within `source`. All other parts are copied during the call.
+    cdef int add_vector(self, const iovec *parts, int count, int guarantee, bytes source) except -1
+    cdef int close_packet(self, Py_ssize_t piece, bint more, iovec rest, bytes source) except -1
+    cdef int emit(self, int fragmented, int continuation, iovec rest, bytes source) except -1

@@ -1,6 +1,7 @@
 from collections.abc import Callable, Sequence
 
 from aisexec.totem._state import CoreState
+from aisexec_ipc.layout import Buffer
 
 class Packer:
     """The staging buffer in which a sender packs messages into packets.
@@ -25,10 +26,11 @@ class Packer:
     def may_cancel(self) -> bool:
         """Return whether the last message is tentative, or a message was cancelled since the last call."""
 
-    def add(self, parts: Sequence[bytes], guarantee: int) -> None:
+    def add(self, parts: Sequence[Buffer], guarantee: int) -> None:
         """Stage one message. Part boundaries affect packing, because corosync never splits a part that fits.
 
-        Raise ValueError for more than PARTS_MAX parts.
+        Each part is bytes or a view of bytes. A packet for a core is a `Queued`, which may refer to the last
+        long part instead of copying it. Raise ValueError for more than PARTS_MAX parts.
         """
 
     def cancel(self, message: bytes) -> bool:

@@ -2,13 +2,16 @@
 """Packs messages into packets, fragmenting them where corosync does (see _packing.pyi)."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
-from libc.stdint cimport uint16_t
+from cpython.memoryview cimport PyMemoryView_Check, PyMemoryView_GET_BUFFER
+from libc.stdint cimport uint16_t, uintptr_t
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcmp, memcpy
 
 import copy
 
 from aisexec.totem._wire cimport PacketHead
+
+from aisexec.totem.limits import VIEW_SIZE_MIN
 
 cdef enum:
     C_PARTS_MAX = 16
@@ -17,6 +20,8 @@ cdef enum:
     C_NET_MTU_MAX = 65536
     HEAD_SIZE = sizeof(PacketHead)
     LENGTH_SIZE = sizeof(uint16_t)
+
+cdef size_t _view_min = VIEW_SIZE_MIN
 
 PARTS_MAX = C_PARTS_MAX
 NET_MTU_MIN = C_NET_MTU_MIN
@@ -79,15 +84,23 @@ cdef class Packer:
         cdef Py_ssize_t count = len(kept)
         cdef Py_ssize_t i
         cdef object part
+        cdef object owner
+        cdef bytes source = None
         if count > C_PARTS_MAX:
             raise ValueError(f"message of {count} parts, limit {C_PARTS_MAX}")
         for i in range(count):
             part = kept[i]
-            if not PyBytes_CheckExact(part):
-                raise TypeError("the parts of a message must be bytes")
-            vector[i].iov_base = PyBytes_AS_STRING(part)
-            vector[i].iov_len = PyBytes_GET_SIZE(part)
-        self.add_vector(vector, <int>count, guarantee)
+            if PyBytes_CheckExact(part):
+                owner = part
+                vector[i] = iovec(PyBytes_AS_STRING(part), PyBytes_GET_SIZE(part))
+            elif PyMemoryView_Check(part) and PyBytes_CheckExact(part.obj) and part.c_contiguous:
+                owner = part.obj
+                vector[i] = iovec(PyMemoryView_GET_BUFFER(part).buf, PyMemoryView_GET_BUFFER(part).len)
+            else:
+                raise TypeError("the parts of a message must be bytes or contiguous views of bytes")
+            if vector[i].iov_len >= _view_min:
+                source = owner
+        self.add_vector(vector, <int>count, guarantee, source)
 
     def cancel(self, bytes message not None):
         cdef Py_ssize_t size = PyBytes_GET_SIZE(message)
@@ -107,9 +120,9 @@ cdef class Packer:
         if self.count:
             continuation = self.pending_continuation
             self.pending_continuation = 0
-            self.emit(0, continuation)
+            self.emit(0, continuation, iovec(NULL, 0), None)
 
-    cdef int add_vector(self, const iovec *parts, int count, int guarantee) except -1:
+    cdef int add_vector(self, const iovec *parts, int count, int guarantee, bytes source) except -1:
         cdef Py_ssize_t limit
         cdef Py_ssize_t piece = 0
         cdef Py_ssize_t base
@@ -117,6 +130,7 @@ cdef class Packer:
         cdef Py_ssize_t taken
         cdef const unsigned char *part
         cdef int index
+        cdef iovec rest
         self.tentative = False
         if self.core is not None and self.core.packet_size != self.packet_size + HEAD_SIZE:
             self.flush()
@@ -143,10 +157,9 @@ cdef class Packer:
                     break
                 # The condition above always leaves at least one free byte in the packet.
                 taken = min(size - base, limit - self.used)
-                memcpy(self.data + self.used, part + base, taken)
-                self.used += taken
+                rest = iovec(<void *>(part + base), taken)
                 base += taken
-                self.close_packet(piece + taken, base < size or index < count - 1)
+                self.close_packet(piece + taken, base < size or index < count - 1, rest, source)
                 piece = 0
                 limit = self.packet_size - LENGTH_SIZE
         if piece:
@@ -154,7 +167,7 @@ cdef class Packer:
             self.count += 1
         return 0
 
-    cdef int close_packet(self, Py_ssize_t piece, bint more) except -1:
+    cdef int close_packet(self, Py_ssize_t piece, bint more, iovec rest, bytes source) except -1:
         cdef int continuation = self.pending_continuation
         cdef int fragmented = 0
         self.lengths[self.count] = <uint16_t>piece
@@ -163,11 +176,14 @@ cdef class Packer:
             fragmented = self.next_fragment or 1
             self.next_fragment = (fragmented + 1) & 0xFF
         self.pending_continuation = fragmented
-        return self.emit(fragmented, continuation)
+        return self.emit(fragmented, continuation, rest, source)
 
-    cdef int emit(self, int fragmented, int continuation) except -1:
+    cdef int emit(self, int fragmented, int continuation, iovec rest, bytes source) except -1:
+        """Enqueue a packet of the staged data followed by `rest`."""
+        cdef object view = view_of(rest, source) if rest.iov_len >= _view_min and self.core is not None else None
+        cdef size_t copied = rest.iov_len if view is None else 0
         cdef Py_ssize_t lengths_size = LENGTH_SIZE * self.count
-        cdef bytes packet = PyBytes_FromStringAndSize(NULL, HEAD_SIZE + lengths_size + self.used)
+        cdef bytes packet = PyBytes_FromStringAndSize(NULL, HEAD_SIZE + lengths_size + self.used + copied)
         cdef unsigned char *at = <unsigned char *>PyBytes_AS_STRING(packet)
         cdef PacketHead *head = <PacketHead *>at
         head.version = 0
@@ -177,10 +193,25 @@ cdef class Packer:
         head.msg_count = <uint16_t>self.count
         memcpy(at + HEAD_SIZE, self.lengths, lengths_size)
         memcpy(at + HEAD_SIZE + lengths_size, self.data, self.used)
+        if copied:
+            memcpy(at + HEAD_SIZE + lengths_size + self.used, rest.iov_base, copied)
         self.count = 0
         self.used = 0
         if self.core is None:
             self.enqueue(packet, self.guarantee)
-        else:
+        elif view is None:
             self.core.send_queue.append((packet, self.guarantee))
+        else:
+            self.core.send_queue.append((packet, self.guarantee, view))
         return 0
+
+
+cdef object view_of(iovec part, bytes source):
+    """Return a view of `part`, or None if it does not lie within `source`."""
+    cdef uintptr_t start
+    if source is None:
+        return None
+    start = <uintptr_t>part.iov_base - <uintptr_t>PyBytes_AS_STRING(source)  # wraps around for a lower address
+    if start >= <uintptr_t>PyBytes_GET_SIZE(source):
+        return None
+    return memoryview(source)[start : start + part.iov_len]

@@ -6,7 +6,7 @@ from aisexec.totem._flow_control import FlowControl
 from aisexec.totem._packing import Packer
 from aisexec.totem.connectivity import Connectivity
 from aisexec.totem.core import Core, RingUser, State
-from aisexec.totem.interrupted import InterruptedMessage
+from aisexec.totem.interrupted import InterruptedMessage, Queued
 from aisexec.totem.settings import Settings
 from aisexec.totem.sort_queue import SortQueue
 from aisexec.totem.stats import Stats
@@ -52,8 +52,8 @@ class CoreState:
     """The reassembly buffers in use. A delivery callback may replace them."""
     staging: Packer | None
     """The packer that `user.token_received()` flushes; a token visit checks it directly to save the call."""
-    q_new: deque[tuple[bytes, int]]
-    q_trans: deque[tuple[bytes, int]]
+    q_new: deque[Queued]
+    q_trans: deque[Queued]
     interrupted: InterruptedMessage
     interrupted_trans: InterruptedMessage
     queue_slots: int
@@ -110,7 +110,7 @@ class CoreState:
     @waiting_trans_ack.setter
     def waiting_trans_ack(self, waiting: bool) -> None: ...
     @property
-    def send_queue(self) -> deque[tuple[bytes, int]]:
+    def send_queue(self) -> deque[Queued]:
         """The queue for new packets: q_trans while services synchronise, otherwise q_new."""
     @property
     def cut_message(self) -> InterruptedMessage:

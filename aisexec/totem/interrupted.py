@@ -13,7 +13,8 @@ from aisexec.totem.packing import LENGTH_SIZE, PACKET_HEAD
 
 RESET_PIECE = b"\0"
 
-Queued = tuple[bytes, int]
+Queued = tuple[bytes, int] | tuple[bytes, int, memoryview]
+"""A packet and its guarantee. A long piece at the packet's end is a view of its message, and comes third."""
 
 
 class InterruptedMessage:
@@ -23,7 +24,7 @@ class InterruptedMessage:
         self.packets: list[Queued] = []
         """The message's packets from its first fragment on. `_numbering` appends continuations directly."""
 
-    def sent(self, packet: bytes, guarantee: int) -> None:
+    def sent(self, packet: bytes, guarantee: int, rest: memoryview | None = None) -> None:
         """Record a packet from the send queue that has just been numbered."""
         fragmented = packet[4]
         if not fragmented:
@@ -31,27 +32,27 @@ class InterruptedMessage:
                 self.packets = []
             return
         count = packet[6] | packet[7] << 8
-        if packet[5] and count == 1:
-            self.packets.append((packet, guarantee))
-        else:
-            self.packets = [(_only_last_piece(packet, count), guarantee)]
+        if not packet[5] or count > 1:
+            self.packets = []
+            packet = _only_last_piece(packet, count, 0 if rest is None else len(rest))
+        self.packets.append((packet, guarantee) if rest is None else (packet, guarantee, rest))
 
     def restart(self) -> list[Queued]:
         """Return the packets to queue before the rest of the message; none if no message is partly sent."""
         packets, self.packets = self.packets, []
         if not packets:
             return []
-        reset = _packet(0, (packets[-1][0][4] % 255) + 1, RESET_PIECE)
+        reset = _head(0, (packets[-1][0][4] % 255) + 1, len(RESET_PIECE)) + RESET_PIECE
         return [(reset, 0), *packets]
 
 
-def _packet(fragmented: int, continuation: int, piece: bytes) -> bytes:
-    head = PACKET_HEAD.struct.pack(0, 0, fragmented, continuation, 1)
-    return head + len(piece).to_bytes(LENGTH_SIZE, "little") + piece
+def _head(fragmented: int, continuation: int, length: int) -> bytes:
+    """Return the start of a packet with one piece of `length` bytes."""
+    return PACKET_HEAD.struct.pack(0, 0, fragmented, continuation, 1) + length.to_bytes(LENGTH_SIZE, "little")
 
 
-def _only_last_piece(packet: bytes, count: int) -> bytes:
+def _only_last_piece(packet: bytes, count: int, rest_size: int) -> bytes:
     """Return the packet without the complete messages that precede its last fragment."""
     at = PACKET_HEAD.size + LENGTH_SIZE * (count - 1)
     length = packet[at] | packet[at + 1] << 8
-    return _packet(packet[4], 0, packet[len(packet) - length :])
+    return _head(packet[4], 0, length) + packet[len(packet) + rest_size - length :]

@@ -11,6 +11,14 @@ FRAME_SIZE_MAX: Final = 65536
 OVERSIZED_FRAMES_MAX: Final = 1024
 """Once a sort queue holds this many frames, frames longer than the local netmtu allows are dropped."""
 
+VIEW_SIZE_MIN: Final = 32 * 1024
+"""A piece of at least this size is passed on as a view of its message or frame. A shorter one is copied."""
+
+UNJOINED_SIZE_MIN: Final = 256 * 1024
+"""A message of at least this size is offered to its receiver as the pieces in its frames. Events that consist
+of such pieces leave the compiled turn, which costs more than it would to copy a shorter message.
+"""
+
 WIDE_VISITS: Final = 3
 """The rotation window grows by this many messages per message that a visit grows (Settings.widest_visit)."""
 

@@ -23,6 +23,7 @@ from aisexec.totem.ring import Ring
 from aisexec.totem.settings import Settings
 from aisexec.totem.stats import Stats
 from aisexec.totem.types import Configuration, Effect, RingId, Upper
+from aisexec_ipc.layout import Buffer
 
 _U16 = struct.Struct("<H")
 _ONE_GROUP = b"\x01\x00"
@@ -185,7 +186,7 @@ class Totem:
         return self.core.stats
 
     def submit(
-        self, group: bytes, parts: Sequence[bytes], *, safe: bool = False, tentative: bool = False
+        self, group: bytes, parts: Sequence[Buffer], *, safe: bool = False, tentative: bool = False
     ) -> bool:
         """Queue a message for totally ordered multicast (see Mailbox.submit)."""
         return self.mailbox.submit(group, parts, safe=safe, tentative=tentative)

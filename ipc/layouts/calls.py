@@ -7,6 +7,8 @@ from typing import Any
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer, Layout
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader, ResponseHeader
+from aisexec_ipc.limits import LONG_PAYLOAD
+from aisexec_ipc.split_message import SplitMessage
 from aisexec_ipc.structure import NamedTuple
 
 
@@ -29,8 +31,17 @@ class BadMessageError(ValueError):
 def payload(message: Buffer, offset: int, length: int) -> bytes:
     """Return `length` bytes at `offset`.  Raises BadMessageError if the message is too short."""
     if offset + length > len(message):
+        if isinstance(message, SplitMessage) and (offset, length) == (len(message), len(message.payload)):
+            return message.payload
         raise BadMessageError(f"{length} bytes announced, {max(0, len(message) - offset)} present")
     return bytes(message[offset : offset + length])
+
+
+def payload_part(message: bytes, offset: int, length: int) -> bytes | memoryview:
+    """Like `payload`, but return a long one as a view.  That pins `message`, so pass it on, and keep none."""
+    if length < LONG_PAYLOAD or offset + length > len(message):
+        return payload(message, offset, length)
+    return memoryview(message)[offset : offset + length]
 
 
 def pack_response(identifier: int, error: CsError | int) -> bytes:

@@ -5,6 +5,7 @@ A lagging client gets most of its events from here, and a Python object per even
 
 from aisexec_ipc._event_batch import EventBatch
 from aisexec_ipc._ring import Ring
+from aisexec_ipc.layout import Buffer
 
 class EventQueue:
     """A first-in, first-out queue of events."""
@@ -12,7 +13,9 @@ class EventQueue:
     def __len__(self) -> int:
         """Return the number of queued events."""
 
-    def append(self, event: bytes) -> None: ...
+    def append(self, *parts: Buffer) -> None:
+        """Append the parts as one event."""
+
     def extend(self, batch: EventBatch, first: int, last: int) -> None:
         """Append the batch's events first..last-1."""
 

@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
 """A queue for events that do not fit into a client's ring.  See _event_queue.pyi."""
 
-from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
+from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from libc.stdint cimport uint32_t
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy
@@ -45,6 +45,30 @@ cdef void free_block(Block *block) noexcept:
         free(block)
 
 
+cdef char *reserve(EventQueue queue, size_t size) except NULL:
+    """Append an event of `size` bytes, and return the place to which the caller must copy it."""
+    cdef uint32_t length = <uint32_t>size
+    cdef char *place
+    if size != length:
+        raise OverflowError(f"event of {size} bytes")
+    place = queue.room(sizeof(length) + size)
+    memcpy(place, &length, sizeof(length))
+    queue.count += 1
+    return place + sizeof(length)
+
+
+cdef Py_ssize_t copy_part(char *place, part) except -1:
+    """Copy a buffer to `place` unless that is NULL, and return the buffer's size."""
+    cdef Py_buffer view
+    cdef Py_ssize_t size
+    PyObject_GetBuffer(part, &view, PyBUF_SIMPLE)
+    size = view.len
+    if place is not NULL and size:
+        memcpy(place, view.buf, size)
+    PyBuffer_Release(&view)
+    return size
+
+
 cdef class EventQueue:
     def __cinit__(self):
         self.first = self.last = NULL
@@ -56,8 +80,14 @@ cdef class EventQueue:
     def __len__(self):
         return self.count
 
-    def append(self, bytes event not None):
-        self.keep(PyBytes_AS_STRING(event), PyBytes_GET_SIZE(event))
+    def append(self, *parts):
+        cdef size_t size = 0
+        cdef char *place
+        for part in parts:
+            size += copy_part(NULL, part)
+        place = reserve(self, size)
+        for part in parts:
+            place += copy_part(place, part)
 
     def extend(self, EventBatch batch not None, Py_ssize_t first, Py_ssize_t last):
         cdef const Span *span
@@ -108,14 +138,7 @@ cdef class EventQueue:
         return <char *>(block + 1) + block.used - size
 
     cdef int keep(self, const void *event, size_t size) except -1:
-        cdef uint32_t length = <uint32_t>size
-        cdef char *place
-        if size != length:
-            raise OverflowError(f"event of {size} bytes")
-        place = self.room(sizeof(length) + size)
-        memcpy(place, &length, sizeof(length))
-        memcpy(place + sizeof(length), event, size)
-        self.count += 1
+        memcpy(reserve(self, size), event, size)
         return 0
 
     cdef void drop_first(self) noexcept:

@@ -152,8 +152,8 @@ class Connection(ConnectionState):
         """0 if every request has had a response, and else 1.  It stays 1 after a request that has none."""
         return int(self.stats.responses != self.stats.requests)
 
-    def respond(self, message: Buffer) -> None:
-        """Send the response to a request.  Each request gets exactly one, no longer than its C struct."""
+    def respond(self, message: Buffer | tuple[Buffer, ...]) -> None:
+        """Send a response, whole or in parts.  Each request gets exactly one, no longer than its C struct."""
         if self.close_reason is not None:
             return
         if self.unnotified:
@@ -165,7 +165,7 @@ class Connection(ConnectionState):
         except RingError as error:
             self.ring_failed(error)
             return
-        self._queue_response(bytes(message))
+        self._queue_response(b"".join(message) if isinstance(message, tuple) else bytes(message))
 
     def event(self, *parts: Buffer) -> None:
         """Send the parts as one event.  If the ring is full, queue the event in memory, in order."""
@@ -355,10 +355,9 @@ class Connection(ConnectionState):
         self.owner.has_queue(self, size)
 
     def _queue_event(self, parts: Sequence[Buffer]) -> None:
-        message = b"".join(parts)
-        size = len(message) + QUEUE_OVERHEAD
+        size = sum(map(len, parts)) + QUEUE_OVERHEAD
         if self._reserve_queue(1, size):
-            self.event_queue.append(message)
+            self.event_queue.append(*parts)
             self.owner.has_queue(self, size)
 
     def _reserve_queue(self, events: int, size: int) -> bool:

@@ -10,7 +10,7 @@ import warnings
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Generator, Iterator, Sequence
 from types import GenericAlias, TracebackType
-from typing import TYPE_CHECKING, Self, TypeVar
+from typing import TYPE_CHECKING, ClassVar, Self, TypeVar
 
 from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import on_failure
@@ -92,6 +92,10 @@ class ServiceHandle(Generic[E]):
     _ring_sizes: RingSizes | None = None
     """These two determine the connection's shared memory.  See `aisexec_ipc.client.connect`."""
 
+    _split_responses: ClassVar[dict[int, int]] = {}
+    _split_events: ClassVar[dict[int, int]] = {}
+    """The messages whose long payloads are read without a slice.  See `Connection.split_payloads`."""
+
     def __init__(
         self, service: str, *, retry_for: float, connect_timeout: float | None, waiter: Waiter | None
     ) -> None:
@@ -115,9 +119,10 @@ class ServiceHandle(Generic[E]):
         while True:
             try:
                 with using_directory(self._directory):
-                    return connect(
+                    connection = connect(
                         service, max_msg_size=size, ring_sizes=sizes, timeout=timeout, waiter=waiter
                     )
+                return self._with_split_payloads(connection)
             except IpcError as error:
                 failure = from_os_error(error, f"{service}_initialize")
                 may_pass = error.errno in NOT_RUNNING or isinstance(failure, TryAgainError)
@@ -125,6 +130,11 @@ class ServiceHandle(Generic[E]):
             if pause is None:
                 raise failure
             (waiter or default_waiter()).sleep(pause)
+
+    def _with_split_payloads(self, connection: Connection) -> Connection:
+        if self._split_responses or self._split_events:
+            connection.split_payloads(self._split_responses, self._split_events)
+        return connection
 
     # --- for the services ----------------------------------------------------------------------
 

@@ -122,7 +122,8 @@ class WaitingHandle(ServiceHandle[E]):
 
     def _connect_again(self, service: str) -> Connection:
         with using_directory(self._directory):
-            return connect(service, max_msg_size=self._message_size, waiter=self._waiter)
+            connection = connect(service, max_msg_size=self._message_size, waiter=self._waiter)
+        return self._with_split_payloads(connection)
 
     def close(self) -> None:
         """Disconnect and release everything. Blocked calls raise BadHandleError. It is safe to repeat."""

@@ -64,7 +64,7 @@ from libais._common.handle import Retry
 from libais._common.multicast import MulticastHandle
 from libais._common.threads import threaded
 from libais._common.types import Dispatch, RingId
-from libais.cpg._events import Decoder, checked_group, decode_group, processes
+from libais.cpg._events import PAYLOAD_SIZE_OFFSETS, Decoder, checked_group, decode_group, processes
 from libais.cpg._iteration import Iteration
 from libais.cpg._types import (
     ConfigChange,
@@ -129,6 +129,7 @@ class Handle(MulticastHandle[Event]):
     """
 
     _prefix = "cpg"
+    _split_events = PAYLOAD_SIZE_OFFSETS
 
     def __init__(
         self,

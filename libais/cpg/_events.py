@@ -23,6 +23,11 @@ from libais.cpg._types import ConfigChange, Deliver, Event, Process, TotemChange
 from libais.errors import LibraryError, NameTooLongError, NoMemoryError
 from libais.limits import MESSAGE_MAX, REASSEMBLY_BYTES_MAX
 
+PAYLOAD_SIZE_OFFSETS: dict[int, int] = {
+    CpgEvent.DELIVER: DELIVER_EVENT.offset_of("msglen"),
+    CpgEvent.PARTIAL_DELIVER: PARTIAL_DELIVER_EVENT.offset_of("fraglen"),
+}
+
 
 def decode_group(name: bytes) -> str:
     """Decode a group name.  Bytes that are not UTF-8 become surrogate escapes."""

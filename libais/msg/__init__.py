@@ -93,7 +93,7 @@ from libais.errors import (
     TimedOutError,
 )
 from libais.msg._backoff import to_backoff
-from libais.msg._queue import Queue, received, wait_for
+from libais.msg._queue import PAYLOAD_SIZE_OFFSETS, Queue, received, wait_for
 from libais.msg._types import (
     AREA_BYTES,
     NORMAL,
@@ -175,6 +175,7 @@ class Handle(WaitingHandle[Event]):
 
     _prefix = "saMsg"
     _needs_quorum = True
+    _split_responses = PAYLOAD_SIZE_OFFSETS
 
     def __init__(
         self,

@@ -17,6 +17,7 @@ from aisexec_ipc.layouts.msg import (
     ANY_SIZE,
     MSG_GET_MANY_REQUEST,
     MSG_GET_REQUEST,
+    MSG_MESSAGE,
     MSG_QUEUE_REQUEST,
     MSG_RECEIVED_RESPONSE,
     MSG_RETENTION_REQUEST,
@@ -51,6 +52,11 @@ from libais.msg._types import UNAVAILABLE, CancelledError, EmptyError, Message, 
 
 Reply = Callable[[int, Buffer, int, int, Name], bool]
 """A function that sends a reply: (sender id, data, type, version, sender name) -> whether it was awaited."""
+
+PAYLOAD_SIZE_OFFSETS: dict[int, int] = dict.fromkeys(
+    (MsgRequest.GET, MsgRequest.WAIT),
+    MSG_RECEIVED_RESPONSE.offset_of("message") + MSG_MESSAGE.offset_of("data_size"),
+)
 
 
 def wait_for(ticket: int) -> bytes:

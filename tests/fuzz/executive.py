@@ -312,8 +312,8 @@ class Stage:
     def _effect(self, effect: ExecutiveEffect) -> None:
         match effect:
             case Respond(client, message):
-                head = RESPONSE_HEADER.unpack(message)
-                assert head.size == len(message)
+                whole = b"".join(message) if isinstance(message, tuple) else message
+                assert RESPONSE_HEADER.unpack(whole).size == len(whole)
                 if client in self.answers:
                     self.answers[client] += 1
             case Event(client, parts):

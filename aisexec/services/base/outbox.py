@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from aisexec.services.base.serials import next_serial
 from aisexec.services.base.service import Context
+from aisexec_ipc.layout import Buffer
 
 
 class Outbox:
@@ -15,7 +16,7 @@ class Outbox:
     def __init__(self, context: Context, unsent_max: int, bytes_max: int) -> None:
         """The outbox counts as full at `unsent_max` messages or `bytes_max` bytes."""
         self._context = context
-        self._unsent: deque[tuple[Sequence[bytes], bool]] = deque()
+        self._unsent: deque[tuple[Sequence[Buffer], bool]] = deque()
         self._unsent_max = unsent_max
         self._bytes = 0
         self._bytes_max = bytes_max
@@ -47,7 +48,7 @@ class Outbox:
         """Skip serial numbers up to `upto`, which peers know we used before our clock was set back."""
         self._serial = max(self._serial, upto)
 
-    def submit(self, parts: Sequence[bytes], *, safe: bool = False) -> None:
+    def submit(self, parts: Sequence[Buffer], *, safe: bool = False) -> None:
         """Multicast or queue a message. With `safe`, it is delivered only once all members have it."""
         if self.closed or self._unsent or not self._context.multicast(parts, safe=safe):
             self._unsent.append((parts, safe))

@@ -169,10 +169,10 @@ class Context(Protocol):
     def reopen_logs(self, client: int, done: bytes, failed: bytes) -> None:
         """Reopen the log files, and answer the client with `done` or `failed`."""
 
-    def multicast(self, parts: Sequence[bytes], *, safe: bool = False) -> bool:
+    def multicast(self, parts: Sequence[Buffer], *, safe: bool = False) -> bool:
         """Send an executive message, header first, to all members in total order. This node gets it too.
 
-        Return False if the send queue has no room.
+        Each part is bytes or a view of bytes. Return False if the send queue has no room.
         """
 
     def multicast_tentatively(self, parts: Sequence[bytes]) -> bool:
@@ -184,6 +184,9 @@ class Context(Protocol):
 
     def respond(self, client: int, message: bytes) -> None:
         """Answer a synchronous request."""
+
+    def respond_with(self, client: int, head: bytes, payload: Buffer) -> None:
+        """Answer a successful request with `head` and `payload`. The payload's bytes must never change."""
 
     def event(self, client: int, *parts: Buffer) -> None:
         """Send an event to a client. This never blocks and never drops the event.

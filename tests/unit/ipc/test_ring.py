@@ -23,7 +23,8 @@ import pytest
 
 from aisexec_ipc import semaphores
 from aisexec_ipc._ring import Ring, RingCorrupt, RingError, RingGone, SharedMap
-from aisexec_ipc.limits import MESSAGE_SIZE, WRITE_PARTS_MAX
+from aisexec_ipc.layouts.calls import BadMessageError, payload
+from aisexec_ipc.limits import LONG_PAYLOAD, MESSAGE_SIZE, WRITE_PARTS_MAX
 from aisexec_ipc.ringset import create_ring
 
 COMMIT, ALLOC, DEAD = 0xA1A1A1A1, 0xA110CED0, 0xD0D0D0D0
@@ -136,6 +137,42 @@ def test_parts_are_joined(pair: tuple[Ring, Ring]) -> None:
         writer.write([b"x"] * (WRITE_PARTS_MAX + 1))
     with pytest.raises(TypeError):
         writer.write((b"x", 3))  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize(
+    ("ident", "announced", "is_split"),
+    [
+        (7, 3 * LONG_PAYLOAD, True),
+        (8, 3 * LONG_PAYLOAD, False),
+        (7, LONG_PAYLOAD, False),  # the header would be long
+        (7, 3 * LONG_PAYLOAD + 8, False),
+        (7, 2**32 - 1, False),
+        (7, 0, False),
+    ],
+)
+def test_long_payload_is_read_apart_from_its_header(
+    pair: tuple[Ring, Ring], ident: int, announced: int, is_split: bool
+) -> None:
+    writer, reader = pair
+    reader.payload_size_offsets = {7: 4}
+    head, data = struct.pack("<iI", ident, announced), random.randbytes(3 * LONG_PAYLOAD)
+    for _ in range(15):  # the chunks wrap around
+        assert writer.write((head, data))
+        message = reader.read()
+        assert message == (head if is_split else head + data)
+        assert payload(message, len(head), len(data)) == data
+        with pytest.raises(BadMessageError):
+            payload(message, len(head), len(data) + 1)
+    assert reader.read() is None
+
+
+def test_truncation_under_a_long_payload_is_an_error(pair: tuple[Ring, Ring], base: str) -> None:
+    writer, reader = pair
+    reader.payload_size_offsets = {7: 4}
+    assert writer.write((struct.pack("<iI", 7, LONG_PAYLOAD), bytes(LONG_PAYLOAD)))
+    os.truncate(base + "-data", 8192)
+    with pytest.raises(RingGone):
+        reader.read()
 
 
 def test_longest_message_fits_and_longer_is_refused(pair: tuple[Ring, Ring]) -> None:

@@ -112,6 +112,9 @@ class StageContext:
     def respond(self, client: int, message: bytes) -> None:
         self.answers.append((client, message))
 
+    def respond_with(self, client: int, head: bytes, payload: Buffer) -> None:
+        self.respond(client, head + payload)
+
     def event(self, client: int, *parts: Buffer) -> None:
         self.events.append((client, b"".join(parts)))
 

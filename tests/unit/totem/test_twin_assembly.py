@@ -19,12 +19,12 @@ pytestmark = pytest.mark.tier("test")
 Delivered = list[tuple[int, bytes]]
 
 
-def packets_of(draw: random.Random) -> list[bytes]:
+def packets_of(draw: random.Random, scale: int) -> list[bytes]:
     """Return one sender's packets, some of them lost or corrupted."""
     made: list[bytes] = []
-    packer = Packer(draw.choice((60, 200, 1410)), lambda packet, _: made.append(packet))
+    packer = Packer(scale * draw.choice((60, 200, 1410)), lambda packet, _: made.append(packet))
     for _ in range(draw.randrange(1, 12)):
-        packer.add([draw.randbytes(draw.choice((1, 10, 100, 1000, 5000)))], 0)
+        packer.add([draw.randbytes(scale * draw.choice((1, 10, 100, 1000, 5000)))], 0)
         if draw.random() < 0.3:
             packer.flush()
     packer.flush()
@@ -42,7 +42,8 @@ def corrupted(draw: random.Random, packet: bytes) -> bytes:
 
 def streams(draw: random.Random) -> list[tuple[int, bytes]]:
     """Return several senders' packets interleaved, each sender's in order."""
-    waiting = {nodeid: packets_of(draw) for nodeid in (1, 2, 300)}
+    scale = draw.choice((1, 1, 46))  # the longest pieces are then kept as views
+    waiting = {nodeid: packets_of(draw, scale) for nodeid in (1, 2, 300)}
     mixed = []
     while any(waiting.values()):
         nodeid = draw.choice([n for n, left in waiting.items() if left])
@@ -61,7 +62,7 @@ def test_random_streams(seed: int) -> None:
         answers = []
         for taker in (assembly, twin):
             try:
-                answers.append(str(taker.packet(nodeid, memoryview(packet))))
+                answers.append(str(taker.packet(nodeid, packet if seed % 2 else memoryview(packet))))
             except PacketError as error:
                 answers.append(str(error))
         assert answers[0] == answers[1]

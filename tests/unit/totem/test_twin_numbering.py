@@ -9,7 +9,7 @@ import pytest
 
 from aisexec.totem import wire
 from aisexec.totem._numbering import number_queued
-from aisexec.totem.interrupted import InterruptedMessage
+from aisexec.totem.interrupted import InterruptedMessage, Queued
 from aisexec.totem.packing import PACKET_HEAD, PacketHead
 from aisexec.totem.sequence import MASK
 from aisexec.totem.types import RingId
@@ -29,18 +29,24 @@ def packet(draw: random.Random, *, long: bool) -> bytes:
     return head + b"".join(n.to_bytes(2, "little") for n in lengths) + draw.randbytes(sum(lengths))
 
 
+def queued(draw: random.Random, whole: bytes) -> Queued:
+    """Return a queue entry for a packet. Sometimes the end of its last piece is a view."""
+    guarantee = draw.choice((0, 0, 1))
+    return (whole, guarantee) if draw.random() < 0.7 else (whole[:-1], guarantee, memoryview(whole)[-1:])
+
+
 @pytest.mark.parametrize("seed", range(60))
 def test_same_frames_and_memory(seed: int) -> None:
     draw = random.Random(seed)
     ring = RingId(draw.randrange(1, 1 << 32), draw.randrange(1 << 62))
-    ours: deque[tuple[bytes, int]] = deque()
-    theirs: deque[tuple[bytes, int]] = deque()
+    ours: deque[Queued] = deque()
+    theirs: deque[Queued] = deque()
     memory, expected = InterruptedMessage(), InterruptedMessage()
     seq, sent = draw.choice((0, 5, MASK - 20, 0x7FFFFFF0)), draw.choice((0, 0x7FFFFFF0, 1 << 33))
     for _ in range(60):
         long = draw.random() < 0.5
         for _ in range(draw.randrange(12)):
-            entry = (packet(draw, long=long), draw.choice((0, 0, 1)))
+            entry = queued(draw, packet(draw, long=long))
             ours.append(entry)
             theirs.append(entry)
         allowed = draw.randrange(-1, 12)

@@ -155,8 +155,9 @@ def test_invalid_message_is_rejected_and_nothing_is_staged() -> None:
     packer = Packer(210, print)
     with pytest.raises(ValueError, match="limit"):
         packer.add([b"x"] * (PARTS_MAX + 1), 0)
-    with pytest.raises(TypeError):
-        packer.add([bytearray(3)], 0)  # type: ignore[list-item]
+    for part in (bytearray(3), memoryview(bytearray(3)).toreadonly(), memoryview(bytes(4))[::2]):
+        with pytest.raises(TypeError):
+            packer.add([part], 0)
     assert not packer.staged
 
 

@@ -18,6 +18,7 @@ from aisexec.services.ledger.engine import Ledger
 from aisexec.services.notices.engine import Notices
 from aisexec.totem.settings import Settings
 from aisexec.totem.types import Configuration, RingId
+from aisexec_ipc.layout import Buffer
 from aisexec_tools.sim.cluster.history import (
     Cancelled,
     Delivered,
@@ -169,7 +170,7 @@ class WatchedExecutive(Executive):
         world.later(SAMPLE_INTERVAL, partial(self._sample, service, incarnation))
 
     def _watched_submit(
-        self, group: bytes, parts: Sequence[bytes], *, safe: bool = False, tentative: bool = False
+        self, group: bytes, parts: Sequence[Buffer], *, safe: bool = False, tentative: bool = False
     ) -> bool:
         taken = self._submit(group, parts, safe=safe, tentative=tentative)
         if taken:

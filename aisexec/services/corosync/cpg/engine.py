@@ -54,7 +54,8 @@ from aisexec.services.corosync.cpg.queries import CpgQueries
 from aisexec.services.corosync.cpg.zero_copy import ZeroCopy
 from aisexec.totem.types import LOG_DEBUG, LOG_WARNING, RingId
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.layouts.calls import BadMessageError, pack_response, payload
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.calls import BadMessageError, pack_response, payload_part
 from aisexec_ipc.layouts.cpg import (
     CALLS,
     DELIVER_MAX,
@@ -105,6 +106,7 @@ class Cpg(Service):
         self._cuts = RateLimit(LOG_INTERVAL)
         self.multicasts = Multicasts(context.batches, self._receivers)
         """The compiled fast path that delivers ordinary multicasts."""
+        self.multicasts.send_parts = context.event_to_all
         self._joins_deferred = 0
         # Synchronisation.
         self._synchronising = False
@@ -268,13 +270,13 @@ class Cpg(Service):
     def _mcast(self, cpg: CpgClient, message: bytes) -> None:
         """Multicast a client's message. There is no response, because the library does not wait for one."""
         request = MCAST_REQUEST.unpack(message)
-        body = payload(message, MCAST_REQUEST.size, request.msglen)
+        body = payload_part(message, MCAST_REQUEST.size, request.msglen)
         if len(body) > DELIVER_MAX:
             raise BadMessageError(f"multicast of {len(body)} bytes exceeds the limit {DELIVER_MAX}")
         if cpg.may_send():
             self._multicast(cpg, body, request.guarantee)
 
-    def _multicast(self, cpg: CpgClient, body: bytes, guarantee: int) -> bool:
+    def _multicast(self, cpg: CpgClient, body: Buffer, guarantee: int) -> bool:
         head = self._mcast_head(cpg, CPG_MCAST.size + len(body), len(body))
         return self.context.multicast([head, body], safe=guarantee == Guarantee.SAFE)
 
@@ -286,7 +288,7 @@ class Cpg(Service):
     def _partial_mcast(self, cpg: CpgClient, message: bytes) -> None:
         """Multicast one fragment. After a membership change, INTERRUPT makes the library start again."""
         request = PARTIAL_MCAST_REQUEST.unpack(message)
-        body = payload(message, PARTIAL_MCAST_REQUEST.size, request.fraglen)
+        body = payload_part(message, PARTIAL_MCAST_REQUEST.size, request.fraglen)
         error = CsError.OK
         if request.type == PartialType.FIRST:
             cpg.changes_at_first_fragment = cpg.changes
@@ -315,7 +317,7 @@ class Cpg(Service):
                 f" now {request.msglen}"
             )
 
-    def _multicast_partial(self, cpg: CpgClient, request: Any, body: bytes) -> bool:
+    def _multicast_partial(self, cpg: CpgClient, request: Any, body: Buffer) -> bool:
         head = CpgPartialMcast(
             header=self.header(PARTIAL_MCAST, CPG_PARTIAL_MCAST.size + len(body)),
             group=GroupName(len(cpg.group), cpg.group),
@@ -377,7 +379,7 @@ class Cpg(Service):
         if receivers:
             if mcast.msglen > DELIVER_MAX:
                 raise AnomalyError(f"multicast of {mcast.msglen} bytes exceeds the limit {DELIVER_MAX}")
-            body = payload(message, CPG_MCAST.size, mcast.msglen)
+            body = payload_part(message, CPG_MCAST.size, mcast.msglen)
             head = pack_deliver(group, nodeid, mcast.pid, len(body))
             self.context.event_to_all(receivers, head, body)
 
@@ -393,7 +395,7 @@ class Cpg(Service):
         if receivers:
             if mcast.fraglen > PARTIAL_DELIVER_MAX:
                 raise AnomalyError(f"fragment of {mcast.fraglen} bytes exceeds {PARTIAL_DELIVER_MAX}")
-            body = payload(message, CPG_PARTIAL_MCAST.size, mcast.fraglen)
+            body = payload_part(message, CPG_PARTIAL_MCAST.size, mcast.fraglen)
             head = pack_partial_deliver(group, nodeid, mcast.pid, mcast.msglen, len(body), mcast.type)
             listed = (cpg for cpg in self._groups[group] if cpg.receives())
             receivers = [cpg.client.id for cpg in listed if cpg.gets_fragment(sender[:2], mcast.type)]

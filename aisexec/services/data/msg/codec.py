@@ -19,7 +19,7 @@ from aisexec.services.data.msg.incarnations import SerialRange
 from aisexec.services.data.msg.items import HEAD_SIZE, MSG_STORED, MsgStored
 from aisexec.services.data.msg.queue import Opener
 from aisexec.services.data.msg.table import age
-from aisexec_ipc.layout import I64, U8, U16, U32, U64, Array, Layout, Nested, ShortBufferError
+from aisexec_ipc.layout import I64, U8, U16, U32, U64, Array, Buffer, Layout, Nested, ShortBufferError
 from aisexec_ipc.layouts.calls import BadMessageError, payload
 from aisexec_ipc.layouts.msg import MSG_ATTRIBUTES, MSG_THRESHOLDS, PRIORITIES, MsgAttributes, MsgThresholds
 from aisexec_ipc.layouts.sa import NAME_MAX
@@ -196,8 +196,8 @@ def pack_send(
     messages_max: int,
     reply_room: int,
     head: Sequence[int],
-    tail: bytes,
-) -> tuple[bytes, bytes, bytes]:
+    tail: Buffer,
+) -> tuple[bytes, Buffer, bytes]:
     """Encode a Send or Reply as parts to multicast, without copying the data.
 
     `head` is the flattened MsgStored without `copies`; `tail` is the sender's name and the data.

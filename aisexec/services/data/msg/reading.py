@@ -187,9 +187,12 @@ class Reading:
             held = HeldResponse(reader, priority, position, client, room, stored, until, ticket)
             self._held[self.send_removals()] = held
             return True
-        self._context.respond(client, received(request, CsError.OK, stored=stored))
+        self._give(client, request, stored)
         self._schedule_removals(reader)
         return True
+
+    def _give(self, client: int, request: int, stored: bytes) -> None:
+        self._context.respond_with(client, _head(request, _HEAD + len(stored), CsError.OK, 0), stored)
 
     def take_many(self, reader: Reader, client: int, limit: int, timeout: float) -> None:
         """Answer a client with up to `limit` messages, or with none if `removal: first` is set.
@@ -328,7 +331,7 @@ class Reading:
         self.prune_taken()
         held = self._held.pop(serial, None)
         if held is not None:
-            self._context.respond(held.client, received(held.request, CsError.OK, stored=held.stored))
+            self._give(held.client, held.request, held.stored)
 
     def release_when_committed(self, serial: int) -> None:
         """Send the response that waits for the Taken message `serial`, once the removal is on disk."""

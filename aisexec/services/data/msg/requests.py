@@ -35,6 +35,7 @@ from aisexec.services.data.msg.request_reply import ReplyWaits
 from aisexec.services.data.msg.table import Table
 from aisexec.services.data.msg.tracking import Tracking
 from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.calls import BadMessageError, pack_response
 from aisexec_ipc.layouts.msg import (
     CALLS,
@@ -76,6 +77,7 @@ from aisexec_ipc.layouts.msg import (
     MsgThresholdsResponse,
 )
 from aisexec_ipc.layouts.sa import NAME_MAX
+from aisexec_ipc.limits import LONG_PAYLOAD
 
 OPEN_FLAGS = int(
     MsgOpenFlag.CREATE | MsgOpenFlag.RECEIVE_CALLBACK | MsgOpenFlag.EMPTY | MsgOpenFlag.DURABLE
@@ -475,7 +477,7 @@ class Requests:
     def _on_send(self, conn: Connection, message: bytes) -> None:
         request, _, invocation, timeout, room, flags, *about, length, name = _send_head(message)
         _, _, size, sender_size, priority = about
-        tail = message[MSG_SEND_REQUEST.size :]
+        tail = (message if size < LONG_PAYLOAD else memoryview(message))[MSG_SEND_REQUEST.size :]
         if sender_size + size != len(tail):
             raise BadMessageError(f"message size {size} does not match a request of {len(message)} bytes")
         destination = name[:length]
@@ -506,7 +508,7 @@ class Requests:
         room: int,
         sender_id: int,
         about: Sequence[int],
-        tail: bytes,
+        tail: Buffer,
         destination: bytes = b"",
     ) -> None:
         """Multicast a Send or Reply. `about` is a MsgMessage; `tail` is the sender's name and the data."""
@@ -562,7 +564,7 @@ class Requests:
     def _on_reply(self, conn: Connection, message: bytes) -> None:
         request = MSG_REPLY_REQUEST.unpack(message)
         about = request.message
-        tail = message[MSG_REPLY_REQUEST.size :]
+        tail = (message if about.data_size < LONG_PAYLOAD else memoryview(message))[MSG_REPLY_REQUEST.size :]
         if about.sender_size + about.data_size != len(tail):
             raise BadMessageError(f"reply size {about.data_size} does not match the request's length")
         error = CsError.OK
