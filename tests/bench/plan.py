@@ -78,6 +78,7 @@ class Part(StrEnum):
     STORE = "store"
     OTHERS = "others"
     SERVICES = "services"
+    COPIES = "copies"
     PAUSE = "pause"
 
 
@@ -204,7 +205,8 @@ QUICK = Effort(
     rounds=1,
     curve=(2, 4),
     curve_rounds=1,
-    parts=frozenset(Part) - {Part.CHECK, Part.SERVICES, Part.UNITS, Part.DEPLOYMENT, Part.SESSIONS},
+    parts=frozenset(Part)
+    - {Part.CHECK, Part.SERVICES, Part.COPIES, Part.UNITS, Part.DEPLOYMENT, Part.SESSIONS},
 )
 """A two-minute smoke test. Its figures are too noisy to use."""
 

@@ -34,6 +34,7 @@ from tests.bench.rows import (
     Row,
     address_rows,
     check_rows,
+    copy_rows,
     durable_rows,
     floor_rows,
     knet_rows,
@@ -121,6 +122,8 @@ def _details(measured: Measured, machine: Mapping[str, object]) -> list[str]:
     if found := list(service_rows(measured)):
         few, many = (f"{count} services" for count in services.COUNTS)
         lines += ["## AMF's CPU time in the simulator", "", *table(few, many, found), ""]
+    if found := list(copy_rows(measured)):
+        lines += ["## Copies of a payload", "", *table(PREVIOUS, OURS, found), ""]
     if found := list(_others(measured)):
         lines += ["## Queues and locks compared with other systems", "", *found, ""]
     if found := list(_all_counts(measured)):
@@ -293,6 +296,7 @@ def write(directory: Path, measured: Measured, effort: Effort, described: Mappin
         "session_rates": [stored(PREVIOUS, OURS, row) for row in session_rate_rows(measured)],
         "units": [stored(PACEMAKER, OURS, row) for row in unit_rows(measured)],
         "rolling": [stored("move", "rolling", row) for row in rolling_rows(measured)],
+        "copies": [stored(PREVIOUS, OURS, row) for row in copy_rows(measured)],
         "problems": measured.problems,
         "records": [asdict(record) for record in measured.records],
     }

@@ -15,7 +15,17 @@ import pytest
 from aisexec_tools.bench.figures import BenchError, Spread
 from aisexec_tools.bench.wire import Mode
 from libais.errors import CsException
-from tests.bench import deployment, floor, hot_standby, services, systems, units, virtual_ips, workloads
+from tests.bench import (
+    copies,
+    deployment,
+    floor,
+    hot_standby,
+    services,
+    systems,
+    units,
+    virtual_ips,
+    workloads,
+)
 from tests.bench.counts import Figures
 from tests.bench.plan import (
     BEFORE,
@@ -115,6 +125,7 @@ class Bench:
             self._floors()
             self._virtual_ips()
             self._services()
+            self._copies()
             self._deployment()
             self._sessions()
             for kind in self._effort.kinds:
@@ -212,6 +223,17 @@ class Bench:
         for kind in services.KINDS:
             for count in services.COUNTS if self._effort.selects(Part.SERVICES, kind) else ():
                 self._note(OURS, NODES, Part.SERVICES, f"{count} {kind}", 0, services.measure(kind, count))
+
+    def _copies(self) -> None:
+        runs = [run for run in copies.RUNS if self._effort.selects(Part.COPIES, copies.name_of(*run))]
+        if not runs:
+            return
+        try:
+            checkouts = {OURS: None} if self._effort.alone else {PREVIOUS: released.optimised(), OURS: None}
+            for kind, name, figures in copies.measure(checkouts, runs):
+                self._note(kind, NODES, Part.COPIES, name, 0, figures)
+        except (AssertionError, BenchError, pytest.skip.Exception) as error:
+            self._problem(f"{Part.COPIES}: {error}")
 
     def _floors(self) -> None:
         for point in STREAMS:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from aisexec_tools.bench.figures import Spread, ratio
 from aisexec_tools.bench.wire import Mode
-from tests.bench import deployment, hot_standby, services, units
+from tests.bench import copies, deployment, hot_standby, services, units
 from tests.bench.plan import (
     BEFORE,
     BUSY_PROGRAMS,
@@ -293,6 +293,23 @@ def rolling_rows(measured: Measured) -> Iterator[Row]:
         outage = measured.spread(OURS, NODES, Part.UNITS, name, "outage")
         if alone is not None and outage is not None:
             yield Row(f"{name}, median outage", "s", alone, outage, units.OUTAGE_GOAL)
+
+
+def copy_rows(measured: Measured) -> Iterator[Row]:
+    """Yield the rows that compare the copies and the times of a payload with the previous release."""
+    for route, size in copies.RUNS:
+        name = copies.name_of(route, size)
+        for figure, unit in copies.UNITS.items():
+            base, ours = (measured.spread(one, NODES, Part.COPIES, name, figure) for one in (PREVIOUS, OURS))
+            if base is None or ours is None:
+                continue
+            if figure == "daemon_copies":
+                yield Row(name, unit, base, ours)
+            elif figure == "copies":
+                goal = Goal(copies.ROUTES[route].goal, at_least=False)
+                yield Row(f"{name} (goal: whole copies)", unit, base, ours, goal, None, round(ours.median))
+            else:
+                yield Row(name, unit, base, ours, copies.TIME_GOALS[size])
 
 
 def summary_rows(measured: Measured) -> Iterator[tuple[Target, Row]]:

@@ -111,7 +111,7 @@ class TestWire:
 
 
 AMF_PARTS = (Part.SERVICES, Part.UNITS, Part.DEPLOYMENT, Part.SESSIONS, Part.ADDRESSES)
-NO_RUNS = (*plan.PYTHON_PARTS, *AMF_PARTS, Part.FAILOVER, Part.IDLE, Part.MEMORY)
+NO_RUNS = (*plan.PYTHON_PARTS, *AMF_PARTS, Part.COPIES, Part.FAILOVER, Part.IDLE, Part.MEMORY)
 
 
 @pytest.fixture(autouse=True, scope="module")
@@ -120,6 +120,7 @@ def no_others() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(systems, "missing", lambda kind: "a real cluster")
         patch.setattr("tests.bench.services.KINDS", {})
+        patch.setattr("tests.bench.copies.RUNS", [])
         patch.setattr("tests.bench.rounds.MOVES", {})
         patch.setattr("tests.bench.rounds.Bench._deployment", lambda bench: None)
         patch.setattr("tests.bench.rounds.Bench._sessions", lambda bench: None)
