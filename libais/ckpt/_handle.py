@@ -17,6 +17,7 @@ from libais._common.handle import Retry
 from libais._common.opening import E, OpeningHandle, T
 from libais._common.timeouts import QUORUM_CHECK_INTERVAL
 from libais._common.waiting_calls import WaitingCalls
+from libais.ckpt._vectors import PAYLOAD_SIZE_OFFSETS
 from libais.errors import LibraryError, NoQuorumError, TryAgainError, from_code, from_os_error
 
 R = TypeVar("R")
@@ -29,6 +30,7 @@ class CheckpointHandle(OpeningHandle[E, T]):
     """
 
     _needs_quorum = True
+    _split_responses = PAYLOAD_SIZE_OFFSETS
 
     def __init__(
         self, service: str, *, retry_for: float, connect_timeout: float | None, waiter: Waiter | None

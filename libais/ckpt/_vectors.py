@@ -12,13 +12,20 @@ from aisexec_ipc.layouts.ckpt import (
     DATA_MAX,
     HEADS_MAX,
     SECTION_ID_MAX,
+    CkptRequest,
     Vector,
 )
+from aisexec_ipc.split_message import SplitMessage
 from libais._common.sa_types import as_bytes, encode
 from libais.ckpt._types import ReadParts, WriteParts
 from libais.errors import InvalidParamError, LibraryError, NotExistError
 
 UNLIMITED = 2**64 - 1
+
+PAYLOAD_SIZE_OFFSETS: dict[int, int] = {
+    CkptRequest.READ: CKPT_READ_RESPONSE.size + CKPT_READ_RESULT.offset_of("read_size")
+}
+"""The size of the first part is that of the whole payload if a request reads one section."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,19 +109,24 @@ class Reading:
         at = CKPT_READ_RESPONSE.size + len(batch.vectors) * CKPT_READ_RESULT.size
         if head.vector_count != len(batch.vectors) or at > len(response):
             raise LibraryError(f"{self._what}: the daemon's response does not match the requested sections")
+        data = response
+        if isinstance(response, SplitMessage):
+            # With one section, neither this sum nor the slice below makes a copy.
+            data = response[at:] + response.payload
+            at = 0
         before = (self._at, self._done)
         for index, vector in enumerate(batch.vectors):
             result = CKPT_READ_RESULT.unpack(
                 response, CKPT_READ_RESPONSE.size + index * CKPT_READ_RESULT.size
             )
-            self._pieces[self._at].append(response[at : at + result.read_size])
+            self._pieces[self._at].append(data[at : at + result.read_size])
             at += result.read_size
             there = max(0, result.section_size - vector.data_offset)
             if result.read_size < min(vector.data_size, there):
                 self._done += result.read_size
                 break
             self.end_part()
-        if before == (self._at, self._done) or at > len(response):
+        if before == (self._at, self._done) or at > len(data):
             raise LibraryError(f"{self._what}: the daemon's response is too short")
 
     def end_part(self) -> bool:

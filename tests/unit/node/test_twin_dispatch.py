@@ -20,6 +20,7 @@ from aisexec_ipc.layouts import ckpt
 from aisexec_ipc.layouts.ckpt import CkptRequest
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
 from aisexec_ipc.layouts.sa import pack_name
+from aisexec_ipc.limits import LONG_PAYLOAD
 from aisexec_tools.sim.services.registry import SERVICES
 from tests.harness.requests import Memory
 from tests.harness.simulated import FAST
@@ -160,6 +161,24 @@ def test_invalid_messages_are_logged_alike(message: bytes) -> None:
         lines.append(side.complaints)
     assert lines[0] == lines[1]
     assert bool(lines[0]) == (EXEC_HEADER.size > len(message) or message[2] != 63)
+
+
+@pytest.mark.parametrize("is_written_in_place", [False, True])
+def test_write_does_not_change_a_long_response_that_is_not_in_the_ring_yet(is_written_in_place: bool) -> None:
+    def vectors(request: CkptRequest, size: int, data: bytes = b"") -> bytes:
+        return b"".join(ckpt.pack_vectors(request, 7, [ckpt.Vector(b"", 0, size, size, data)]))
+
+    side, content = SingleNode(short=True), b"o" * LONG_PAYLOAD
+    side.ask(CKPT, open_checkpoint())
+    side.ask(CKPT, overwrite(content))
+    if is_written_in_place:
+        side.ask(CKPT, vectors(CkptRequest.WRITE, 1, b"o"))
+    requests = [vectors(CkptRequest.READ, len(content)), vectors(CkptRequest.WRITE, 3, b"new")]
+    for request in requests:
+        assert side.executive.client_requests(CKPT, [request], 0, side.now) == 1
+    read, written = (effect.message for effect in side.executive.take_effects())
+    assert RESPONSE_HEADER.unpack(written).error == CsError.OK
+    assert (read if is_written_in_place else b"".join(read)).endswith(content)
 
 
 def test_single_node_ring_answers_without_the_token() -> None:

@@ -15,6 +15,7 @@ from aisexec.services.data.ckpt._state cimport CheckpointState, SectionState
 
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import ckpt as layouts
+from aisexec_ipc.limits import LONG_PAYLOAD
 
 
 cdef packed struct Read:  # aisexec_ipc.layouts.ckpt.CKPT_VECTORS_REQUEST + aisexec_ipc.layouts.ckpt.CKPT_VECTOR
@@ -44,6 +45,7 @@ cdef long READ = int(layouts.CkptOpenFlag.READ)
 cdef int64_t READ_ID = int(layouts.CkptRequest.READ)
 cdef int64_t OK = int(CsError.OK)
 cdef uint64_t DATA_MAX = layouts.DATA_MAX
+cdef uint64_t _long_payload = LONG_PAYLOAD
 
 
 cdef class ReadRequests:
@@ -57,14 +59,25 @@ cdef class ReadRequests:
         self.others = others
 
     def __call__(self, client, message):
-        cdef bytes answer = self.read(client[0], message)
-        if answer is None:
+        cdef SectionState section = self.section(client[0], message)
+        cdef const Read *request
+        cdef uint64_t offset, size
+        if section is None:
             self.others(client, message)
+            return
+        request = <const Read *>PyBytes_AS_STRING(message)
+        data = section.data
+        offset = request.data_offset
+        size = min(request.data_size, DATA_MAX, <uint64_t>len(data) - offset)
+        # A write can change a bytearray in place before the response is in the ring.
+        if size < _long_payload or isinstance(data, bytearray):
+            self.context.respond(client[0], answered(data, section.size, offset, size))
         else:
-            self.context.respond(client[0], answer)
+            head = new_answer(section.size, size, 0)
+            self.context.respond_with(client[0], head, memoryview(data)[offset : offset + size])
 
-    cdef bytes read(self, client, message):
-        """Return the response, or None if the request needs the Python handler."""
+    cdef SectionState section(self, client, message):
+        """Return the section to read, or None if the request needs the Python handler."""
         cdef const Read *request
         cdef object user = self.requests.users.get(client)
         cdef object handle
@@ -88,27 +101,28 @@ cdef class ReadRequests:
         section = checkpoint.sections.get((<const char *>request + sizeof(Read))[:request.section_id_size])
         if section is None or section.data is None or request.data_offset > <uint64_t>len(section.data):
             return None
-        return answered(section.data, section.size, request.data_offset, min(request.data_size, DATA_MAX))
+        return section
+
+
+cdef bytes new_answer(uint64_t total, uint64_t size, uint64_t room):
+    """Return the header of a response with `size` bytes of data, followed by `room` bytes to be filled."""
+    cdef bytes message = PyBytes_FromStringAndSize(NULL, sizeof(Answer) + room)
+    cdef Answer *answer = <Answer *>PyBytes_AS_STRING(message)
+    answer.id = READ_ID
+    answer.size = sizeof(Answer) + size
+    answer.error = OK
+    answer.erroneous_vector = 0
+    answer.vector_count = 1
+    answer.read_size = size
+    answer.section_size = total
+    return message
 
 
 cdef bytes answered(data, uint64_t total, uint64_t offset, uint64_t size):
-    """Return a read response with up to `size` bytes of the data from `offset`."""
+    """Return a read response with `size` bytes of the data from `offset`."""
     cdef Py_buffer view
-    cdef bytes message
-    cdef Answer *answer
+    cdef bytes message = new_answer(total, size, size)
     PyObject_GetBuffer(data, &view, PyBUF_SIMPLE)
-    try:
-        size = min(size, <uint64_t>view.len - offset)
-        message = PyBytes_FromStringAndSize(NULL, sizeof(Answer) + size)
-        answer = <Answer *>PyBytes_AS_STRING(message)
-        answer.id = READ_ID
-        answer.size = sizeof(Answer) + size
-        answer.error = OK
-        answer.erroneous_vector = 0
-        answer.vector_count = 1
-        answer.read_size = size
-        answer.section_size = total
-        memcpy(<char *>answer + sizeof(Answer), <char *>view.buf + offset, size)
-    finally:
-        PyBuffer_Release(&view)
+    memcpy(PyBytes_AS_STRING(message) + sizeof(Answer), <char *>view.buf + offset, size)
+    PyBuffer_Release(&view)
     return message
