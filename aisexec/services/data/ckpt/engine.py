@@ -4,7 +4,9 @@ Every change is an operation in the total order. All nodes apply it, and the nod
 then answers. Reads are answered from the local copy. The guarantees are in docs/programming/checkpoints.md
 and the protocol is in docs/protocol/services.md.
 
-    requests, queries, user       client requests and connections
+    scheduler, user               client connections, and the order of their requests
+    requests, responses           requests that change something
+    reading, queries              requests that the local copy answers
     batches                       requests that store many sections
     follower, following           clients that follow a checkpoint's changes
     outbox                        this node's operations in flight
@@ -51,6 +53,7 @@ from aisexec.services.data.ckpt.quorum import Quorum
 from aisexec.services.data.ckpt.records import touched
 from aisexec.services.data.ckpt.registry import Registry
 from aisexec.services.data.ckpt.requests import Requests
+from aisexec.services.data.ckpt.scheduler import Scheduler
 from aisexec.services.data.ckpt.state import Checkpoint
 from aisexec.services.data.ckpt.sync import Exchange
 from aisexec.services.data.ckpt.transfer import Transfer
@@ -91,17 +94,19 @@ class Ckpt(Service):
         super().__init__(context)
         self.registry = Registry()
         self._outbox = Outbox(context)
-        self._requests = Requests(context, self.registry, self._outbox, read_limits(context.map))
+        self._scheduler = Scheduler(context)
+        limits = read_limits(context.map)
+        self._requests = Requests(context, self._scheduler, self.registry, self._outbox, limits)
         self._outbox.safe = read_guarantee(context.map)
         self._expiry = Expiry(context, self.registry.table, self._submit_expiry)
         self._transfer = Transfer(context, self.registry, self._outbox, self._expiry, self._on_transferred)
         self._sender, self._receiver = self._transfer.sender, self._transfer.receiver
-        self._requests.on_client_waiting = self._transfer.on_client_waiting
+        self._scheduler.on_client_waiting = self._transfer.on_client_waiting
         self._persistence: Persistence | None = None
         """The persistence layer, or None if the node has no durable-state service."""
         if durable is not None:
-            self._persistence = self._requests.persistence = Persistence(
-                context, self.registry, self._outbox, durable, self._answer_deferred, self._requests.resume
+            self._persistence = self._requests.persistence = self._scheduler.persistence = Persistence(
+                context, self.registry, self._outbox, durable, self._answer_deferred, self._scheduler.resume
             )
         self._quorum = Quorum(context, self.registry)
         self._exchange = Exchange(context, RingId(0, 0))
@@ -127,7 +132,7 @@ class Ckpt(Service):
             "bytes": self.registry.bytes,
             "operations_under_way": len(self._outbox),
             "operations_repeated": self._outbox.repeated,
-            "requests_put_off": self._requests.deferred,
+            "requests_put_off": self._scheduler.deferred,
             "checkpoints_incomplete": len(self._receiver.incomplete),
             "bytes_sent_to_joined_nodes": self._sender.bytes_sent,
         }
@@ -422,7 +427,7 @@ class Ckpt(Service):
     def _on_transferred(self, checkpoint: Checkpoint) -> None:
         """Serve the clients that were waiting for a checkpoint's transfer to this node."""
         waiting, checkpoint.waiting = sorted(checkpoint.waiting), set()
-        self._requests.retry(waiting)
+        self._scheduler.retry(waiting)
         if self._persistence is not None and checkpoint.durable:
             self._persistence.on_transfer_complete()
 
@@ -540,7 +545,7 @@ class Ckpt(Service):
             else:
                 self._requests.on_applied(request.pending, CsError.OK, request.detail)
         self._outbox.flush()
-        self._requests.retry(list(self._requests.users))
+        self._scheduler.retry(list(self._requests.users))
         self._receiver.advance()
 
 

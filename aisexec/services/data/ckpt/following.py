@@ -92,7 +92,11 @@ class Following:
             return None
         keys = follower.report(request.sequence, now)
         sequence = follower.sequence
-        return Answer(pack_changes(sequence, keys), lambda: follower.take_back(sequence, keys))
+        return Answer(
+            pack_changes(sequence, keys),
+            undo=lambda: follower.take_back(sequence, keys),
+            on_sent=lambda: self.end(client),
+        )
 
     def _on_news(self, follower: Follower) -> None:
         for client, wait in self._waits.items():

@@ -36,6 +36,8 @@ class Answer(NamedTuple):
     response: bytes
     undo: Callable[[], object] | None = None
     """Restores the client's iteration or follower, if the request is served again instead."""
+    on_sent: Callable[[], object] | None = None
+    """Called when the response is sent after it has been held."""
 
 
 class Held(NamedTuple):

@@ -1,0 +1,74 @@
+"""Encodes the responses and events that tell a client the result of an operation."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from aisexec.services.data.ckpt.user import Pending
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import pack_response
+from aisexec_ipc.layouts.ckpt import (
+    CKPT_OPEN_EVENT,
+    CKPT_OPEN_REQUEST,
+    CKPT_SECTION_CREATE_RESPONSE,
+    CKPT_SYNCHRONIZE_EVENT,
+    CKPT_SYNCHRONIZE_REQUEST,
+    CKPT_WRITE_RESPONSE,
+    CkptEvent,
+    CkptOpenEvent,
+    CkptRequest,
+    CkptSectionCreateResponse,
+    CkptSynchronizeEvent,
+    CkptWriteResponse,
+)
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
+
+DONE = {number: pack_response(number, CsError.OK) for number in CkptRequest}
+"""The successful response to each request that returns nothing else."""
+
+
+def write_response(error: CsError, index: int) -> bytes:
+    """Encode the response to WRITE. `index` is that of the vector that has failed."""
+    return CKPT_WRITE_RESPONSE.pack(
+        CkptWriteResponse(CkptRequest.WRITE, CKPT_WRITE_RESPONSE.size, error, index)
+    )
+
+
+def stored_response(stored: bytes) -> bytes:
+    """Encode the response to STORE_SECTIONS. `stored` has one byte for each section."""
+    size = RESPONSE_HEADER.size + len(stored)
+    return RESPONSE_HEADER.pack(ResponseHeader(CkptRequest.STORE_SECTIONS, size, CsError.OK)) + stored
+
+
+_WRITTEN = write_response(CsError.OK, 0)
+
+
+def response(function: int, error: CsError, detail: int | bytes) -> bytes:
+    """Encode the response to an operation that has been applied or refused."""
+    if function == CkptRequest.WRITE:
+        return _WRITTEN if error is CsError.OK else write_response(error, int(detail))
+    if function == CkptRequest.SECTION_CREATE and isinstance(detail, bytes):
+        size = CKPT_SECTION_CREATE_RESPONSE.size + len(detail)
+        head = CkptSectionCreateResponse(function, size, error, len(detail))
+        return CKPT_SECTION_CREATE_RESPONSE.pack(head) + detail
+    return DONE[CkptRequest(function)] if error is CsError.OK else pack_response(function, error)
+
+
+def _open_event(pending: Pending, error: CsError) -> bytes:
+    invocation = CKPT_OPEN_REQUEST.unpack(pending.request).invocation
+    size = CKPT_OPEN_EVENT.size
+    event = CkptOpenEvent(CkptEvent.CHECKPOINT_OPEN, size, error, invocation, pending.number)
+    return CKPT_OPEN_EVENT.pack(event)
+
+
+def _synchronize_event(pending: Pending, error: CsError) -> bytes:
+    invocation = CKPT_SYNCHRONIZE_REQUEST.unpack(pending.request).invocation
+    event = CkptSynchronizeEvent(CkptEvent.SYNCHRONIZE, CKPT_SYNCHRONIZE_EVENT.size, error, invocation)
+    return CKPT_SYNCHRONIZE_EVENT.pack(event)
+
+
+EVENTS: dict[int, Callable[[Pending, CsError], bytes]] = {
+    CkptRequest.CHECKPOINT_OPEN_ASYNC: _open_event,
+    CkptRequest.SYNCHRONIZE_ASYNC: _synchronize_event,
+}
+"""The encoders of the events that answer asynchronous requests."""
