@@ -364,6 +364,7 @@ static void replicas(void)
 	SaCkptCheckpointHandleT only_read = open_of(&collocated, NULL, READ);
 	SaCkptSectionIterationHandleT iteration;
 	SaCkptCheckpointDescriptorT status;
+	SaCkptChangesT changes;
 	SaUint32T index;
 
 	CONDITION(saCkptCheckpointWrite, "no active replica", opened, &part, 1, &index);
@@ -371,6 +372,7 @@ static void replicas(void)
 	CONDITION(saCkptSectionOverwrite, "no active replica", opened, &whole, data, 1);
 	CONDITION(saCkptCheckpointStatusGet, "no active replica", opened, &status);
 	CONDITION(saCkptSectionIterationInitialize, "no active replica", opened, SA_CKPT_SECTIONS_ANY, 0, &iteration);
+	CONDITION(saCkptCheckpointChangesGet, "no active replica", opened, 0, &changes);
 	CONDITION(saCkptActiveReplicaSet, "foreign handle", FOREIGN_HANDLE);
 	CONDITION(saCkptActiveReplicaSet, "not opened for writing", only_read);
 	CONDITION(saCkptActiveReplicaSet, "checkpoint is not collocated", checkpoint);
@@ -387,6 +389,19 @@ static void replicas(void)
 	CONDITION(saCkptCheckpointSynchronizeAsync, "checkpoint uses SA_CKPT_WR_ALL_REPLICAS", checkpoint, 1);
 	NEED(saCkptCheckpointOpen(no_callbacks, &collocated, NULL, WRITE, TIMEOUT, &opened));
 	CONDITION(saCkptCheckpointSynchronizeAsync, "no callback registered", opened, 1);
+}
+
+static void following(void)
+{
+	SaCkptCheckpointHandleT closed = open_of(&several, NULL, READ);
+	SaCkptChangesT changes;
+
+	NEED(saCkptCheckpointClose(closed));
+	CONDITION(saCkptCheckpointChangesGet, "foreign handle", FOREIGN_HANDLE, 0, &changes);
+	CONDITION(saCkptCheckpointChangesGet, "already closed", closed, 0, &changes);
+	CONDITION(saCkptCheckpointChangesGet, "changes is NULL", reader, 0, NULL);
+	CONDITION(saCkptCheckpointChangesGet, "negative timeout", reader, -1, &changes);
+	CONDITION(saCkptCheckpointChangesGet, "not opened for reading", writer, 0, &changes);
 }
 
 int main(int argc, char **argv)
@@ -413,6 +428,7 @@ int main(int argc, char **argv)
 	free_library_memory();
 	data_both_ways();
 	replicas();
+	following();
 	NEED(saCkptFinalize(handle));
 	NEED(saCkptFinalize(no_callbacks));
 	return 0;
