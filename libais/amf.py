@@ -400,9 +400,9 @@ class Component(Closing):
 
         A program that was told to terminate is then killed if it is still running.  Any other is restarted.
         """
-        with self._changing:
-            for role in self._roles.values():
-                role.changed.set()
+        # A forked child may have inherited the lock held. `_listen` ends a role that begins after this.
+        for role in list(self._roles.values()):
+            role.changed.set()
         if self._handle is not None and not self._handle.closed:
             if self._terminate_request is not None:
                 with contextlib.suppress(CsException):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import signal
 import subprocess
 import sys
+import threading
 
 import pytest
 
@@ -65,6 +66,16 @@ def test_close_ends_the_standalone_role(monkeypatch):
     with amf.Component() as component:
         role = next(component.roles())
     assert role.changed.is_set()
+
+
+def test_close_waits_for_no_other_thread(monkeypatch):
+    """A forked child closes the component, although the thread that held its lock is gone."""
+    monkeypatch.delenv(amf.NAME_VARIABLE, raising=False)
+    component = amf.Component()
+    role = next(component.roles())
+    with component._changing:
+        threading.Thread(target=component.close).start()
+        assert role.changed.wait(10)
 
 
 @pytest.mark.parametrize("attributes", [(), (("a", "1"),), (("a", ""), ("ä", "two words"))])
