@@ -48,7 +48,13 @@ class Follower:
             fields = CkptChangesRequest(CkptRequest.CHANGES, size, self._ticket, sequence, time)
             return CKPT_CHANGES_REQUEST.pack(fields)
 
-        response = self._handle._query_aside(WHAT, request, countdown.left)
+        try:
+            response = self._handle._query_aside(WHAT, request, countdown.left)
+        except LibraryError:
+            # An exiting daemon ends the two connections one after the other. A request on the handle's own
+            # connection waits for its end, by which `libais.connect` knows that it must reconnect.
+            self._follow()
+            raise
         try:
             self._sequence, keys = unpack_changes(response)
         except ValueError as error:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import threading
 from collections.abc import Iterator
 
 import gevent
 import pytest
 
+from aisexec_ipc.connection import IpcError
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import ckpt as layout
 from aisexec_ipc.layouts.ckpt import DATA_MAX, HEADS_MAX, CkptRequest, Vector
@@ -166,6 +168,29 @@ def test_older_daemon_cannot_be_followed(executive, checkpoint):
     executive.respond(CsError.INVALID_PARAM)
     with pytest.raises(errors.NotSupportedError, match="too old"):
         checkpoint.changes()
+
+
+def test_follower_sees_the_whole_exit_of_the_daemon(executive, handle, checkpoint, monkeypatch):
+    """The waiting connection may end first. `libais.connect` reconnects only if the other has ended too."""
+
+    def exit_slowly():
+        executive.request()
+        executive.hang_up()
+
+    def lose_waiting_connection(request):
+        executive.request()
+        exiting.start()
+        raise IpcError(errno.ENOTCONN, "the daemon has closed the connection")
+
+    exiting = threading.Thread(target=exit_slowly)
+    monkeypatch.setattr(handle._waiting, "call", lose_waiting_connection)
+    ticket = layout.CkptFollowResponse(CkptRequest.FOLLOW, layout.CKPT_FOLLOW_RESPONSE.size, CsError.OK, 7)
+    assert executive.rings[1].write(layout.CKPT_FOLLOW_RESPONSE.pack(ticket))
+    with pytest.raises(errors.LibraryError):
+        checkpoint.changes(None)
+    is_broken = handle._connection.is_broken
+    exiting.join()
+    assert is_broken
 
 
 def test_older_daemon_gets_one_request_for_each_key(executive, checkpoint):
