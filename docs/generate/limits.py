@@ -36,6 +36,7 @@ MEMORY: Final = {
         f"{default('evt.retained_bytes')} + {default('evt.clients_bytes')} by default"
     ),
     "Keys that clients add to cmap": size(daemon.MAP_BYTES_MAX),
+    "Each follower of a checkpoint that stops asking for changes": "5.5 MB",
     "Shared memory of each connection": "3 x (message size + 17 KB), which is 3.2 MB with the C libraries",
 }
 """The worst case for each use of memory. The literal figures are estimates, which no constant enforces."""
