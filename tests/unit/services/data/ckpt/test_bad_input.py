@@ -26,6 +26,7 @@ from aisexec_ipc.layouts import ckpt as layouts
 from aisexec_ipc.layouts.calls import BadMessageError
 from aisexec_ipc.layouts.ckpt import CkptRequest
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from libais.ckpt._bulk import pack_sections_request
 from tests.unit.services.data.ckpt.support import (
     ATTRIBUTES,
     CkptNode,
@@ -144,6 +145,10 @@ REQUESTS = [
     overwrite_request(1, b"a", b"data"),
     b"".join(layouts.pack_vectors(CkptRequest.WRITE, 1, [layouts.Vector(b"a", 3, 4, 4, b"data")])),
     b"".join(layouts.pack_vectors(CkptRequest.READ, 1, [layouts.Vector(b"a", 3, 4, 4)] * 3)),
+    checkpoint_request(CkptRequest.FOLLOW, 1),
+    layouts.CKPT_CHANGES_REQUEST.pack(layouts.CkptChangesRequest(CkptRequest.CHANGES, 0, 0, 0, 0)),
+    pack_sections_request(CkptRequest.READ_SECTIONS, 1, [b"a", b"new"]),
+    pack_sections_request(CkptRequest.STORE_SECTIONS, 1, [b"a", b"b", b"b"], [b"data", b"", b"x"]),
 ]
 
 
@@ -165,7 +170,7 @@ def test_malformed_request_is_answered_or_closes_the_connection(ring: Ring, seed
     program = Program(ring, node)
     program.open(b"c")
     program.create(1, b"a", b"0123456789")
-    for _ in range(400):
+    for _ in range(700):
         message = broken(chance.choice(REQUESTS), chance)
         number = int.from_bytes(message[:4], "little")
         if number not in node.requests or len(message) < node.requests[number].size:

@@ -101,3 +101,22 @@ def test_batch_is_in_flight_together_and_keeps_the_configured_limits(ring):
     assert list(program.answers()[-1][RESPONSE_HEADER.size :]) == [1, 1, 0, 0, 1, 0]
     assert node.content() == {b"state": {b"old": b"2", b"a": b"1", b"b": b"4"}}
     assert agree(ring.nodes)
+
+
+@pytest.mark.parametrize("delivered", range(4))
+def test_batch_is_answered_once_across_a_ring_change(ring, delivered):
+    one, two = ring.nodes
+    program, standby = Program(ring, one), Standby(ring, two)
+    number = program.open(b"state")
+    program.create(number, b"a")
+    standby.changes()
+    before, sections = len(program.answers()), {b"a": b"1", b"b": b"2", b"c": b"3"}
+    request = pack_sections_request(CkptRequest.STORE_SECTIONS, number, [*sections], [*sections.values()])
+    program.send(CkptRequest.STORE_SECTIONS, request)
+    for _ in range(delivered):
+        ring.step()
+    standby.ring = Ring(one, two, seq=8)
+    standby.ring.run()
+    assert [list(answer[RESPONSE_HEADER.size :]) for answer in program.answers()[before:]] == [[1, 1, 1]]
+    assert two.content() == {b"state": sections}
+    assert standby.changes() == [*sections]
