@@ -33,6 +33,8 @@ from libais.connection.streams import Events, Group
 from libais.errors import AccessError, NotSupportedError
 from libais.evt._types import Pattern
 from libais.lck._leaders import Leader
+from libais.lck._locks import give_up
+from libais.lck._owners import current_owner
 from libais.limits import CONNECTION_TIMEOUT
 
 if TYPE_CHECKING:
@@ -152,7 +154,7 @@ class Connection(Closing):
         return self._lock(name, timeout, shared, self._owner())
 
     def _owner(self) -> int:
-        return lck._owner(self._session.waiter)
+        return current_owner(self._session.waiter)
 
     def _lock(self, name: str, timeout: float | None, shared: bool, owner: int) -> Lock:
         def acquire(handle: lck.Handle, left: float | None) -> lck.Lock:
@@ -164,7 +166,7 @@ class Connection(Closing):
             lock = self._session.locks.wait(f"lock {name!r}", acquire, timeout, needs_quorum=True)
             return Lock(self._session, lock)
         except BaseException:
-            lck._give_up(requested)
+            give_up(requested)
             raise
 
     def leader(self, name: str, value: Name = b"", timeout: float | None = None) -> Leadership:
@@ -180,7 +182,7 @@ class Connection(Closing):
             lock = self._session.locks.wait(f"leader {name!r}", acquire, timeout, needs_quorum=True)
             return Leadership(self._session, lock)
         except BaseException:
-            lck._give_up(requested)
+            give_up(requested)
             raise
 
     def who_leads(self, name: str, timeout: float | None = None) -> Leader | None:

@@ -25,72 +25,61 @@ import contextlib
 import itertools
 import math
 import select
-import sys
-import threading
 import time
-import weakref
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
-from types import TracebackType
-from typing import TYPE_CHECKING, NamedTuple, Self, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from aisexec_ipc import deadline
-from aisexec_ipc._cleanup import Finally, on_failure
+from aisexec_ipc._cleanup import Finally
 from aisexec_ipc.addresses import using_directory
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.lck import (
     LCK_FREE_REQUEST,
     LCK_GRANTED_NOTICE,
     LCK_LIST_REQUEST,
     LCK_LIST_RESPONSE,
-    LCK_LISTED,
-    LCK_LOCK_REQUEST,
     LCK_LOCK_RESPONSE,
     LCK_LOST_NOTICE,
-    LCK_OPEN_REQUEST,
     LCK_RESOURCE_REQUEST,
     LCK_UNLOCK_REQUEST,
     LCK_WAIT_REQUEST,
     SERVICE_NAME,
-    LckFlag,
     LckFreeRequest,
     LckGrantedNotice,
-    LckHolding,
     LckListRequest,
-    LckMode,
     LckNotice,
-    LckOpenFlag,
-    LckOpenRequest,
     LckRequest,
     LckResourceRequest,
     LckStatus,
     LckWaitRequest,
 )
-from aisexec_ipc.layouts.sa import name_of
-from aisexec_ipc.waiting import GeventWaiter, Waiter
-from libais._common.sa_types import NANOSECONDS, Name, decode, encode, packed_name, to_time
+from aisexec_ipc.waiting import Waiter
+from libais._common.sa_types import NANOSECONDS, Name, encode, packed_name
 from libais._common.threads import cancellable, in_thread, threaded, threaded_list, to_completion
 from libais._common.types import Dispatch
 from libais._common.waiting_calls import WaitingHandle
 from libais.errors import (
-    FORKED,
     BadHandleError,
     CsException,
-    ExistError,
     LibraryError,
     NoQuorumError,
-    NoResourcesError,
     NotExistError,
     TimedOutError,
     TryAgainError,
     from_code,
     from_os_error,
 )
+from libais.lck._codec import LEASE_QUERY, LOCK_CALL, listed_lock, lock_request, refusal, seconds_left
 from libais.lck._idle import IdleResources
 from libais.lck._lease import LeaseWatch
+from libais.lck._locks import Leadership, Lock, Lost, give_up
+from libais.lck._owners import current_owner
+from libais.lck._resources import close_retired, provide_resource
+from libais.lck._types import DeadlockError, LockedError, Mode, Taken
 from libais.lck._watch import Watch
-from libais.limits import IDLE_LOCK_NAMES_MAX, RETRY_PAUSE_MAX, SHORT_MESSAGE_SIZE
+from libais.limits import RETRY_PAUSE_MAX, SHORT_MESSAGE_SIZE
 
 if TYPE_CHECKING:
     from libais.lck._leaders import Leader, LeaderValues
@@ -109,224 +98,11 @@ __all__ = [
     "Taken",
 ]
 
-Mode = LckMode
-
-_LOCK = "saLckResourceLock"
-
-_LEASE_QUERY = REQUEST_HEADER.pack(RequestHeader(LckRequest.LIMIT_GET, REQUEST_HEADER.size))
-
-
-_threads = itertools.count(1)
-
-
-class _Thread(threading.local):
-    """Gives each thread a unique number.  The system's thread ids are unsuitable, because they are reused."""
-
-    def __init__(self) -> None:
-        self.number = next(_threads)
-
-
-_thread = _Thread()
-_tasks: weakref.WeakKeyDictionary[object, int] = weakref.WeakKeyDictionary()
-
-
-def _owner(waiter: Waiter) -> int:
-    """Return the owner id of the current asyncio task, greenlet or thread, which deadlock detection uses."""
-    asyncio = sys.modules.get("asyncio")
-    loop = asyncio and asyncio._get_running_loop()  # unlike get_running_loop, it raises no exception
-    task = asyncio and loop and asyncio.current_task(loop)
-    if task is None and isinstance(waiter, GeventWaiter):
-        from gevent import getcurrent
-
-        # `_thread` cannot tell greenlets apart if gevent patches the process after this import, or never.
-        task = getcurrent()
-    return _thread.number if task is None else _tasks.setdefault(task, next(_threads))
-
-
-class LockedError(TimedOutError):
-    """The lock did not become free within the timeout. Another owner holds it, or an absent node may."""
-
-    advice = "`aisctl lock list` shows the holder"
-
-
-class DeadlockError(ExistError):
-    """The lock's holder is this thread, or waits directly or indirectly for a lock that this thread holds."""
-
-    advice = (
-        "release this thread's lock first, or acquire locks in the same order everywhere; "
-        "acquire a lock that another thread will release in a thread of its own"
-    )
-
-
-class Lost(NamedTuple):
-    """An event that reports a lost lock.  Another program may now hold it."""
-
-    lock: Lock | None
-    """The lost lock, or None if it has since been released."""
-
-
-class Taken(NamedTuple):
-    """A lock that a program in the cluster holds or waits for, as listed by `Handle.taken`."""
-
-    name: bytes
-    node: int
-    pid: int
-    mode: Mode
-    waits: bool
-    left_behind: bool
-    """True for an orphan lock, whose program has exited.  `Handle.purge` releases it."""
-    since: float
-    """When the lock was granted or requested, in seconds since the epoch by its node's clock."""
-    number: int
-
-
-class Lock:
-    """A granted lock, returned by `Handle.exclusive` and `Handle.shared`.  A `with` block releases it."""
-
-    def __init__(self, handle: Handle, id: int, resource: int, name: bytes, mode: Mode, number: int) -> None:
-        self.name = name
-        self.mode = mode
-        self.number = number
-        """The fencing token.  It is higher than that of every lock granted earlier, on any node.
-
-        It can repeat or decrease in two cases.  A partition takes over, but none of its aisexec nodes was in
-        the partition that last granted locks.  Or every node that knew the latest token has lost its state
-        directory, or has restarted while that directory's disk was full.
-        """
-        self.id = id
-        """The number that identifies the lock on this connection."""
-        self._resource = resource
-        """Invariant: while the daemon may have the lock, this is not 0 or the lock is in `_abandoned`."""
-        self._handle = handle
-        self._lost = False
-        self._has_expired = False
-        """True if the library has reported the loss, so that the daemon's notice is no further event."""
-        self._released = False
-        self._watch: Watch | None = None
-
-    @property
-    def handle(self) -> Handle:
-        """The connection that holds the lock."""
-        return self._handle
-
-    @property
-    def released(self) -> bool:
-        """True after release()."""
-        return self._released
-
-    @property
-    def lost(self) -> bool:
-        """True if the lock is no longer safe to use, or if the daemon has exited.  A lost lock stays lost.
-
-        The program's own clock follows the node's lease.  So this is true before a timeout lets another node
-        get the lock, even if the daemon hangs.  A fence, `aisctl node confirm-off` and `aisctl lock release`
-        do not wait for that.  If the lease seems to have ended, this waits up to a second for the daemon.
-        """
-        while (is_lost := self._peek_lost()) is None:
-            self._handle._lease.settle()
-        return is_lost
-
-    def _peek_lost(self) -> bool | None:
-        """Return `lost` without blocking, or None while the lease is in doubt."""
-        if self._lost or self._released:
-            return self._lost
-        # A node that has rejoined has a new lease, so the notices must be read after the lease.
-        is_in_doubt = self._handle._lease.is_in_doubt
-        self._handle._poll_lost()
-        return None if is_in_doubt and not self._lost else self._lost
-
-    def check(self) -> None:
-        """Raise NotExistError if the lock is lost."""
-        if self._handle._connection.is_inherited:
-            raise NotExistError(f"lock {self.name!r}", advice=FORKED)
-        if self.lost:
-            raise NotExistError(
-                f"lock {self.name!r} is lost: the node was cut off, or its daemon has exited or hangs",
-                advice="stop using what the lock protects, then acquire it again",
-            )
-
-    def fileno(self) -> int:
-        """Return a select or poll descriptor that is readable if the lock may be lost. Do not read it.
-
-        The descriptor stays readable once the lock is lost.  The first call opens two descriptors.
-        """
-        socket = self._handle.fileno()
-        with self._handle._dispatch_lock:
-            watch = self._watch = self._watch or Watch(socket)
-        if self._lost:
-            watch.set()
-        return watch.fileno()
-
-    def _set_lost(self) -> None:
-        self._lost = True
-        if self._watch is not None:
-            self._watch.set()
-
-    def _abandon(self) -> None:
-        """Leave the release to another thread, because the program will not try again."""
-        self._released = True
-        self._handle._release_later(self)
-
-    def _give_up(self) -> None:
-        """Withdraw the request of a call that has failed.  A daemon that hangs delays this only briefly."""
-        with contextlib.suppress(deadline.Expired, CsException), deadline.Deadline(deadline.CLEAN_UP_TIME):
-            self.release()
-
-    @on_failure(_abandon)
-    def release(self) -> None:
-        """Release the lock.  This has no effect if the lock is already released or lost."""
-        if not self._released:
-            self._released = True
-            self._handle._release(self)
-
-    async def arelease(self) -> None:
-        """Release the lock from asyncio.  It is released even if the task is cancelled meanwhile."""
-        await to_completion(self.release)
-
-    @on_failure(_abandon)
-    def __enter__(self) -> Self:
-        return self
-
-    @on_failure(_abandon)
-    def __exit__(
-        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self.release()
-
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(
-        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        await self.arelease()
-
-    def __repr__(self) -> str:
-        state = "released" if self._released else "lost" if self._lost else self.mode.name.lower()
-        return f"<libais.lck.Lock {self.name!r} {state}>"
-
+# Tracebacks, pickles and programs know these classes by their public module.
+for _kind in DeadlockError, Leadership, Lock, LockedError, Lost, Taken:
+    _kind.__module__ = __name__
 
 L = TypeVar("L", bound=Lock)
-
-
-class Leadership(Lock):
-    """The lock that a leader holds, returned by `Handle.leader`."""
-
-    def say(self, value: Name) -> None:
-        """Publish a new value, which `Handle.who_leads` then returns."""
-        self._handle._check_owner(f"leader {self.name!r}")
-        self._handle._leaders().store(self.name, self.number, encode(value))
-
-    asay = threaded(say)
-
-    @on_failure(Lock._abandon)
-    def release(self) -> None:
-        """Step down, so that another program can lead.  A second call has no effect."""
-        try:
-            if self.number and not self.released and not self.lost:  # a request has no number yet
-                self._handle._leaders().forget(self.name)
-        finally:
-            super().release()
 
 
 class Handle(WaitingHandle[Lost]):
@@ -395,7 +171,7 @@ class Handle(WaitingHandle[Lost]):
     def _pending(self, lock: Callable[[int], Awaitable[L]]) -> PendingLock[L]:
         from libais.lck._pending import PendingLock
 
-        owner = _owner(self._waiter)
+        owner = current_owner(self._waiter)
         return PendingLock(lambda: lock(owner))
 
     def _lock(
@@ -412,15 +188,15 @@ class Handle(WaitingHandle[Lost]):
         if requested is not None:
             requested[:] = [lock]
         try:
-            self._acquire(lock, timeout, _owner(self._waiter) if owner is None else owner)
+            self._acquire(lock, timeout, current_owner(self._waiter) if owner is None else owner)
             return lock
         except BaseException:
             lock._give_up()
             raise
 
     def _acquire(self, lock: Lock, timeout: float | None, owner: int) -> None:
-        self._open(lock)
-        request = _lock_request(LckRequest.LOCK, lock, owner, timeout)
+        provide_resource(self, lock)
+        request = lock_request(LckRequest.LOCK, lock, owner, timeout)
         is_queued = False
 
         def wait_for(ticket: int) -> bytes:
@@ -433,7 +209,7 @@ class Handle(WaitingHandle[Lost]):
         try:
             if self._abandoned:
                 self._unlock_abandoned()
-            outcome, _ = self._resolve(_LOCK, request, LCK_LOCK_RESPONSE, wait_for)
+            outcome, _ = self._resolve(LOCK_CALL, request, LCK_LOCK_RESPONSE, wait_for)
         except TimedOutError:
             self._discard(lock)
             raise self._timed_out(lock.name, timeout) from None
@@ -445,7 +221,7 @@ class Handle(WaitingHandle[Lost]):
             raise
         if outcome.status != LckStatus.GRANTED:
             self._discard(lock)
-            raise _refusal(lock.name, outcome.status)
+            raise refusal(lock.name, outcome.status)
         lock.number = outcome.number
         if self._lease.on_granted():
             self._lease.settle()
@@ -455,19 +231,20 @@ class Handle(WaitingHandle[Lost]):
 
         if timeout is not None and timeout <= 0:  # it waits for no other program
             return await cancellable(lambda: self._lock(kind, name, mode, timeout, owner), kind.release)
-        self._check_open(_LOCK)
-        lock, waiters = kind(self, next(self._numbers), 0, encode(name), mode, 0), self._task_waiters()
+        self._check_open(LOCK_CALL)
+        lock = kind(self, next(self._numbers), 0, encode(name), mode, 0)
+        waiters = self._task_waiters()
         end = None if timeout is None else time.monotonic() + timeout
 
         def timed_out() -> Awaitable[LockedError]:
             return to_completion(lambda: self._timed_out(lock.name, timeout))  # the calls thread may be busy
 
         def request() -> None:
-            self._open(lock)
+            provide_resource(self, lock)
             self._locks[lock.id] = lock
             self._unlock_abandoned()
             left = None if end is None else max(end - time.monotonic(), 1 / NANOSECONDS)  # 0 means NO_QUEUE
-            self._request(_LOCK, _lock_request(LckRequest.LOCK_ASYNC, lock, owner, left))
+            self._request(LOCK_CALL, lock_request(LckRequest.LOCK_ASYNC, lock, owner, left))
 
         def accept(notice: LckGrantedNotice) -> Callable[[], None] | None:
             if notice.error != CsError.OK or notice.status != LckStatus.GRANTED:
@@ -491,8 +268,8 @@ class Handle(WaitingHandle[Lost]):
         if notice.error == CsError.TIMEOUT:
             raise await timed_out()
         if notice.error != CsError.OK:
-            raise from_code(notice.error, _LOCK)
-        raise _refusal(lock.name, notice.status)
+            raise from_code(notice.error, LOCK_CALL)
+        raise refusal(lock.name, notice.status)
 
     def _task_waiters(self) -> Waiters:
         from libais.lck._waiters import Waiters  # imported late, because it loads asyncio
@@ -514,68 +291,13 @@ class Handle(WaitingHandle[Lost]):
 
     def _timed_out(self, name: bytes, timeout: float | None) -> LockedError:
         advice = NoQuorumError.advice if self._lacks_quorum() else self._obstacles() or None
-        return LockedError(f"{_LOCK}: {name!r} did not become free within {timeout} s", advice=advice)
+        return LockedError(f"{LOCK_CALL}: {name!r} did not become free within {timeout} s", advice=advice)
 
     def _obstacles(self) -> str:
         from libais.lck._obstacles import describe_obstacles  # imported late: few programs get here
 
         with using_directory(self._directory):
             return describe_obstacles(self._waiter)
-
-    def _open(self, lock: Lock) -> None:
-        """Give `lock` an idle open resource for its name, opening one if necessary."""
-        if self._idle.lend(lock):
-            return
-        self._close_idle(keep=IDLE_LOCK_NAMES_MAX - 1)
-        while True:
-            try:
-                self._open_resource(lock)
-                return
-            except NoResourcesError as error:
-                if not self._close_idle(keep=0):
-                    raise NoResourcesError(
-                        error.what,
-                        advice=f"cannot lock {decode(lock.name)!r}: too many lock names are in use, "
-                        f"{len(self._locks)} of them on this handle (limits: lck.opens and lck.resources)",
-                    ) from None
-
-    def _open_resource(self, lock: Lock) -> None:
-        what = "saLckResourceOpen"
-        number = next(self._numbers)
-        request = LckOpenRequest(
-            LckRequest.RESOURCE_OPEN,
-            LCK_OPEN_REQUEST.size,
-            number,
-            LckOpenFlag.CREATE,
-            packed_name(what, lock.name),
-        )
-        try:
-            self._request(what, LCK_OPEN_REQUEST.pack(request))
-            lock._resource = number
-        except CsException:
-            raise
-        except BaseException:
-            self._idle.retired[number] = lock.name  # the call was interrupted, but the open may still succeed
-            raise
-
-    def _close_idle(self, keep: int) -> bool:
-        """Close all but `keep` idle resources.  Return True if there were more."""
-        self._idle.retire_surplus(keep)
-        return self._close_retired()
-
-    def _close_retired(self) -> bool:
-        numbers = list(self._idle.retired)
-        for number in numbers:
-            self._close_resource(number)
-            self._idle.retired.pop(number, None)
-        return bool(numbers)
-
-    def _close_resource(self, number: int) -> None:
-        request = LckResourceRequest(LckRequest.RESOURCE_CLOSE, LCK_RESOURCE_REQUEST.size, number)
-        try:
-            self._request("saLckResourceClose", LCK_RESOURCE_REQUEST.pack(request))
-        except BadHandleError:
-            self._check_open("saLckResourceClose")  # otherwise the resource was not open
 
     def _release(self, lock: Lock) -> None:
         self._locks.pop(lock.id, None)
@@ -615,7 +337,7 @@ class Handle(WaitingHandle[Lost]):
         No program needs this, because the handle closes the least recently used resources by itself.
         """
         self._idle.retire(encode(name))
-        self._close_retired()
+        close_retired(self)
 
     # --- the lease -----------------------------------------------------------------------------
 
@@ -625,16 +347,16 @@ class Handle(WaitingHandle[Lost]):
         This holds even if the daemon hangs and cannot report a loss.  The result is infinite if other nodes
         never take over automatically, or if the daemon is too old to report it.
         """
-        return _seconds_left(self._request("lease_left", _LEASE_QUERY))
+        return seconds_left(self._request("lease_left", LEASE_QUERY))
 
     alease_left = threaded(lease_left)
 
     def _query_lease(self, on_answer: Callable[[float], object]) -> None:
         def receive(response: bytes) -> None:
             if RESPONSE_HEADER.unpack(response).error == CsError.OK:
-                on_answer(_seconds_left(response))
+                on_answer(seconds_left(response))
 
-        self._request("lease_left", _LEASE_QUERY, retry_for=math.inf, on_response=receive)
+        self._request("lease_left", LEASE_QUERY, retry_for=math.inf, on_response=receive)
 
     def _held(self) -> list[int]:
         return [lock.id for lock in self._locks.copy().values() if lock.number and not lock._lost]
@@ -655,7 +377,7 @@ class Handle(WaitingHandle[Lost]):
         value: up to 4096 bytes that `who_leads` returns, such as the leader's address.
         Raises the errors of `exclusive` and of checkpoints.
         """
-        return self._lead(name, value, timeout, _owner(self._waiter), [])
+        return self._lead(name, value, timeout, current_owner(self._waiter), [])
 
     def aleader(self, name: Name, value: Name = b"", timeout: float | None = None) -> PendingLock[Leadership]:
         """Become the leader for `name` with `async with` or `await`.  See `leader`."""
@@ -668,7 +390,7 @@ class Handle(WaitingHandle[Lost]):
             lock = self._lock(Leadership, name, Mode.EXCLUSIVE, timeout, owner, requested)
             return self._publish(lock, value)
         except BaseException:
-            _give_up(requested)
+            give_up(requested)
             raise
 
     async def _alead(self, name: Name, value: Name, timeout: float | None, owner: int) -> Leadership:
@@ -723,17 +445,7 @@ class Handle(WaitingHandle[Lost]):
             answer = self._request(what, LCK_LIST_REQUEST.pack(request))
             count = self._unpack(what, LCK_LIST_RESPONSE, answer).locks
             for index in range(count):
-                found = LCK_LISTED.unpack(answer, LCK_LIST_RESPONSE.size + index * LCK_LISTED.size)
-                yield Taken(
-                    name_of(found.name),
-                    found.nodeid,
-                    found.pid,
-                    Mode(found.mode),
-                    found.holding == LckHolding.WAITED_FOR,
-                    found.holding == LckHolding.ORPHANED,
-                    found.since / 1e9,
-                    found.number,
-                )
+                yield listed_lock(answer, index)
             skip += count
             if not count:
                 return
@@ -753,7 +465,7 @@ class Handle(WaitingHandle[Lost]):
         """Release orphan locks on `name` that C programs took with SA_LCK_LOCK_ORPHAN (saLckLockPurge)."""
         borrower = Lock(self, 0, 0, encode(name), Mode.EXCLUSIVE, 0)
         with Finally(self._idle.reclaim, borrower):
-            self._open(borrower)
+            provide_resource(self, borrower)
             request = LckResourceRequest(LckRequest.PURGE, LCK_RESOURCE_REQUEST.size, borrower._resource)
             self._request("saLckLockPurge", LCK_RESOURCE_REQUEST.pack(request))
 
@@ -848,25 +560,3 @@ class Handle(WaitingHandle[Lost]):
 
     def _call_back(self, event: Lost) -> None:
         """Do nothing: there is no callback, and a program that dispatches checks `Lock.lost`."""
-
-
-def _give_up(requested: list[Lock]) -> None:
-    for lock in requested:
-        lock._give_up()
-
-
-def _lock_request(kind: LckRequest, lock: Lock, owner: int, timeout: float | None) -> bytes:
-    flags = LckFlag.NO_QUEUE if timeout is not None and timeout <= 0 else 0
-    fields = lock._resource, lock.id, owner, 0, to_time(timeout), lock.mode, flags
-    return LCK_LOCK_REQUEST.struct.pack(kind, LCK_LOCK_REQUEST.size, *fields)
-
-
-def _seconds_left(response: bytes) -> float:
-    left = LCK_LOCK_RESPONSE.unpack(response).ticket
-    return (left - 1) / 1000 if left else math.inf
-
-
-def _refusal(name: bytes, status: int | None) -> CsException:
-    if status in (LckStatus.DEADLOCK, LckStatus.DUPLICATE_EX):
-        return DeadlockError(f"{_LOCK}: the holder of {name!r} waits for this thread")
-    return LockedError(f"{_LOCK}: {name!r} is not free")

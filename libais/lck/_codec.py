@@ -1,0 +1,62 @@
+"""Encodes the lock requests, and decodes the daemon's answers."""
+
+from __future__ import annotations
+
+import math
+from typing import Final
+
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RequestHeader
+from aisexec_ipc.layouts.lck import (
+    LCK_LIST_RESPONSE,
+    LCK_LISTED,
+    LCK_LOCK_REQUEST,
+    LCK_LOCK_RESPONSE,
+    LckFlag,
+    LckHolding,
+    LckRequest,
+    LckStatus,
+)
+from aisexec_ipc.layouts.sa import name_of
+from libais._common.sa_types import to_time
+from libais.errors import CsException
+from libais.lck._locks import Lock
+from libais.lck._types import DeadlockError, LockedError, Mode, Taken
+
+LOCK_CALL: Final = "saLckResourceLock"
+
+LEASE_QUERY: Final = REQUEST_HEADER.pack(RequestHeader(LckRequest.LIMIT_GET, REQUEST_HEADER.size))
+
+
+def lock_request(kind: LckRequest, lock: Lock, owner: int, timeout: float | None) -> bytes:
+    """Return the request for a lock.  With a timeout of 0, the daemon does not queue it."""
+    flags = LckFlag.NO_QUEUE if timeout is not None and timeout <= 0 else 0
+    fields = lock._resource, lock.id, owner, 0, to_time(timeout), lock.mode, flags
+    return LCK_LOCK_REQUEST.struct.pack(kind, LCK_LOCK_REQUEST.size, *fields)
+
+
+def refusal(name: bytes, status: int | None) -> CsException:
+    """Return the exception for a lock that the daemon has not granted."""
+    if status in (LckStatus.DEADLOCK, LckStatus.DUPLICATE_EX):
+        return DeadlockError(f"{LOCK_CALL}: the holder of {name!r} waits for this thread")
+    return LockedError(f"{LOCK_CALL}: {name!r} is not free")
+
+
+def seconds_left(response: bytes) -> float:
+    """Return the rest of the lease from the response to LEASE_QUERY."""
+    left = LCK_LOCK_RESPONSE.unpack(response).ticket
+    return (left - 1) / 1000 if left else math.inf
+
+
+def listed_lock(response: bytes, index: int) -> Taken:
+    """Return one entry of the response to a LIST request."""
+    found = LCK_LISTED.unpack(response, LCK_LIST_RESPONSE.size + index * LCK_LISTED.size)
+    return Taken(
+        name_of(found.name),
+        found.nodeid,
+        found.pid,
+        Mode(found.mode),
+        found.holding == LckHolding.WAITED_FOR,
+        found.holding == LckHolding.ORPHANED,
+        found.since / 1e9,
+        found.number,
+    )

@@ -1,0 +1,36 @@
+"""Numbers the threads, greenlets and tasks that own locks, so that the daemon can detect deadlocks."""
+
+from __future__ import annotations
+
+import itertools
+import sys
+import threading
+import weakref
+
+from aisexec_ipc.waiting import GeventWaiter, Waiter
+
+_threads = itertools.count(1)
+
+
+class _Thread(threading.local):
+    """Gives each thread a unique number.  The system's thread ids are unsuitable, because they are reused."""
+
+    def __init__(self) -> None:
+        self.number = next(_threads)
+
+
+_thread = _Thread()
+_tasks: weakref.WeakKeyDictionary[object, int] = weakref.WeakKeyDictionary()
+
+
+def current_owner(waiter: Waiter) -> int:
+    """Return the owner id of the current asyncio task, greenlet or thread, which deadlock detection uses."""
+    asyncio = sys.modules.get("asyncio")
+    loop = asyncio and asyncio._get_running_loop()  # unlike get_running_loop, it raises no exception
+    task = asyncio and loop and asyncio.current_task(loop)
+    if task is None and isinstance(waiter, GeventWaiter):
+        from gevent import getcurrent
+
+        # `_thread` cannot tell greenlets apart if gevent patches the process after this import, or never.
+        task = getcurrent()
+    return _thread.number if task is None else _tasks.setdefault(task, next(_threads))
