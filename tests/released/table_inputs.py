@@ -18,6 +18,8 @@ import pytest
 
 from aisexec.config.types.canonical import as_json
 from aisexec.services.failover.amf import codec, engine
+from aisexec.services.failover.amf.messages import RenewLease
+from aisexec_ipc.layouts.amf import Operation
 
 SCENARIOS = [
     "amf", "amf_admin_merge", "amf_changes", "amf_components", "amf_failures", "amf_fitness",
@@ -87,7 +89,7 @@ class Recorder:
         return change.transitional, sorted(change.left)
 
     def _message(self, amf, sender, message, time):
-        if isinstance(message, engine.RenewLease) and not amf.table.dirty_groups:
+        if isinstance(message, RenewLease) and not amf.table.dirty_groups:
             return None  # most messages are such renewals, which leave the scheduler nothing to do
         accepts_commands = bool(amf._ledger.decision.accepts_commands or not amf.table.all_have_ledger)
         data = codec.encode(message, time, 0).hex()
@@ -178,7 +180,7 @@ def run_placement(recorder):
             elif action == "restart":
                 cluster.node(random.choice(names)).guard.restart("kill")
             elif action == "move":
-                cluster.order(engine.Operation.SI_SWAP, service)
+                cluster.order(Operation.SI_SWAP, service)
             else:
                 alone, *others = random.sample([1, 2, 3], 3)
                 cluster.partition([alone], others)

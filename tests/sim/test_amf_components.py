@@ -201,7 +201,7 @@ def test_component_that_two_nodes_register_at_once_keeps_its_role_on_only_one(mo
 def test_registration_that_a_report_of_running_units_has_erased_is_repeated():
     cluster, _, standby = active_and_standby()
     engine = cluster.engine("beta")
-    engine._supervisor._report(NodeRunning(engine.status.ring_seq, ()))
+    engine._supervisor.node_reports._send(NodeRunning(engine.status.ring_seq, ()))
     cluster.node("beta").carry_out()
     cluster.pass_time(1)
     assert standby.take_callbacks() == ["CSI_REMOVE", "STANDBY"]

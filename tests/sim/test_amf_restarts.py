@@ -11,6 +11,7 @@ from aisexec.icmap import text
 from aisexec.services.failover.amf.admin.why import why
 from aisexec.services.failover.amf.cluster import sync
 from aisexec.services.failover.amf.cluster.hello import Handshake
+from aisexec.services.failover.amf.cluster.node_reports import NodeReports
 from aisexec.services.failover.amf.cluster.readoption import Readoption
 from aisexec.services.failover.amf.cluster.supervisor import Supervisor
 from aisexec.services.failover.amf.names import find_entity
@@ -263,7 +264,7 @@ def test_node_keeps_its_services_when_it_merges_with_a_restarted_peer(in_time, m
 def test_services_keep_running_while_a_rejoined_node_stays_unsure(name, monkeypatch):
     cluster = make()
     since, slow = len(cluster.history.records), NAMES.index(name) + 1
-    monkeypatch.setattr(Supervisor, "_is_unsure", property(lambda one: one._status.nodeid == slow))
+    monkeypatch.setattr(NodeReports, "is_unsure", property(lambda one: one._status.nodeid == slow))
     restart(cluster, "kill", name)
     assert_undisturbed(cluster, since)
 

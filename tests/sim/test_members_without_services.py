@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from aisexec.config.types.cluster import NOTHING
-from aisexec.services.failover.amf.cluster import leftover_exchange
+from aisexec.services.failover.amf.cluster import leftover_reports
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.decision import Claim
 from aisexec.services.ledger.engine import Ledger
@@ -70,7 +70,7 @@ def test_voter_and_a_node_with_the_table_continue_the_term():
 @pytest.mark.tier("all")
 def test_restarted_daemon_renews_its_lease_while_another_member_is_awaited(monkeypatch):
     # A member that can list its leftovers is not awaited.
-    monkeypatch.setattr(leftover_exchange, "REPORT_ENTRIES_MAX", 0)
+    monkeypatch.setattr(leftover_reports, "REPORT_ENTRIES_MAX", 0)
     cluster = started(service("vm", AGENT) + service("web", PROGRAM, "gamma beta"))
     cluster.node("alpha").guard.inject("stuck", "vm", 12)
     cluster.reload(service("web", PROGRAM, "gamma beta"))

@@ -42,5 +42,6 @@ Each layer imports only layers that are listed before it:
     api/                                 library calls of SA Forum components and OCF agents
     health/                              the health model: the state of each service and node, with its reason
     admin/                               administrative commands, status and log output
+    routing                              passes each delivered message to the parts that react to it
     engine                               connects the layers to the executive
 """

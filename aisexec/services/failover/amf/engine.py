@@ -1,4 +1,9 @@
-"""The AMF service: connects the layers of this package to the executive. See docs/internals/amf.md."""
+"""The AMF service: connects the layers of this package to the executive. See docs/internals/amf.md.
+
+AMF has five kinds of input: client requests, the guard's events, delivered messages, reloads and membership
+changes. This file has a section for each. It decides nothing about services, only the order in which the
+parts learn of an input.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +28,6 @@ from aisexec.services.failover.amf import codec
 from aisexec.services.failover.amf.admin.commands import Commands
 from aisexec.services.failover.amf.admin.dlm_fencing import DlmFencing
 from aisexec.services.failover.amf.admin.notifications import Notifications
-from aisexec.services.failover.amf.admin.operations import apply_command
 from aisexec.services.failover.amf.admin.outages import Outages
 from aisexec.services.failover.amf.api.attribute_requests import AttributeRequests
 from aisexec.services.failover.amf.api.requests import Requests
@@ -38,7 +42,7 @@ from aisexec.services.failover.amf.cluster.restart_moves import RestartMoves
 from aisexec.services.failover.amf.cluster.self_fencing import SelfFencing
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.supervisor import Supervisor
-from aisexec.services.failover.amf.cluster.sync import TableSync
+from aisexec.services.failover.amf.cluster.sync import Agreement, TableSync
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.codec import Function
 from aisexec.services.failover.amf.health.observer import Observer
@@ -46,46 +50,20 @@ from aisexec.services.failover.amf.limits import AMF_UNSENT_BYTES_MAX, AMF_UNSEN
 from aisexec.services.failover.amf.messages import (
     LOW_32_BITS,
     SERVICE,
-    AdminCommand,
-    AdminState,
-    AgentNotified,
     AmfMessage,
     Continue,
-    DaemonRestarting,
-    DiskClaims,
-    DisksFree,
-    EnterPhase,
-    FitnessReport,
     Go,
     Hello,
-    LeftoverReport,
     MismatchIdle,
-    MountSources,
-    NodeIdle,
     NodeLeaving,
-    NodeRunning,
-    NotifyAgents,
-    OldGuardMounts,
-    ReleaseNode,
-    ReleaseUnit,
-    ReloadApplied,
     ReloadPosition,
-    RenewLease,
-    RestoreAttribute,
-    SetAttribute,
     SnapshotEntry,
-    StrayReport,
-    TableChecksum,
-    UnitFailed,
-    UnitReport,
-    WaitReport,
 )
-from aisexec.services.failover.amf.names import describe_entity, in_words, units_of
 from aisexec.services.failover.amf.reports import Reports
+from aisexec.services.failover.amf.routing import Router
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.node_fitness import NodeFitness
 from aisexec.services.failover.amf.table import events
-from aisexec.services.failover.amf.table.admin_state import restore_admin_state
 from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.failover.amf.table.reload import migrate
 from aisexec.services.failover.amf.table.scheduler import schedule
@@ -95,12 +73,12 @@ from aisexec.services.history.engine import History
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.notices.engine import Notices
-from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING, Configuration, RingId
-from aisexec_ipc.layouts.amf import CALLS, SERVICE_NAME, AmfRequest, Operation
+from aisexec.totem.types import LOG_ERR, Configuration, RingId
+from aisexec_ipc.layouts.amf import CALLS, SERVICE_NAME, AmfRequest
 
 
 class Amf(Service):
-    """Routes the executive's events and delivered messages to the parts of AMF on this node.
+    """Owns the parts of AMF on this node, and passes the executive's events to them.
 
     The handlers only change state. After each input, `settle` runs once and acts on the new state.
     """
@@ -113,11 +91,17 @@ class Amf(Service):
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
-        ledger, watchdog = cast("Ledger", others[Ledger.id]), cast("Wd", others[Wd.id])
-        quorum, durable = cast("Quorum", others[Quorum.id]), cast("Durable | None", others.get(Durable.id))
-        disks, history = cast("DiskMonitor", others[DiskMonitor.id]), cast("History", others[History.id])
-        events, notices = cast("Evt", others[Evt.id]), cast("Notices", others[Notices.id])
-        return cls(context, events, ledger, watchdog, quorum, durable, disks, history, notices)
+        return cls(
+            context,
+            publisher=cast("Evt", others[Evt.id]),
+            ledger=cast("Ledger", others[Ledger.id]),
+            watchdog=cast("Wd", others[Wd.id]),
+            quorum=cast("Quorum", others[Quorum.id]),
+            durable=cast("Durable | None", others.get(Durable.id)),
+            disks=cast("DiskMonitor", others[DiskMonitor.id]),
+            history=cast("History", others[History.id]),
+            notices=cast("Notices", others[Notices.id]),
+        )
 
     def __init__(
         self,
@@ -132,35 +116,49 @@ class Amf(Service):
         notices: Notices,
     ) -> None:
         super().__init__(context)
-        send = self._send
-        self._inputs = 1
-        """The number of event handlers in progress. `settle` does nothing until this is 0.
+        self._ledger = ledger
+        self.history = history
+        self._clients: dict[int, Client] = {}
+        self._settle_holds = 1
+        """The number of handlers in progress, including `settle` itself. `settle` waits until this is 0.
 
         The initial value of 1 holds `settle` back until `start` has run.
         """
         self._is_unsettled = False
+        """True if the state may have changed since `settle` last acted on it."""
         self._changed_units: set[int] = set()
-        self._outbox = Outbox(context, AMF_UNSENT_MAX, AMF_UNSENT_BYTES_MAX)
-        self.status = status = NodeStatus(context.nodeid, Table(context.options.amf))
-        self._reports = reports = Reports(self._multicast, status.table.cluster.digest)
-        self.local = local = LocalUnits(
-            context, status.table, reports, self.settle, lambda: status.is_guard_ready, history
-        )
-        self._fitness = NodeFitness(local, lambda: status.synchronised and status.participates)
-        self.sync = sync = TableSync(context, status)
-        self.checksums = Checksums(context, status, self._send, sync)
-        self._takeover = takeover = Takeover(local, status, send, ledger, self.settle)
-        self._ledger = ledger
+        """The units whose entries in the table have changed since then."""
         self._awaits_ledger = False
         """True from the end of synchronisation until the ledger knows whether the ring has a term."""
+        self.on_units_changed: Callable[[Set[int] | None], None] = lambda units: None
+        """Called after each message with the units whose assignments have changed, or with None for all."""
+        self.on_unit_failed: Callable[[int], None] = lambda unit: None
+        """Called when a unit of this node has failed and has stopped."""
+
+        # The table, and the sending of messages.
+        self.status = status = NodeStatus(context.nodeid, Table(context.options.amf))
+        self._outbox = Outbox(context, AMF_UNSENT_MAX, AMF_UNSENT_BYTES_MAX)
+        self._reports = Reports(self._multicast, status.table.cluster.digest)
+        send = self._send
+
+        # The runner, which starts and stops this node's units.
+        self.local = local = LocalUnits(
+            context, status.table, self._reports, self.settle, lambda: status.is_guard_ready, history
+        )
+        self._fitness = NodeFitness(local, lambda: status.synchronised and status.participates)
+
+        # The coordination with the other nodes.
+        self.sync = sync = TableSync(context, status)
+        self.checksums = Checksums(context, status, send, sync)
+        self._takeover = takeover = Takeover(local, status, send, ledger, self.settle)
         ledger.subscribe(self.settle)
         disks.on_own_change = self.settle
         self._handshake = handshake = Handshake(context, status, ledger)
         self._supervisor = Supervisor(status, send, local, sync, takeover, handshake, self.settle)
-        self._restart_moves = RestartMoves(status, local, takeover)
         self._service_lease = self._supervisor.service_lease
-        self._self_fencing = SelfFencing(status, local, takeover, self._service_lease, watchdog)
         self._maintenance = self._supervisor.maintenance
+        self._restart_moves = RestartMoves(status, local, takeover)
+        self._self_fencing = SelfFencing(status, local, takeover, self._service_lease, watchdog)
         self._coordinator = Coordinator(context, status, send, sync, takeover, handshake)
         self._replicas = ReplicaKeeper(
             status,
@@ -170,10 +168,15 @@ class Amf(Service):
             lambda: self._attributes.save(),
             lambda: self._attributes.acknowledge(),
         )
+        self._old_guards = OldGuards(status, local)
+        self._failback = FailbackTimers(context, status, send)
+
+        # The calls of OCF agents and SA-aware components.
         self._attributes: AttributeRequests = AttributeRequests(context, status, send, self._replicas)
         self._tracking = Tracking(context, status)
         self._requests = Requests(context, local, self._tracking)
-        self._old_guards = OldGuards(status, local)
+
+        # The status and the commands for operators.
         self.health = Observer(
             context, status, takeover, quorum, durable, local, self._old_guards, disks, history, notices
         )
@@ -184,16 +187,26 @@ class Amf(Service):
         )
         self._notifications = Notifications(context, publisher, history)
         self._outages = Outages(context, status)
-        self.history = history
-        self._failback = FailbackTimers(context, status, send)
-        self._clients: dict[int, Client] = {}
-        self.on_units_changed: Callable[[Set[int] | None], None] = lambda units: None
-        """Called after each message with the units whose assignments have changed.
 
-        None stands for all units.
-        """
-        self.on_unit_failed: Callable[[int], None] = lambda unit: None
-        """Called when a unit of this node has failed and has stopped."""
+        self._router = Router(
+            context=context,
+            status=status,
+            ledger=ledger,
+            local=local,
+            fitness=self._fitness,
+            sync=sync,
+            checksums=self.checksums,
+            takeover=takeover,
+            supervisor=self._supervisor,
+            coordinator=self._coordinator,
+            replicas=self._replicas,
+            old_guards=self._old_guards,
+            attributes=self._attributes,
+            commands=self.commands,
+            dlm_fencing=self._dlm_fencing,
+            outages=self._outages,
+            on_unit_failed=lambda unit: self.on_unit_failed(unit),  # the alert service replaces the callback
+        )
 
     @property
     def table(self) -> Table:
@@ -202,12 +215,13 @@ class Amf(Service):
 
     def counters(self) -> Mapping[str, int]:
         table = self.table
-        enabled = (
-            instance for group in table.cluster.groups if group.enabled for instance in group.instances
-        )
+        without_active = 0
+        for group in table.cluster.groups:
+            if group.enabled:
+                without_active += sum(not table.actives(instance) for instance in group.instances)
         return {
             "services": len(table.cluster.instances),
-            "services_without_active": sum(not table.actives(instance) for instance in enabled),
+            "services_without_active": without_active,
             "assignments": sum(map(len, table.assignments)),
             "components": sum(len(runner.unit.running) for runner in self.local.runners.values()),
             "units_failed": sum(bool(unit.fault) for unit in table.units),
@@ -226,30 +240,34 @@ class Amf(Service):
     @contextmanager
     def _handling(self) -> Iterator[None]:
         """Wrap an event handler, so that `settle` runs after the handler and not during it."""
-        self._inputs += 1
+        self._settle_holds += 1
         try:
             yield
         finally:
-            self._inputs -= 1
+            self._settle_holds -= 1
         self.settle()
 
     def settle(self) -> None:
         """Take every action that the current state requires, and repeat while that changes the state."""
         self._is_unsettled = True
-        while self._is_unsettled and not self._inputs:
-            self._is_unsettled, self._inputs = False, 1
+        while self._is_unsettled and not self._settle_holds:
+            self._is_unsettled = False
+            # The parts call `settle` when they change something. Such a call only causes another round.
+            self._settle_holds = 1
             try:
                 self._settle_once()
             finally:
-                self._inputs = 0
+                self._settle_holds = 0
 
     def _settle_once(self) -> None:
         if self._awaits_ledger and not self._ledger.decision.is_deciding:
             self._begin_ring()
         self._reports.send_due()
         self._replicas.update()
-        units, self._changed_units = self._changed_units, set()
-        has_new_mode = self._supervisor.settle(units)
+        changed_units = self._changed_units
+        self._changed_units = set()
+        # This node acts on the ledger's decision first, so that it reports its resulting state to the ledger.
+        has_new_mode = self._supervisor.settle(changed_units)
         self._takeover.update_ledger(may_run_unleased=self._supervisor.may_run_unleased)
         self._coordinator.update()
         self._takeover.release()
@@ -258,7 +276,7 @@ class Amf(Service):
         if has_new_mode:
             self.on_units_changed(None)
 
-    # Clients and the guard.
+    # Client requests.
 
     def requests(self) -> Mapping[int, Request]:
         handlers = {**self.commands.handlers(), **self._requests.handlers()}
@@ -279,9 +297,11 @@ class Amf(Service):
         self._attributes.on_disconnected(client)
         self.commands.on_disconnected(client.id)
 
+    # Startup, the guard's events, and shutdown.
+
     def start(self) -> None:
         self._supervisor.on_start()
-        self._inputs = 0
+        self._settle_holds = 0
         self.settle()
 
     def on_guard_event(self, event: ProgramEvent) -> None:
@@ -303,6 +323,7 @@ class Amf(Service):
         else:
             self.local.on_guard_event(event)
         if isinstance(event, Resumed | Clean):
+            # These queries run through the guard, which accepts requests from now on.
             self._takeover.stop_times.read()
             self._takeover.disks.mount_units.read()
         self._self_fencing.after_guard_event(event)
@@ -336,6 +357,7 @@ class Amf(Service):
         self._multicast(message)
 
     def _multicast(self, message: AmfMessage) -> bytes:
+        """Queue a message for safe delivery, stamped with the time and this node's digest."""
         data = codec.encode(message, self.context.wall_time, self.table.cluster.digest)
         self._outbox.submit([data], safe=True)
         return data
@@ -356,35 +378,43 @@ class Amf(Service):
         return handlers | {Function.STATE: Message(self.sync.on_state, STATE_HEAD.size)}
 
     def _on_message(self, function: Function, sender: int, data: bytes) -> None:
+        """Apply a message, or drop it if its numbers of units and groups refer to another amf.conf."""
         time, digest = codec.decode_stamp(data)
         if sender == self.context.nodeid:
             self._reports.on_delivered(bytes(data))
-        same_file, is_present = self.sync.on_delivered(sender, digest), sender in self.table.present
-        if function is Function.CLEAN and not (self.status.participates and is_present):
+        has_own_digest = self.sync.on_delivered(sender, digest)
+        sender_participates = sender in self.table.present
+        if function is Function.CLEAN and not (self.status.participates and sender_participates):
             self._on_report_across_mismatch(sender, codec.decode(function, data))
+        if self.status.participates and has_own_digest:
+            self._on_own_file_message(sender, codec.decode(function, data), time)
+            return
         if not self.status.participates:
-            if same_file and is_present:
+            if has_own_digest and sender_participates:
                 # This node is mismatched, but a participating member now has the same amf.conf. Force a new
                 # ring, in which the members compare their digests again and the mismatch may end.
                 self.sync.request_comparison()
-        elif same_file:
-            self._on_own_file_message(sender, codec.decode(function, data), time)
-            return
-        elif is_present:
+        elif sender_participates:
+            # A reload has overtaken the message, or this node has yet to make the sender's reload.
             self.sync.on_dropped()
-            if isinstance(dropped := codec.decode(function, data), ReloadPosition):
-                self.sync.on_reload_position(sender, dropped)
+            message = codec.decode(function, data)
+            if isinstance(message, ReloadPosition):
+                self.sync.on_reload_position(sender, message)
         else:
-            idle = codec.decode(function, data)
-            if isinstance(idle, MismatchIdle) and self._supervisor.mismatch.on_idle(sender, idle):
-                self._handshake.on_hello(sender, Hello(idle.ring & LOW_32_BITS))
+            self._on_mismatched_sender(sender, codec.decode(function, data))
         self.settle()
+
+    def _on_mismatched_sender(self, sender: int, message: AmfMessage) -> None:
+        if isinstance(message, MismatchIdle) and self._supervisor.mismatch.on_idle(sender, message):
+            # The sender's own hello is dropped. That it runs nothing is as good as a sure one.
+            self._handshake.on_hello(sender, Hello(message.ring & LOW_32_BITS))
 
     def _on_own_file_message(self, sender: int, message: AmfMessage, time: int) -> None:
         """Apply a message, schedule the changed groups, and publish the changes."""
-        table, is_coordinator = self.table, self.status.is_coordinator
+        table = self.table
+        is_coordinator = self.status.is_coordinator
         with self._handling():
-            phase = table.phase
+            phase_before = table.phase
             try:
                 self._apply(sender, message, time)
             except LookupError:
@@ -394,11 +424,13 @@ class Amf(Service):
             scheduled = schedule(table)
             may_schedule = table.may_assign and table.phase is Phase.WORKING
             if had_backlog and table.dirty_groups and may_schedule and is_coordinator:
+                # One message schedules only a few groups, so the others need another message.
                 self._send(Continue())
-            if table.phase is not phase:
+            if table.phase is not phase_before:
                 self._coordinator.restart_startup_timer()
             changed = table.take_dirty_units()
             self._changed_units |= changed
+        # The local units have acted by now, so clients, logs and the state file do not delay them.
         if changed or table.events:
             self._tracking.notify_changes()
         self._maintenance.persist_if_changed()
@@ -416,117 +448,18 @@ class Amf(Service):
         if isinstance(message, NodeLeaving) and message.ring == self.status.ring_seq:
             self._ledger.leave(sender, Use.SERVICES)
             if sender == self.context.nodeid:
-                self._supervisor.on_report_delivered(message)
+                self._supervisor.node_reports.on_delivered(message)
 
     def _apply(self, sender: int, message: AmfMessage, time: int) -> None:
         """Apply a message to the table, and then pass it to the parts of this node that react to it."""
         if isinstance(message, Go):
+            # `Go` can withdraw this partition's permission to run a service, so note first what is held.
             self._supervisor.holdings.record()
         ring = events.Ring(self.status.ring_seq, self.status.all_report)
         events.on_message(self.table, ring, sender, message, time)
         if isinstance(message, events.RecordInput):
             self._attributes.persist()
-        match message:
-            case RenewLease() if sender == self.context.nodeid:
-                self._service_lease.lease.on_renewed(message.serial)
-            case DiskClaims() | DisksFree() | MountSources():
-                self._takeover.disks.on_message(sender, message)
-            case OldGuardMounts():
-                self._old_guards.on_report(sender, message)
-            case Go():
-                self._coordinator.on_go(sender, message)
-            case EnterPhase():
-                self._coordinator.restart_startup_timer()
-            case ReleaseNode():
-                self._outages.lost_at = self._coordinator.on_release_node(message)
-            case ReleaseUnit():
-                self._outages.lost_at = self._coordinator.on_release_unit(message)
-            case NodeIdle() | NodeLeaving() | NodeRunning() if message.ring == self.status.ring_seq:
-                self._on_node_report(sender, message)
-            case _ if isinstance(message, UnitReport):
-                self.local.on_report_delivered(sender, message)
-                if isinstance(message, UnitFailed) and sender == self.context.nodeid:
-                    self._fitness.on_unit_failed(message.unit)
-                    self.on_unit_failed(message.unit)
-            case _:
-                self._apply_other(sender, message, time)
-
-    def _apply_other(self, sender: int, message: AmfMessage, time: int) -> None:
-        match message:
-            case Hello():
-                self._supervisor.on_hello(sender, message)
-            case DaemonRestarting():
-                self._ledger.fences.on_restart_announced(sender)
-            case ReloadApplied() | LeftoverReport() | StrayReport() | WaitReport():
-                self._supervisor.leftover_exchange.on_report(sender, message)
-            case FitnessReport():
-                self._fitness.on_delivered(message)
-            case ReloadPosition():
-                self.sync.on_reload_position(sender, message)
-            case TableChecksum():
-                self.checksums.on_checksum(sender, message)
-            case AdminCommand():
-                self._on_admin_command(sender, message, time)
-            case AdminState():
-                self._on_admin_state(sender, message)
-            case SetAttribute() | RestoreAttribute():
-                self._attributes.on_delivered(sender, message)
-            case NotifyAgents():
-                self.local.on_notify_agents(sender, message)
-            case AgentNotified():
-                self.local.on_agent_notified(sender, message)
-
-    def _on_node_report(self, sender: int, message: NodeIdle | NodeLeaving | NodeRunning) -> None:
-        is_own = sender == self.context.nodeid
-        if is_own:
-            self._supervisor.on_report_delivered(message)
-        match message:
-            case NodeLeaving():
-                self._ledger.leave(sender, Use.SERVICES)
-            case NodeIdle():
-                self._dlm_fencing.on_node_idle(sender)
-                if is_own:
-                    # `NodeIdle` has erased the registrations of this node's external components from the
-                    # table.
-                    self.local.on_table_replaced()
-            case NodeRunning():
-                if is_own:
-                    self.local.on_claim_delivered()
-                    # `NodeRunning` has erased this node's transient attributes from the table.
-                    self._attributes.resend()
-
-    def _on_admin_command(self, sender: int, command: AdminCommand, time: int) -> None:
-        # A command is ignored outside a term. Otherwise a node that is being cut off could end up with newer
-        # settings than the quorate partition, and its settings would win the merge. The exception is a ring
-        # in which some member has no quorum provider. That member applies every command, so the others must
-        # do the same to keep the tables equal.
-        counts = self._ledger.decision.accepts_commands or not self.table.all_have_ledger
-        if sender == self.context.nodeid:
-            self.commands.pending.on_delivered(command, applied=counts)
-        if not counts or not apply_command(self.table, command, time):
-            return
-        self._on_admin_state_changed()
-        what = f"{in_words(command.operation)} {describe_entity(self.table.cluster, command.target)}"
-        self.context.log(LOG_NOTICE, f"Administrative command from node {sender}: {what}")
-        if command.operation is Operation.PROMOTE_WITH_DATA_LOSS:
-            self._replicas.on_data_loss_accepted(command.target.number)
-        if command.operation is Operation.RESTART:
-            self.local.restart(units_of(self.table.cluster, command.target))
-        if command.operation is Operation.REPAIRED:
-            self.local.clear_failures(units_of(self.table.cluster, command.target))
-
-    def _on_admin_state(self, sender: int, message: AdminState) -> None:
-        table = self.table
-        had_commands, before = bool(table.admin_time), (table.admin, table.maintenance)
-        if restore_admin_state(table, message.content):
-            if had_commands and before != (table.admin, table.maintenance):
-                text = f"Adopted the newer locks and maintenance settings of node {sender}"
-                self.context.log(LOG_WARNING, text)
-            self._on_admin_state_changed()
-
-    def _on_admin_state_changed(self) -> None:
-        self._maintenance.persist()
-        self._coordinator.restart_startup_timer()
+        self._router.route(sender, message, time)
 
     # Reloads.
 
@@ -548,22 +481,46 @@ class Amf(Service):
     def _reload(self, cluster: Cluster, *, is_agreed: bool = False) -> None:
         """Switch to another amf.conf, at the same position in the message order on all nodes.
 
-        Messages that are still in flight carry the old digest, so every node will drop them. `Reports`
-        repeats those that are still needed.
+        `is_agreed` means that the file comes from the definitions service, on which all members agree.
         """
-        status, supervisor, has_all_hellos = self.status, self._supervisor, self._handshake.has_all_hellos
-        status.table = table = migrate(self.table, cluster, has_all_hellos=has_all_hellos or is_agreed)
-        # The reload has renumbered the units. `supervisor.recheck` below re-evaluates all of them.
+        status = self.status
+        has_all_hellos = self._handshake.has_all_hellos
+        status.table = migrate(self.table, cluster, has_all_hellos=has_all_hellos or is_agreed)
+        # The reload has renumbered the units. `recheck` below re-evaluates all of them.
         self._changed_units.clear()
         position = self.sync.on_reload()
+        self._load_parts(status.table)
+        if not status.participates or status.table.mismatched:
+            # The new file may have ended the mismatch. Only a new ring compares the digests.
+            self.sync.request_comparison()
+        self._coordinator.restart_startup_timer()
+        self._supervisor.recheck()
+        self._fitness.report_all()
+        if status.synchronised:
+            if not (status.table.may_assign and has_all_hellos):
+                # The coordinator may still be waiting for this node's hello. If the hello was in flight, it
+                # carries the old digest and will be dropped, so send it again.
+                self._supervisor.send_hello()
+            self._attributes.resend()
+        # Either message shows the members that this node has reloaded, and makes them run the scheduler.
+        if position is not None:
+            self._send(position)
+        elif status.synchronised:
+            self._send(Continue())
+
+    def _load_parts(self, table: Table) -> None:
+        """Bring each part to the table of a new amf.conf."""
         self._takeover.on_reload()
         self._coordinator.on_new_table()
+        # The messages in flight carry the old digest, so every node will drop them. The clients that wait
+        # for one are told to try again.
         self._attributes.fail_pending_writes()
         self.commands.pending.on_reload()
         self.local.load(table)
-        supervisor.on_reload()
+        self._supervisor.on_reload()
         self.local.host.notifier.on_new_table(table)
-        self._reports.on_reload(cluster.digest)
+        # `Reports` repeats the dropped reports, with the numbers that the local units now have.
+        self._reports.on_reload(table.cluster.digest)
         self._takeover.disks.on_reload()
         self._old_guards.on_new_table()
         self._takeover.stop_times.read()
@@ -572,24 +529,8 @@ class Amf(Service):
         self._reports.send_due()
         self._outages.clear()
         self.local.on_table_replaced()
-        if not status.participates or table.mismatched:
-            self.sync.request_comparison()
-        self._coordinator.restart_startup_timer()
-        supervisor.recheck()
-        self._fitness.report_all()
-        if status.synchronised:
-            if not (table.may_assign and has_all_hellos):
-                # The coordinator may still be waiting for this node's hello. If the hello was in flight, it
-                # carries the old digest and will be dropped, so send it again.
-                supervisor.send_hello()
-            self._attributes.resend()
-        # Either message shows the members that this node has reloaded, and makes them run the scheduler.
-        if position is not None:
-            self._send(position)
-        elif status.synchronised:
-            self._send(Continue())
 
-    # Membership changes and synchronisation.
+    # Membership changes. The handlers stand in the order in which a new ring calls them.
 
     def on_ring_lost(self) -> None:
         self.health.is_ring_lost = True
@@ -599,7 +540,11 @@ class Amf(Service):
         self._dlm_fencing.on_configuration(change)
         # From the transitional configuration on, members may deliver different messages. The local units
         # therefore stop following the table until the next ring is synchronised.
-        self.status.synchronised = self._service_lease.lease.valid = self._awaits_ledger = False
+        self.status.synchronised = False
+        # Only a term of the new ring can renew the lease.
+        self._service_lease.lease.valid = False
+        # A ring that was still waiting for the ledger will never begin.
+        self._awaits_ledger = False
         self._reports.on_ring_ended()
         events.on_configuration(self.table, is_losing_members=change.transitional and bool(change.left))
         if change.joined:  # hosts in the other partition may have stale ARP entries for our addresses
@@ -607,12 +552,13 @@ class Amf(Service):
         self._supervisor.recheck()
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
+        # Messages wait in the outbox until `_begin_ring`, so that no table changes during the exchange.
         self._outbox.closed = True
         self.status.ring_seq = ring_id.seq
         self._supervisor.holdings.record()
         self._coordinator.on_new_table()
         self._supervisor.readoption.on_new_ring()
-        self._supervisor.leftover_exchange.on_new_ring()
+        self._supervisor.leftover_tracker.await_reports()
         self._handshake.on_new_ring()
         self._takeover.disks.on_new_ring(members)
         self._old_guards.on_new_table()
@@ -626,35 +572,47 @@ class Amf(Service):
             self._install_table()
 
     def _install_table(self) -> None:
-        status, table = self.status, self.table
-        winner, merged, present, mismatched, status.participates = self.sync.agree()
-        status.all_report = self._ledger.all_report(present)
-        all_have_ledger = present <= self.context.members_with(Ledger.id)
-        events.on_members(table, present, mismatched, all_have_ledger=all_have_ledger)
-        if merged and winner is not None:
-            self._merge(winner)
+        """Bring the table to the state that the members have agreed on in the exchange."""
+        status = self.status
+        table = self.table
+        agreement = self.sync.agree()
+        status.participates = agreement.participates
+        status.all_report = self._ledger.all_report(agreement.present)
+        all_have_ledger = agreement.present <= self.context.members_with(Ledger.id)
+        events.on_members(table, agreement.present, agreement.mismatched, all_have_ledger=all_have_ledger)
+        if agreement.merged and agreement.winner is not None:
+            self._merge(agreement.winner)
         self._fitness.forget_rechecks()
         self.sync.finish()
-        may_be_stale = self.sync.quorate_ring and table.cluster.units and (merged or not table.may_assign)
-        awaited = table.present | table.mismatched if may_be_stale else set()
-        self._handshake.start(awaited)
+        # A table from a merge, or from a ring that could not assign work, may lack running services. Each
+        # member then has to confirm it with a hello before any work is assigned.
+        may_be_stale = agreement.merged or not table.may_assign
+        needs_hellos = may_be_stale and self.sync.quorate_ring and table.cluster.units
+        self._handshake.start(table.present | table.mismatched if needs_hellos else set())
         events.on_new_ring(table, all_report=status.all_report)
-        self.local.host.notifier.on_new_table(table, repeats=merged)
+        self.local.host.notifier.on_new_table(table, repeats=agreement.merged)
         self._replicas.on_new_ring()
         if not status.participates:
             events.on_mismatch(table)
-            self._supervisor.void_assignments("amf.conf mismatch")
+            self._supervisor.node_reports.void_assignments("amf.conf mismatch")
             self._attributes.fail_pending_writes()
-        if self._ledger.has_provider:
-            self._takeover.on_new_ring(table.lost | (set() if merged else self._takeover.lost - present))
-        else:
-            events.release_lost(table, self.context.wall_time)
+        self._begin_takeover(agreement)
+
+    def _begin_takeover(self, agreement: Agreement) -> None:
+        """Tell the takeover which lost nodes may still run services."""
+        if not self._ledger.has_provider:
+            # Without quorum, every partition runs every service, so there is nothing to wait for.
+            events.release_lost(self.table, self.context.wall_time)
             self._takeover.on_new_ring(set())
+            return
+        # A merge leaves only the agreed table to go by. Otherwise the earlier losses still count.
+        still_lost = set() if agreement.merged else self._takeover.lost - agreement.present
+        self._takeover.on_new_ring(self.table.lost | still_lost)
 
     def _merge(self, winner: Version[SnapshotEntry]) -> None:
         """Adopt the winning table if it is not this node's own, and resend the reports that it might lack."""
-        status, adopts = self.status, self.context.nodeid not in winner.members
-        if status.participates and adopts:
+        status = self.status
+        if status.participates and self.context.nodeid not in winner.members:
             try:
                 restore(self.table, winner.entries)
             except (ValueError, LookupError) as error:
@@ -673,7 +631,11 @@ class Amf(Service):
 
     def _begin_ring(self) -> None:
         """Send the hello and the queued messages, now that the ledger knows whether the ring has a term."""
-        self._awaits_ledger, self.status.synchronised, self._outbox.closed = False, True, False
+        self._awaits_ledger = False
+        # All members have the same table and the ledger has decided, so the parts may act on both.
+        self.status.synchronised = True
+        # Every member applies a message that is sent from now on to that same table.
+        self._outbox.closed = False
         # The reports must precede the hello, because the hello lets the coordinator assign work.
         self._reports.on_new_ring()
         self._fitness.report_all()

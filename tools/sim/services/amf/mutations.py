@@ -28,8 +28,7 @@ from aisexec.services.failover.amf.drivers.mount import MountDriver
 from aisexec.services.failover.amf.drivers.program import ProgramDriver
 from aisexec.services.failover.amf.drivers.serial_actions import SerialActions
 from aisexec.services.failover.amf.engine import Amf
-from aisexec.services.failover.amf.health import observer
-from aisexec.services.failover.amf.health import service as health
+from aisexec.services.failover.amf.health import observer, service_degraded, service_failed, service_unknown
 from aisexec.services.failover.amf.messages import AmfMessage, UnitFailed
 from aisexec.services.failover.amf.runner import trouble, waits
 from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
@@ -327,12 +326,12 @@ def _amf_vote_not_predicted() -> Patches:
 
 @mutation("amf-running-is-healthy", "every service that has been started counts as healthy", "true status")
 def _amf_running_is_healthy() -> Patches:
-    return [(health._Service, rule, lambda *_: None) for rule in ("_broken", "_unprotected")]
+    return [(service_failed, "broken", lambda *_: None), (service_degraded, "unprotected", lambda *_: None)]
 
 
 @mutation("amf-minority-knows", "a node without quorum judges services by its own table", "true status")
 def _amf_minority_knows() -> Patches:
-    return [(health._Service, rule, lambda self: None) for rule in ("_out_of_sight", "_on_lost_node")]
+    return [(service_unknown, rule, lambda service: None) for rule in ("out_of_sight", "on_lost_node")]
 
 
 @mutation("amf-stop-unreported", "a unit does not report a stop that the table does not show", "true status")

@@ -20,7 +20,8 @@ from aisexec.services.failover.amf.admin.why import why
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.observer import Observer
-from aisexec.services.failover.amf.health.service import see_why, service_health
+from aisexec.services.failover.amf.health.service import service_health
+from aisexec.services.failover.amf.health.service_facts import see_why
 from aisexec.services.failover.amf.health.waits import waits_of
 from aisexec.services.failover.amf.limits import HEALTH_UNITS_MAX, LISTINGS_MAX
 from aisexec.services.failover.amf.messages import AdminCommand, Send

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.cluster.status import NodeStatus
-from aisexec.services.failover.amf.health.service import is_stopped_on_purpose
+from aisexec.services.failover.amf.health.service_stopped import is_stopped_on_purpose
 from aisexec.services.failover.amf.messages import AmfMessage, Hello, UnitReport
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Presence

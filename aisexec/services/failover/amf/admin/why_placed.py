@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.failover.amf.health.service import see_why, switch_on
+from aisexec.services.failover.amf.health.service_facts import see_why
+from aisexec.services.failover.amf.health.service_stopped import switch_on
 from aisexec.services.failover.amf.health.targets import clear_unit
 from aisexec.services.failover.amf.table.preferences import follower_problems, has_preferences, merit
 from aisexec.services.failover.amf.table.records import ACTIVE, Failback

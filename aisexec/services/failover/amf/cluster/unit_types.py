@@ -1,6 +1,10 @@
-"""Which systemd units only systemd can end, and which of those only group other units.
+"""Asks systemd two things about the systemd units in amf.conf. In this file, "unit" means a systemd unit.
 
-A takeover waits for the stop timeouts of the former, and the latter make their services degraded.
+The first is whether a unit lacks processes, as a oneshot service or a target does. The guard cannot end
+such a unit by killing, so a takeover has to wait for its stop timeout.
+
+The second is whether such a unit only groups other units, its "parts". It stays active when they fail, so
+the health model reports its service as degraded.
 """
 
 from __future__ import annotations
@@ -18,78 +22,113 @@ from aisexec.services.failover.amf.runner.prober import PROBE_TIMEOUT, UNITS_PER
 
 
 class UnitTypes:
-    """Asks this node's systemd about units. Calls `on_answer` after each answer."""
+    """Runs `systemctl show` through the guard. Calls `on_answer` after each answer about types."""
 
     def __init__(self, local: LocalUnits, on_answer: Callable[[], None]) -> None:
-        self._local, self._host = local, local.host
-        local.neighbours.on_start.append(self._on_start)
+        self._local = local
+        self._host = local.host
         self._on_answer = on_answer
         self._lacks_processes: dict[str, bool] = {}
-        """The answers for the units that are installed here, by name."""
-        self._requests: set[int] = set()
-        self._unexamined: dict[str, None] = {}
-        """The units without processes whose parts have yet to be asked for, one unit at a time."""
-        self._group_request = 0
+        """Whether each unit lacks processes, by name. A service that is not installed here has no entry."""
+        self._type_requests: set[int] = set()
+        """The request numbers of the unanswered queries for types."""
+        self._parts_queue: dict[str, None] = {}
+        """The units whose parts have yet to be queried, as an ordered set."""
+        self._parts_request = 0
+        """The request number of the unanswered query for parts, or 0. Only one runs at a time."""
+        local.neighbours.on_start.append(self._on_start)
 
     @property
     def is_read(self) -> bool:
-        """True if every query has been answered."""
-        return not self._requests
+        """True if every query for types has been answered. Stop times do not depend on the parts."""
+        return not self._type_requests
+
+    @property
+    def without_processes(self) -> frozenset[str]:
+        """The units that are known to lack processes."""
+        return frozenset(name for name, lacks in self._lacks_processes.items() if lacks)
+
+    def alternatives(self, units: Iterable[str]) -> Iterator[frozenset[str]]:
+        """Yield each value that `without_processes` may have on a node with these units, smallest first.
+
+        Any of the units that are not installed here may lack processes on that node.
+        """
+        known = self.without_processes
+        unknown = [unit for unit in units if unit not in self._lacks_processes]
+        for count in range(len(unknown) + 1):
+            for guess in combinations(unknown, count):
+                yield known.union(guess)
 
     def read(self, units: Sequence[str]) -> None:
         """Ask about all units of amf.conf, and ignore the answers to earlier queries."""
         self._host.programs.name_units(named_units(self._host.table.cluster.units))
-        while self._requests:
-            self._host.dispatcher.cancel(self._requests.pop())
-        self._host.dispatcher.cancel(self._group_request)
-        self._unexamined, self._group_request = {}, 0
-        self._lacks_processes |= {name: True for name in units if not is_service(name)}
-        self._examine(name for name in units if name.endswith(".target"))
-        services = list(filter(is_service, units))
+        self._cancel_queries()
+        # Only the type of a service needs a query. All other kinds of unit count as lacking processes.
+        services = []
+        for name in units:
+            if is_service(name):
+                services.append(name)
+            else:
+                self._lacks_processes[name] = True
+        self._queue_for_parts(name for name in units if name.endswith(".target"))
         for first in range(0, len(services), UNITS_PER_QUERY):
-            self._query(services[first : first + UNITS_PER_QUERY])
+            self._query_types(services[first : first + UNITS_PER_QUERY])
+
+    def _cancel_queries(self) -> None:
+        while self._type_requests:
+            self._host.dispatcher.cancel(self._type_requests.pop())
+        self._host.dispatcher.cancel(self._parts_request)
+        self._parts_request = 0
+        self._parts_queue = {}
 
     def _on_start(self, component: Component) -> None:
         """Ask again about a unit that is being started, because it or its parts may be newly installed."""
-        if (unit := component.systemd_unit) in self._lacks_processes:
-            self._examine([unit])
+        unit = component.systemd_unit
+        if unit in self._lacks_processes:
+            self._queue_for_parts([unit])
         elif unit:
-            self._query([unit])
+            self._query_types([unit])
 
-    def _query(self, services: list[str]) -> None:
-        number = self._host.dispatcher.register(partial(self._on_types, services))
-        self._requests.add(number)
-        command = Command((*SHOW_UNIT_TYPE, *services), {}, keeps=False, leased=False)
+    def _run_query(self, number: int, argv: tuple[str, ...]) -> None:
+        # A query changes nothing, so it needs no lease.
+        command = Command(argv, {}, keeps=False, leased=False)
         self._host.programs.run(number, "copies=systemd", command, PROBE_TIMEOUT)
 
+    # Types.
+
+    def _query_types(self, services: list[str]) -> None:
+        number = self._host.dispatcher.register(partial(self._on_types, services))
+        self._type_requests.add(number)
+        self._run_query(number, (*SHOW_UNIT_TYPE, *services))
+
     def _on_types(self, services: list[str], result: Ran) -> None:
-        self._requests.remove(result.number)
+        self._type_requests.remove(result.number)
         self._lacks_processes |= parse_unit_types(services, result.output)
-        self._examine(services)
+        self._queue_for_parts(services)
         self._on_answer()
 
-    def _examine(self, units: Iterable[str]) -> None:
-        self._unexamined |= {name: None for name in units if self._lacks_processes.get(name)}
-        if self._unexamined and not self._group_request:
-            unit, _ = self._unexamined.popitem()
-            self._group_request = number = self._host.dispatcher.register(partial(self._on_parts, unit))
-            command = Command((*SHOW_GROUP, unit), {}, keeps=False, leased=False)
-            self._host.programs.run(number, "copies=systemd", command, PROBE_TIMEOUT)
+    # Parts.
+
+    def _queue_for_parts(self, units: Iterable[str]) -> None:
+        for name in units:
+            # A unit with processes does work of its own, and so is no mere group.
+            if self._lacks_processes.get(name):
+                self._parts_queue[name] = None
+        self._query_next_parts()
+
+    def _query_next_parts(self) -> None:
+        if self._parts_request or not self._parts_queue:
+            return
+        unit, _ = self._parts_queue.popitem()
+        self._parts_request = self._host.dispatcher.register(partial(self._on_parts, unit))
+        self._run_query(self._parts_request, (*SHOW_GROUP, unit))
 
     def _on_parts(self, unit: str, result: Ran) -> None:
-        self._group_request, known, parts = 0, self._local.neighbours.parts, parse_parts(unit, result.output)
-        if not result.status and parts != known.get(unit, []):
+        self._parts_request = 0
+        known = self._local.neighbours.parts
+        parts = parse_parts(unit, result.output)
+        has_succeeded = not result.status
+        if has_succeeded and parts != known.get(unit, []):
             known[unit] = parts
             self._local.report_troubles()
-        self._examine(())
-
-    @property
-    def without_processes(self) -> frozenset[str]:
-        """The units that are known not to end with their processes."""
-        return frozenset(name for name, lacks in self._lacks_processes.items() if lacks)
-
-    def alternatives(self, units: Iterable[str]) -> Iterator[frozenset[str]]:
-        """Yield what `without_processes` may be on a node that has these units installed, smallest first."""
-        known, unknown = self.without_processes, [unit for unit in units if unit not in self._lacks_processes]
-        for count in range(len(unknown) + 1):
-            yield from map(known.union, combinations(unknown, count))
+        self._query_next_parts()

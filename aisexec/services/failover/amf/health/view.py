@@ -139,7 +139,7 @@ class View:
 
 
 class Verdict(NamedTuple):
-    """The outcome of one of the rules in service.py. `ServiceHealth` documents the fields."""
+    """The outcome of one of the rules that service.py tries. `ServiceHealth` documents the fields."""
 
     state: Health
     reason: str = ""

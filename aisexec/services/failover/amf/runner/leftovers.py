@@ -1,6 +1,6 @@
 """Matches the steps of amf.conf with what may still run on any node.
 
-cluster/leftover_exchange.py supplies the data.
+cluster/leftover_tracker.py supplies the data.
 """
 
 from __future__ import annotations

@@ -28,7 +28,8 @@ MAY_IMPORT = {
     "api": {*BASE, "table", "drivers", "runner", "cluster"},
     "health": {*BASE, "table", "runner", "cluster"},
     "admin": {*BASE, "table", "cluster", "health"},
-    "engine": {*BASE, "table", "reports", "codec", "runner", "cluster", "api", "health", "admin"},
+    "routing": {*BASE, "table", "runner", "cluster", "api", "admin"},
+    "engine": {*BASE, "table", "reports", "codec", "runner", "cluster", "api", "health", "admin", "routing"},
 }
 
 each_source = pytest.mark.parametrize("path", SOURCES, ids=lambda path: str(path.relative_to(ROOT)))
