@@ -138,29 +138,49 @@ AMF_OP = Layout(AmfOp, align=0)
 AMF_ENTRY = Layout(AmfEntry, align=0)
 
 # Several message types share the function CONTINUE. These values of `detail` tell them apart.
-_HELLO, _LEASE_CONFIRMED, _MISMATCH_IDLE, _RELOAD_APPLIED, _FAILBACK_DUE = 1, 2, 3, 4, 5
-_REPLICA_REPORT, _CHECKSUM = 24, 90
+_HELLO = 1
+_LEASE_CONFIRMED = 2
+_MISMATCH_IDLE = 3
+_RELOAD_APPLIED = 4
+_FAILBACK_DUE = 5
+_REPLICA_REPORT = 24
+_CHECKSUM = 90
 # The payload of a replica report: the term, and then one entry for each group.
-_TERM, _RECORD_STATUS = struct.Struct("<q"), struct.Struct("<Iq??")
-_FITNESS, _TROUBLE, _KEEP, _STOPPING = 16, 40, 48, 49
+_TERM = struct.Struct("<q")
+_RECORD_STATUS = struct.Struct("<Iq??")
+_FITNESS = 16
+_TROUBLE = 40
+_KEEP = 48
+_STOPPING = 49
 _TEXT_SEPARATOR = b"\xff"  # UTF-8 never has this byte
-_DISK_CLAIMS, _DISK_CLAIM = 80, struct.Struct("<II?")
-_MOUNT_SOURCES, _MOUNT_SOURCE = 81, struct.Struct("<IBHH")
-_DISKS_FREE, _OLD_GUARD = 56, 57
+_DISK_CLAIMS = 80
+_DISK_CLAIM = struct.Struct("<II?")
+_MOUNT_SOURCES = 81
+_MOUNT_SOURCE = struct.Struct("<IBHH")
+_DISKS_FREE = 56
+_OLD_GUARD = 57
 _FAILURES = 58
 _STRAYS = 60
 _RELOAD_POSITION = 91
-_LEFTOVERS, _WAITS = 70, 71
+_LEFTOVERS = 70
+_WAITS = 71
 # The entries of those two reports. Each ends with the sizes of the two texts that follow it.
-_LEFTOVER, _WAIT = struct.Struct(f"<{KEY_SIZE}s??HH"), struct.Struct("<IBIHH")
+_LEFTOVER = struct.Struct(f"<{KEY_SIZE}s??HH")
+_WAIT = struct.Struct("<IBIHH")
 # Flags of a `Hello` message, which are carried in the header field `unit`.
-_UNSURE, _NEEDS_LEASE, _DOUBTS = 2, 4, 8
+_UNSURE = 2
+_NEEDS_LEASE = 4
+_DOUBTS = 8
 # Capability flags that all supported releases set. They are part of the wire format.
-_HELLO_CAPABILITIES, _TRACKS_CONFLICTS = 1 | 16 | 32, 1
+_HELLO_CAPABILITIES = 1 | 16 | 32
+_TRACKS_CONFLICTS = 1
 # Values and flags of `detail` in CLEAN, FAILED and ATTRIBUTE.
 _LEAVING = 1
-_AUTO_REPAIR, _NODE_FAILED = 1, 2
-_PERSISTENT, _DELETED, _IF_NEWER = 1, 2, 4
+_AUTO_REPAIR = 1
+_NODE_FAILED = 2
+_PERSISTENT = 1
+_DELETED = 2
+_IF_NEWER = 4
 
 
 class _Fields(NamedTuple):
@@ -341,7 +361,8 @@ def _decode_error(op: AmfOp, payload: bytes) -> AmfMessage:
 def _decode_attribute(op: AmfOp, payload: bytes) -> AmfMessage:
     name, _, value = payload.decode("utf-8", "replace").partition("\0")
     kind = RestoreAttribute if op.detail & _IF_NEWER else SetAttribute
-    persistent, deleted = bool(op.detail & _PERSISTENT), op.detail & _DELETED
+    persistent = bool(op.detail & _PERSISTENT)
+    deleted = op.detail & _DELETED
     return kind(op.unit, name, persistent, None if deleted else value, op.number)
 
 
@@ -468,7 +489,8 @@ def _unpack_waits(op: AmfOp, payload: bytes) -> AmfMessage:
 
 def _pack_named(head: struct.Struct, fields: Iterable[object], service: str, text: str) -> bytes:
     """Encode an entry. Receivers compare the service's name, so only the text is truncated."""
-    name, rest = service.encode("utf-8", "surrogateescape"), _pack_text(text)
+    name = service.encode("utf-8", "surrogateescape")
+    rest = _pack_text(text)
     return head.pack(*fields, len(name), len(rest)) + name + rest
 
 
@@ -477,7 +499,8 @@ def _unpack_named(head: struct.Struct, payload: bytes) -> Iterator[tuple[Any, ..
     while at + head.size <= len(payload):
         *fields, name_size, text_size = head.unpack_from(payload, at)
         middle = at + head.size + name_size
-        name, at = payload[at + head.size : middle], middle + text_size
+        name = payload[at + head.size : middle]
+        at = middle + text_size
         yield *fields, name.decode("utf-8", "surrogateescape"), _unpack_text(payload[middle:at])
     if at != len(payload):
         raise ValueError("the last entry of a report is truncated")
@@ -511,7 +534,8 @@ def pack_entry(entry: SnapshotEntry) -> bytes:
 
 def unpack_entries(packed: bytes) -> Iterator[SnapshotEntry]:
     """Yield the snapshot entries of a STATE message. Raise AnomalyError if it is malformed."""
-    at, kinds = 0, {int(kind): kind for kind in EntryKind}
+    at = 0
+    kinds = {int(kind): kind for kind in EntryKind}
     while at < len(packed):
         number, since, unit, instance, text_size, kind, detail, flags = AMF_ENTRY.unpack(packed, at)
         at += AMF_ENTRY.size

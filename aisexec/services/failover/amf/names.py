@@ -84,17 +84,15 @@ def _unless_ambiguous(pairs: Iterable[tuple[str, EntityRef]]) -> dict[str, Entit
 
 
 def _all(cluster: Cluster) -> list[tuple[str, str, EntityRef]]:
-    named = [
-        (entity.name, entity.label, EntityRef(kind, entity.number))
-        for kind, some in (
-            (Entity.GROUP, cluster.groups),
-            (Entity.UNIT, cluster.units),
-            (Entity.INSTANCE, cluster.instances),
-        )
-        for entity in some
-    ]
-    nodes = [(str(node.nodeid), node.name, EntityRef(Entity.NODE, node.nodeid)) for node in cluster.nodes]
-    return [("cluster", "cluster", EntityRef(Entity.CLUSTER, 0)), *nodes, *named]
+    """Return the full name, the short name and the reference of every entity."""
+    found = [("cluster", "cluster", EntityRef(Entity.CLUSTER, 0))]
+    for node in cluster.nodes:
+        found.append((str(node.nodeid), node.name, EntityRef(Entity.NODE, node.nodeid)))
+    kinds = (Entity.GROUP, cluster.groups), (Entity.UNIT, cluster.units), (Entity.INSTANCE, cluster.instances)
+    for kind, entities in kinds:
+        for entity in entities:
+            found.append((entity.name, entity.label, EntityRef(kind, entity.number)))
+    return found
 
 
 def names_of_entities(cluster: Cluster) -> dict[EntityRef, str]:

@@ -109,7 +109,8 @@ class Reports:
     def send_due(self) -> None:
         """Evaluate the subjects that a delivery, a reload or a new ring has made due."""
         if self._due and self._is_synchronised:
-            due, self._due = self._due, {}
+            due = self._due
+            self._due = {}
             for subject in due:
                 self.state(subject, self._stated[subject])
 

@@ -102,7 +102,8 @@ class Commands:
 
     def _list(self, client: Client, message: bytes) -> None:
         request = AMF_LIST_REQUEST.unpack(message)
-        table, components = self._status.table, bool(decode_name(request.entity))
+        table = self._status.table
+        components = bool(decode_name(request.entity))
         absent = table.nodes.keys() - set(self._context.members)
         lost_since = {nodeid: round(1e9 * (self._health.lost_since(nodeid) or 0)) for nodeid in absent}
         rows = status_rows(table, components=components, lost_since=lost_since)
@@ -123,19 +124,23 @@ class Commands:
         self._context.respond(client.id, page)
 
     def _health_page(self, client: Client, message: bytes) -> None:
-        cluster, skip = self._status.table.cluster, AMF_LIST_REQUEST.unpack(message).skip
-        page, units = [], 0
+        cluster = self._status.table.cluster
+        skip = AMF_LIST_REQUEST.unpack(message).skip
+        page = []
+        units = 0
         for instance in cluster.instances[skip : skip + HEALTH_UNITS_MAX]:
             if units < HEALTH_UNITS_MAX:
                 page.append(instance)
                 units += len(cluster.groups[instance.group].units)
-        health, left = self._health.cluster(page), max(0, len(cluster.instances) - skip - len(page))
+        health = self._health.cluster(page)
+        left = max(0, len(cluster.instances) - skip - len(page))
         version = f"{cluster.digest} {self._status.ring_seq} {health.quorate}"
         self._context.respond(client.id, pack_document(AmfRequest.HEALTH, pack_page(health, version, left)))
 
     def _listing(self, name: str) -> Listing | None:
         """Return the history of an entity, or all of it for an empty name. Return None for an unknown one."""
-        cluster, fence_actions = self._status.table.cluster, self._ledger.fences.monitor.history.actions
+        cluster = self._status.table.cluster
+        fence_actions = self._ledger.fences.monitor.history.actions
         target = find_entity(cluster, name) if name else None
         return None if name and target is None else Listing(self._history, fence_actions, cluster, target)
 
@@ -167,8 +172,10 @@ class Commands:
         awaits_members = bool(self._status.awaited) and self._ledger.decision.term is not None
         lines = list(why(table, target, self._context.wall_time, awaits_members=awaits_members))
         if target.entity is Entity.INSTANCE:
-            view, instance = self._health.view(), table.cluster.instances[target.number]
-            service, group = service_health(view, instance), table.cluster.groups[instance.group]
+            view = self._health.view()
+            instance = table.cluster.instances[target.number]
+            service = service_health(view, instance)
+            group = table.cluster.groups[instance.group]
             lines += dict.fromkeys(text for _, text in waits_of(view, group) if text not in service.reason)
             lines += [f"Health: {service.state}. {service.reason}"] * bool(service.reason)
             if service.advice and service.advice != see_why(service.name):
@@ -198,7 +205,8 @@ class Commands:
 
     def _plan(self, client: Client, message: bytes) -> None:
         """Answer with the plan for a node's rolling standby or a service's rolling restart."""
-        request, table = AMF_LIST_REQUEST.unpack(message), self._status.table
+        request = AMF_LIST_REQUEST.unpack(message)
+        table = self._status.table
         target = find_entity(table.cluster, decode_name(request.entity))
         plan: StandbyPlan | RestartPlan
         if target is not None and target.entity is Entity.NODE:
@@ -223,7 +231,8 @@ class Commands:
 
     def _admin(self, client: Client, message: bytes) -> None:
         request = AMF_ENTITY_REQUEST.unpack(message)
-        name, destination = decode_name(request.entity), decode_name(request.node)
+        name = decode_name(request.entity)
+        destination = decode_name(request.node)
         if request.operation not in tuple(Operation):
             error, text = Verdict(CsError.INVALID_PARAM, "unknown operation")
         elif request.operation == Operation.GONE:
@@ -278,7 +287,8 @@ class Commands:
 
     def _fence(self, client: Client, name: str) -> Verdict:
         """Start fencing a node. That can take minutes, so the client reads the result from cmap."""
-        ledger, nodeid = self._ledger, self._ledger.fences.find_node(name)
+        ledger = self._ledger
+        nodeid = self._ledger.fences.find_node(name)
         if client.uid:
             return Verdict(CsError.BAD_OPERATION, "only root may fence a node")
         if nodeid is None:

@@ -67,7 +67,8 @@ class DlmFencing:
         context = self._context
         for nodeid in change.joined:
             peer = self._peer(nodeid)
-            peer.joined_at, peer.idle_at = context.now, -inf
+            peer.joined_at = context.now
+            peer.idle_at = -inf
             if nodeid in self._ledger.fences.confirmed_off:
                 peer.off_until = context.now, context.wall_time / 1e9
 
@@ -84,7 +85,9 @@ class DlmFencing:
 
         `fail_time` is by this node's wall clock, rounded down to seconds.
         """
-        context, peer, name = self._context, self._peer(nodeid), self._ledger.fences.name_of(nodeid)
+        context = self._context
+        peer = self._peer(nodeid)
+        name = self._ledger.fences.name_of(nodeid)
         failed_at = context.now - (context.wall_time / 1e9 - fail_time)
         # A node that was proven off stayed off until it rejoined (`off_until`), so the proof covers any
         # failure before that time. Compare the times by both the monotonic clock and the wall clock.
@@ -105,8 +108,11 @@ class DlmFencing:
 
     def _wait(self, nodeid: int, failed_at: float) -> str:
         """Return what recovery waits for, and request a fence if nothing else would end the wait."""
-        context, ledger, peer = self._context, self._ledger, self._peer(nodeid)
-        name, is_member = ledger.fences.name_of(nodeid), nodeid in context.members
+        context = self._context
+        ledger = self._ledger
+        peer = self._peer(nodeid)
+        name = ledger.fences.name_of(nodeid)
+        is_member = nodeid in context.members
         confirm = power_off(name).clause
         if ledger.decision.term is None:
             return "quorum"

@@ -47,13 +47,17 @@ def record_command(
 ) -> None:
     """Record an accepted command. `name` and `destination` are the names that the client has given."""
     entity, number = find_entity(cluster, name) or (Entity.NODE, 0)
-    label, subject, unit = name, "", ""
+    label = name
+    subject = ""
+    unit = ""
     if entity in (Entity.INSTANCE, Entity.GROUP):
         named = cluster.instances[number] if entity is Entity.INSTANCE else cluster.groups[number]
-        label, subject = named.label, named.name
+        label = named.label
+        subject = named.name
     elif entity is Entity.UNIT:
         unit_config = cluster.units[number]
-        label, unit = f"{cluster.groups[unit_config.group].label}/{unit_config.label}", unit_config.name
+        label = f"{cluster.groups[unit_config.group].label}/{unit_config.label}"
+        unit = unit_config.name
     elif number:
         label = node_name(history.context, number)
     if destination and (node := find_entity(cluster, destination)) is not None:
@@ -82,8 +86,10 @@ class Listing:
         units = [cluster.units[number] for number in units_of(cluster, target)] if target else []
         groups = [cluster.groups[number] for number in {unit.group for unit in units}]
         self._own_units = {unit.name for unit in units}
-        self._own_subjects = {group.name for group in groups}
-        self._own_subjects |= {cluster.instances[n].name for group in groups for n in group.instances}
+        self._own_subjects: set[str] = set()
+        for group in groups:
+            self._own_subjects.add(group.name)
+            self._own_subjects.update(cluster.instances[number].name for number in group.instances)
 
     def events(self, skip: int) -> Iterator[Event]:
         """Yield the events, newest first, without the first `skip`."""

@@ -35,10 +35,12 @@ class Notifications:
         """
         for event in table.take_events():
             unit = table.cluster.units[event.unit]
-            name, subject = table.cluster.groups[unit.group].label, ""
+            name = table.cluster.groups[unit.group].label
+            subject = ""
             if event.entity is Entity.INSTANCE:
                 instance = table.cluster.instances[event.number]
-                name, subject = instance.label, instance.name
+                name = instance.label
+                subject = instance.name
             entry = Entry(max(0, time), EventKind.STATE, event.text, subject, unit.name, event.role)
             self._history.add(entry, is_shared=not (publish and table.mismatched))
             self._context.log(LOG_NOTICE, f"{name} on {unit.label}: {event.text}")

@@ -51,7 +51,8 @@ def validate_request(table: Table, command: AdminCommand) -> Verdict:
     Unlike `validate`, also refuse to move a service off a lost node or to a program that is restarting, and
     what could lose a replica's data.
     """
-    verdict, reason = validate(table, command), ""
+    verdict = validate(table, command)
+    reason = ""
     if verdict.error is not CsError.OK:
         return verdict
     if command.operation is Operation.SI_SWAP:
@@ -93,7 +94,8 @@ def validate(table: Table, command: AdminCommand) -> Verdict:
 def _validate_operation(table: Table, command: AdminCommand) -> Verdict:
     operation, target, _ = command
     if operation in STATE_CHANGES:
-        state, (allowed_in, result) = table.admin_state(*target), STATE_CHANGES[operation]
+        state = table.admin_state(*target)
+        (allowed_in, result) = STATE_CHANGES[operation]
         if state not in allowed_in:
             return Verdict(NO_OP if state is result else CsError.BAD_OPERATION, f"it is {in_words(state)}")
     elif operation is Operation.SI_SWAP:
@@ -171,7 +173,8 @@ def _follower_left_behind(table: Table, source: Unit, destination: Unit) -> str:
 
 
 def _validate_promotion(table: Table, command: AdminCommand) -> Verdict:
-    cluster, (entity, instance) = table.cluster, command.target
+    cluster = table.cluster
+    (entity, instance) = command.target
     group = cluster.groups[cluster.instances[instance].group] if entity is Entity.INSTANCE else None
     if group is None or not table.guards_replicas(group):
         text = "this needs a service with one primary, and a quorum provider on all members"

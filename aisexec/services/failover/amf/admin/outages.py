@@ -61,8 +61,9 @@ class Outages:
             self.longest = max(self.longest, self.last)
 
     def _update_down_since(self, groups: Iterable[int], time: float) -> None:
-        """Keep the beginning of each outage until the service works again, over all attempts."""
-        table, down_since = self._status.table, self._status.down_since
+        """Remember when each outage began until the service works again, even if some starts fail."""
+        table = self._status.table
+        down_since = self._status.down_since
         for number in (number for group in groups for number in table.cluster.groups[group].instances):
             instance = table.cluster.instances[number]
             works = any(_works(table, unit) for unit in table.actives(number))

@@ -89,12 +89,14 @@ class PendingCommands:
 
     def fencing_risk(self, command: AdminCommand) -> str:
         """Return a text if the command puts this node into maintenance and a lost node may still fence it."""
-        target, explain = command.target, self._ledger.explain
+        target = command.target
+        explain = self._ledger.explain
         is_for_here = target.entity is Entity.CLUSTER or target == (Entity.NODE, self._context.nodeid)
         peers = explain.peers_that_may_fence
         if command.operation is not Operation.MAINTENANCE_ON or not is_for_here or not peers:
             return ""
-        name, advice = self._ledger.fences.name_of(peers[0]), explain.way_out(peers[0]).clause
+        name = self._ledger.fences.name_of(peers[0])
+        advice = explain.way_out(peers[0]).clause
         return f"{name} is lost, and could fence this node without knowing of the maintenance; {advice}"
 
     def _poll_later(self) -> None:

@@ -1,4 +1,4 @@
-"""Refuses the operators' moves that a `leader_check` or a `takeover_check` speaks against."""
+"""Refuses an operator's move if the service follows a `leader_check`, or if a `takeover_check` fails."""
 
 from __future__ import annotations
 
@@ -30,14 +30,17 @@ def danger_of_leaving(table: Table, target: EntityRef) -> str:
     cluster = table.cluster
     units = (cluster.units[number] for number in units_of(cluster, target))
     locked = {unit.group: unit.nodeid for unit in units if unit.nodeid in table.present}
-    for group in (group for group in cluster.groups if group.takeover_check):
+    for group in cluster.groups:
+        if not group.takeover_check:
+            continue
         family = sorted(_with_colocated(table, group), key=lambda other: table.ties.order[other.number])
         nodes = {locked[other.number] for other in family if other.number in locked}
         if not any(table.occupies(group, nodeid) for nodeid in nodes):
             continue
         roles = plan_without(table, family, nodes)[group.instances[0]]
         successors = [number for number, role in roles.items() if role is ACTIVE]
-        for unit in (cluster.units[number] for number in successors or group.units):
+        for number in successors or group.units:
+            unit = cluster.units[number]
             is_usable = unit.nodeid not in nodes and not any(table.own_obstacles(unit))
             if is_usable and (doubt := takeover_doubt(table, unit)):
                 stop = Advice.of(aisctl("service", "stop", group.label, purpose="to accept an outage"))

@@ -30,7 +30,8 @@ def review(table: Table, result: ConfigResult) -> ConfigResult:
 
 def _unclear_data(table: Table, cluster: Cluster) -> Iterator[str]:
     """Yield a warning for each service that may have the data of a record which it does not continue."""
-    wanted, stored = wanted_data(cluster), stored_data_sets(table.attributes)
+    wanted = wanted_data(cluster)
+    stored = stored_data_sets(table.attributes)
     in_effect = match_records(table.attributes, wanted, table.protocol_level)
     for number, match in match_records(table.attributes, wanted, LEVEL_1_8_0).items():
         if not match.candidates:
@@ -66,13 +67,16 @@ def _unclear_data(table: Table, cluster: Cluster) -> Iterator[str]:
 
 
 def _early_renames(table: Table, cluster: Cluster) -> Iterator[str]:
-    """Yield a refusal for each renamed service of which an absent node may have an undescribed record."""
-    stored, names = stored_data_sets(table.attributes), {node.nodeid: node.name for node in cluster.nodes}
+    """Yield a refusal for each renamed service whose record an absent node may have in an old format."""
+    stored = stored_data_sets(table.attributes)
+    names = {node.nodeid: node.name for node in cluster.nodes}
     before = {match.wanted.service: match for match in table.record_matches().values()}
     after = {data.service: data for data in wanted_data(cluster).values()}
     kept = {name for name in before.keys() & after.keys() if before[name].wanted.is_same(after[name])}
-    for name, old, _ in (match for service, match in before.items() if service not in kept):
-        for new in (data for service, data in after.items() if service not in kept):
+    old_matches = [match for service, match in before.items() if service not in kept]
+    new_data = [data for service, data in after.items() if service not in kept]
+    for name, old, _ in old_matches:
+        for new in new_data:
             is_replaced = old.service not in after and new.service not in before and old.may_be(new)
             known = stored.get(name, old).upgraded | table.present
             awaited = new.nodes - known

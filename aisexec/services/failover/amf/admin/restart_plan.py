@@ -76,7 +76,8 @@ def _refusal(table: Table, group: Group, units: list[Unit]) -> str:
 
 
 def _progress(table: Table, group: Group, unit: Unit) -> UnitProgress:
-    state, assignments = table.units[unit.number], table.unit_assignments[unit.number]
+    state = table.units[unit.number]
+    assignments = table.unit_assignments[unit.number]
     plans = () if table.missing_dependencies(group) else group.instances
     planned = {number: role for number in plans if (role := table.plan[number].get(unit.number))}
     confirmed = {number: has.role if has.done else None for number, has in assignments.items()}
@@ -116,7 +117,7 @@ def _is_working(table: Table, unit: int) -> bool:
 
 
 def _check_time(units: list[Unit], with_defaults: WithDefaults) -> float:
-    """Return the longest check interval plus that check's timeout, which a hung program uses up."""
+    """Return the longest time in which a check finds a hung program: its interval plus its timeout."""
     times = []
     for unit in units:
         for step in unit.components:

@@ -26,10 +26,7 @@ def obstacle_to_maintenance(table: Table, group: Group) -> str:
     if not any(unit.nodeid in table.present for unit in active):
         return "it is not running; to work on it while it is down, run `aisctl service stop`"
     is_restarting = any(table.units[unit.number].presence is Presence.RESTARTING for unit in units)
-    assignments = (
-        assignment for number in group.instances for assignment in table.assignments[number].values()
-    )
-    if is_restarting or not all(assignment.done for assignment in assignments):
+    if is_restarting or _has_unconfirmed_role(table, group):
         return "a start or stop is in progress; repeat the command when it has finished"
     return ""
 
@@ -57,3 +54,10 @@ def _is_working(table: Table, unit: int) -> bool:
     return any(
         runs_as_standby or assignment.may_be_active for assignment in table.unit_assignments[unit].values()
     )
+
+
+def _has_unconfirmed_role(table: Table, group: Group) -> bool:
+    for instance in group.instances:
+        if not all(assignment.done for assignment in table.assignments[instance].values()):
+            return True
+    return False

@@ -59,9 +59,11 @@ def _connected_sets(table: Table, nodeid: int) -> list[list[int]]:
 
 def _moves(table: Table, nodeid: int, groups: list[Group]) -> tuple[Move, ...]:
     """Return the moves of connected groups, or none if one of them has to wait for the plain standby."""
-    cluster, numbers = table.cluster, {group.number for group in groups}
+    cluster = table.cluster
+    numbers = {group.number for group in groups}
     groups = sorted(groups, key=lambda group: len(with_dependencies(cluster, [group.number])))
-    then, moves = plan_without(table, groups, {nodeid}), []
+    then = plan_without(table, groups, {nodeid})
+    moves = []
     # Dependents come first: the move of what they need stops them, and a stopping service cannot be moved.
     for group in reversed(groups):
         source = table.ties.units[group.number, nodeid].number

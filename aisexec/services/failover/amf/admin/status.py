@@ -41,7 +41,8 @@ def status_rows(
     # A node that amf.conf does not name can be in the table if `Cluster.any_node` is set.
     unnamed = sorted(table.nodes.keys() - {node.nodeid for node in cluster.nodes})
     for node in (*cluster.nodes, *(Node(str(nodeid), nodeid) for nodeid in unnamed)):
-        state, is_present = table.nodes[node.nodeid], node.nodeid in table.present
+        state = table.nodes[node.nodeid]
+        is_present = node.nodeid in table.present
         # Tools and scripts match the text of these notes, so it must not change.
         note = state.fault or ("maintenance" if node.nodeid in table.maintenance else "")
         yield Row(
@@ -59,7 +60,8 @@ def status_rows(
             admin=table.admin_state(Entity.INSTANCE, instance.number) if group.enabled else Admin.LOCKED,
         )  # fmt: skip
         for number, assignment in table.assignments[instance.number].items():
-            unit, trouble = cluster.units[number], table.troubles.get(number)
+            unit = cluster.units[number]
+            trouble = table.troubles.get(number)
             has_failed, is_unknown = (trouble.has_failed, trouble.is_unknown) if trouble else (False, False)
             is_doubted = assignment.done and (has_failed or is_unknown)
             yield Row(
@@ -87,7 +89,8 @@ def status_rows(
 
 def current_note(table: Table, unit: Unit) -> str:
     """Return a unit's current problem. Failures that are over appear only in the history."""
-    state, trouble = table.units[unit.number], table.troubles.get(unit.number)
+    state = table.units[unit.number]
+    trouble = table.troubles.get(unit.number)
     is_stop_held_up = trouble is not None and trouble.cause is TroubleCause.STOP_HELD_UP
     is_held_up = state.presence is Presence.RESTARTING and is_stop_held_up
     if state.fault or (state.presence in _AILING and not is_held_up):

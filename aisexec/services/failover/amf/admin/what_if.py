@@ -34,14 +34,13 @@ class Move(NamedTuple):
 
 def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) -> Iterator[Row]:
     """Yield a row for each service that would have to move or stop if the `lost` nodes failed."""
-    cluster, may_act = table.cluster, health.may_act_without(lost)
+    cluster = table.cluster
+    may_act = health.may_act_without(lost)
     view = health.view()
     if not (view.quorate and view.participates):
         note = "unknown: this node " + ("has another amf.conf" if view.quorate else "has no quorum")
-        yield from (
-            Row(Entity.INSTANCE, instance.name, instance.label, "unknown", note)
-            for instance in cluster.instances
-        )
+        for instance in cluster.instances:
+            yield Row(Entity.INSTANCE, instance.name, instance.label, "unknown", note)
         return
     groups = sorted(cluster.groups, key=lambda group: table.ties.order[group.number])
     then = plan_without(table, groups, lost if may_act else table.present)
@@ -63,13 +62,13 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
     releases = {nodeid: health.release_of(nodeid) for nodeid in awaited}
     seconds = _seconds(table, takeover, moves, lost, awaited)
     for row, source, target in moves:
+        # The slowest wait decides. Among equal ones, the note names a node that has the service or its disk.
         waits = [(release, nodeid == source.nodeid, nodeid) for nodeid, release in releases.items()]
-        waits += (
-            (release, True, nodeid) for nodeid, release in _disk_waits(table, health, takeover, source, lost)
-        )
-        ranked = (
-            (_in_effect(view, nodeid, release), is_own, nodeid, release) for release, is_own, nodeid in waits
-        )
+        for nodeid, release in _disk_waits(table, health, takeover, source, lost):
+            waits.append((release, True, nodeid))
+        ranked = []
+        for release, is_own, nodeid in waits:
+            ranked.append((_in_effect(view, nodeid, release), is_own, nodeid, release))
         release, _, nodeid, by_design = max(ranked, default=(Release.TIME, True, source.nodeid, Release.TIME))
         needed = with_needed(table, cluster.groups[source.group])
         elected = {group.number for group in needed if group.leader_check}
@@ -86,7 +85,8 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
             yield row._replace(note=doubt)
         elif release is Release.OPERATOR:
             note = f"nobody until {takeover.ledger.fences.name_of(nodeid)} is confirmed off"
-            note += ", because it cannot be fenced" * (by_design is Release.FENCE)
+            if by_design is Release.FENCE:
+                note += ", because it cannot be fenced"
             yield row._replace(note=f"{note}; then {target.label}", presence=release)
         else:
             if needs_election:
@@ -132,20 +132,20 @@ def _disk_waits(
     own = table.cluster.groups[source.group]
     for group in (own, *reachable(table, own, lambda dependent: dependent.needs)):
         nodes = set(takeover.disks.suspects(group))
-        holders = {
-            table.cluster.units[unit].nodeid
-            for instance in group.instances
-            for unit in table.actives(instance)
-        }
+        holders: set[int] = set()
+        for instance in group.instances:
+            holders.update(table.cluster.units[unit].nodeid for unit in table.actives(instance))
         if holders <= lost:  # otherwise a survivor holds the disk, which shows that no lost node has it
             nodes |= table.nodes_of(group) & lost
-        yield from ((nodeid, health.disk_release_of(group, nodeid)) for nodeid in nodes)
+        for nodeid in nodes:
+            yield nodeid, health.disk_release_of(group, nodeid)
 
 
 def _moves(table: Table, groups: list[Group], then: Plan) -> Iterator[Move]:
     """Yield each active assignment that the plan `then` lacks, with the unit that gets it instead."""
     for instance in (table.cluster.instances[number] for group in groups for number in group.instances):
-        old, new = _actives(table, table.plan, instance), _actives(table, then, instance)
+        old = _actives(table, table.plan, instance)
+        new = _actives(table, then, instance)
         added = (unit for unit in new if unit not in old)
         for source in (unit for unit in old if unit not in new):
             row = Row(Entity.INSTANCE, instance.name, instance.label, source.label)
@@ -156,7 +156,8 @@ def _seconds(
     table: Table, takeover: Takeover, moves: list[Move], lost: Set[int], awaited: list[int]
 ) -> dict[int, float]:
     """Return, for each group that moves, the longest time from the failure to the group's start."""
-    stop_times, explain = takeover.stop_times, takeover.ledger.explain
+    stop_times = takeover.stop_times
+    explain = takeover.ledger.explain
     digests = {nodeid: stop_times.digest(nodeid) for nodeid in awaited}
     own: dict[int, float] = {}
     for _, source, target in moves:

@@ -62,7 +62,8 @@ def _why_instance(table: Table, instance: Instance, now: int) -> Iterator[str]:
         table.cluster.units[unit] for unit, assignment in assignments.items() if assignment.may_be_active
     ]
     state = table.admin_state(Entity.INSTANCE, instance.number)
-    if all(is_absent(table.cluster.units[active_unit]) for active_unit in table.actives(instance.number)):
+    active = [table.cluster.units[number] for number in table.actives(instance.number)]
+    if all(map(is_absent, active)):
         is_retained = table.retained is None or instance.number in table.retained
         sees_all = table.may_assign and is_retained and not any(map(is_absent, possibly_active))
         yield f"{instance.label} is not active on any node{'' if sees_all else ' of this partition'}."
@@ -80,7 +81,7 @@ def _why_instance(table: Table, instance: Instance, now: int) -> Iterator[str]:
             yield f"It may be running on {', '.join(unreported)}, which has not yet reported its services."
     yield from why_placed(table, group)
     yield from why_unfit(table, instance)
-    if not table.present & {table.cluster.units[unit].nodeid for unit in table.actives(instance.number)}:
+    if not any(unit.nodeid in table.present for unit in active):
         yield from why_not_promoted(table, group)
     for rank, number in enumerate(group.units):
         choice = f"{ORDINALS[rank]} choice" if rank < len(ORDINALS) else f"choice {rank + 1}"
@@ -95,7 +96,8 @@ def _why_failures(table: Table, group: Group) -> Iterator[str]:
         f"{table.failures[unit.number]} on {unit.label}" for unit in units if unit.nodeid in table.present
     ]
     if counts:
-        threshold, timeout = group.migration_threshold, group.failure_timeout
+        threshold = group.migration_threshold
+        timeout = group.failure_timeout
         moves = f"It moves at {threshold} if a node is below that" if threshold else "They do not move it"
         ends = f"expires {timeout:g} s after the last failure" if timeout else "stays until it is cleared"
         yield f"Failures: {', '.join(counts)}. {moves}. A count {ends}."

@@ -34,12 +34,12 @@ def why_not_promoted(table: Table, group: Group) -> Iterator[str]:
     statuses = table.record_statuses(group)
     if not table.guards_replicas(group) or not statuses:
         return
-    record, label = table.replica_record(group), group.label
+    record = table.replica_record(group)
+    label = group.label
     units = [table.cluster.units[number] for number in group.units]
     behind = {nodeid for nodeid, status in statuses.items() if status.stored < record.version}
-    if behind and any(
-        assignment.role is ACTIVE for assignment in table.assignments[group.instances[0]].values()
-    ):
+    assignments = table.assignments[group.instances[0]].values()
+    if behind and any(assignment.role is ACTIVE for assignment in assignments):
         advice = Advice.of(act(Act.REPAIR_DISK, *(_names(table, {nodeid}) for nodeid in sorted(behind))))
         yield f"Its promotion is not yet stored on {_names(table, behind)}. {advice.text}"
     if not table.is_record_certain(group):

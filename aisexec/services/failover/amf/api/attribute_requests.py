@@ -50,7 +50,8 @@ class AttributeRequests:
         For example, this is False in a split two-node cluster while the absent peer might still fence this
         node: the peer would take over without having seen the write.
         """
-        status, table = self._status, self._status.table
+        status = self._status
+        table = status.table
         peer_may_fence = self._keeper.may_be_fenced
         return status.synchronised and status.participates and table.may_assign and not peer_may_fence
 
@@ -114,7 +115,8 @@ class AttributeRequests:
         If the ring has broken meanwhile, the answer is TRY_AGAIN, because the write may have missed a node.
         """
         if self._delivered and (not self._reaches_all or self._keeper.may_continue):
-            delivered, self._delivered = self._delivered, set()
+            delivered = self._delivered
+            self._delivered = set()
             for client in sorted(delivered):
                 self._respond(client, CsError.OK if self._reaches_all else CsError.TRY_AGAIN)
 
@@ -148,7 +150,8 @@ class AttributeRequests:
 
         They were sent with an amf.conf digest that is no longer the cluster's, so every node will drop them.
         """
-        pending, self._pending = self._pending, {}
+        pending = self._pending
+        self._pending = {}
         for client in pending.values():
             self._respond(client, CsError.TRY_AGAIN)
 

@@ -114,7 +114,8 @@ class Requests:
             error = self._check_proxy(client, located, proxy)
         self._respond(client, AmfRequest.REGISTER, error)
         if error is CsError.OK and located is not None:
-            name, callbacks = located.component.name, Callbacks(request.callbacks)
+            name = located.component.name
+            callbacks = Callbacks(request.callbacks)
             self._registry.registered[name] = Registration(client, callbacks, proxy)
             self._local.runners[located.unit.number].on_registered(located.component)
             if request.callbacks & Callbacks.READINESS_SET:
@@ -193,7 +194,8 @@ class Requests:
             self._dispatcher.dispatch(Answered(request.invocation, request.error))
 
     def _quiescing_complete(self, client: Client, message: bytes) -> None:
-        request, quiescing = AMF_RESPONSE_REQUEST.unpack(message), self._registry.quiescing
+        request = AMF_RESPONSE_REQUEST.unpack(message)
+        quiescing = self._registry.quiescing
         is_valid = request.invocation in quiescing and request.error in ANSWERS
         error = CsError.OK if is_valid else CsError.INVALID_PARAM
         self._respond(client, AmfRequest.QUIESCING_COMPLETE, error)
@@ -204,7 +206,8 @@ class Requests:
 
     def _healthcheck_start(self, client: Client, message: bytes) -> None:
         request = AMF_HEALTHCHECK_REQUEST.unpack(message)
-        located, key = self._locate(request.component), _key(request.key)
+        located = self._locate(request.component)
+        key = _key(request.key)
         check = _check(located, key)
         error = CsError.OK
         if located is None or check is None:
@@ -261,7 +264,8 @@ class Requests:
 
     def _pm_start(self, client: Client, message: bytes) -> None:
         request = AMF_PM_REQUEST.unpack(message)
-        located, error = self._locate(request.component), CsError.OK
+        located = self._locate(request.component)
+        error = CsError.OK
         wrong = request.errors & ~PM_ERRORS or request.recovery not in tuple(Recovery)
         if not request.pid or request.depth < -1 or not request.errors or wrong:
             error = CsError.INVALID_PARAM
@@ -291,7 +295,8 @@ class Requests:
         ]
         error = CsError.OK if found else CsError.NOT_EXIST
         if request.qualifier not in tuple(PmStop) or not request.errors or request.errors & ~PM_ERRORS:
-            error, found = CsError.INVALID_PARAM, []
+            error = CsError.INVALID_PARAM
+            found = []
         for number in found:
             self._unwatch(number, request.errors)
         self._respond(client, AmfRequest.PM_STOP, error)
@@ -310,7 +315,8 @@ class Requests:
 
     def _ha_state_get(self, client: Client, message: bytes) -> None:
         request = AMF_STATE_REQUEST.unpack(message)
-        located, role = self._locate(request.component), HaState.NONE
+        located = self._locate(request.component)
+        role = HaState.NONE
         if located is not None and located.unit.number in self._local.runners:
             csi = decode_name(request.csi)
             role = self._local.runners[located.unit.number].unit.csis.role(located.component.name, csi)
@@ -333,7 +339,8 @@ class Requests:
 
     def _error_report(self, client: Client, message: bytes) -> None:
         request = AMF_ERROR_REQUEST.unpack(message)
-        located, error = self._locate(request.component), CsError.OK
+        located = self._locate(request.component)
+        error = CsError.OK
         if located is None:
             error = CsError.NOT_EXIST
         elif request.recovery not in tuple(Recovery):

@@ -114,7 +114,8 @@ class Tracking:
                 del self._tracks[client, csi]
                 self._notify(client, csi, [], 0, CsError.NOT_EXIST)
             elif members != track.known:
-                before, track.known = track.known, members
+                before = track.known
+                track.known = members
                 changes = [(name, has, _change(before, name, has)) for name, has in members.items()]
                 changes += [
                     (name, has, GroupChange.REMOVED) for name, has in before.items() if name not in members

@@ -36,7 +36,9 @@ class Checksums:
 
     def update(self) -> None:
         """Arrange to send the checksum after an assignment, a reload or a new ring."""
-        status, own, epoch = self._status, self._own, self._sync.epoch
+        status = self._status
+        own = self._own
+        epoch = self._sync.epoch
         if epoch is None:
             self._own = None
         elif own is None or (own.epoch, own.checksum) != (epoch, status.table.checksum):
@@ -48,7 +50,8 @@ class Checksums:
     def on_checksum(self, sender: int, message: TableChecksum) -> None:
         """Compare a member's checksum with the one that this node had at the same position."""
         self.update()
-        own, disagreeing = self._own, self._status.disagreeing
+        own = self._own
+        disagreeing = self._status.disagreeing
         if own is None or own.epoch != message.epoch or own.position > message.position:
             return
         differs = own.checksum != message.checksum

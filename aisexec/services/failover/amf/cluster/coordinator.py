@@ -49,7 +49,8 @@ class Coordinator:
 
     def update(self) -> None:
         """On the coordinator, send `Go` and `EnterPhase` when they are due."""
-        status, claim = self._status, self._takeover.claim
+        status = self._status
+        claim = self._takeover.claim
         if not (status.synchronised and status.is_coordinator) or self._ledger.decision.is_deciding:
             return
         # Under `Claim.OWN`, this partition may run only the services that its members hold. The scheduler
@@ -64,7 +65,8 @@ class Coordinator:
 
     def on_go(self, sender: int, message: Go) -> None:
         """React to the coordinator's announcement of what this partition may run."""
-        status, table = self._status, self._status.table
+        status = self._status
+        table = status.table
         if message.ring != status.ring_seq or sender != table.coordinator:
             return
         if table.may_assign and self._ledger.has_provider:
@@ -73,7 +75,8 @@ class Coordinator:
 
     def on_release_node(self, message: ReleaseNode) -> float | None:
         """Stop waiting for a lost node. Return the time when it was lost, if that is known."""
-        table, nodeid = self._status.table, message.nodeid
+        table = self._status.table
+        nodeid = message.nodeid
         if message.ring != self._status.ring_seq or nodeid in table.present:
             return None
         self._takeover.lost.discard(nodeid)
@@ -90,12 +93,14 @@ class Coordinator:
 
     def restart_startup_timer(self) -> None:
         """Set the timeout after which the startup advances even though nodes or units are missing."""
-        table, self._due_phase = self._status.table, None
+        table = self._status.table
+        self._due_phase = None
         if self._startup_timer is not None:
             self._startup_timer.cancel()
             self._startup_timer = None
         if table.may_assign and table.phase is not Phase.WORKING and table.cluster.units:
-            phase, timeout = Phase(table.phase + 1), table.cluster.startup
+            phase = Phase(table.phase + 1)
+            timeout = table.cluster.startup
             self._startup_timer = self._context.call_later(timeout, lambda: self._on_startup_timeout(phase))
 
     def _on_startup_timeout(self, phase: Phase) -> None:
@@ -107,7 +112,8 @@ class Coordinator:
 
         It is not safe while some node might be running services that the table does not show.
         """
-        table, phase = self._status.table, self._due_phase
+        table = self._status.table
+        phase = self._due_phase
         if phase is None or phase <= table.phase:
             return
         # Even after the timeout, wait until every member has reported what it runs. Also wait until the

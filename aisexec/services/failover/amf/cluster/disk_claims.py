@@ -32,7 +32,8 @@ class SharedDisks:
     """The members' claims in one ring and under one amf.conf."""
 
     def __init__(self, host: Host, status: NodeStatus, users: Mapping[Disk, Sequence[Group]]) -> None:
-        self._reports, self._status = host.reports, status
+        self._reports = host.reports
+        self._status = status
         self.users = {disk: groups for disk, groups in users.items() if len(groups) > 1}
         """The disks that several services name. A claim refers to one by its position."""
         self._queues: dict[Disk, dict[int, Claimant]] = {disk: {} for disk in self.users}
@@ -66,7 +67,9 @@ class SharedDisks:
         """Return the node for which a mount on this one has to wait, or None if the mount may begin."""
         if disk not in self.users:
             return None
-        queue, holders, nodeid = self._queues[disk], self.holders(disk), self._status.nodeid
+        queue = self._queues[disk]
+        holders = self.holders(disk)
+        nodeid = self._status.nodeid
         for claimant in (*(holders or list(queue.values())[:1]), *self._unreported(disk)):
             if claimant.nodeid != nodeid:
                 return claimant

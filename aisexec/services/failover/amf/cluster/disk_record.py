@@ -34,7 +34,8 @@ class DiskRecord(NamedTuple):
         """Return the record that `pack` has encoded. Raise ValueError if it is damaged."""
         try:
             document = json.loads(content)
-            listed, sources = document["disks"], document["sources"]
+            listed = document["disks"]
+            sources = document["sources"]
             disks = {Disk(str(name), frozenset(map(int, hosts))): is_new for name, hosts, is_new in listed}
             return cls(
                 frozenset(disks),
@@ -66,7 +67,8 @@ class DiskFile:
             self._context.log(LOG_WARNING, f"{text}; make sure that no absent node has a disk mounted")
         elif record == self.record:
             return
-        self.record, self._is_damaged = record, False
+        self.record = record
+        self._is_damaged = False
         if problem := self._context.machine.store(DISKS_FILE, record.pack()):
             text = f"Cannot write {DISKS_FILE}: {problem}; a restart may forget which nodes can have a disk"
             self._context.log(LOG_WARNING, text)

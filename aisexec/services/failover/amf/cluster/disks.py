@@ -65,7 +65,8 @@ class ExclusiveDisks:
     def __init__(self, status: NodeStatus, send: Send, local: LocalUnits, ledger: Ledger) -> None:
         self._status = status
         self._send = send
-        self._local, self._context = local, local.host.context
+        self._local = local
+        self._context = local.host.context
         self._ledger = ledger
         self._file = DiskFile(self._context)
         stored = self._file.record
@@ -88,7 +89,9 @@ class ExclusiveDisks:
         """The pairs that a member has sent in this term."""
         self._held_last: set[Disk] = set()
         """The disks that this node held when its last term ended."""
-        self._term, self._lineage, self._is_in_term = NO_TERM, 0, False
+        self._term = NO_TERM
+        self._lineage = 0
+        self._is_in_term = False
 
     def _load(self) -> None:
         self._disks = disk_users(self._status.table.cluster)
@@ -140,7 +143,7 @@ class ExclusiveDisks:
         return None
 
     def _is_exclusive(self, disk: Disk) -> bool:
-        """Return False for a harmless mount unit, unless the disk of an absent node may have become that."""
+        """Return False for a mount unit that mounts no disk, unless it may be an absent node's old disk."""
         is_in_doubt = disk in self._new and not self._former_hosts <= self._ledger.facts.ring.members
         return is_in_doubt or not self.mount_units.is_harmless(disk)
 
@@ -198,7 +201,7 @@ class ExclusiveDisks:
         return self._suspicions().nodes
 
     def _suspicions(self) -> _Suspicions:
-        """Spare each input a pass over all disks. The decision to mount never uses this cache."""
+        """Return the suspects of all disks from a cache, which the decision to mount never uses."""
         hosts = {nodeid for nodeid in self._absent if not self._has_let_go(nodeid)}
         if not hosts:
             return _NO_SUSPICIONS
@@ -252,7 +255,8 @@ class ExclusiveDisks:
             self._clear_suspects(is_void=is_void)
         if self.mount_units.own:
             self.mount_units.update(set(self._starting_mount_units()))
-        new, former_hosts = frozenset(self._new), frozenset(self._former_hosts)
+        new = frozenset(self._new)
+        former_hosts = frozenset(self._former_hosts)
         if self._ledger.has_provider:
             self._file.store(DiskRecord(self._configured, new, former_hosts, self.mount_units.sources))
         if self.shared.users and status.synchronised and status.participates and self._local.is_known:
@@ -260,7 +264,8 @@ class ExclusiveDisks:
         return self._take_changed_waits()
 
     def _take_changed_waits(self) -> list[int]:
-        before, self._wait_inputs = self._wait_inputs, None
+        before = self._wait_inputs
+        self._wait_inputs = None
         if self._waiting and not (self.shared.users or self.mount_units.own):
             # Without claims and mount units, a unit can wait only for an absent node.
             advice = [self._ledger.explain.way_out(nodeid) for nodeid in sorted(self._absent)]
@@ -274,7 +279,9 @@ class ExclusiveDisks:
 
     def _starting_mount_units(self) -> Iterator[str]:
         for disk in self._disks:
-            for unit in self._local_units(disk) if disk.device in self.mount_units.own else ():
+            if disk.device not in self.mount_units.own:
+                continue
+            for unit in self._local_units(disk):
                 if unit.is_assigned_active and not self._steps_on(unit, disk):
                     yield disk.device
 
@@ -286,11 +293,13 @@ class ExclusiveDisks:
         for position, disk in enumerate(self.shared.users):
             units = self._local_units(disk)
             holders = [unit for unit in units if self._steps_on(unit, disk)]
-            for unit in (holders or [unit for unit in units if self._may_claim(unit, disk)])[:1]:
-                yield DiskClaim(position, unit.config.group, bool(holders))
+            claimants = holders or [unit for unit in units if self._may_claim(unit, disk)]
+            if claimants:
+                yield DiskClaim(position, claimants[0].config.group, bool(holders))
 
     def _clear_suspects(self, *, is_void: bool) -> None:
-        status, table = self._status, self._status.table
+        status = self._status
+        table = status.table
         self._follow_term(is_void=is_void)
         self._learn_former_hosts()
         if status.synchronised and self._former_hosts:
@@ -308,7 +317,8 @@ class ExclusiveDisks:
 
     def _is_gone(self, nodeid: int) -> bool:
         """Return True if an absent node has provably stopped everything, or has left the nodelist."""
-        decision, facts = self._ledger.decision, self._ledger.facts
+        decision = self._ledger.decision
+        facts = self._ledger.facts
         if decision.term is None or nodeid in facts.ring.members:
             return False
         if (absence := decision.absences.get(nodeid)) is None:
@@ -317,25 +327,29 @@ class ExclusiveDisks:
 
     def _learn_former_hosts(self) -> None:
         """Take the former hosts from the members' reports, because this daemon may have missed the reload."""
-        status, outlook = self._status, self._local.neighbours.outlook
+        status = self._status
+        outlook = self._local.neighbours.outlook
         if outlook.unreported or not outlook.is_complete or outlook.leftovers is self._leftovers_seen:
             return
         self._leftovers_seen = outlook.leftovers
-        kinds = ResourceKind.DISK, ResourceKind.UNKNOWN
-        hosts = {
-            nodeid
-            for nodeid in status.table.present
-            if any(leftover.key.kind in kinds for leftover in status.leftovers.get(nodeid, ()))
-        }
+        hosts = set()
+        for nodeid in status.table.present:
+            kinds = {leftover.key.kind for leftover in status.leftovers.get(nodeid, ())}
+            # A leftover with an unknown key may be a disk, too.
+            if ResourceKind.DISK in kinds or ResourceKind.UNKNOWN in kinds:
+                hosts.add(nodeid)
+        if not hosts:
+            return
         self._former_hosts |= hosts
-        for unit in status.table.cluster.units if hosts else ():
+        for unit in status.table.cluster.units:
             disks = self._of_group.get(unit.group, {})
             for step in filter(may_be_disk, unit.components):
                 if device_of(step) in disks and outlook.is_new(leftovers.Use.of(step)):
                     self._new.add(disks[device_of(step)])
 
     def _follow_term(self, *, is_void: bool) -> None:
-        facts, is_in_term = self._ledger.facts, self._ledger.decision.term is not None
+        facts = self._ledger.facts
+        is_in_term = self._ledger.decision.term is not None
         is_new = facts.memory.term != self._term
         if self._is_in_term and (is_new or not is_in_term):
             self._held_last = set() if is_void else set(filter(self._holds, self._disks))
@@ -345,8 +359,11 @@ class ExclusiveDisks:
             # After a term that this node has shared without the disk, another member may have mounted it.
             # So `_held_last` counts only in the very next term.
             self._set_free(self._held_last & self._disks.keys() if self._is_irreplaceable else ())
-            self._held_last, self._announced = set(), set()
-        self._term, self._lineage, self._is_in_term = facts.memory.term, facts.lineage, is_in_term
+            self._held_last = set()
+            self._announced = set()
+        self._term = facts.memory.term
+        self._lineage = facts.lineage
+        self._is_in_term = is_in_term
 
     @property
     def _is_irreplaceable(self) -> bool:
@@ -366,7 +383,8 @@ class ExclusiveDisks:
         return is_sole or Use.SERVICES in self._ledger.decision.settled or self._is_irreplaceable
 
     def _local_units(self, disk: Disk) -> list[LocalUnit]:
-        units, here = self._status.table.ties.units, self._status.nodeid
+        units = self._status.table.ties.units
+        here = self._status.nodeid
         found = (units.get((group.number, here)) for group in self._disks[disk])
         return [self._local.neighbours.units[unit.number] for unit in found if unit is not None]
 
@@ -389,7 +407,7 @@ class ExclusiveDisks:
         self._free.update([(disk, nodeid) for disk in disks for nodeid in self._absent])
 
     def _announce(self) -> None:
-        """Name each service of which an absent node has no disk."""
+        """Send `DisksFree` for the services whose disks an absent node is now known not to have."""
         instances: dict[int, set[int]] = {}
         for disk, nodeid in self._free - self._announced:
             for group in self._disks[disk]:
@@ -411,18 +429,20 @@ class ExclusiveDisks:
             self._on_free(message)
 
     def _on_free(self, message: DisksFree) -> None:
-        """Record a member's knowledge, unless its term is over."""
-        cluster, term = self._status.table.cluster, self._ledger.decision.term
+        """Record which disks an absent node does not have, unless the report is from an earlier term."""
+        cluster = self._status.table.cluster
+        term = self._ledger.decision.term
         if term is None or term.time != message.term or message.nodeid in self._ledger.facts.ring.members:
             return
-        groups = (cluster.instances[number].group for number in message.instances)
-        disks = (disk for group in groups for disk in self._of_group.get(group, {}).values())
-        pairs = {(disk, message.nodeid) for disk in disks}
+        pairs = set()
+        for number in message.instances:
+            for disk in self._of_group.get(cluster.instances[number].group, {}).values():
+                pairs.add((disk, message.nodeid))
         self._free |= pairs
         self._announced |= pairs
 
     def on_new_ring(self, members: Iterable[int]) -> None:
-        """Forget that the members had no disk, because they may get one now."""
+        """Forget which disks the members were known not to have, because they may mount them now."""
         joined = set(members)
         self._free = {(disk, nodeid) for disk, nodeid in self._free if nodeid not in joined}
         self.shared = SharedDisks(self._local.host, self._status, self._disks)
@@ -433,7 +453,8 @@ class ExclusiveDisks:
         suspects = {disk: self._unproven(disk) for disk in filter(self._is_exclusive, self._disks)}
         self._load()
         self.mount_units.read()
-        members, added = self._ledger.facts.ring.members, self._disks.keys() - before
+        members = self._ledger.facts.ring.members
+        added = self._disks.keys() - before
         doubtful = self._former_hosts.union(*suspects.values())
         earlier: dict[str, list[Disk]] = {}
         for disk, nodes in suspects.items():

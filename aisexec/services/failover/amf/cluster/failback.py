@@ -34,7 +34,8 @@ class FailbackTimers:
 
     def update(self) -> None:
         """Start and cancel delays as the table says, and send `FailbackDue` when a delay has ended."""
-        table, now = self._status.table, self._context.now
+        table = self._status.table
+        now = self._context.now
         if table.cluster is not self._cluster:
             self._cluster = cluster = table.cluster
             local = (unit for unit in cluster.units if unit.nodeid == self._status.nodeid)

@@ -45,7 +45,8 @@ class Handover:
 
         There is no handover if a member has no quorum provider.
         """
-        status, host = self._status, self._local.host
+        status = self._status
+        host = self._local.host
         if self._runs_proxied:
             # A proxied component must be stopped before its proxy. A handover does not ensure that order, so
             # skip it and let mode STOP stop the units.
@@ -89,16 +90,12 @@ class Handover:
 
     @property
     def _runs_proxied(self) -> bool:
-        units = self._local.neighbours.units.values()
-        running = (
-            (unit, component)
-            for unit in units
-            for component in unit.components
-            if component.name in unit.running
-        )
-        return any(
-            component.kind is Kind.EXTERNAL and unit.controls(component) for unit, component in running
-        )
+        for unit in self._local.neighbours.units.values():
+            for component in unit.components:
+                is_running = component.name in unit.running
+                if is_running and component.kind is Kind.EXTERNAL and unit.controls(component):
+                    return True
+        return False
 
     @property
     def _can_proceed(self) -> bool:

@@ -54,7 +54,9 @@ class Handshake:
         running services. This node then also waits for every other member of the ring, even if the caller has
         passed no `members` because it knows of no earlier ring with quorum.
         """
-        status, table, ledger = self._status, self._status.table, self._ledger
+        status = self._status
+        table = status.table
+        ledger = self._ledger
         if status.participates and table.cluster.units:
             members = {*members, *(status.awaited & (table.present | table.mismatched))}
             # A member that is shutting down repeats `NodeStopping` before its hello. An earlier `Go` could

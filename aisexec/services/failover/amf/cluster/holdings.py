@@ -40,7 +40,9 @@ class Holdings:
         A new ring or a `Go` can withdraw the partition's permission (`Table.permits`), so this is called just
         before either takes effect. An instance that is already remembered stays so while it is assigned.
         """
-        table, here, assigned = self._status.table, self._status.nodeid, set()
+        table = self._status.table
+        here = self._status.nodeid
+        assigned = set()
         for number in self._local.runners:
             if here not in table.hosts(table.cluster.units[number]):
                 continue
@@ -62,8 +64,10 @@ class Holdings:
         for example because its lease has expired, so an instance might be active only because it has failed
         to stop.
         """
-        status, table = self._status, self._status.table
-        sent, occupied = self._reports.sent(self), self._local.inventory.occupied.keys()
+        status = self._status
+        table = status.table
+        sent = self._reports.sent(self)
+        occupied = self._local.inventory.occupied.keys()
         inputs = table, table.retained, sent, self._assigned  # each is replaced when it changes
         is_unchanged = bool(self._report_inputs) and all(map(is_, inputs, self._report_inputs))
         if is_unchanged and (is_void or not list(self._active(occupied & self._uncovered))):

@@ -172,6 +172,7 @@ class LeftoverTracker:
 
     def _refresh(self) -> None:
         outlook = self._outlook
+        assert outlook.new <= self.uses.all, "only a use of the current amf.conf can be new"
         suspects = self.suspects
         self._forget_released_nodes(suspects)
         self._index_reports(suspects)

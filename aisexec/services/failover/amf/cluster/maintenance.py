@@ -44,7 +44,8 @@ class Maintenance:
         If the file and the table disagree, the newer setting decides. The table is not changed.
         """
         stored = self._context.machine.load(ADMIN_STATE_FILE)
-        table, nodeid = self._status.table, self._status.nodeid
+        table = self._status.table
+        nodeid = self._status.nodeid
         self.is_stored_as_on, self.stored_groups = maintenance_by_file(table, stored, nodeid)
         return self.is_stored_as_on
 
@@ -53,7 +54,8 @@ class Maintenance:
 
         The caller must ensure that the guard already enforces a lease.
         """
-        table, nodeid = self._status.table, self._status.nodeid
+        table = self._status.table
+        nodeid = self._status.nodeid
         if nodeid in table.unleased & table.present and not table.is_in_maintenance(nodeid):
             self._reports.send(LeaseConfirmed, lease_confirmation(table, self._status.ring_seq, nodeid))
 
@@ -74,7 +76,8 @@ class Maintenance:
 
     def persist(self) -> None:
         """Write the administrative state and the unleased nodes to the state file."""
-        machine, self._persisted = self._context.machine, self._version
+        machine = self._context.machine
+        self._persisted = self._version
         content = pack_admin_state(self._status.table, machine.load(ADMIN_STATE_FILE))
         if problem := machine.store(ADMIN_STATE_FILE, content):
             text = f"Cannot write {ADMIN_STATE_FILE}: {problem}; locks and maintenance are not saved here"

@@ -23,7 +23,8 @@ class MountUnits:
     """Examines this node's mount units, and collects the reports of all nodes."""
 
     def __init__(self, host: Host, status: NodeStatus, stored: Iterable[MountSource]) -> None:
-        self._host, self._status = host, status
+        self._host = host
+        self._status = status
         self._reported = {(nodeid, unit): kind for nodeid, unit, kind in stored}
         self.sources: tuple[MountSource, ...] = ()
         """The delivered reports, sorted."""
@@ -68,7 +69,8 @@ class MountUnits:
         dispatcher = self._host.dispatcher
         dispatcher.cancel(self._request)
         dispatcher.cancel(self._timer)
-        self._request, self._due = 0, set(self.own)
+        self._request = 0
+        self._due = set(self.own)
         if self.own:
             self._timer = dispatcher.call_later(lambda event: self.read(), PROBE_INTERVAL)
         if self._configured:
@@ -100,7 +102,8 @@ class MountUnits:
     # The reports.
 
     def _report(self) -> MountSources | None:
-        here, present = self._status.nodeid, self._status.table.present
+        here = self._status.nodeid
+        present = self._status.table.present
         own = [MountSource(here, name, kind) for name, kind in sorted(self._seen.items())]
         absent = [source for source in self.sources if source.nodeid != here and source.nodeid not in present]
         passed_on = sorted(absent, key=lambda source: source.kind)[:MOUNT_SOURCES_MAX]

@@ -198,6 +198,7 @@ class NodeReports:
             self._send(NodeRunning(self._status.ring_seq, tuple(units)))
 
     def _send(self, message: NodeReport) -> None:
+        assert not self.is_in_flight, "a node has one report in flight at a time"
         # The report can make this node eligible for work. Its state file may hold administrative settings
         # that the table lacks, such as an operator's lock on a unit, so those must reach the table first.
         self._maintenance.send_newer_admin_state()

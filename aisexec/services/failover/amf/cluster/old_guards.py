@@ -38,15 +38,14 @@ class OldGuards:
 
     def update(self) -> None:
         """Send a report if the last one is out of date."""
-        status, groups = self._status, tuple[int, ...]()
+        status = self._status
+        groups: list[int] = []
         if _is_old(self._local.host.programs.guard_release()):
-            groups = tuple(
-                unit.config.group
-                for unit in self._local.neighbours.units.values()
-                if any(step.kind is Kind.MOUNT and step.name in unit.running for step in unit.components)
-            )
+            for unit in self._local.neighbours.units.values():
+                if any(step.kind is Kind.MOUNT and step.name in unit.running for step in unit.components):
+                    groups.append(unit.config.group)
         if (groups or self._reports.sent(OldGuardMounts)) and status.synchronised and status.participates:
-            self._reports.send(OldGuardMounts, OldGuardMounts(status.ring_seq, groups))
+            self._reports.send(OldGuardMounts, OldGuardMounts(status.ring_seq, tuple(groups)))
 
     def on_report(self, sender: int, message: OldGuardMounts) -> None:
         """Record a member's report, unless it was sent for an earlier ring."""

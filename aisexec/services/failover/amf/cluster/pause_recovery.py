@@ -61,7 +61,8 @@ class PauseRecovery:
         return self._ledger.decision.lineage != self._lineage
 
     def _check(self) -> None:
-        context, lease = self._context, self._lease
+        context = self._context
+        lease = self._lease
         self._timer = None
         if self._may_have_missed_term or context.now >= self._deadline:
             self._on_failed()

@@ -69,11 +69,13 @@ class Readoption:
     @property
     def has_unlisted(self) -> bool:
         """True if a unit is active or stopping on this node although the table does not show that."""
-        assignments = self._status.table.unit_assignments
-        active = (one.unit for one in self._local.running_units if not one.standby)
-        is_listed = all(any(one.may_be_active for one in assignments[unit].values()) for unit in active)
-        units = self._local.neighbours.units.values()
-        return not is_listed or any(unit.serves_unlisted_instance for unit in units)
+        for running in self._local.running_units:
+            if running.standby:
+                continue
+            assignments = self._status.table.unit_assignments[running.unit].values()
+            if not any(assignment.may_be_active for assignment in assignments):
+                return True
+        return any(unit.serves_unlisted_instance for unit in self._local.neighbours.units.values())
 
     @property
     def has_all_hellos(self) -> bool:
@@ -109,7 +111,8 @@ class Readoption:
 
     def claim(self) -> list[RunningUnit] | None:
         """Return the units to claim now, or None if hellos are outstanding or the units have to stop."""
-        cluster, running = self._status.table.cluster, self._local.running_units
+        cluster = self._status.table.cluster
+        running = self._local.running_units
         units = [cluster.units[one.unit] for one in running]
         if not all(unit.nodeid and is_adoptable(cluster.groups[unit.group]) for unit in units):
             self._refuse()
@@ -124,7 +127,8 @@ class Readoption:
         return None
 
     def _refuse(self) -> None:
-        was_pending, self._state = self.is_pending, ReadoptionState.REFUSED
+        was_pending = self.is_pending
+        self._state = ReadoptionState.REFUSED
         if was_pending:
             self._context.log(LOG_NOTICE, "Stopping local services: the other nodes have no record of them")
             self._cancel_timeout()

@@ -24,7 +24,7 @@ class Replacements:
     """For each edit, the services that have lost such a step, and the services that it has added."""
 
     def on_definitions(self, uses: Iterable[Use]) -> None:
-        """Note the edit that has led to these uses."""
+        """Record the edit between the previous amf.conf and the one that has these uses."""
         steps: dict[str, list[int]] = {}
         for use in uses:
             checksums = steps.setdefault(use.service, [])
@@ -34,16 +34,24 @@ class Replacements:
         added = steps.keys() - self.steps.keys()
         edits = [(sorted(reduced), sorted(added))]
         for earlier, waiting in self.edits:
-            # A service that is renamed again passes its wait on.
+            # If this edit renames a waiting service again, the service under the new name has to wait, too.
             heirs = added if reduced.intersection(waiting) else set()
             edits.append((earlier, sorted((steps.keys() & waiting) | heirs)))
         self.steps = steps
-        self.edits = [edit for index, edit in enumerate(edits) if all(edit) and edit not in edits[:index]]
+        self.edits = []
+        for edit in edits:
+            # An edit matters only if it has both taken a step from a service and added a service.
+            if all(edit) and edit not in self.edits:
+                self.edits.append(edit)
 
     def keep_only(self, services: Set[str]) -> None:
-        """Forget the lost steps of all services but these, which still have leftovers here."""
-        edits = ((sorted(services & set(reduced)), added) for reduced, added in self.edits)
-        self.edits = list(filter(all, edits))
+        """Forget the edits that took no step from `services`, the ones that still have leftovers here."""
+        edits = []
+        for reduced, added in self.edits:
+            still_reduced = sorted(services & set(reduced))
+            if still_reduced and added:
+                edits.append((still_reduced, added))
+        self.edits = edits
 
     def entries(self, leftovers: Iterable[Leftover], configured: Set[Use]) -> Iterator[Leftover]:
         """Yield at most one more entry of the report for each added service.

@@ -113,7 +113,8 @@ class ReplicaKeeper:
         for group in filter(table.guards_replicas, self._groups):
             is_stuck = self._is_stuck_primary(group)
             if is_stuck or self._active_unit(group) is not None:
-                record, committed = table.replica_record(group), self._committed.get(self._name(group))
+                record = table.replica_record(group)
+                committed = self._committed.get(self._name(group))
                 if committed is None or self._is_proposing(group):
                     return False
                 following = _possible_followers(table, group) if is_stuck else _followers(table, group)
@@ -132,7 +133,8 @@ class ReplicaKeeper:
 
     def update(self) -> None:
         """Send the reports and record changes that are due, and decide which local replicas to promote."""
-        status, table = self._status, self._status.table
+        status = self._status
+        table = status.table
         if self._groups and status.synchronised and status.participates:
             if table.all_have_ledger:
                 self._note_disk()
@@ -152,7 +154,8 @@ class ReplicaKeeper:
         table = self._status.table
         versions = {self._name(group): table.replica_record(group).version for group in self._groups}
         if self._context.machine.is_synced(ATTRIBUTES_FILE):
-            self._on_disk, self._interval = versions, POLL_INTERVAL_MIN
+            self._on_disk = versions
+            self._interval = POLL_INTERVAL_MIN
         elif versions != self._on_disk and (self._timer is None or not self._timer.pending):
             self._timer = self._context.call_later(self._interval, self._poll)
 
@@ -185,7 +188,8 @@ class ReplicaKeeper:
         """Return True if the local replica could become the primary only by a write that the disk refuses."""
         if not self._has_bad_disk or self._may_be_promoted(group):
             return False
-        table, here = self._status.table, self._status.nodeid
+        table = self._status.table
+        here = self._status.nodeid
         record = table.replica_record(group)
         is_stored = self._on_disk.get(self._name(group), 0) >= record.version
         return not is_stored or record.advanced(here, _followers(table, group) | {here}) != record
@@ -225,7 +229,8 @@ class ReplicaKeeper:
         With `two_node`, an isolated node keeps its services without a lease. So unless the cluster requires
         fencing, nothing stops the primary on the peer.
         """
-        table, ledger = self._status.table, self._ledger
+        table = self._status.table
+        ledger = self._ledger
         if ledger.decision.may_be_replaced(Use.SERVICES) or ledger.decision.requires_fence:
             return False
         return any(
@@ -235,7 +240,8 @@ class ReplicaKeeper:
 
     def _active_unit(self, group: Group) -> Unit | None:
         """Return this node's unit if it is assigned ACTIVE and no other unit of the group may be active."""
-        table, instance = self._status.table, group.instances[0]
+        table = self._status.table
+        instance = group.instances[0]
         for number, assignment in table.assignments[instance].items():
             unit = table.cluster.units[number]
             if unit.nodeid == self._status.nodeid and assignment.role is ACTIVE:
@@ -246,7 +252,8 @@ class ReplicaKeeper:
 
     def _is_stuck_primary(self, group: Group) -> bool:
         """Return True if the record's primary is on this node, and may go on writing after a failed stop."""
-        table, here = self._status.table, self._status.nodeid
+        table = self._status.table
+        here = self._status.nodeid
         unit = table.ties.units.get((group.number, here))
         if unit is None or table.replica_record(group).primary != here:
             return False
@@ -257,7 +264,8 @@ class ReplicaKeeper:
         return table.is_stuck(here) or any(step.state is State.STUCK for step in steps)
 
     def _is_primary(self, group: Group) -> bool:
-        unit, table = self._active_unit(group), self._status.table
+        unit = self._active_unit(group)
+        table = self._status.table
         is_valid = self._local.host.mode is Mode.RUN
         if not is_valid or unit is None or unit.number not in table.actives(group.instances[0]):
             return False
@@ -283,25 +291,29 @@ class ReplicaKeeper:
 
     def _is_committed(self, group: Group, record: ReplicaRecord) -> bool:
         """Return True if the record is on this node's disk, and on some disk in any possible quorum."""
-        table, context = self._status.table, self._context
+        table = self._status.table
+        context = self._context
         statuses = table.record_statuses(group)
         stored = {nodeid for nodeid, status in statuses.items() if status.stored >= record.version}
         if self._status.nodeid not in stored:
             return False
         if stored >= table.present:
             return True
-        voter_set, diskless = voters(context), set(context.members) - context.aisexec_members
+        voter_set = voters(context)
+        diskless = set(context.members) - context.aisexec_members
         return voter_set.of(stored | diskless) + voter_set.device >= voter_set.needed
 
     # Changing the record.
 
     def _is_proposing(self, group: Group) -> bool:
         table = self._status.table
-        sent, record = self._reports.sent(table.record_key(group)), table.replica_record(group)
+        sent = self._reports.sent(table.record_key(group))
+        record = table.replica_record(group)
         return isinstance(sent, RestoreAttribute) and sent.time > record.version
 
     def _update_group(self, group: Group) -> None:
-        table, host = self._status.table, self._local.host
+        table = self._status.table
+        host = self._local.host
         is_recorded = table.guards_replicas(group) and self._advance(group)
         (host.recorded_primaries.add if is_recorded else host.recorded_primaries.discard)(group.number)
         primaries = [
@@ -317,7 +329,8 @@ class ReplicaKeeper:
 
         Return True if this node is the primary and the committed record needs no further change.
         """
-        table, here = self._status.table, self._status.nodeid
+        table = self._status.table
+        here = self._status.nodeid
         record = table.replica_record(group)
         if not self._is_committed(group, record):
             return False

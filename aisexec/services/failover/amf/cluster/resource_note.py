@@ -1,4 +1,7 @@
-"""What a daemon leaves with its guard, so that the next daemon can tell what a leftover is."""
+"""The note that a daemon leaves with its guard, from which the next daemon learns each step's resource.
+
+leftover_tracker.py explains which steps are "old".
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ from typing import Final
 from aisexec.config.types.cluster import Component
 from aisexec.config.types.resources import resource_key, resource_label, unpack_key
 from aisexec.services.failover.amf.cluster.replacements import Replacements
-from aisexec.services.failover.amf.runner.inventory import Resource
+from aisexec.services.failover.amf.runner.inventory import Record, Resource
 from aisexec.services.failover.amf.runner.leftovers import Use
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 
@@ -25,7 +28,8 @@ class ResourceNote:
     """
 
     def __init__(self, local: LocalUnits) -> None:
-        self._local, self._programs = local, local.host.context.machine.programs
+        self._local = local
+        self._programs = local.host.context.machine.programs
         self._steps: dict[str, tuple[str, str]] = {}
         """The key, in hexadecimal, and the label of each step."""
         self._checksums: list[int] | None = None
@@ -46,24 +50,26 @@ class ResourceNote:
                 self._local.inventory.remembered[name] = Resource(unpack_key(bytes.fromhex(key)), label)
 
     def old_among(self, uses: Iterable[Use]) -> set[Use] | None:
-        """Return the uses that had had their wait under the previous daemon, or None if that is unknown."""
+        """Return those of the uses that were old for the previous daemon, or None if that is unknown."""
         if self._checksums is None:
             return None
         checksums = set(self._checksums)
         return {use for use in uses if use.checksum in checksums}
 
     def update(self, old: Set[Use] | None) -> None:
-        """Note the uses that have had their wait, and the steps of a new amf.conf."""
+        """Write the note if the old uses, the steps of amf.conf or the remembered edits have changed."""
         local = self._local
         has_new_steps = local.is_known and self._cluster is not local.host.table.cluster
         if has_new_steps:
             self._cluster = local.host.table.cluster
-            units = local.neighbours.units.values()
-            configured = (record for unit in units for record in unit.records.configured.values())
-            self._steps = {
-                record.component.name: (record.key.pack().hex(), record.label)
-                for record in (*configured, *local.inventory.leftovers)
-            }
+            records: list[Record] = []
+            for unit in local.neighbours.units.values():
+                records += unit.records.configured.values()
+            # A leftover comes last, so that it replaces the entry of a configured step with its name.
+            records += local.inventory.leftovers
+            self._steps = {}
+            for record in records:
+                self._steps[record.component.name] = record.key.pack().hex(), record.label
         replacements = self.replacements.steps, self.replacements.edits
         if has_new_steps or old != self._old or replacements != self._written_replacements:
             self._old = None if old is None else frozenset(old)

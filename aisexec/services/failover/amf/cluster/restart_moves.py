@@ -32,7 +32,9 @@ class RestartMoves:
 
     def advance(self) -> bool:
         """Begin the moves that are possible now. Return True while the restart has to wait."""
-        status, table, host = self._status, self._status.table, self._local.host
+        status = self._status
+        table = status.table
+        host = self._local.host
         local_units = self._local.neighbours.units.values()
         units = [unit.config for unit in local_units if unit.config.is_aware_service]
         is_cut_off = status.synchronised and self._takeover.claim is Claim.NOTHING
@@ -52,7 +54,8 @@ class RestartMoves:
 
     def _begin(self, unit: Unit) -> None:
         """Take a unit out of service. That includes a standby, so that no work moves to this node."""
-        table, host = self._status.table, self._local.host
+        table = self._status.table
+        host = self._local.host
         if _is_active(table, unit):
             group = table.cluster.groups[unit.group]
             if not _has_ready_standby(table, group) or table.maintained & _affected_groups(table, unit):
@@ -78,7 +81,8 @@ def _has_ready_standby(table: Table, group: Group) -> bool:
 
 def _affected_groups(table: Table, unit: Unit) -> set[int]:
     """Return the unit's group, and those that run `with` or `after` it, directly or not."""
-    found, tied = set[int](), {unit.group}
+    found = set[int]()
+    tied = {unit.group}
     while tied:
         found |= tied
         others = (group for group in table.cluster.groups if group.number not in found)
@@ -91,12 +95,17 @@ def _is_moving(table: Table, unit: Unit) -> bool:
     if table.is_in_service(unit) or _is_active(table, unit):
         return True
     groups = _affected_groups(table, unit)
+    if not groups.isdisjoint(table.dirty_groups):
+        return True
+    return any(_awaits_confirmation(table, table.cluster.groups[number]) for number in groups)
+
+
+def _awaits_confirmation(table: Table, group: Group) -> bool:
+    """Return True while a member is taking or giving up the active role in a group."""
     working = table.present - table.maintenance  # a node in maintenance confirms nothing
-    return not groups.isdisjoint(table.dirty_groups) or any(
-        not assignment.done
-        and (assignment.role is ACTIVE or assignment.may_be_active)
-        and table.cluster.units[number].nodeid in working
-        for group in groups
-        for instance in table.cluster.groups[group].instances
-        for number, assignment in table.assignments[instance].items()
-    )
+    for instance in group.instances:
+        for number, assignment in table.assignments[instance].items():
+            is_changing = not assignment.done and (assignment.role is ACTIVE or assignment.may_be_active)
+            if is_changing and table.cluster.units[number].nodeid in working:
+                return True
+    return False

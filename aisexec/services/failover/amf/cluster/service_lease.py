@@ -85,7 +85,8 @@ class ServiceLease:
         cannot wait until re-adoption has ended. Re-adoption ends only after the coordinator's `Go` message
         has allowed the partition to run services, and another member can delay `Go` until the lease is over.
         """
-        readoption, local = self._readoption, self._local
+        readoption = self._readoption
+        local = self._local
         if not (readoption.is_pending and local.host.mode is Mode.HOLD and self._status.is_ready):
             return False
         return self.lease.valid and self.lease.seconds > 0 and local.is_busy and not readoption.has_unlisted
@@ -110,7 +111,8 @@ class ServiceLease:
 
         The lease is renewed only in a settled term, and is unlimited only if every charter allows that.
         """
-        status, decision = self._status, self._takeover.ledger.decision
+        status = self._status
+        decision = self._takeover.ledger.decision
         may_hold = status.synchronised and status.participates and decision.may_hold
         inputs = (
             status.ring_seq, may_hold, decision.term, decision.unleased, decision.kept, status.is_ready,
@@ -137,7 +139,8 @@ class ServiceLease:
         `_inherited_end` to the guard in advance could thus extend the lease. This method therefore waits
         until that time, and then tells the guard that the lease ends now.
         """
-        context, ledger = self._context, self._takeover.ledger
+        context = self._context
+        ledger = self._takeover.ledger
         assert self._inherited_end is not None
         if self._guard_lease_end or not self._local.is_busy:
             return
@@ -155,7 +158,8 @@ class ServiceLease:
 
     def _update_limit(self) -> None:
         """Suspend the lease when maintenance begins on this node, and reinstate it when maintenance ends."""
-        status, before = self._status, self._status.in_maintenance
+        status = self._status
+        before = status.in_maintenance
         if self._readoption.is_pending and not status.is_ready:
             # The guard keeps the earlier daemon's lease until the table shows what runs here.
             return

@@ -26,7 +26,7 @@ from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 
 UNITS_COMPARED_MAX: Final = 4096
-"""The most stop times of units that one search for another node's checksum computes."""
+"""The search for another node's checksum computes at most this many stop times of units."""
 
 
 class StopTimes:
@@ -42,7 +42,8 @@ class StopTimes:
         announced: Callable[[int], int],
         on_read: Callable[[], None],
     ) -> None:
-        self._local, self._host = local, local.host
+        self._local = local
+        self._host = local.host
         self._status = status
         self._announced = announced
         self._unit_types = UnitTypes(local, self._on_answer)
@@ -65,7 +66,9 @@ class StopTimes:
         """Discard the cached stop times, except those of absent nodes, which still use the old amf.conf."""
         informed = self._status.table.present | {self._status.nodeid}
         self._before_reload |= {node: time for node, time in self._of_nodes.items() if node not in informed}
-        self._of_nodes, self._matched, self.is_read = {}, {}, False
+        self._of_nodes = {}
+        self._matched = {}
+        self.is_read = False
 
     def on_new_ring(self) -> None:
         """Forget the pre-reload stop times of the nodes that have rejoined with the current amf.conf."""
@@ -94,7 +97,8 @@ class StopTimes:
         self._on_answer()
 
     def _on_answer(self) -> None:
-        self._of_nodes, self._matched = {}, {}
+        self._of_nodes = {}
+        self._matched = {}
         self.is_read = not self._awaited and self._unit_types.is_read
         if self.is_read:
             self._on_read()
@@ -145,7 +149,8 @@ class StopTimes:
 
     def own_stages(self) -> Stages:
         """Return this node's stages. Steps of an earlier amf.conf that still run stop in the new order."""
-        here, local = self._status.nodeid, self._local.neighbours.units.values()
+        here = self._status.nodeid
+        local = self._local.neighbours.units.values()
         earlier = [replace(one.config, components=one.components) for one in local if one.runs_leftover]
         units = self._units_on(here) + earlier
         ordered = ordered_stop_time(self._status.table.cluster, units, self._timeouts)

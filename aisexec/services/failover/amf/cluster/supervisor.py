@@ -397,7 +397,7 @@ class Supervisor:
     def _inherit_failed_stop(self) -> None:
         """Take over a stop that has been failing since before this daemon started.
 
-        Such a guard sends neither `Clean` nor `Resumed`, so the daemon would otherwise stay in STARTING.
+        The guard sends `Clean` only when that stop succeeds, so the daemon would otherwise stay in STARTING.
         """
         status = self._status
         if not self._unstopped or status.lifecycle is not Lifecycle.STARTING:

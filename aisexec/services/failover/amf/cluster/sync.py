@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import zlib
 from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence, Set
 from typing import Final, NamedTuple
 
 from aisexec import icmap
@@ -84,7 +84,8 @@ class TableSync:
 
     def start(self, ring_seq: int, trans: Sequence[int]) -> None:
         """Begin the exchange of a new ring. `trans` lists the members that come from this node's old ring."""
-        self._ring, self._trans = ring_seq, trans
+        self._ring = ring_seq
+        self._trans = trans
         self.restart_if_running()
 
     def restart_if_running(self) -> None:
@@ -93,7 +94,8 @@ class TableSync:
         The definitions service synchronises before AMF, and may replace the table after the exchange was set
         up.
         """
-        trans, here = self._trans, self._context.nodeid
+        trans = self._trans
+        here = self._context.nodeid
         if trans is None:
             return
         origin = Origin(0, here)
@@ -147,18 +149,20 @@ class TableSync:
         self.position = self._reloads = 0
         self._recent_reloads.clear()
         self._trans = None
-        self._has_diverged, self._unconfirmed = False, set()
+        self._has_diverged = False
+        self._unconfirmed = set()
         if self._sent_digest != self._digest:  # a reload happened during the exchange
             self.request_comparison()
         self._origin = Origin(status.ring_seq, 0) if status.participates else Origin(0, status.nodeid)
 
     def _log_mismatches(self, digests: Mapping[int, int], others: frozenset[int]) -> None:
-        names = self._context.options.names
+        def list_names(nodes: Set[int]) -> str:
+            names = self._context.options.names
+            return " ".join(names.get(nodeid, str(nodeid)) for nodeid in sorted(nodes))
+
         if others and others != self._status.table.mismatched:
-            differing, agreeing = (
-                " ".join(names.get(nodeid, str(nodeid)) for nodeid in sorted(some))
-                for some in (others, digests.keys() - others)
-            )
+            differing = list_names(others)
+            agreeing = list_names(digests.keys() - others)
             text = f"amf.conf on {differing} differs from that on {agreeing}"
             self._context.log(LOG_WARNING, f"{text}; no services run on {differing} until the files match")
 

@@ -32,7 +32,8 @@ class Takeover:
     def __init__(
         self, local: LocalUnits, status: NodeStatus, send: Send, ledger: Ledger, on_change: Callable[[], None]
     ) -> None:
-        self._local, self._context = local, local.host.context
+        self._local = local
+        self._context = local.host.context
         self._status = status
         self._send = send
         self._on_change = on_change
@@ -53,11 +54,13 @@ class Takeover:
         """
         self._releasing: set[int] = set()
         self._logged: set[int] = set()
-        self._stages, self._digest = Stages(), 0
-        """This node's announced stop times (`StopTimes.stages`), and their checksum (`StopTimes.digest`).
+        self._stages = Stages()
+        """This node's announced stop times (`StopTimes.stages`).
 
         A reload does not lower these times while components of the old amf.conf might still run here.
         """
+        self._digest = 0
+        """The announced checksum of those times (`StopTimes.digest`), or 0 for none."""
         self._awaits_leftovers = False
         """True while this node's stop times have to allow for components of an earlier amf.conf."""
         self._workload: Counter[int] = Counter()
@@ -101,12 +104,11 @@ class Takeover:
         The count helps to decide which node wins a two-node fence race.
         """
         table = self._status.table
-        self._workload = Counter(
-            unit.nodeid
-            for unit in table.cluster.units
-            for assignment in table.unit_assignments[unit.number].values()
-            if assignment.may_be_active
-        )
+        self._workload = Counter()
+        for unit in table.cluster.units:
+            for assignment in table.unit_assignments[unit.number].values():
+                if assignment.may_be_active:
+                    self._workload[unit.nodeid] += 1
         self._on_change()
 
     def set_reset_time(self, seconds: float) -> None:
@@ -134,12 +136,15 @@ class Takeover:
         during that period. The 0 tells the other nodes to rely only on this node's total time.
         """
         here = self._status.nodeid
-        stages, digest = self.stop_times.own_stages(), self.stop_times.digest(here)
+        stages = self.stop_times.own_stages()
+        digest = self.stop_times.digest(here)
         self._awaits_leftovers = not self._local.runs_as_configured
         if self._awaits_leftovers:
             stages = stages.at_least(self._stages)
-            digest *= digest == self._digest
-        self._stages, self._digest = stages, digest
+            if digest != self._digest:
+                digest = 0
+        self._stages = stages
+        self._digest = digest
 
     # What the ledger has decided.
 
@@ -189,7 +194,9 @@ class Takeover:
         table = self._status.table
         self._without_ledger = (self._without_ledger | table.present) - self.ledger.members
         self.lost = {*lost, *(table.leftover_nodes - table.present)}
-        self.idle, self._releasing, self._planned_for = set(), set(), None
+        self.idle = set()
+        self._releasing = set()
+        self._planned_for = None
         self._logged &= self.lost
         self.stop_times.on_new_ring()
         self.count_workload()
@@ -199,12 +206,14 @@ class Takeover:
 
         Those in flight carry the digest of the old amf.conf, so all nodes will drop them.
         """
-        self._releasing, self._planned_for = set(), None
+        self._releasing = set()
+        self._planned_for = None
         self.stop_times.on_reload()
 
     def release(self) -> None:
         """Send `ReleaseNode` for each lost node that is known to run nothing."""
-        status, table = self._status, self._status.table
+        status = self._status
+        table = status.table
         if not (status.synchronised and table.may_assign):
             return
         if self.ledger.has_provider:
@@ -224,9 +233,12 @@ class Takeover:
 
     def _release_early(self) -> None:
         """Release each service as soon as it has stopped on all absent nodes (the ledger's rule START)."""
-        context, status, table = self._context, self._status, self._status.table
+        context = self._context
+        status = self._status
+        table = status.table
         if self._planned_for != self.ledger.decision:
-            self._planned_for, self._early = self.ledger.decision, self._plan_early_releases()
+            self._early = self._plan_early_releases()
+            self._planned_for = self.ledger.decision
         groups = []
         while self._early and self._early[-1][0] <= context.now:
             groups.append(self._early.pop()[1])
@@ -244,7 +256,8 @@ class Takeover:
             self._timer = context.call_later(self._early[-1][0] - context.now + 1e-6, self._on_change)
 
     def _plan_early_releases(self) -> list[tuple[float, Group]]:
-        decision, table = self.ledger.decision, self._status.table
+        decision = self.ledger.decision
+        table = self._status.table
         digests = {nodeid: self.stop_times.digest(nodeid) for nodeid in decision.awaited(Use.SERVICES)}
 
         def stopped_at(group: Group, nodeid: int) -> float:
@@ -252,14 +265,18 @@ class Takeover:
             seconds = 0.0 if unit is None else self.stop_times.of_unit(unit)
             return decision.stopped_at(nodeid, inf if seconds is None else seconds, digests[nodeid])
 
-        groups = table.cluster.groups
         clear_at = max(decision.absences[nodeid].ends_at(Use.SERVICES) for nodeid in digests)
-        times = ((max(stopped_at(group, nodeid) for nodeid in digests), group) for group in groups)
-        return sorted((entry for entry in times if entry[0] < clear_at), key=lambda entry: -entry[0])
+        early = []
+        for group in table.cluster.groups:
+            may_start_at = max(stopped_at(group, nodeid) for nodeid in digests)
+            if may_start_at < clear_at:
+                early.append((may_start_at, group))
+        return sorted(early, key=lambda entry: -entry[0])
 
     def _log_lost_nodes(self) -> None:
         """Log, once for each loss, what the failover waits for."""
-        table, ledger = self._status.table, self.ledger
+        table = self._status.table
+        ledger = self.ledger
         if ledger.decision.term is None:
             return
         for nodeid in sorted(self.lost - self._logged):

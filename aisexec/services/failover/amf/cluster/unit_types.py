@@ -1,7 +1,7 @@
 """Asks systemd two things about the systemd units in amf.conf. In this file, "unit" means a systemd unit.
 
-The first is whether a unit lacks processes, as a oneshot service or a target does. The guard cannot end
-such a unit by killing, so a takeover has to wait for its stop timeout.
+The first is whether a unit lacks processes whose death would end it, as a oneshot service or a target does.
+Only systemd can end such a unit, so a takeover has to wait for its stop timeout.
 
 The second is whether such a unit only groups other units, its "parts". It stays active when they fail, so
 the health model reports its service as degraded.
@@ -124,6 +124,7 @@ class UnitTypes:
         self._run_query(self._parts_request, (*SHOW_GROUP, unit))
 
     def _on_parts(self, unit: str, result: Ran) -> None:
+        assert result.number == self._parts_request, "a cancelled query gets no answer"
         self._parts_request = 0
         known = self._local.neighbours.parts
         parts = parse_parts(unit, result.output)

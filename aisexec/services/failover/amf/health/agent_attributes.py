@@ -25,7 +25,8 @@ class AgentAttributes:
 
     def of(self, instance: Instance) -> dict[str, dict[str, str]]:
         """Return the attributes of a service's replicas, by node and name."""
-        cluster, found = self._table.cluster, {}
+        cluster = self._table.cluster
+        found = {}
         for unit in (cluster.units[number] for number in cluster.groups[instance.group].units):
             if unit.replica is not None and unit.nodeid in self._table.present:
                 own = self._by_owner[unit.nodeid, resource_name(unit.replica.name)]
@@ -36,7 +37,8 @@ class AgentAttributes:
     @cached_property
     def _by_owner(self) -> defaultdict[tuple[int, str], dict[str, str]]:
         """The values by node and resource name. As for a score, a transient value hides a persistent one."""
-        table, size = self._table, SHOWN_ATTRIBUTE_TEXT_MAX
+        table = self._table
+        size = SHOWN_ATTRIBUTE_TEXT_MAX
         names = {resource_name(unit.replica.name) for unit in table.cluster.units if unit.replica is not None}
         resources = sorted(names, key=len, reverse=True)
         found: defaultdict[tuple[int, str], dict[str, str]] = defaultdict(dict)

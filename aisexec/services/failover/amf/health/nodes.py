@@ -40,13 +40,18 @@ def node_health(view: View, nodeid: int) -> NodeHealth:
     if nodeid in view.absences:
         absence = view.absences[nodeid]
         return _with_endpoints(_of_absent_node(view, nodeid, absence), absence.endpoints)
-    table, name = view.table, view.names[nodeid]
-    state, reason, advice = NodeState.ONLINE, "", NO_ADVICE
+    table = view.table
+    name = view.names[nodeid]
+    state = NodeState.ONLINE
+    reason = ""
+    advice = NO_ADVICE
     if table.is_in_maintenance(nodeid):
-        state, reason = NodeState.MAINTENANCE, "Nothing is started, stopped or moved on it."
+        state = NodeState.MAINTENANCE
+        reason = "Nothing is started, stopped or moved on it."
         advice = end_maintenance(view, nodeid)
     elif (Entity.NODE, nodeid) in table.admin:
-        state, reason = NodeState.STANDBY, "An operator has barred it from running services."
+        state = NodeState.STANDBY
+        reason = "An operator has barred it from running services."
         advice = Advice.of(aisctl("node", "unstandby", name, purpose="to use it again"))
     if fault := table.nodes[nodeid].fault if nodeid in table.nodes else "":
         reason = f"It has failed and gets no services: {fault}."
@@ -54,8 +59,10 @@ def node_health(view: View, nodeid: int) -> NodeHealth:
     if not view.accepts_commands:
         advice = NO_ADVICE
     if nodeid in table.mismatched:
-        reason, advice = "Its amf.conf differs from the cluster's, so it runs no services.", SAME_DEFINITIONS
-    has_fault, tests = bool(fault) or nodeid in table.mismatched, view.fence_tests(nodeid)
+        reason = "Its amf.conf differs from the cluster's, so it runs no services."
+        advice = SAME_DEFINITIONS
+    has_fault = bool(fault) or nodeid in table.mismatched
+    tests = view.fence_tests(nodeid)
     if tests is not None:
         what = "It cannot be fenced" if tests.is_fatal else "A test of its fence devices fails"
         reason = f"{reason} {what}: {tests.problems}.".lstrip()
@@ -92,11 +99,14 @@ def _with_endpoints(health: NodeHealth, endpoints: str) -> NodeHealth:
 
 
 def _of_absent_node(view: View, nodeid: int, absence: Absence) -> NodeHealth:
-    name, state, advice = view.names[nodeid], NodeState.LOST, view.bring_back([nodeid])
+    name = view.names[nodeid]
+    state = NodeState.LOST
+    advice = view.bring_back([nodeid])
     silence = "It does not answer" if view.quorate else "It cannot be reached from this node"
     silence = REMOVED if absence.is_removed else silence if absence.has_joined else NOT_JOINED
     if not view.quorate:
-        state, reason = NodeState.UNKNOWN, f"{silence}, and may be running services."
+        state = NodeState.UNKNOWN
+        reason = f"{silence}, and may be running services."
     elif absence.awaited:
         reason = f"{silence}, and may be running services. A takeover waits for {absence.awaited}."
         advice = advice | absence.advice
@@ -104,21 +114,27 @@ def _of_absent_node(view: View, nodeid: int, absence: Absence) -> NodeHealth:
         reason = f"{silence}, and may still have the disk of {abbreviate(absence.disks)} mounted."
         advice = view.way_out(nodeid)
     elif absence.is_removed:
-        reason, advice = f"{silence}, and may still hold locks or durable state.", view.way_out(nodeid)
+        reason = f"{silence}, and may still hold locks or durable state."
+        advice = view.way_out(nodeid)
     else:
         return _of_released_node(view, nodeid, absence, silence)
     return NodeHealth(name, nodeid, state, reason, since=absence.since, advice=advice)
 
 
 def _of_released_node(view: View, nodeid: int, absence: Absence, silence: str) -> NodeHealth:
-    name, state, advice = view.names[nodeid], NodeState.LOST, view.bring_back([nodeid])
+    name = view.names[nodeid]
+    state = NodeState.LOST
+    advice = view.bring_back([nodeid])
     if absence.is_off:
-        state, reason, advice = NodeState.OFF, _DEPARTURES[absence.departure], Advice.of(act(Act.START, name))
+        state = NodeState.OFF
+        reason = _DEPARTURES[absence.departure]
+        advice = Advice.of(act(Act.START, name))
     elif view.may_run_twice:
         reason = f"{silence}. If it is only cut off, it runs the services too (split brain)."
     else:
         reason = f"{silence}, and holds no services."
-    tests, later = view.fence_tests(nodeid), "If the other nodes lose quorum or restart, services wait until"
+    tests = view.fence_tests(nodeid)
+    later = "If the other nodes lose quorum or restart, services wait until"
     lacks_fence = tests is not None and tests.is_fatal and absence.later_release is Release.FENCE
     if tests is not None and lacks_fence:
         reason += f" {later} it is fenced again, but it cannot be fenced: {tests.problems}."

@@ -58,7 +58,8 @@ class Observer:
     ) -> None:
         self._context = context
         self._status = status
-        self._takeover, self._ledger = takeover, takeover.ledger
+        self._takeover = takeover
+        self._ledger = takeover.ledger
         self._quorum = quorum
         self._durable = durable
         self._local = local
@@ -75,10 +76,12 @@ class Observer:
         The running time grows with the number of units in those services. In a large cluster, callers
         therefore pass a few services at a time.
         """
-        view, name = self.view(), self._context.map.text("totem.cluster_name") or "cluster"
+        view = self.view()
+        name = self._context.map.text("totem.cluster_name") or "cluster"
         instances = view.table.cluster.instances if instances is None else instances
         attributes = AgentAttributes(view.table)
-        notices, disks = self.notices.notices(view.names), disk_problems(self._disks.faults, view.names)
+        notices = self.notices.notices(view.names)
+        disks = disk_problems(self._disks.faults, view.names)
         return ClusterHealth(
             name,
             view.names[view.nodeid],
@@ -96,7 +99,9 @@ class Observer:
 
     def view(self) -> View:
         """Return what this node knows now."""
-        context, ledger, status = self._context, self._ledger, self._status
+        context = self._context
+        ledger = self._ledger
+        status = self._status
         members = {context.nodeid, *context.members}
         # The ledger may wait for a node that has been removed, or that only an earlier daemon had learned of.
         nodes = {*context.options.addresses, *status.table.nodes, *members, *ledger.explain.missed()}
@@ -167,7 +172,8 @@ class Observer:
 
     def release_of(self, nodeid: int) -> Release:
         """Return what a takeover from a node waits for, or would wait for if the node were lost."""
-        table, ledger = self._status.table, self._ledger
+        table = self._status.table
+        ledger = self._ledger
         # Only an operator can release a node that is in maintenance. Ask the table before the ledger: if
         # `nodeid` has no quorum provider, it runs no ledger, and only the table records its maintenance.
         if ledger.has_provider and table.is_in_maintenance(nodeid):
@@ -181,12 +187,14 @@ class Observer:
 
     def lost_since(self, nodeid: int) -> float | None:
         """Return the Unix time when an absent node was last in a ring with this one, if it ever was."""
-        context, lost_at = self._context, self._ledger.fences.lost_at.get(nodeid)
+        context = self._context
+        lost_at = self._ledger.fences.lost_at.get(nodeid)
         return None if lost_at is None else round(context.wall_time / 1e9 - (context.now - lost_at), 3)
 
     def _absence(self, nodeid: int) -> Absence:
         fences = self._ledger.fences
-        departure, has_joined = fences.monitor.departures.get(nodeid), fences.has_joined(nodeid)
+        departure = fences.monitor.departures.get(nodeid)
+        has_joined = fences.has_joined(nodeid)
         disks = tuple(group.label for suspect, group in self._takeover.disks.suspected() if suspect == nodeid)
         return self._wait_for(nodeid)._replace(
             departure=departure,
@@ -207,7 +215,8 @@ class Observer:
 
     def _later_release(self, nodeid: int) -> Release:
         """Return what services wait for again if the members lose their majority while a node is absent."""
-        ledger, table = self._ledger, self._status.table
+        ledger = self._ledger
+        table = self._status.table
         release = ledger.explain.release_in_fresh_term(nodeid)
         if nodeid not in self._takeover.disks.hosts:
             return release
@@ -215,7 +224,8 @@ class Observer:
         return max(release, Release.FENCE if may_fence else Release.OPERATOR)
 
     def _wait_for(self, nodeid: int) -> Absence:
-        ledger, since = self._ledger, self.lost_since(nodeid)
+        ledger = self._ledger
+        since = self.lost_since(nodeid)
         if ledger.decision.term is None:
             return Absence(since, awaited="the new membership" if ledger.has_provider else "")
         is_off = ledger.decision.has_left(nodeid, Use.SERVICES)
@@ -228,12 +238,14 @@ class Observer:
         return Absence(since, False, awaited, release, advice=advice)
 
     def _durable_health(self, view: View) -> DurableHealth:
-        durable, keys = self._durable, self._context.map
+        durable = self._durable
+        keys = self._context.map
         if durable is None:
             return DurableHealth(Health.STOPPED, "Durable state is off, because there is no quorum provider.")
         if not view.is_synchronised and view.quorate:
             return DurableHealth(Health.UNKNOWN, "The membership is changing.", advice=WAIT)
-        (awaited, lost), disk_error = durable.reported_wait, keys.text(DISK_KEY)
+        (awaited, lost) = durable.reported_wait
+        disk_error = keys.text(DISK_KEY)
         if durable.is_unavailable and self._context.quorate and not (awaited or lost or disk_error):
             reason = "The members have not yet agreed on durable state."
             return DurableHealth(Health.UNKNOWN, reason, advice=WAIT | Advice.of(act(Act.READ_LOG)))
@@ -255,7 +267,8 @@ class Observer:
 
     def _warnings(self, view: View) -> Iterator[str]:
         yield from filter(None, map(self._context.map.text, WARNING_KEYS))
-        table, ledger = view.table, self._ledger
+        table = view.table
+        ledger = self._ledger
         if view.is_synchronised:
             in_maintenance = table.is_in_maintenance(view.nodeid)
             yield from removed_in_maintenance(view)

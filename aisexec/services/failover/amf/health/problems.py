@@ -15,7 +15,9 @@ from aisexec_ipc.status.health import LOCKS_WAIT, Problem
 
 def problems(view: View, ledger: Ledger) -> Iterator[Problem]:
     """Yield the cluster's problems, the most urgent first."""
-    explain, fences, decision = ledger.explain, ledger.fences, ledger.decision
+    explain = ledger.explain
+    fences = ledger.fences
+    decision = ledger.decision
     if not ledger.has_provider or decision.is_deciding:
         return
     if decision.term is None:
@@ -33,7 +35,8 @@ def problems(view: View, ledger: Ledger) -> Iterator[Problem]:
     for nodeid in decision.awaited(Use.LOCKS)[:NAMED_MAX]:
         yield _waits(LOCKS_WAIT, "No free lock is granted:", explain.describe_wait(nodeid, Use.LOCKS))
     for nodeid in list(view.unadmitted)[:NAMED_MAX]:
-        name, obstacle = view.names[nodeid], explain.describe_admission(nodeid)
+        name = view.names[nodeid]
+        obstacle = explain.describe_admission(nodeid)
         yield _waits(f"{name}: not yet added", f"{name} gets no locks and no services:", obstacle)
 
 
@@ -42,7 +45,8 @@ def stuck_members(status: NodeStatus, ledger: Ledger) -> dict[int, Obstacle]:
 
     A node that rejoins with such a service holds up all starts until it has reported which one that is.
     """
-    table, fences = status.table, ledger.fences
+    table = status.table
+    fences = ledger.fences
     found = {nodeid: fences.describe_failed_stop(nodeid) for nodeid in sorted(fences.failed_stops)}
     causes = (
         number

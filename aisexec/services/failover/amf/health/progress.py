@@ -21,9 +21,13 @@ def with_progress(view: View, instance: Instance, health: ServiceHealth) -> Serv
     """Return the verdict on a service, with the details that explain why it is failed or degraded."""
     if health.state not in (Health.FAILED, Health.DEGRADED):
         return health
-    table, group = view.table, view.table.cluster.groups[instance.group]
-    units = [unit for number in group.units if (unit := table.cluster.units[number]).nodeid in table.present]
-    since, reason, last_failure = health.since, health.reason, ""
+    table = view.table
+    group = table.cluster.groups[instance.group]
+    all_units = [table.cluster.units[number] for number in group.units]
+    units = [unit for unit in all_units if unit.nodeid in table.present]
+    since = health.since
+    reason = health.reason
+    last_failure = ""
     if health.state is Health.FAILED and instance.name in view.down_since:
         down_since = view.down_since[instance.name]
         since = min(since or down_since, down_since)
@@ -33,13 +37,14 @@ def with_progress(view: View, instance: Instance, health: ServiceHealth) -> Serv
         failure = f"The last attempt has failed: {last_failure}." if last_failure else ""
         waits = [text for text in dict.fromkeys(_waits(view, group)) if text not in reason]
         reason = " ".join(filter(None, (reason, *waits[:NAMED_MAX], failure)))
-    actions = tuple(
-        RunningAction(unit.label, operation.step, operation.action, operation.since / 1e9)
-        for unit in units
-        for operation in view.history.running.get(unit.nodeid, ())
-        if operation.unit == unit.name
-    )
-    return replace(health, reason=reason, since=since, actions=actions[:NAMED_MAX], last_failure=last_failure)
+    running = []
+    for unit in units:
+        for operation in view.history.running.get(unit.nodeid, ()):
+            if operation.unit == unit.name:
+                began_at = operation.since / 1e9
+                running.append(RunningAction(unit.label, operation.step, operation.action, began_at))
+    actions = tuple(running[:NAMED_MAX])
+    return replace(health, reason=reason, since=since, actions=actions, last_failure=last_failure)
 
 
 def _waits(view: View, group: Group) -> Iterator[str]:
@@ -83,15 +88,17 @@ def are_dependencies_coming(table: Table, group: Group) -> bool:
 def _is_coming(table: Table, group: Group) -> bool:
     if any(table.units[number].presence is Presence.TERMINATION_FAILED for number in group.units):
         return False
-    planned = (
-        unit for instance in group.instances for unit, role in table.plan[instance].items() if role is ACTIVE
-    )
-    return any(table.hosts(table.cluster.units[unit]) <= table.present for unit in planned)
+    for instance in group.instances:
+        for unit, role in table.plan[instance].items():
+            if role is ACTIVE and table.hosts(table.cluster.units[unit]) <= table.present:
+                return True
+    return False
 
 
 def is_moving_as_planned(view: View, instance: Instance, health: ServiceHealth) -> bool:
     """Return True if a service is down only for a clean move of itself or of one that it starts after."""
-    table, group = view.table, view.table.cluster.groups[instance.group]
+    table = view.table
+    group = table.cluster.groups[instance.group]
     if not health.in_transition or health.last_failure or not _is_coming(table, group):
         return False
     down = (

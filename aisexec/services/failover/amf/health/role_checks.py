@@ -76,13 +76,14 @@ def _is_resigning(view: View, group: Group, unit: Unit) -> bool:
     A program that shuts down may leave its check unanswered, so the last result there is no claim.
     """
     table = view.table
-    needed = (table.ties.units.get((number, unit.nodeid)) for number in group.beside)
-    return any(
-        assignment.may_be_active and other.number not in table.plan[instance]
-        for other in needed
-        if other is not None
-        for instance, assignment in table.unit_assignments[other.number].items()
-    )
+    for number in group.beside:
+        other = table.ties.units.get((number, unit.nodeid))
+        if other is None:
+            continue
+        for instance, assignment in table.unit_assignments[other.number].items():
+            if assignment.may_be_active and other.number not in table.plan[instance]:
+                return True
+    return False
 
 
 def blocked_election(view: View, group: Group) -> Verdict | None:
@@ -97,7 +98,8 @@ def doubted_successor(view: View, group: Group, spares: Sequence[Unit]) -> Verdi
     """Return the verdict if a failover, which ignores takeover checks, could choose a node that fails one."""
     if group.takeover_check is None or group.leader_check is not None:
         return None
-    table, scores = view.table, view.table.scores(group)
+    table = view.table
+    scores = table.scores(group)
     for unit in spares:
         is_eligible = not any(table.own_obstacles(unit)) and (scores is None or unit.number in scores)
         if is_eligible and (doubt := takeover_doubt(table, unit)):

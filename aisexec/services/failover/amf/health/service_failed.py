@@ -84,7 +84,7 @@ def stray_found(service: ServiceFacts) -> Verdict | None:
         # The stray is the only copy, so the data is not in danger.
         reason = f"It should be stopped, but runs on {where} outside cluster control."
         return Verdict(Health.DEGRADED, reason + details, advice)
-    # A stray that a node would normally stop stays `unchecked` until that has succeeded.
+    # A node lists an early stray as `unchecked` until it has stopped it. It does not stop a late one.
     unchecked = [nodeid for nodeid in nodes if group.number in view.strays[nodeid].unchecked]
     if not unchecked:
         reason = f"A second copy runs on {where} outside cluster control, which can corrupt its data."

@@ -11,6 +11,7 @@ from aisexec_ipc.status.health import Problem
 def disk_problems(faults: Mapping[int, Fault], names: Mapping[int, str]) -> Iterator[Problem]:
     """Yield a problem for each member that cannot write to its state directory."""
     for nodeid in sorted(faults.keys() & names.keys()):
-        fault, name = faults[nodeid], names[nodeid]
+        fault = faults[nodeid]
+        name = names[nodeid]
         reason = f"{name} cannot write to {fault.text}."
         yield Problem(f"{name}: disk {fault.kind.name.lower()}", reason, advice=fault.advice(name))

@@ -28,7 +28,8 @@ _REPAIRS: Final[Mapping[Shortfall, tuple[Act, str]]] = {
 
 def reachable(table: Table, group: Group, edges: Callable[[Group], Iterable[int]]) -> Iterator[Group]:
     """Yield the groups that can be reached from `group` by following `edges` one or more times."""
-    seen, waiting = {group.number}, [group]
+    seen = {group.number}
+    waiting = [group]
     while waiting:
         for number in edges(waiting.pop()):
             if number not in seen:
@@ -92,7 +93,8 @@ def clear_unit(table: Table, unit: Unit) -> Advice:
 
 def remedy(view: View, units: Iterable[Unit]) -> Advice:
     """Return the simplest ways to make one of these units usable. The advice is empty if none is known."""
-    units, advice = list(units), NO_ADVICE
+    units = list(units)
+    advice = NO_ADVICE
     ranked = (_remedy(view, unit) for unit in units if unit.nodeid not in view.absences)
     for _, steps in sorted((entry for entry in ranked if entry[1]), key=lambda entry: entry[0])[:NAMED_MAX]:
         advice |= steps
@@ -100,8 +102,9 @@ def remedy(view: View, units: Iterable[Unit]) -> Advice:
 
 
 def _remedy(view: View, unit: Unit) -> tuple[int, Advice]:
-    """Return how to remove an obstacle of a member's unit, after a rank that grows with the effort."""
-    table, nodeid = view.table, unit.nodeid
+    """Return a rank, which grows with the effort, and the advice that makes a member's unit usable."""
+    table = view.table
+    nodeid = unit.nodeid
     if nodeid in table.mismatched:
         return 2, SAME_DEFINITIONS
     if nodeid in view.votes.without_quorum:

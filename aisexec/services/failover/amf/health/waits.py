@@ -43,7 +43,7 @@ _FOR_RESOURCE: Final = (
 
 
 def is_for_resource(wait: Wait) -> bool:
-    """Return True if only the report shows the cause. Each node can work out a wait for a lost one's disk."""
+    """Return True if only the member's report shows the cause. That is not so for a lost node's disk."""
     return wait.reason in _FOR_RESOURCE or (wait.reason is WaitReason.DISK and bool(wait.service))
 
 
@@ -57,7 +57,8 @@ def waits_of(view: View, group: Group) -> Iterator[tuple[Wait, str]]:
 
 def advice_for(view: View, wait: Wait) -> Advice:
     """Return how to end a wait for a resource, or WAIT if it ends by itself."""
-    table, name = view.table, view.named([wait.nodeid])
+    table = view.table
+    name = view.named([wait.nodeid])
     if wait.nodeid in view.absences:
         return view.absences[wait.nodeid].advice
     if wait.reason is WaitReason.DISK:
