@@ -16,37 +16,33 @@ from aisexec.config.types.cluster import Cluster
 from aisexec.config.types.options import ConfigResult, FileTask, Reconfiguration
 from aisexec.config.types.options import ExecutiveOptions as ExecutiveOptions
 from aisexec.exit_codes import ExitCode
-from aisexec.icmap import Change, Icmap, TrackEvent, i32, u8
+from aisexec.icmap import Icmap, TrackEvent
 from aisexec.journal.steps import Step
 from aisexec.limits import (
     ADMISSION_VISITS,
-    HELD_EVENTS_MAX,
     LOG_INTERVAL,
     QUEUE_CRITICAL_PERCENT,
     QUEUE_RELAXED_PERCENT,
 )
-from aisexec.node import handover, learning, outdated
+from aisexec.node import access, handover, learning, outdated
 from aisexec.node._dispatch import Dispatch
 from aisexec.node._state import NodeState
 from aisexec.node.arrival import Arrival
+from aisexec.node.bad_requests import check_size, refusal
 from aisexec.node.behind_barrier import BehindBarrier
 from aisexec.node.context import Buffers, ServiceContext
 from aisexec.node.early_consensus import GROUP_OFFERS, Offers
 from aisexec.node.effects import (
-    CloseClient,
-    Event,
     EventEffect,
-    Events,
     ExecutiveEffect,
-    LoggingKeysChanged,
     NodesLearned,
     ReadConfiguration,
     Reconfigured,
-    Respond,
     Shutdown,
-    TotemKeysChanged,
 )
-from aisexec.node.rights import Restricted, Rights, are_of_application, may_connect, restrict, rights_of
+from aisexec.node.held_events import HeldEvents
+from aisexec.node.key_changes import KeyChanges
+from aisexec.node.rights import Rights, are_of_application, rights_of
 from aisexec.node.sync import Sync
 from aisexec.services._admission import MulticastAdmission
 from aisexec.services.base.links import Links
@@ -56,7 +52,6 @@ from aisexec.services.base.newest_quorum import NewestQuorum
 from aisexec.services.base.programs import ProgramEvent
 from aisexec.services.base.service import Client, Message, Request, Service
 from aisexec.services.base.timers import Alarm, Alarms
-from aisexec.services.configuration.reload import clear_error
 from aisexec.services.corosync.cmap import runtime_keys
 from aisexec.services.corosync.cmap.configuration_keys import apply_keys
 from aisexec.services.corosync.cmap.engine import Cmap
@@ -79,7 +74,7 @@ from aisexec_ipc._event_batch import Batches
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts import quorum, votequorum
-from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, ResponseHeader
+from aisexec_ipc.layouts.headers import REQUEST_HEADER
 from aisexec_ipc.ratelimit import RateLimit
 
 
@@ -117,12 +112,9 @@ class Executive(NodeState):
             GROUP_SERVICES, ADMISSION_VISITS * settings.max_messages, EXECUTIVE_OVERHEAD
         )
         self.held = None
-        self._exempt_sockets: frozenset[str] = frozenset()
-        """The sockets whose clients get their events although `held` is in use."""
+        self._held_events = HeldEvents(self)
         self.effects = []
         self.clients = {}
-        self._restricted_tables: dict[tuple[int, Rights], int] = {}
-        """The ids of the request tables for users with limited rights, by service id and rights."""
         self._log_limit = RateLimit(LOG_INTERVAL)
         self._alarms = Alarms()
         self.totem = Totem(settings, nodeid, ring_seq, self)
@@ -138,12 +130,12 @@ class Executive(NodeState):
         """The services that override `token_passed`."""
         self._by_socket = {s.socket: s for s in self.services.values() if s.socket is not None}
         self._requests: dict[int, Mapping[int, Request]] = {n: s.requests() for n, s in self.services.items()}
+        self._restricted = access.RestrictedTables(self._requests, self._deny)
         self._messages: dict[int, Mapping[int, Message]] = {n: s.messages() for n, s in self.services.items()}
         self.sync = Sync(self, list(self.services.values()))
         ledger = cast("Ledger | None", self.services.get(Ledger.id))
         self._offers = Offers(self.totem, ledger, links, self.call_later)
-        self.map.track("totem.", self._totem_key_changed, prefix=True)
-        self.map.track("logging.", self._logging_key_changed, prefix=True)
+        self._key_changes = KeyChanges(self.map, self.emit)
         self._traffic = runtime_keys.Traffic()
         received = self._traffic.received
         self.dispatch = Dispatch(self, self.multicasts, self._requests, received, self.admission)
@@ -189,7 +181,8 @@ class Executive(NodeState):
     def load(self, now: float) -> None:
         """Read the stored state, once. The driver does this first, so that no timeout counts it."""
         if not self._is_loaded:
-            self._is_loaded, self.now = True, now
+            self._is_loaded = True
+            self.now = now
             for service in self.services.values():
                 service.restore()
             self._route_messages()
@@ -292,9 +285,9 @@ class Executive(NodeState):
         self.now = self.core.now = now
         # A node that is behind may have helped to begin a term of which it knows nothing.
         if self.machine.is_restarting and self._met_while_leaving and self.totem.is_up_to_date:
-            services, ring_seq = self.services.values(), self.totem.ring_id.seq
+            ring_seq = self.totem.ring_id.seq
             has_left_others = self._met_while_leaving != {self.nodeid}
-            if text := handover.hand_over(services, ring_seq, has_left_others=has_left_others):
+            if text := handover.hand_over(self.services.values(), ring_seq, has_left_others=has_left_others):
                 self.machine.programs.hand_over(text)
         self.totem.leave(now)
 
@@ -336,41 +329,13 @@ class Executive(NodeState):
         self.effects.append(effect)
 
     def emit_event(self, event: EventEffect) -> None:
-        """Emit a client event, or hold it back until synchronisation completes.
-
-        A client thus learns of a new membership only when every service answers from the new state, and no
-        service needs to know how far the others are. For exceptions, see `decide_quorum` and `holds_events`.
-        """
-        if self.held is None or self._is_exempt(event):
+        """Emit a client event, or hold it back until synchronisation completes."""
+        if self.held is None or not self._held_events.hold(event):
             self.emit(event)
-            return
-        self.multicasts.batch = None
-        self.held.append(event)
-        if len(self.held) > HELD_EVENTS_MAX:
-            self._release_events()
-            self.held = []
-
-    def _is_exempt(self, event: EventEffect) -> bool:
-        if not isinstance(event, Event | Events):
-            return False
-        # All receivers of an event are clients of the same service.
-        known = map(self.clients.get, (event.client,) if isinstance(event, Event) else event.clients)
-        service = next((entry[1] for entry in known if entry is not None), None)
-        return service is not None and (service.socket in self._exempt_sockets or not service.holds_events)
 
     def _exempt(self, sockets: frozenset[str]) -> None:
-        """Stop holding the events for the clients of these sockets. Those already held go first, in order."""
-        self._exempt_sockets = sockets
-        if sockets and self.held:
-            held, self.held = self.held, []
-            for event in cast("list[EventEffect]", held):
-                self.emit_event(event)
-
-    def _release_events(self) -> None:
-        held, self.held = self.held, None
-        self.collect()
-        self.effects += held or ()
-        self.multicasts.batch = None
+        for event in self._held_events.exempt(sockets):
+            self.emit_event(event)
 
     # ------------------------------------------------------------- configuration at run time
 
@@ -399,26 +364,14 @@ class Executive(NodeState):
 
     def reconfigure(self, new: Reconfiguration) -> None:
         """Implements `Context.reconfigure`."""
-        old, quorum = self.options, self.options.quorum.reloaded(new.options.quorum)
+        old = self.options
+        quorum = old.quorum.reloaded(new.options.quorum)
         self.options = replace(new.options, votequorum=old.votequorum, quorum=quorum, learned=old.learned)
-        try:
-            self.map.set("config.totemconfig_reload_in_progress", u8(1))
-            self.map.set("config.reload_in_progress", u8(1))
-            clear_error(self.map)
+        with self._key_changes.reloading():
             apply_keys(self.map, new.keys)
             self._take_settings(new.settings)
             for service in self.services.values():
                 service.on_reconfigured(old, self.options)
-            self.map.set("config.reload_status", i32(CsError.OK))
-        except Exception:
-            self.map.set("config.reload_status", i32(CsError.LIBRARY))
-            raise
-        finally:
-            # While these keys are set, all key changes are ignored, including those of clients.
-            try:
-                self.map.set("config.totemconfig_reload_in_progress", u8(0))
-            finally:
-                self.map.set("config.reload_in_progress", u8(0))
         self.emit(Reconfigured(new.world))
 
     def use_addresses(self, options: ExecutiveOptions) -> None:
@@ -445,14 +398,6 @@ class Executive(NodeState):
         self.emit(Log("MAIN", LOG_ERR, "Forcing into GATHER state"))
         self.totem.force_gather(self.now)
 
-    def _totem_key_changed(self, change: Change) -> None:
-        if not self.map.number("config.reload_in_progress"):
-            self.emit(TotemKeysChanged())
-
-    def _logging_key_changed(self, change: Change) -> None:
-        if not self.map.number("config.reload_in_progress"):
-            self.emit(LoggingKeysChanged())
-
     # ------------------------------------------------------------- clients
 
     def client_admit(self, service: str, pid: int, uid: int, gid: int) -> int:
@@ -464,22 +409,10 @@ class Executive(NodeState):
         if self._by_socket[service].is_absent:
             return errno.EAGAIN
         rights = self._rights(uid, gid)
-        if may_connect(rights, service):
+        if access.is_permitted(self.map, service, uid, gid, rights):
             return 0
-        if uid == 0 or gid == 0 or (not rights and runtime_keys.is_admitted(self.map, uid, gid)):
-            return 0
-        key = f"denied {uid}:{gid}"
-        if self._log_limit.allow(key, self.now) is not None:
-            advice = (
-                "Section rights of corosync.conf gives limited access, such as `data` for an application."
-                f" For full access, add `uidgid {{ uid: {uid} }}` to corosync.conf or a file in uidgid.d,"
-                " with the key on its own line, and reload. Or run"
-                f" `corosync-cmapctl -s uidgid.uid.{uid} u8 1`, which lasts until a restart."
-            )
-            if rights:
-                advice = f"The rights section grants this user only: {', '.join(sorted(rights))}."
-            text = f"Denied connection attempt from {uid}:{gid} (process {pid}, service {service})."
-            self.emit(Log("MAIN", LOG_ERR, f"{text} {advice}"))
+        if self._log_limit.allow(f"denied {uid}:{gid}", self.now) is not None:
+            self.emit(Log("MAIN", LOG_ERR, access.explain_denial(service, pid, uid, gid, rights)))
         return errno.EACCES
 
     def _rights(self, uid: int, gid: int) -> Rights:
@@ -490,16 +423,8 @@ class Executive(NodeState):
         """Return True if this user's clients cannot use the reserves."""
         return are_of_application(self._rights(uid, gid))
 
-    def _restricted(self, engine: Service, rights: Rights) -> Service:
-        if not rights:
-            return engine
-        number = self._restricted_tables.setdefault(
-            (engine.id, rights), FIRST_RESTRICTED + len(self._restricted_tables)
-        )
-        if number not in self._requests:
-            refuse = lambda client: self._refuse(client.id, CsError.ACCESS)  # noqa: E731
-            self._requests[number] = restrict(self._requests[engine.id], rights, engine.socket or "", refuse)
-        return cast("Service", Restricted(engine, number))
+    def _deny(self, client: Client) -> None:
+        self.emit(refusal(client.id, CsError.ACCESS))
 
     def client_opened(
         self, client_id: int, service: str, pid: int, uid: int, gid: int, event_size: int = MESSAGE_SIZE_MAX
@@ -507,7 +432,7 @@ class Executive(NodeState):
         """Register a client that was accepted."""
         client = Client(client_id, pid, uid, gid, event_size, self.is_application(uid, gid))
         engine = self._by_socket[service]
-        self.clients[client_id] = (client, self._restricted(engine, self._rights(uid, gid)))
+        self.clients[client_id] = (client, self._restricted.service_for(engine, self._rights(uid, gid)))
         engine.on_connected(client)
         self.statistics.connection_changed(client_id, TrackEvent.ADD)
 
@@ -567,19 +492,12 @@ class Executive(NodeState):
         client, engine = known
         request = self._request(engine, message)
         if request is None:
-            self._refuse(client_id, CsError.INVALID_PARAM)
-        elif len(message) >= EXECUTIVE_MESSAGE_MAX:
-            if request.answered:
-                self._refuse(client_id, CsError.INVALID_PARAM)
-            else:
-                self._close(client_id, f"request of {len(message)} bytes, limit {EXECUTIVE_MESSAGE_MAX}")
-        elif (size := REQUEST_HEADER.unpack(message).size) != len(message):
-            self._close(client_id, f"request of {len(message)} bytes whose header says {size}")
-        elif len(message) < request.size:
-            self._close(client_id, f"request of {len(message)} bytes, {request.size} needed")
+            self.emit(refusal(client_id, CsError.INVALID_PARAM))
+        elif (rejection := check_size(client_id, request, message)) is not None:
+            self.emit(rejection)
         elif request.flow_control and not self.has_room_for(engine.socket or "", message):
             if request.answered:
-                self._refuse(client_id, CsError.TRY_AGAIN)
+                self.emit(refusal(client_id, CsError.TRY_AGAIN))
         else:
             request.handler(client, message)
 
@@ -587,12 +505,6 @@ class Executive(NodeState):
         if len(message) < REQUEST_HEADER.size:
             return None
         return self._requests[engine.id].get(REQUEST_HEADER.unpack(message).id)
-
-    def _close(self, client_id: int, reason: str) -> None:
-        self.emit(CloseClient(client_id, reason))
-
-    def _refuse(self, client_id: int, error: CsError) -> None:
-        self.emit(Respond(client_id, RESPONSE_HEADER.pack(ResponseHeader(0, RESPONSE_HEADER.size, error))))
 
     def flow_level(self) -> int:
         """Return the flow control level for all clients: 0 is go, 2 is stop (docs/protocol/ipc.md 3.6)."""
@@ -629,9 +541,7 @@ class Executive(NodeState):
         if self._met_while_leaving is not None:
             self._met_while_leaving.update(change.members)
         self._behind_barrier.submit()
-        if self.held is None:
-            self.held = []
-            self.multicasts.batch = None
+        self._held_events.begin()
         self._member_keys.changed(change.left, change.joined)
         for line in learning.membership_lines(change, self.options.learned):
             self.emit(line)
@@ -736,7 +646,7 @@ class Executive(NodeState):
         for service in self.services.values():
             if not service.is_absent:
                 service.on_synchronised()
-        self._release_events()
+        self._held_events.release()
         self._exempt(frozenset())
         self._ask_for_token()
         if self.ready:
@@ -795,9 +705,6 @@ class Executive(NodeState):
 
 QUORUM_SOCKETS = frozenset({quorum.SERVICE_NAME, votequorum.SERVICE_NAME})
 
-FIRST_RESTRICTED = 1 << 16
-"""The id of the first restricted request table. It is above all service ids."""
-
 _ident = struct.Struct("<i").unpack_from
 """Reads the id with which an executive message begins."""
 
@@ -807,4 +714,3 @@ CPG_MCAST_ID = exec_id(Cpg.id, MCAST)
 
 EXECUTIVE_OVERHEAD = 2048
 """The number of bytes by which an executive message may exceed the request that it comes from."""
-
