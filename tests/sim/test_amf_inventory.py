@@ -1,4 +1,4 @@
-"""Starts that wait for a resource: copies in the way, leftovers, and what the status says about them."""
+"""Starts that wait for a resource: strays in the way, leftovers, and what the status says about them."""
 
 import pytest
 

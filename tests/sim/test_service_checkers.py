@@ -733,6 +733,8 @@ BAD: list[tuple[str, Checker, Corruption]] = [
      instead(RUNS, RUNS._replace(content=(RUNS.content[0].replace("cleanup", "mount"),)))),
     ("another unit", amf.agreement.check, left("amf", known(unit=1))),
     ("nobody is active", amf.repaired.check, left("amf", known(active=0))),
+    ("a broken invariant", amf.invariants.check,
+     adding(Snapshot(9.0, A, amf.invariants.BROKEN, "sample", PAIR, ("a stuck node has no fault",)))),
     ("nobody is standby", amf.repaired.check, left("amf", known(standby=0))),
     ("ended without need", amf.kept.check, left_alone),
     ("held but not restarted", amf.supervised.check, not_restarted),

@@ -43,14 +43,16 @@ from aisexec_tools.sim.cluster.history import History
 from aisexec_tools.sim.durable import complete_state, go_on, two_disks
 from aisexec_tools.sim.edits import newest_data, one_holder, undisturbed, unrelated
 from aisexec_tools.sim.services import ckpt, kv, msg
-from aisexec_tools.sim.services.amf import fenced, maintained, one_active, one_mount
+from aisexec_tools.sim.services.amf import fenced, invariants, maintained, one_active, one_mount
 from aisexec_tools.sim.services.lck import exclusion
 from aisexec_tools.sim.services.registry import SERVICES
 
 Checker = Callable[[History], None]
 """A checker raises Violation if the history breaks its property."""
 
-WITH_EDITS: tuple[Checker, ...] = (one_holder.check, undisturbed.check, unrelated.check, newest_data.check)
+_OF_EDITS: tuple[Checker, ...] = (one_holder.check, undisturbed.check, unrelated.check, newest_data.check)
+
+WITH_EDITS: tuple[Checker, ...] = (*_OF_EDITS, invariants.check)
 """The checkers for a plan that edits amf.conf. The other checkers of AMF know services by their names."""
 
 ALL: tuple[Checker, ...] = (
@@ -76,7 +78,7 @@ ALL: tuple[Checker, ...] = (
     *(check for service in SERVICES.values() for check in service.checkers),
     complete_state.check,
     two_disks.check,
-    *WITH_EDITS,
+    *_OF_EDITS,
     true_health.check,
     next_steps.check,
     notices.check,
@@ -119,6 +121,7 @@ WITH_OPERATOR: tuple[Checker, ...] = (
     one_mount.check,
     fenced.check,
     maintained.check,
+    invariants.check,
     go_on.check,
     complete_state.check,
     next_steps.check,

@@ -39,6 +39,7 @@ from aisexec_tools.sim.cluster.programs import SimulatedPrograms
 from aisexec_tools.sim.cluster.shutdowns import SHUTDOWNS, watch_fences
 from aisexec_tools.sim.cluster.snapshot import take_snapshot
 from aisexec_tools.sim.cluster.world import World
+from aisexec_tools.sim.services.amf.invariants import BROKEN, broken_invariants
 from aisexec_tools.sim.services.registry import SERVICES, multicast_of
 
 GROUP_SIMULATION = b"sim"
@@ -46,6 +47,9 @@ GROUP_SIMULATION = b"sim"
 
 SAMPLE_INTERVAL = 0.5
 """The seconds between two samples of what a node tells operators."""
+
+INVARIANTS_INTERVAL = 2.0
+"""The seconds between two samples that also check AMF's invariants, which takes a scan."""
 
 
 class Clients(Protocol):
@@ -151,6 +155,12 @@ class WatchedExecutive(Executive):
         node, world = self.node, self.node.world
         world.record(Snapshot(world.now, node.incarnation, SHUTDOWNS, "sample", self._installed, content))
 
+    def check_invariants(self) -> None:
+        """Record the invariants that AMF's table or inventory breaks, if there are any."""
+        if self._failover is not None and (broken := broken_invariants(self._failover)):
+            node, world = self.node, self.node.world
+            world.record(Snapshot(world.now, node.incarnation, BROKEN, "sample", self._installed, broken))
+
     def _check_notices(self, notices: Notices) -> None:
         """Record the levels at each check, because they can change between two checks unnoticed."""
         Notices.check(notices)
@@ -167,6 +177,8 @@ class WatchedExecutive(Executive):
             if engine.socket == service:
                 content = sample(engine)
                 world.record(Snapshot(world.now, incarnation, service, "sample", self._installed, content))
+                if engine is self._failover and world.now % INVARIANTS_INTERVAL < SAMPLE_INTERVAL:
+                    self.check_invariants()
         world.later(SAMPLE_INTERVAL, partial(self._sample, service, incarnation))
 
     def _watched_submit(
@@ -283,6 +295,8 @@ class WatchedExecutive(Executive):
 
     def hold(self, moment: str) -> None:
         """Record a snapshot of each service that this run's clients use, and at rest of the ledger."""
+        if "amf" in self.node.world.services:
+            self.check_invariants()
         snapshots = {service: take_snapshot(self, service) for service in self.node.world.services}
         ledger = self.services.get(Ledger.id)
         if moment == "rest" and isinstance(ledger, Ledger) and ledger.has_provider:

@@ -129,6 +129,9 @@ class EditedSimulation(OperatedSimulation):
             self._note_edition(nodes[0])
             for period in self._seen.maintenances:
                 period.on_ring(members, site.now)
+        for node in nodes:
+            if node.serving:
+                node.executive.check_invariants()
         failing = frozenset(self._kernels[0].failing)
         self._seen.samples.append(Sample(site.now, members if is_intact else (), failing))
         site.later(SAMPLE_INTERVAL, self._sample)

@@ -32,6 +32,7 @@ from aisexec.services.failover.amf.health import observer, service_degraded, ser
 from aisexec.services.failover.amf.messages import AmfMessage, UnitFailed
 from aisexec.services.failover.amf.runner import trouble, waits
 from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
+from aisexec.services.failover.amf.runner.inventory import Inventory
 from aisexec.services.failover.amf.runner.leftovers import Outlook
 from aisexec.services.failover.amf.runner.recovery import FailureCount, RestartLoop
 from aisexec.services.failover.amf.runner.sweeper import Sweeper
@@ -39,7 +40,14 @@ from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.runner.unit_tasks import UnitTasks
-from aisexec.services.failover.amf.table import fitness, preferences, reload, role_checks, scheduler
+from aisexec.services.failover.amf.table import (
+    assignments,
+    fitness,
+    preferences,
+    reload,
+    role_checks,
+    scheduler,
+)
 from aisexec.services.failover.amf.table.replica_record import ReplicaRecord
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.fencing.fence_topology import Topology
@@ -397,3 +405,17 @@ def _alert_finish_forgotten() -> Patches:
 @mutation("alert-not-taken-over", "an alert is lost with its sender", "alerts once")
 def _alert_not_taken_over() -> Patches:
     return [(Alerts, "_take_over", lambda self: None)]
+
+
+@mutation("amf-stale-index", "the inventory lists a unit as occupied after its stop", "failover invariants")
+def _amf_stale_index() -> Patches:
+    return [(Inventory, "_update_occupied", lambda self, unit: self.occupied.setdefault(unit))]
+
+
+@mutation("amf-serial-reused", "the scheduler uses an assignment's serial again", "failover invariants")
+def _amf_serial_reused() -> Patches:
+    def reusing(table: Table, instance: int, unit: int, role: HaState) -> None:
+        assignments.issue(table, instance, unit, role)
+        table.last_serial -= role is HaState.STANDBY
+
+    return [(scheduler, "issue", reusing)]
