@@ -57,7 +57,8 @@ class AgentDriver(ProcessDriver):
         return bool(self.preparing_for) and set(self.other_primaries).isdisjoint(self.preparing_for or ())
 
     def effective(self, component: Component) -> Component:
-        metadata, promoted = self._metadata.get(component.name, ""), component.name == self.promoted
+        metadata = self._metadata.get(component.name, "")
+        promoted = component.name == self.promoted
         cached = self._effective.get(component.name)
         if cached is None or cached[0] is not component or cached[1:3] != (metadata, promoted):
             result = ocf.with_agent_timeouts(component, metadata, promoted=promoted)
@@ -148,7 +149,8 @@ class AgentDriver(ProcessDriver):
         confirmed a demotion.
         """
         timeout = self._timeout(component, operation, ocf.START_TIMEOUT)
-        self.promoted, self.may_not_follow = component.name, False
+        self.promoted = component.name
+        self.may_not_follow = False
         is_announced = yield from self._notify_before(component, operation)
         result = yield from self._act(component, Action(operation, timeout), keeps=True)
         if result.status:
@@ -190,7 +192,8 @@ class AgentDriver(ProcessDriver):
         command = self.action_command(component, Action("stop", timeout), keeps=keeps)
         if not (component.promotes and self.is_notified(component)):
             return command
-        unit, table = self._env.unit, self._env.host.table
+        unit = self._env.unit
+        table = self._env.host.table
         message = NotifyAgents(unit.number, "stop", after=False, request=0)
         variables = replicas.notification_variables(table, unit, component, message, has_failed=True)
         return ocf.with_notification(command, variables)
@@ -201,12 +204,15 @@ class AgentDriver(ProcessDriver):
 
     def notify_command(self, component: Component, message: NotifyAgents) -> tuple[Command, float] | None:
         """Return the command and timeout of an agent's notify action, or None if it has none."""
-        timeout, unit, table = self._notify_timeout(component), self._env.unit, self._env.host.table
+        timeout = self._notify_timeout(component)
+        unit = self._env.unit
+        table = self._env.host.table
         if not timeout:
             return None
         has_failed = component.name in self._env.faults
         variables = replicas.notification_variables(table, unit, component, message, has_failed=has_failed)
-        component, action = self._with_variables(component), Action("notify", timeout)
+        component = self._with_variables(component)
+        action = Action("notify", timeout)
         # The agent's notify action might restart a failed resource, so that it can be stopped cleanly.
         # `keeps` makes the guard track the processes of that resource instead of killing them.
         return ocf.build_command(component, unit.node, action, variables, keeps=has_failed), timeout
@@ -263,7 +269,8 @@ class AgentDriver(ProcessDriver):
         return check
 
     def _with_variables(self, component: Component) -> Component:
-        host, component = self._env.host, self.effective(component)
+        host = self._env.host
+        component = self.effective(component)
         shared = host.context.machine.agent_environment
         clone = replicas.clone_variables(self._group, self._env.unit, component)
         nodes = replicas.default_node_list(host.table, self._env.unit, component)
@@ -286,7 +293,8 @@ class AgentDriver(ProcessDriver):
         """
         if not self._should_notify(component):
             return False
-        host, number = self._env.host, self._env.waiter.expect()
+        host = self._env.host
+        number = self._env.waiter.expect()
         host.dispatcher.set_timeout(number, self._notify_timeout(component) + NOTIFY_DELIVERY_TIME)
         host.notifier.announce(number, self._group.units, self._notification(operation, number))
         try:
@@ -302,7 +310,8 @@ class AgentDriver(ProcessDriver):
             host.reports.post(NotifyAgents, self._notification(operation, 0))
 
     def _notification(self, operation: str, request: int) -> Current:
-        env, after = self._env, not request
+        env = self._env
+        after = not request
         return lambda: (
             None
             if env.host.is_for_removed_units

@@ -37,11 +37,10 @@ def component_for(unit: Unit, part: Part) -> Component | None:
 
 def csis_of(unit: Unit, instance: Instance) -> list[Csi]:
     """Return an instance's CSIs with their components, sorted so that dependencies come first."""
-    found = [
-        Csi(component, instance.number, part)
-        for part in instance.parts
-        if (component := component_for(unit, part)) is not None
-    ]
+    found = []
+    for part in instance.parts:
+        if (component := component_for(unit, part)) is not None:
+            found.append(Csi(component, instance.number, part))
     names = {csi.part.name for csi in found}
     ordered: list[Csi] = []
     while found:
@@ -67,7 +66,8 @@ def describe_change(table: Table, unit: Unit, csi: Csi, role: HaState, *, is_new
     cluster = table.cluster
     assignments = {} if csi.instance == NO_INSTANCE else table.assignments[csi.instance]
     others = [n for n, one in assignments.items() if one.role is HaState.ACTIVE and n != unit.number]
-    transition, active = 0, others[0] if others else None
+    transition = 0
+    active = others[0] if others else None
     if role is HaState.ACTIVE:
         previous = table.previous_active.get(csi.instance)
         if others:

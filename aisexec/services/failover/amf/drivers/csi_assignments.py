@@ -132,17 +132,15 @@ class CsiAssignments:
     def next_assignment(self, running: Collection[str], *, follows_table: bool) -> Task | None:
         """Return the next task that gives a component a readiness state or role, or None if none is due."""
         unit = self._env.unit
-        legacy = [
-            sibling
-            for sibling in unit.components
-            if sibling.name in running and self._uses_readiness(sibling)
-        ]
+        legacy = [step for step in unit.components if step.name in running and self._uses_readiness(step)]
         in_service = bool(legacy) and follows_table and self._env.host.table.is_in_service(unit)
         for component in legacy:
             if in_service is not (component.name in self._in_service):
                 return self._set_readiness(component, in_service)
-        for key, (csi, role) in self._wanted(running) if follows_table else ():
-            has = self._roles.get(key, (csi, NONE))[1]
+        if not follows_table:
+            return None
+        for key, (csi, role) in self._wanted(running):
+            _, has = self._roles.get(key, (csi, NONE))
             # A component that has restarted, or that never got its ACTIVE role, has nothing to quiesce.
             was_never_active = has in (NONE, STANDBY) and role not in FIRST_ROLES
             has_drained = has is QUIESCED and role is HaState.QUIESCING
@@ -151,7 +149,8 @@ class CsiAssignments:
         return None
 
     def _wanted(self, running: Collection[str]) -> Iterator[tuple[CsiKey, tuple[Csi, HaState]]]:
-        table, unit = self._env.host.table, self._env.unit
+        table = self._env.host.table
+        unit = self._env.unit
         if self._env.host.context.nodeid not in table.hosts(unit):
             # The scheduler waits only for a unit's hosts before it activates another unit.
             return
@@ -166,9 +165,12 @@ class CsiAssignments:
         return registration is not None and registration.uses_readiness
 
     def _set(self, csi: Csi, role: HaState) -> Task:
-        key, env, component = _key(csi), self._env, csi.component
+        key = _key(csi)
+        env = self._env
+        component = csi.component
         details = describe_change(env.host.table, env.unit, csi, role, is_new=key not in self._roles)
-        times, number = component.times, env.waiter.expect(component.name)
+        times = component.times
+        number = env.waiter.expect(component.name)
         if role not in WORKING_ROLES and key in self._roles and self._roles[key][1] in WORKING_ROLES:
             self._stopping[key] = csi
         self._roles[key] = csi, role
@@ -185,14 +187,16 @@ class CsiAssignments:
                 self._roles[key] = self._roles[key][0], QUIESCED
 
     def _remove(self, csi: Csi) -> Task:
-        key, component = _key(csi), csi.component
+        key = _key(csi)
+        component = csi.component
         self._removing[key] = self._roles.pop(key)[1]
         try:
             if self._removing[key] in WORKING_ROLES:
                 self._stopping[key] = csi
             if self._uses_readiness(component):  # A.01.01 has no callback for removal
                 return
-            number, timeout = self._env.waiter.expect(component.name), component.times.remove_role
+            number = self._env.waiter.expect(component.name)
+            timeout = component.times.remove_role
             sent = self._registry.remove_role(csi, number)
             if (yield from self._await_answer(component, number, timeout, "to stop", sent=sent)):
                 self._stopping.pop(key, None)
@@ -202,7 +206,8 @@ class CsiAssignments:
     def _set_readiness(self, component: Component, in_service: bool) -> Task:
         (self._in_service.add if in_service else self._in_service.discard)(component.name)
         state = Readiness.IN_SERVICE if in_service else Readiness.OUT_OF_SERVICE
-        number, timeout = self._env.waiter.expect(component.name), component.times.set_role
+        number = self._env.waiter.expect(component.name)
+        timeout = component.times.set_role
         sent = self._registry.invoke(AmfNotice.READINESS_SET, component.name, number, state=state)
         yield from self._await_answer(component, number, timeout, "about its readiness", sent=sent)
 

@@ -127,7 +127,8 @@ class Waiter:
 
     def expect(self, answer_from: str = "") -> int:
         """Register a new request and return its number. The request's result will resume the coroutine."""
-        self.awaited, self.asked = self._dispatcher.register(self), answer_from
+        self.awaited = self._dispatcher.register(self)
+        self.asked = answer_from
         return self.awaited
 
     def sleep(self, seconds: float) -> Task:

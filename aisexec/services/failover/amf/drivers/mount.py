@@ -25,7 +25,8 @@ class MountDriver(ProcessDriver):
     """Mounts and unmounts a unit's file systems, through the guard process."""
 
     def _launch(self, component: Component) -> Task:
-        mount, timeout = Mount(*component.mount), component.times.instantiate
+        mount = Mount(*component.mount)
+        timeout = component.times.instantiate
         number = self._env.waiter.expect()
         self._env.host.programs.mount(number, component.name, mount, timeout)
         return (yield from self._await_start(component, number))
@@ -45,7 +46,8 @@ class MountDriver(ProcessDriver):
 
     def stop(self, component: Component) -> Task:
         self._unwatch(component)
-        directory, timeout = Mount(*component.mount).directory, component.times.terminate
+        directory = Mount(*component.mount).directory
+        timeout = component.times.terminate
         number = self._env.waiter.expect()
         self._env.host.programs.unmount(number, component.name, directory, timeout)
         problem = (yield).problem

@@ -62,7 +62,8 @@ def with_agent_timeouts(component: Component, metadata: str, *, promoted: bool =
         return action_seconds(actions.get(action, {}), key)
 
     monitor = "monitor promoted" if promoted and "monitor promoted" in actions else "monitor"
-    times, check = component.times, component.check or Check("monitor")
+    times = component.times
+    check = component.check or Check("monitor")
     return replace(
         component,
         times=times._replace(

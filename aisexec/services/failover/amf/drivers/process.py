@@ -154,7 +154,8 @@ class ProcessDriver:
         return self._command(component, component.prepare)
 
     def _launch(self, component: Component) -> Task:
-        env, timeout = self._env, component.times.instantiate
+        env = self._env
+        timeout = component.times.instantiate
         if component.kind is Kind.CLEANUP:
             # Nothing is started. A no-op command registers the cleanup command with the guard.
             command = self._command(component, NO_OPERATION)._replace(last=True)
@@ -190,7 +191,8 @@ class ProcessDriver:
         return ""
 
     def _await_first_check(self, component: Component) -> Task:
-        check, context = component.check, self._env.host.context
+        check = component.check
+        context = self._env.host.context
         if check is None:
             return ""
         deadline = context.now + component.times.instantiate

@@ -90,7 +90,8 @@ class ProgramDriver(ProcessDriver):
         if not component.terminate:
             return (yield from super().stop(component))
         self._unwatch(component)
-        times, context = component.times, self._env.host.context
+        times = component.times
+        context = self._env.host.context
         if not (yield from self._run_stop_commands(component)):
             # The stop command has failed. `_stop_by_guard` repeats it and then kills the program. If that
             # stop fails too, try once more: the command may have hung on the program, which is now dead.

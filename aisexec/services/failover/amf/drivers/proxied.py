@@ -52,7 +52,8 @@ class ProxiedDriver(ProcessDriver):
 
         Ask for a cleanup if the component has failed or does not stop.
         """
-        problem, registry = "", self._env.host.registry
+        problem = ""
+        registry = self._env.host.registry
         if not (yield from self._terminate(component)):
             problem = yield from self._ask(component, AmfNotice.PROXIED_CLEANUP, component.times.cleanup)
         registry.on_proxied_stopped(component.name)

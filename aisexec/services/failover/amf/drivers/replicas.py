@@ -79,7 +79,8 @@ def notification_variables(
     switchover by that combination. AMF sends one notification for each operation, so this function adds the
     other operations that Pacemaker would have listed.
     """
-    actor, operation = table.cluster.units[message.unit], message.operation
+    actor = table.cluster.units[message.unit]
+    operation = message.operation
     lists = _lists(table, unit, component, operation, actor.node)
     if not message.after and has_failed and actor.number == unit.number:
         # The PostgreSQL agent PAF cannot demote or stop a crashed server until it has repaired it. It does so
@@ -103,13 +104,11 @@ def nodes_with_role(table: Table, unit: Unit, role: HaState, *, confirmed: bool 
     With `confirmed` False, also include units that were assigned `role` but have not yet confirmed it.
     """
     cluster = table.cluster
-    instances = cluster.groups[unit.group].instances
-    found = ((number, one) for instance in instances for number, one in table.assignments[instance].items())
-    return [
-        cluster.units[number].node
-        for number, one in found
-        if one.role is role and (one.done or not confirmed)
-    ]
+    nodes = []
+    for number, assignment in table.assignments_of(cluster.groups[unit.group]):
+        if assignment.role is role and (assignment.done or not confirmed):
+            nodes.append(cluster.units[number].node)
+    return nodes
 
 
 def _lists(table: Table, unit: Unit, component: Component, operation: str, actor: str) -> Lists:
@@ -133,7 +132,8 @@ def _including(nodes: Sequence[str], node: str) -> list[str]:
 
 def _variables(component: Component, lists: Mapping[str, Sequence[str]]) -> dict[str, str]:
     legacy = {old: lists[new] for new, old in LEGACY_ROLES.items() if new in lists}
-    resource, variables = resource_name(component.name), {}
+    resource = resource_name(component.name)
+    variables = {}
     for what, nodes in {**lists, **legacy}.items():
         variables[f"{META}notify_{what}_uname"] = " ".join(nodes) or " "
         variables[f"{META}notify_{what}_resource"] = " ".join([resource] * len(nodes)) or " "

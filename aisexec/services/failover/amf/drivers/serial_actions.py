@@ -47,7 +47,8 @@ class SerialActions:
         if not resource:
             send()
             return
-        queue, action = self._queues.setdefault(resource, deque()), command.argv[-1]
+        queue = self._queues.setdefault(resource, deque())
+        action = command.argv[-1]
         if action == "notify" and len(queue) >= AGENT_ACTIONS_MAX:  # only notifications can pile up
             self._dispatch(Ran(number, 1, False, "too many actions are waiting"))
         else:

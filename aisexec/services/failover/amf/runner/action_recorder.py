@@ -199,7 +199,8 @@ class ActionRecorder:
         is_ignored = result.number not in unit.checks and result.number != unit.env.waiter.awaited
         if action.name == CHECK and is_ignored and not (result.timed_out or self._is_slow(action)):
             return  # the step's role has changed since the check began
-        name, has_failed = action.component.name, self._has_failed(action, result)
+        name = action.component.name
+        has_failed = self._has_failed(action, result)
         if action.name == FIRST_CHECK and has_failed:
             action.last_result = result
             return
@@ -244,7 +245,8 @@ class ActionRecorder:
 
     def on_killed(self, event: KilledForDisk) -> None:
         """Name the killed users of a disk in the log and the history, even if amf.conf has lost the step."""
-        context, name = self._context, event.component
+        context = self._context
+        name = event.component
         context.log(LOG_WARNING, f"Killed to release the disk of {resource_name(name)}: {event.names}")
         found = self._find(name)
         entry = Entry(
@@ -277,7 +279,8 @@ class ActionRecorder:
 
     def _interrupt(self, component: str, *, only_first_check: bool = False) -> None:
         """End the unfinished actions of a component, whose results will not arrive or no longer matter."""
-        first_check, ended = self._first_checks.pop(component, None), list[_Action]()
+        first_check = self._first_checks.pop(component, None)
+        ended: list[_Action] = []
         for number, action in list(self._of_component.get(component, {}).items()):
             if action is first_check or not only_first_check:
                 self._take(number)
@@ -304,7 +307,9 @@ class ActionRecorder:
     def _log_output(self, action: _Action, output: str) -> None:
         """Log an output of several lines, because the one that the history keeps may not be the error."""
         lines = without_secrets(action.unit, output).strip().splitlines()
-        for line in lines[-LOGGED_LINES_MAX:] if len(lines) > 1 else ():
+        if len(lines) <= 1:
+            return
+        for line in lines[-LOGGED_LINES_MAX:]:
             self._context.log(LOG_WARNING, f"{resource_name(action.component.name)} {action.name}: {line}")
 
     def _entry(self, action: _Action, outcome: str, output: str, *, has_failed: bool) -> Entry:

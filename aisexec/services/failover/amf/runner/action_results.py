@@ -73,9 +73,10 @@ def without_secrets(unit: LocalUnit, text: str) -> str:
     """Return a text without the passwords of a unit's steps, both as they run and as they are configured."""
     if not text:
         return ""
-    secrets = {
-        secret for component in (*unit.components, *unit.config.components) for secret in _secrets(component)
-    }
+    secrets: set[str] = set()
+    for component in (*unit.components, *unit.config.components):
+        secrets.update(_secrets(component))
+    # The longest comes first, because one secret may contain another.
     for secret in sorted(secrets, key=lambda candidate: (-len(candidate), candidate)):
         text = text.replace(secret, NOT_SHOWN)
     return _URL_PASSWORD.sub(rf"\1{NOT_SHOWN}@", text)

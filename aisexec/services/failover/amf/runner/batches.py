@@ -13,7 +13,8 @@ from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 
 def to_start(unit: LocalUnit, first: Component) -> list[Component]:
     """Return the next step to start, with the addresses of the same copy that may start with it."""
-    batch, names_device = [first], bool(first.device)
+    batch = [first]
+    names_device = bool(first.device)
     for step in consecutive_addresses(unit.components, first):
         if step is first or step.instance != first.instance or step.name in unit.running:
             continue

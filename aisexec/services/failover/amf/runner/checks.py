@@ -121,7 +121,8 @@ class Checks:
 
     def on_event(self, event: Any, running: Container[str]) -> Fault | None:
         """Start a check that is due, or evaluate a finished one. Return the fault that it found, if any."""
-        component, host = self._pending.pop(event.number), self._env.host
+        component = self._pending.pop(event.number)
+        host = self._env.host
         host.slots.release(component.name)
         driver = self._drivers[component.kind]
         check = driver.effective(component).check

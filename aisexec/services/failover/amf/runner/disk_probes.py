@@ -72,12 +72,14 @@ class DiskProbes:
 
     def on_event(self, event: TimerFired | DiskProbed) -> Fault | None:
         """Request a read that is due, or judge its result. Return the fault of a dead disk."""
-        probe, host = self._find(event.number), self._env.host
+        probe = self._find(event.number)
+        host = self._env.host
         assert probe is not None
         if isinstance(event, TimerFired):
             self._schedule(probe, _interval(probe.component))
         if self._is_suspended() or not host.table.cluster.groups[self._env.unit.group].is_single_copy:
-            probe.errors, probe.problem = 0, ""
+            probe.errors = 0
+            probe.problem = ""
         elif isinstance(event, DiskProbed):
             return self._judge(probe, event)
         else:

@@ -115,7 +115,7 @@ POLICIES: Final[Mapping[Origin, Policy]] = {
 
 
 class Resource(NamedTuple):
-    """What is left of a step's definition after a daemon restart."""
+    """What a restarted daemon knows about a step whose definition amf.conf no longer has."""
 
     key: ResourceKey
     label: str
@@ -227,7 +227,7 @@ class Inventory:
         return [record for records in self._probed.values() for record in records]
 
     def take_due(self) -> Iterable[Record]:
-        """Return the records that the sweeper has to visit. Its open requests for them are out of date."""
+        """Return the records that the sweeper has to visit. It must ignore its pending probes of them."""
         due, self._due = self._due, {}
         return due
 
@@ -248,7 +248,8 @@ class Inventory:
         if record in self.unowned and state is not record.state:
             self._changed[record.unit] = None
         self._index(record, is_member=False)
-        record.state, record.origin = state, origin or record.origin
+        record.state = state
+        record.origin = origin or record.origin
         if state is State.STOPPED:
             record.origin = Origin.LATE_STRAY
         if state in (State.STOPPED, State.STARTING):
@@ -263,8 +264,11 @@ class Inventory:
         """Add a record to the indexes that fit it, or remove it from them before it changes."""
         if record.state is State.STOPPED:
             return
-        unit, policy, name = record.unit, record.policy, record.component.name
+        unit = record.unit
+        policy = record.policy
+        name = record.component.name
         self._counts[record.origin, record.state] += 1 if is_member else -1
+        assert self._counts[record.origin, record.state] >= 0, "a record changes only while it is not indexed"
         if not policy.is_owned:
             _put(unit.unowned, record, is_member=is_member)
             _put(self.unowned, record, is_member=is_member)
@@ -303,11 +307,16 @@ class Inventory:
             record.configured = None
         defined = (record for record in records if record.origin is not Origin.INHERITED_ORPHAN)
         known = {_slot(record.component): record for record in defined}
-        unit.configured, unit.is_removed, added = {}, steps is None, []
+        unit.configured = {}
+        unit.is_removed = steps is None
+        added = []
         for step in steps or ():
-            if (same := known.get(_slot(step))) is None:
-                added.append(same := Record(unit, step, resource_key(step), step))
-            same.configured, unit.configured[step.name] = step, same
+            same = known.get(_slot(step))
+            if same is None:
+                same = Record(unit, step, resource_key(step), step)
+                added.append(same)
+            same.configured = step
+            unit.configured[step.name] = same
             self._index_probed(same, is_member=True)
         for record in records:
             is_changed_stray = not record.policy.occupies and record.component != record.configured
@@ -326,7 +335,9 @@ class Inventory:
     def redefine(self, record: Record, step: Component) -> None:
         """Note that a step goes on running under another definition."""
         self._index(record, is_member=False)
-        record.component, record.key, record.remembered = step, resource_key(step), None
+        record.component = step
+        record.key = resource_key(step)
+        record.remembered = None
         self._index(record, is_member=True)
 
     # What the guard reports.
@@ -362,14 +373,17 @@ class Inventory:
 
 
 def _slot(step: Component) -> tuple[str, tuple[str, ...]]:
-    """Return what a step keeps through a change of its options, or of its node's name."""
+    """Return a step's identity across reloads. A change of its options or of its node's name keeps it."""
     return without_node(step.name), step.instantiate
 
 
 def _take_definition(record: Record) -> None:
+    """Give a record its definition from the current amf.conf, if that has one."""
     step = record.configured
     if step is not None and (step is not record.component or record.remembered):
-        record.component, record.key, record.remembered = step, resource_key(step), None
+        record.component = step
+        record.key = resource_key(step)
+        record.remembered = None
 
 
 def _put(members: dict[_Member, None], member: _Member, *, is_member: bool) -> None:

@@ -51,7 +51,9 @@ class LeftoverIndex:
     def __init__(self, leftovers: Mapping[int, Iterable[Leftover]], configured: Set[Use]) -> None:
         self._index: dict[object, list[tuple[int, Leftover]]] = {}
         disks: dict[str, list[ResourceKey]] = {}
-        for use in configured if any(leftovers.values()) else ():
+        if not any(leftovers.values()):
+            return
+        for use in configured:
             if use.key.kind is ResourceKind.DISK:
                 disks.setdefault(use.service, []).append(use.key)
         for nodeid in sorted(leftovers):
@@ -82,7 +84,8 @@ class LeftoverIndex:
         if is_new and self._index and use.key.kind in PROCESS_KINDS:
             similar.append(replacement_key(use.service))
         for heading in (*same, *similar):
-            # The table keeps a service from overtaking its own changed steps.
+            # A service's own leftovers do not count here. Their unit keeps its assignment until they have
+            # stopped, so the scheduler already holds the service back.
             yield from (found for found in self._index.get(heading, ()) if found[1].service != use.service)
 
 
@@ -92,13 +95,13 @@ class Outlook:
 
     leftovers: LeftoverIndex = field(default_factory=lambda: LeftoverIndex({}, frozenset()))
     unreported: list[int] = field(default_factory=list)
-    """The nodes that may have any leftover."""
+    """The nodes that have not reported their leftovers, and so may have any."""
     unchecked: dict[int, int] = field(default_factory=dict)
-    """For each group of which a first probe has yet to rule out a stray, a node with such a probe."""
+    """For each group that may have a stray, a node whose first probe has not ruled that out yet."""
     new: set[Use] = field(default_factory=set)
-    """The uses that a reload has or may have added, until nothing is left for them to wait for."""
+    """The uses that a reload may have added. Each stays in the set until it has nothing to wait for."""
     is_complete: bool = False
-    """True once the members' reports have removed from `new` what they can."""
+    """True once every member has reported which uses are new to it, so that `new` is as small as it gets."""
 
     def is_new(self, use: Use) -> bool:
         """Return True if a step may have moved here from another service."""

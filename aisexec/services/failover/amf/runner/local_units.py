@@ -87,7 +87,8 @@ class LocalUnits:
         self._recorder = ActionRecorder(context, history, self._find)
         self._actions = SerialActions(self._recorder, dispatcher.dispatch)
         notifier = AgentNotifier(dispatcher, reports, table)
-        registry, slots = Registry(context), Slots(context, self._on_progress)
+        registry = Registry(context)
+        slots = Slots(context, self._on_progress)
         self.host = Host(context, table, self._actions, dispatcher, registry, reports, notifier, slots)
         self._prober = Prober(self.host, self.report_troubles)
         self.inventory = Inventory(context)
@@ -105,29 +106,32 @@ class LocalUnits:
 
     def load(self, table: Table) -> None:
         """Switch to the table of a new amf.conf. Units in both files keep running; removed units stop."""
-        cluster, host = table.cluster, self.host
+        cluster = table.cluster
+        host = self.host
         allowed = next((node.failovers for node in cluster.nodes if node.nodeid == self._nodeid), None)
         self.neighbours.failovers = None if allowed is None else Budget(allowed)
         numbers = match_units(host.table.cluster.units, cluster.units, by_nodeid=table.all_have_ledger)
+        # A unit without a new number gets a negative one, which no unit of the new amf.conf has.
         before = {numbers.get(number, ~number): runner for number, runner in self.runners.items()}
         staying = {unit.number for unit in cluster.units if unit.nodeid in (0, self._nodeid)}
         removed = [runner for number, runner in before.items() if number not in staying]
-        for gone in (runner.unit for runner in removed if runner.unit.is_busy):
+        stopping = [runner.unit for runner in removed if runner.unit.is_busy]
+        for gone in stopping:
             for needed in gone.units_of(gone.group.needs):
                 earlier = (other for other in needed.removed_dependents if other.is_busy)
                 needed.removed_dependents = [*earlier, gone]
-        for kept in (runner for number, runner in before.items() if number in staying):
-            if restarts_for_node_names(host.table.cluster, kept.unit.group, cluster):
+        for number, kept in before.items():
+            if number in staying and restarts_for_node_names(host.table.cluster, kept.unit.group, cluster):
                 kept.request_restart("because a node has been renamed")
         # Removed units get a copy of the host that keeps the old table, because their unit numbers are valid
         # only in that table.
         old_host = replace(host, mode=Mode.HOLD, is_supervising=False, is_for_removed_units=True)
-        host.table, self.runners, self.neighbours.units = table, {}, {}
-        self.components = {
-            component.name: Located(unit, component)
-            for unit in cluster.units
-            for component in unit.components
-        }
+        host.table = table
+        self.runners = {}
+        self.neighbours.units = {}
+        self.components = {}
+        for unit in cluster.units:
+            self.components.update((step.name, Located(unit, step)) for step in unit.components)
         for unit in cluster.units:
             if unit.nodeid not in (0, self._nodeid):
                 continue
@@ -145,15 +149,16 @@ class LocalUnits:
             self.runners[unit.number] = self._runner_of[records] = runner
             self.neighbours.units[unit.number] = self.neighbours.owners[records] = runner.unit
             added = self.inventory.configure(records, runner.unit.config.components)
-            self._check(added if self._is_guard_ready() else ())  # the guard's report has all steps checked
+            if self._is_guard_ready():  # otherwise all steps are probed when the guard has reported
+                self._check(added)
         for runner in removed:
             runner.unit.env.host = old_host
             runner.unit.set_wait(None)
             runner.unit.hold_only(())
             runner.on_removed()
             self.inventory.configure(runner.unit.records, None)
-        for records in [records for records in self._runner_of if records.is_removed]:
-            if records not in self.inventory.occupied:
+        for records in list(self._runner_of):
+            if records.is_removed and records not in self.inventory.occupied:
                 del self.neighbours.owners[records], self._runner_of[records]
         self._assigned = set(self.runners)
         self.sweeper.on_reload()
@@ -185,11 +190,13 @@ class LocalUnits:
         located = self.components.get(name)
         if located is not None and located.unit.number in self.runners and located.component.name == name:
             return self.runners[located.unit.number].unit, located.component
-        units = self.neighbours.owners.values() if "safComp=" in name else ()
-        return next(
-            ((unit, component) for unit in units for component in unit.components if component.name == name),
-            None,
-        )
+        if "safComp=" not in name:  # it is not a component's name, so avoid the scan
+            return None
+        for unit in self.neighbours.owners.values():
+            for component in unit.components:
+                if component.name == name:
+                    return unit, component
+        return None
 
     @property
     def is_known(self) -> bool:
@@ -271,10 +278,10 @@ class LocalUnits:
     @property
     def has_work(self) -> bool:
         """True if anything runs on this node or is assigned to run."""
-        return self.is_busy or any(
-            any(map(unit.should_run, unit.components)) or unit.is_assigned_active
-            for unit in map(self.neighbours.units.__getitem__, self._assigned)
-        )
+        if self.is_busy:
+            return True
+        units = map(self.neighbours.units.__getitem__, self._assigned)
+        return any(any(map(unit.should_run, unit.components)) or unit.is_assigned_active for unit in units)
 
     @property
     def running_units(self) -> list[RunningUnit]:
@@ -296,13 +303,19 @@ class LocalUnits:
             may_run = unit.is_assigned_active or any(
                 step.standby or step.aware for step in unit.config.components
             )
-            (self._assigned.add if may_run else self._assigned.discard)(unit.config.number)
+            if may_run:
+                self._assigned.add(unit.config.number)
+            else:
+                self._assigned.discard(unit.config.number)
 
     def sweep(self) -> None:
         """Probe and stop what no runner owns, and re-evaluate the units that this concerns."""
         self.sweeper.sweep()
         while changed := self.inventory.take_changed():
-            for runner in (self._runner_of[unit] for unit in changed if not unit.is_removed):
+            for unit in changed:
+                if unit.is_removed:
+                    continue
+                runner = self._runner_of[unit]
                 if runner.unit.failure:  # its report has been waiting for the stop
                     runner.on_table_replaced()
                 runner.reconcile()
@@ -381,8 +394,8 @@ class LocalUnits:
         self._adopt(held)
         self._check(self.inventory.probed)  # an earlier daemon may not have finished its first probes
 
-    def _adopt(self, held: Collection[Held]) -> None:
-        self.host.has_guard_report = True
+    def _take_held_names(self, held: Collection[Held]) -> None:
+        """Give the steps the names that the guard has for them, which may be from an earlier amf.conf."""
         names = {without_node(resource.component): resource.component for resource in held}
         unknown = [resource for resource in held if resource.component not in self.components]
         of_service: dict[str, list[Held]] = {}
@@ -398,6 +411,10 @@ class LocalUnits:
                 self._configure(runner, config, known, renamed)
                 runner.unit.components = runner.unit.config.components
                 self.inventory.configure(runner.unit.records, runner.unit.components)
+
+    def _adopt(self, held: Collection[Held]) -> None:
+        self.host.has_guard_report = True
+        self._take_held_names(held)
         by_unit: dict[int, dict[str, Held]] = {}
         units = [runner.unit.records for runner in self.runners.values()]
         by_service = {service_of(name): unit for unit in units for name in unit.configured}
@@ -447,8 +464,9 @@ class LocalUnits:
         self._prober.on_guard_stopped_all()
         for runner in self._runner_of.values():
             runner.on_guard_stopped_all()
-        for orphans in [unit for unit in self.inventory.occupied if unit not in self._runner_of]:
-            self.inventory.on_guard_stopped(orphans)
+        without_runner = [unit for unit in self.inventory.occupied if unit not in self._runner_of]
+        for unit in without_runner:
+            self.inventory.on_guard_stopped(unit)
         self.sweeper.on_guard_stopped_all()
 
     def on_fault(self, located: Located, reason: str, recovery: int) -> None:
@@ -466,8 +484,9 @@ class LocalUnits:
             self._on_changed()
             return
         for runner in self._removed_runners:
-            for component in (step for step in runner.unit.config.components if step.name == name):
-                runner.on_unregistered(component, reason)
+            for component in runner.unit.config.components:
+                if component.name == name:
+                    runner.on_unregistered(component, reason)
         self._on_progress()
 
     def on_report_delivered(self, sender: int, report: UnitReport) -> None:
@@ -488,7 +507,8 @@ class LocalUnits:
 
     def on_notify_agents(self, sender: int, message: NotifyAgents) -> None:
         """Run the notify action of this node's copy of the service, if there is one, and acknowledge it."""
-        host, cluster = self.host, self.host.table.cluster
+        host = self.host
+        cluster = host.table.cluster
 
         def acknowledge(result: object = None) -> None:
             host.notifier.acknowledge(sender, message.request)
@@ -544,7 +564,9 @@ class LocalUnits:
             unit = runner.unit
             unit.env.host.mode = Mode.HOLD if self.host.keeps_removed else Mode.STOP
             runner.reconcile()
-            for record in () if unit.is_busy else list(unit.records.running.values()):
+            if unit.is_busy:
+                continue
+            for record in list(unit.records.running.values()):
                 self.inventory.apply(record, Input.GONE)  # it has registered by itself, and has no role left
 
 

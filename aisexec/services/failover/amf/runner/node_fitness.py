@@ -43,12 +43,14 @@ class NodeFitness:
 
     def load(self) -> None:
         """Switch to the host's current table. Checks that have not changed keep their verdicts."""
-        cluster, before = self._host.table.cluster, self._probes
+        cluster = self._host.table.cluster
+        before = self._probes
         units = (unit for unit in cluster.units if unit.nodeid == self._host.context.nodeid)
         self._checks = {
             unit.number: [*_link_checks(unit), *cluster.groups[unit.group].node_checks] for unit in units
         }
-        self._probes, self._users = {}, {}
+        self._probes = {}
+        self._users = {}
         for number, checks in self._checks.items():
             for check in (*checks, *cluster.groups[cluster.units[number].group].role_checks):
                 self._users.setdefault(check, []).append(number)
@@ -70,7 +72,7 @@ class NodeFitness:
 
         def on_result() -> None:
             if check.address and not probe.is_settled:
-                return  # the verdict stands, and a report would look at all addresses of the unit
+                return  # nothing has changed, so avoid a report's pass over all addresses of the unit
             self._report_some(self._users[check])
             for number in self._users[check]:
                 if not check.address:
@@ -130,7 +132,8 @@ class NodeFitness:
                     self._report(self._host.table.cluster.units[number])
 
     def _report(self, unit: Unit) -> None:
-        table, number = self._host.table, unit.number
+        table = self._host.table
+        number = unit.number
         group = table.cluster.groups[unit.group]
         # A failover may wait for this report, so the report never waits for the takeover check.
         probes = [self._probes[check] for check in (*self._checks[number], group.leader_check) if check]

@@ -25,7 +25,7 @@ from aisexec.services.failover.amf.table.records import MAKE_IT_A_STEP
 from aisexec.totem.types import LOG_WARNING
 
 KILLS_REPORTED_AFTER: Final = 3
-"""The consecutive runs of a check that must leave processes. A child may just be slow to exit."""
+"""A check is reported after so many runs in a row have left processes, as a child may just exit slowly."""
 
 MISSING_UNIT_INTERVAL: Final = 10.0
 """Seconds between tests of whether a missing systemd unit has been installed."""
@@ -74,11 +74,13 @@ class Probe:
     def start(self) -> None:
         """Start checking. This is called again whenever the guard has dropped all requests."""
         self.stop()
-        check, host = self._check, self._host
+        check = self._check
+        host = self._host
         if check.argv:
             self._run()
             return
-        self._watch, self._link_problem = host.dispatcher.register(self._on_link), ""
+        self._watch = host.dispatcher.register(self._on_link)
+        self._link_problem = ""
         host.programs.watch_link(self._watch, check.address, check.link)
         if self.problem != "" or self._streak:
             # The guard sends no event for a link that works. A timer must therefore produce the successful
@@ -104,7 +106,8 @@ class Probe:
             self._run()
 
     def _run(self, timer: object = None) -> None:
-        check, host = self._check, self._host
+        check = self._check
+        host = self._host
         if not check.argv:
             self._count(self._link_problem)
             return
@@ -136,7 +139,8 @@ class Probe:
         self._count(event.problem)
 
     def _count(self, problem: str) -> None:
-        check, self._is_due = self._check, False
+        check = self._check
+        self._is_due = False
         self.last_failure = problem or self.last_failure
         # Waiting for `fall` failures in a row protects a running service from a spurious failure. If no
         # service that uses the check runs here, the wait would only let one start on a failing node. In that
@@ -148,7 +152,8 @@ class Probe:
         # be multicast. Only the reason of a link check is updated.
         is_update = not self._streak and not check.argv
         if is_urgent or is_update or self._streak >= (check.fall if problem else check.rise):
-            self.problem, self._streak = problem, 0
+            self.problem = problem
+            self._streak = 0
         needs_timer = check.argv or self._streak
         self._request = self._host.dispatcher.call_later(self._run, check.period) if needs_timer else 0
         self._on_result()
@@ -166,7 +171,8 @@ class MissingUnits:
 
     def query(self, units: Iterable[str]) -> None:
         """Ask systemd about these units."""
-        names, host = sorted(set(units)), self._host
+        names = sorted(set(units))
+        host = self._host
         for first in range(0, len(names), UNITS_PER_QUERY):
             batch = names[first : first + UNITS_PER_QUERY]
             command = Command((*SHOW_LOAD_STATE, *batch), {}, keeps=False, leased=False)

@@ -84,7 +84,8 @@ class Prober:
     def probe_units(self, components: Sequence[Component], done: Callable[[list[Finding]], None]) -> None:
         """Ask systemd about several units with one command, and then about the other members of each."""
         assert len(components) <= UNITS_PER_QUERY
-        units, findings = [component.systemd_unit for component in components], list[Finding]()
+        units = [component.systemd_unit for component in components]
+        findings: list[Finding] = []
         had_members = not self._members.keys().isdisjoint(units)
 
         def on_result(result: Ran, *found: Finding) -> None:
@@ -122,7 +123,8 @@ class Prober:
         if isinstance(found, Query):
             self._run(on_result, "systemd", Command(found.argv, {}), PROBE_TIMEOUT)
         elif active := [member.name for member in found if not member.is_stopped]:
-            self._host.active_members[unit], self._members[unit] = active, [member.name for member in found]
+            self._host.active_members[unit] = active
+            self._members[unit] = [member.name for member in found]
             done(Finding.RUNNING)
         else:
             self._forget_members(unit)
@@ -134,13 +136,15 @@ class Prober:
 
     def stop(self, component: Component, agent: AgentDriver, done: Callable[[Ran], None]) -> None:
         """Run a component's stop command."""
-        command, timeout = Command(component.terminate, {}), component.times.terminate or ocf.STOP_TIMEOUT
+        command = Command(component.terminate, {})
+        timeout = component.times.terminate or ocf.STOP_TIMEOUT
         if component.kind is Kind.AGENT:
             command = agent.stop_stray_command(component, timeout)
         elif members := self._members.get(component.systemd_unit):
             command = Command(("systemctl", "stop", *members), {})
         elif command_timeout(component):
-            command, timeout = agent.stop_command(component), command_timeout(component)
+            command = agent.stop_command(component)
+            timeout = command_timeout(component)
         self._run(done, component.name, command, timeout)
 
     def log_found(self, component: Component) -> None:

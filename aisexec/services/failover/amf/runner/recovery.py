@@ -37,7 +37,8 @@ class Budget:
     def take(self, now: float) -> bool:
         """Count an event, and return True if it is within the limit."""
         if now >= self._since + self._allowance.period:
-            self._since, self._taken = now, 0
+            self._since = now
+            self._taken = 0
         self._taken += 1
         return self._taken <= self._allowance.most
 
@@ -46,7 +47,10 @@ class Backoff:
     """An exponential back-off. The delay returns to `first` after `reset_after` seconds without a failure."""
 
     def __init__(self, first: float, shortest: float, longest: float, reset_after: float) -> None:
-        self._first, self._shortest, self._longest, self._reset_after = first, shortest, longest, reset_after
+        self._first = first
+        self._shortest = shortest
+        self._longest = longest
+        self._reset_after = reset_after
         self._last = float("-inf")
         self._next = first
 
@@ -54,7 +58,8 @@ class Backoff:
         """Count a failure, and return the seconds to wait before the next attempt."""
         if now - self._last > self._reset_after:
             self._next = self._first
-        delay, self._last = self._next, now + self._next
+        delay = self._next
+        self._last = now + self._next
         self._next = min(max(2 * delay, self._shortest), self._longest)
         return delay
 
@@ -71,7 +76,8 @@ class RestartLoop:
         """Count a failure."""
         if now < self._failed_at + QUIET_TIME:
             self._ends_at = now + QUIET_TIME
-        self._failed_at, self.reason = now, reason
+        self._failed_at = now
+        self.reason = reason
 
     def seconds_left(self, now: float) -> float:
         """Return how many more seconds without a failure will end the restart loop, or 0 if there is none."""
@@ -86,14 +92,17 @@ class FailureCount:
 
     def clear(self) -> None:
         """Forget all failures."""
-        self._count, self._failed_at = 0, -inf
+        self._count = 0
+        self._failed_at = -inf
         self._steps: set[str] = set()
         """The steps that the latest failure has affected."""
 
     def add(self, step: str, group: Group, now: float) -> None:
         """Count the failure of a step, unless it is part of the latest failure."""
         if step in self._steps or now >= self._failed_at + SETTLING_TIME or not self.value(group, now):
-            self._count, self._failed_at, self._steps = self.value(group, now) + 1, now, set()
+            self._count = self.value(group, now) + 1
+            self._failed_at = now
+            self._steps = set()
         self._steps.add(step)
 
     def value(self, group: Group, now: float) -> int:

@@ -25,9 +25,13 @@ def service_name(cluster: Cluster, unit: Unit) -> str:
 def services_before(cluster: Cluster, unit: Unit) -> list[str]:
     """Return the services on a unit's node that it runs `after`, directly or through services on any node."""
     groups = list(cluster.groups[unit.group].needs)
-    seen, names, characters = set(groups), list[str](), 0
-    for group in (cluster.groups[number] for number in groups):  # the list grows, nearest groups first
-        for other in (cluster.units[number] for number in group.units):
+    seen = set(groups)
+    names: list[str] = []
+    characters = 0
+    for nearest in groups:  # a breadth-first search, which appends to the list
+        group = cluster.groups[nearest]
+        for number in group.units:
+            other = cluster.units[number]
             if other.nodeid == unit.nodeid:
                 name = service_name(cluster, other)
                 characters += len(name) + 1

@@ -34,7 +34,8 @@ class Sweeper:
     def __init__(self, host: Host, prober: Prober, neighbours: Neighbours) -> None:
         self._host = host
         self._prober = prober
-        self._neighbours, self._inventory = neighbours, neighbours.inventory
+        self._neighbours = neighbours
+        self._inventory = neighbours.inventory
         self._awaited: dict[Record, object] = {}
         """A token for the command or the timer that each record waits for. Other results are ignored."""
         self._urgent: dict[Record, None] = {}
@@ -53,10 +54,12 @@ class Sweeper:
     # What the cluster is told.
 
     def groups(self) -> tuple[tuple[int, ...], tuple[int, ...]]:
-        """Return the groups of which a first probe has yet to rule out a stray, and those with a stray."""
-        records, count = self._inventory.unowned, self._inventory.count
+        """Return the groups whose first probe is unfinished, and those with a stray for an operator."""
+        records = self._inventory.unowned
+        count = self._inventory.count
         if not records:
             return (), ()
+        # Boot strays, and the probes before a start, are not reported. Avoid a scan if there are no others.
         if len(records) == count(Origin.BOOT_STRAY, *State) + count(Origin.LATE_STRAY, State.UNCHECKED):
             return (), ()
         early = (record for record in records if record.origin is Origin.EARLY_STRAY)
@@ -70,13 +73,16 @@ class Sweeper:
         if record.state is State.STUCK:
             return True
         is_manual = self._unit(record).may_be_run_by_hand
+        # Normally the cluster stops a stray that is in the way, and reports the others. In maintenance it
+        # stops none, and reports only those that are in the way, because an operator may run the others.
         return is_manual == self._is_in_the_way(record) and not self._may_be_leftover(record)
 
     # Events.
 
     def on_reload(self) -> None:
         """Use the new parameters of an agent that has failed its probe, because they may be the remedy."""
-        for record in [record for record in self._inventory.unowned if record in self._unclear]:
+        unclear = [record for record in self._inventory.unowned if record in self._unclear]
+        for record in unclear:
             if record.origin is Origin.BOOT_STRAY and record.configured is not None:
                 self._inventory.redefine(record, record.configured)
         if not self._round and self._inventory.probed:
@@ -98,7 +104,7 @@ class Sweeper:
         self._enqueue(record)
 
     def on_guard_stopped_all(self) -> None:
-        """Repeat what the guard may have dropped."""
+        """Repeat the probes and the marks of boot strays, which the guard may have dropped."""
         self._awaited = {record: token for record, token in self._awaited.items() if record.policy.occupies}
         for record in self._inventory.unowned:
             if record.origin is Origin.BOOT_STRAY and record.state is State.STUCK:
@@ -118,10 +124,13 @@ class Sweeper:
             return
         if record.policy.occupies or (record.origin, record.state) == (Origin.LATE_STRAY, State.UNCHECKED):
             self._urgent[record] = None
+        elif record.component.kind is Kind.AGENT:
+            self._due_agents[record] = None
         else:
-            (self._due_agents if record.component.kind is Kind.AGENT else self._due_units)[record] = None
+            self._due_units[record] = None
 
     def _follow_inventory(self) -> None:
+        """Queue the records that the inventory has marked, and drop their pending probes and timers."""
         for record in self._inventory.take_due():
             if record.state is not State.STOPPING or record.policy.is_owned:
                 self._awaited.pop(record, None)
@@ -213,19 +222,25 @@ class Sweeper:
 
         A leftover has to stop in the order of its own service, so it must not be stopped as a stray.
         """
-        unit, command = self._unit(record), record.component.instantiate
-        return (unit.runs_leftover and not unit.may_be_run_by_hand) or any(
-            other.key.may_be(record.key)
-            if other.remembered
-            else other.key == record.key or other.component.instantiate == command
-            for other in self._inventory.leftovers
-        )
+        unit = self._unit(record)
+        command = record.component.instantiate
+        if unit.runs_leftover and not unit.may_be_run_by_hand:
+            return True
+        for other in self._inventory.leftovers:
+            if other.remembered:  # its definition is lost, and its key may be unknown
+                is_same = other.key.may_be(record.key)
+            else:
+                is_same = other.key == record.key or other.component.instantiate == command
+            if is_same:
+                return True
+        return False
 
     # Probes.
 
     def _probe(self, records: list[Record]) -> None:
         units = [record for record in records if record.component.kind is not Kind.AGENT]
-        for record in (record for record in records if record.component.kind is Kind.AGENT):
+        agents = [record for record in records if record.component.kind is Kind.AGENT]
+        for record in agents:
             self._prober.probe_agent(record.component, self._unit(record).agent, self._open_probe([record]))
         for first in range(0, len(units), UNITS_PER_QUERY):
             batch = units[first : first + UNITS_PER_QUERY]
@@ -236,6 +251,7 @@ class Sweeper:
         return partial(self._on_probed, [self._expect(record, self._on_finding) for record in batch])
 
     def _on_probed(self, handlers: list[Callable[[Finding], None]], findings: list[Finding]) -> None:
+        assert self._open_probes > 0, "each probe reports once"
         self._open_probes -= 1
         for handler, finding in zip(handlers, findings, strict=True):
             handler(finding)
@@ -254,7 +270,7 @@ class Sweeper:
             self._on_stray_in_the_way(record, finding)
 
     def _on_periodic_result(self, record: Record, finding: Finding) -> None:
-        """Only a clear result counts. A stray is probed more often, so that the status soon shows its end."""
+        """Report a stray that clearly runs. It is then probed more often, so that its end soon shows."""
         is_news = finding is Finding.RUNNING and record.state in (State.STOPPED, State.UNCHECKED)
         if is_news and self._should_be_stopped(record) and not self._may_be_leftover(record):
             self._inventory.apply(record, Input.FOUND)
@@ -298,7 +314,8 @@ class Sweeper:
             self._on_stop_ended(record, has_failed=bool(event.problem))
 
     def _on_stop_command(self, record: Record, result: Ran) -> None:
-        step, was_stuck = record.component, record.state is State.STUCK
+        step = record.component
+        was_stuck = record.state is State.STUCK
         # Without a probe, a stop command might fail merely because there is nothing to stop.
         is_blind = record.origin is Origin.BOOT_STRAY and bool(command_timeout(step))
         has_failed = result.timed_out or bool(result.status and not is_blind)

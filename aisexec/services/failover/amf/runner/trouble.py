@@ -19,7 +19,8 @@ NO_REPORT: Final = "the guard has not reported what runs"
 
 def trouble_of(unit: LocalUnit) -> TroubleReport:
     """Return the unit's most serious problem. The reason is empty if it has none."""
-    number, host = unit.config.number, unit.env.host
+    number = unit.config.number
+    host = unit.env.host
     if unit.assignments and not host.has_guard_report:
         cause = "" if host.guard_stop_failure is None else ", because a stop has failed"
         return TroubleReport(number, NO_REPORT + cause, is_unknown=True)
@@ -27,8 +28,9 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
         reason = encode_trouble(TroubleCause.STOP_HELD_UP, short_name(unit.subject.name), unit.stop_obstacle)
         return TroubleReport(number, reason, has_failed=bool(failure_of(unit) or _served(unit)))
     problem = host.guard_stop_failure or ""
-    for name in (component.name for component in unit.components if component.name in problem):
-        return TroubleReport(number, problem.replace(name, short_name(name)), has_failed=True)
+    for step in unit.components:
+        if step.name in problem:
+            return TroubleReport(number, problem.replace(step.name, short_name(step.name)), has_failed=True)
     if unit.stop_failure and host.table.units[number].presence is not Presence.TERMINATION_FAILED:
         # The stop has failed in another partition, whose table a merge has replaced.
         return TroubleReport(number, unit.stop_failure, has_failed=True)
@@ -53,18 +55,33 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
     if loop.seconds_left(host.context.now):
         reason = encode_trouble(TroubleCause.RESTART_LOOP, details=f" (last: {loop.reason})")
         return TroubleReport(number, reason)
-    for component in unit.components if unit.neighbours.parts else ():
-        if component.name in unit.running and (parts := unit.neighbours.parts.get(component.systemd_unit)):
-            reason = encode_trouble(TroubleCause.ONLY_GROUPS_UNITS, component.systemd_unit, abbreviate(parts))
-            return TroubleReport(number, reason)
-    for record in unit.records.configured.values() if host.active_members else ():
-        is_stray = record.state in (State.RUNNING, State.STUCK) and not record.policy.is_owned
-        if is_stray and (active := host.active_members.get(record.component.systemd_unit)):
-            reason = encode_trouble(TroubleCause.ACTIVE_MEMBERS, details=abbreviate(active))
-            return TroubleReport(number, reason)
+    if reason := _unsupervised_parts(unit) or _stray_members(unit):
+        return TroubleReport(number, reason)
     if (unit.config.replica or unit.config.is_sa_aware) and not unit.is_active:
         return TroubleReport(number)  # any trouble would count as an obstacle to this standby's takeover
     return TroubleReport(number, unit.check_warning)
+
+
+def _unsupervised_parts(unit: LocalUnit) -> str:
+    """Describe the first running systemd unit that only groups others, or return ""."""
+    if not unit.neighbours.parts:
+        return ""
+    for step in unit.components:
+        if step.name in unit.running and (parts := unit.neighbours.parts.get(step.systemd_unit)):
+            return encode_trouble(TroubleCause.ONLY_GROUPS_UNITS, step.systemd_unit, abbreviate(parts))
+    return ""
+
+
+def _stray_members(unit: LocalUnit) -> str:
+    """Describe the active members of the first systemd unit that runs as a stray, or return ""."""
+    active_members = unit.env.host.active_members
+    if not active_members:
+        return ""
+    for record in unit.records.configured.values():
+        is_stray = record.state in (State.RUNNING, State.STUCK) and not record.policy.is_owned
+        if is_stray and (active := active_members.get(record.component.systemd_unit)):
+            return encode_trouble(TroubleCause.ACTIVE_MEMBERS, details=abbreviate(active))
+    return ""
 
 
 def failure_of(unit: LocalUnit) -> str:
@@ -102,8 +119,5 @@ def _is_held_by_failed_stop(unit: LocalUnit) -> bool:
 def _served(unit: LocalUnit) -> list[str]:
     """Return the services for which the table shows the unit as active."""
     instances = unit.env.host.table.cluster.instances
-    return [
-        instances[n].label
-        for n, assignment in unit.assignments.items()
-        if assignment.role is ACTIVE and assignment.done
-    ]
+    active = (number for number, has in unit.assignments.items() if has.role is ACTIVE and has.done)
+    return [instances[number].label for number in active]

@@ -59,7 +59,8 @@ class UnitRunner:
         self._start_loop()
 
     def _start_loop(self) -> None:
-        self._waiter.awaited, self._waiter.asked = 0, ""
+        self._waiter.awaited = 0
+        self._waiter.asked = ""
         self._probed_for: Component | None = None
         """The step whose start is waiting for the results of `look_for_strays`."""
         self._retry_timer = 0
@@ -76,7 +77,8 @@ class UnitRunner:
         """Re-evaluate the unit: begin the next task if none is in progress, or cancel an unwanted start."""
         if self._is_executing:
             return
-        unit, starting = self.unit, self.unit.starting
+        unit = self.unit
+        starting = unit.starting
         unit.update_held()
         self._decline_if_blocked()
         if starting and unit.mode is not Mode.HOLD and not unit.may_continue_start(starting):
@@ -94,19 +96,23 @@ class UnitRunner:
         The service then moves on, as after any failed start. The guard answers no request for a stop
         meanwhile, so a unit that ran when the guard began to stop everything stays busy.
         """
-        unit, host = self.unit, self._env.host
+        unit = self.unit
+        host = self._env.host
         if host.guard_stop_failure is None or not host.has_guard_report or host.reports_stuck_units:
             return
         is_awaited = any(assignment.may_be_active for assignment in unit.assignments.values())
         is_idle = not (unit.running or unit.is_busy or unit.held or unit.records.has_unowned_work)
         if is_awaited and is_idle and unit.config.nodeid and not (unit.failure or unit.is_in_maintenance):
-            unit.failure, unit.auto_repair = "the node cannot stop another service", False
+            unit.failure = "the node cannot stop another service"
+            unit.auto_repair = False
             unit.retry_delay = unit.escalation.next_retry_delay(host.context.now)
             self._reporter.send_failure()
 
     def _resume(self, event: Any, error: Exception | None = None) -> None:
         assert not self._is_executing, "a task must not resume its own unit"
-        self._waiter.awaited, self._is_executing, self._tasks_without_waiting = 0, True, 0
+        self._waiter.awaited = 0
+        self._is_executing = True
+        self._tasks_without_waiting = 0
         try:
             if error is None:
                 self._loop.send(event)
@@ -128,7 +134,10 @@ class UnitRunner:
 
     def _next_task(self) -> Task | None:
         """Return the most urgent task, or None if there is nothing to do. Stops come before starts."""
-        unit, tasks, faults, mode = self.unit, self._tasks, self._env.faults, self.unit.mode
+        unit = self.unit
+        tasks = self._tasks
+        faults = self._env.faults
+        mode = unit.mode
         unit.update_held()
         unit.set_wait(None)
         probed_for, self._probed_for = self._probed_for, None
@@ -169,7 +178,8 @@ class UnitRunner:
             yield
 
     def _next_stop(self, *, follows_table: bool) -> Task | None:
-        unit, tasks = self.unit, self._tasks
+        unit = self.unit
+        tasks = self._tasks
         withdrawal = unit.csis.next_withdrawal(unit.running, follows_table=follows_table)
         if withdrawal is not None and unit.gives_up_role_first:
             return withdrawal
@@ -271,7 +281,8 @@ class UnitRunner:
         # Mark the unit as available at once, so that the units that depend on it keep running while its
         # components are re-adopted.
         unit.is_available = True
-        lacks_earlier = False  # amf.conf has got a step above the running ones
+        # If amf.conf has gained a step before a running one, the latter has to restart after it.
+        lacks_earlier = False
         lacks_any = follows_address = False
         for component in unit.components:
             is_address = component.kind is Kind.ADDRESS

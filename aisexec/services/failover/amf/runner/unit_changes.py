@@ -40,9 +40,11 @@ class UnitChanges:
 
     def _advance(self) -> Task:
         """Stop the affected steps, or else update one of the others, or else finish the change."""
-        unit, reloadable = self._unit, {}
+        unit = self._unit
+        reloadable = {}
         wanted = {component.name: component for component in unit.config.components}
-        for old in (step for step in unit.components if step.kind is Kind.AGENT):
+        agents = [step for step in unit.components if step.kind is Kind.AGENT]
+        for old in agents:
             is_sound = self._is_up(old) and old.name not in (*unit.env.faults, *unit.inherited)
             if is_sound and changed_variables(old, wanted.get(old.name, old)):
                 reloadable[old.name] = yield from unit.agent.read_reloadable(old)
@@ -60,7 +62,8 @@ class UnitChanges:
 
     def _update(self, old: Component, new: Component) -> Task:
         """Switch a running step to its new definition, or stop it and those below it if a reload fails."""
-        unit, log = self._unit, self._unit.env.host.context.log
+        unit = self._unit
+        log = unit.env.host.context.log
         if changed_variables(old, new):
             unit.checks.pause(old)
             if problem := (yield from unit.agent.reload(new)):
@@ -71,7 +74,8 @@ class UnitChanges:
             log(LOG_NOTICE, f"Reloaded the parameters of {resource_name(old.name)}")
         if _stop_settings(old) != _stop_settings(new):
             yield from unit.drivers[new.kind].update_stop_command(new)
-        # Only now does `runs_leftover` end, so that this node announces no shorter time than its guard has.
+        # The step stays a leftover until the guard has its new stop command. Otherwise this node could
+        # announce a shorter stop time than its guard needs.
         if new.name in unit.running:
             unit.neighbours.inventory.redefine(unit.records.running[new.name], new)
         unit.components = tuple(new if step.name == new.name else step for step in unit.components)
@@ -83,10 +87,12 @@ class UnitChanges:
             faults[new.name] = faults[new.name]._replace(component=new)
 
     def _finish(self, changes: StepChanges) -> None:
-        unit, faults = self._unit, self._unit.env.faults
+        unit = self._unit
+        faults = unit.env.faults
         unit.components = unit.config.components
         unit.hold_only(changes.kept.keys() & unit.running)
-        for record in [record for record in unit.records.running.values() if record.origin is Origin.PROXIED]:
+        proxied = [record for record in unit.records.running.values() if record.origin is Origin.PROXIED]
+        for record in proxied:
             if record.configured is None:  # the cluster cannot stop what has registered by itself
                 unit.note(record.component, Input.GONE)
             else:

@@ -70,10 +70,12 @@ class UnitReporter:
 
         Registrations are not compared continually: two nodes that have the same component would take turns.
         """
-        unit, host = self._unit, self._env.host
+        unit = self._unit
+        host = self._env.host
         registered_on = host.table.units[unit.config.number].registered_on
         for index, component in enumerate(unit.components):
-            running, known = component.name in unit.running, registered_on.get(index) == host.context.nodeid
+            running = component.name in unit.running
+            known = registered_on.get(index) == host.context.nodeid
             if not unit.controls(component) and running is not known:
                 self.send_registration(component, registered=running)
         # The table of another partition knows nothing of a restart in this one.
@@ -91,8 +93,10 @@ class UnitReporter:
 
     def send_restart(self, note: str) -> None:
         """Report a restart that `restart_with` concerns, unless the task has reported it already."""
-        table, config = self._env.host.table, self._unit.config
-        actives = {unit for instance in self._unit.group.instances for unit in table.actives(instance)}
+        table = self._env.host.table
+        config = self._unit.config
+        assigned = table.assignments_of(self._unit.group)
+        actives = {unit for unit, assignment in assigned if assignment.role is ACTIVE and assignment.done}
         if actives == {config.number}:
             self._restarted_serials = {has.serial for has in remote_dependents(table, config)}
         if self._known_presence() is not Presence.RESTARTING:
@@ -118,7 +122,9 @@ class UnitReporter:
         self._state(FailuresCounted, self._failure_count, at_once=True)
 
     def _failure_count(self) -> FailuresCounted | None:
-        unit, host, failures = self._unit, self._env.host, self._unit.failures
+        unit = self._unit
+        host = self._env.host
+        failures = unit.failures
         is_known = failures == host.table.failures.get(unit.config.number, 0)
         if not is_known and self._failures_expiry is not None:
             self._failures_expiry.cancel()  # a reload may have shortened `failure_timeout`
@@ -135,8 +141,10 @@ class UnitReporter:
         self._state(TroubleReport, self._trouble)
 
     def _trouble(self) -> TroubleReport | None:
-        host, config = self._env.host, self._unit.config
-        report, known = trouble_of(self._unit), host.table.troubles.get(config.number)
+        host = self._env.host
+        config = self._unit.config
+        report = trouble_of(self._unit)
+        known = host.table.troubles.get(config.number)
         if reason := report.reason:
             reason = without_secrets(self._unit, reason)
             reason = reason.encode("utf-8", "backslashreplace")[:TEXT_MAX].decode("utf-8", "ignore")
@@ -206,7 +214,8 @@ class UnitReporter:
 
     def send_steady_state(self) -> None:
         """Report the presence state and confirm all assignments. Called when the unit has no task left."""
-        unit, config = self._unit, self._unit.config
+        unit = self._unit
+        config = unit.config
         floating = not config.nodeid
         follows_table = unit.mode is Mode.RUN
         if not (follows_table or unit.restarts_in_place) or (floating and not unit.running):
@@ -241,7 +250,8 @@ class UnitReporter:
 
     def start_slow_step_timer(self) -> None:
         """Start the timer that reports a slow start or stop. Units with one component do not report this."""
-        dispatcher, several = self._env.host.dispatcher, len(self._unit.components) > 1
+        dispatcher = self._env.host.dispatcher
+        several = len(self._unit.components) > 1
         dispatcher.cancel(self.slow_step_timer)
         self.slow_step_timer = dispatcher.call_later(self._env.waiter, SLOW_STEP_TIME) if several else 0
 
@@ -259,8 +269,5 @@ class UnitReporter:
 
     def _indexes(self, component: Component) -> list[int]:
         """Return a list with the component's index in the current amf.conf, or [] if it was removed."""
-        return [
-            index
-            for index, sibling in enumerate(self._unit.config.components)
-            if sibling.name == component.name
-        ]
+        steps = self._unit.config.components
+        return [index for index, step in enumerate(steps) if step.name == component.name]

@@ -163,11 +163,13 @@ class LocalUnit:
         """Begin starting or stopping a batch of components, or return to IDLE."""
         assert Activity.IDLE in (self.activity, activity), "a unit handles one batch at a time"
         assert (not batch) == (activity is Activity.IDLE)
-        self.activity, self.batch = activity, {step.name: step for step in batch}
+        self.activity = activity
+        self.batch = {step.name: step for step in batch}
 
     def note(self, component: Component, event: Input) -> None:
         """Tell the inventory what has happened to a component. An external one can vanish at any time."""
-        inventory, name = self.neighbours.inventory, component.name
+        inventory = self.neighbours.inventory
+        name = component.name
         if event not in (Input.START, Input.FOUND):
             if name in self.running:
                 inventory.apply(self.records.running[name], event)
@@ -198,7 +200,8 @@ class LocalUnit:
         if not self.running:
             return
         cluster = self.env.host.table.cluster
-        service, after = service_name(cluster, self.config), services_before(cluster, self.config)
+        service = service_name(cluster, self.config)
+        after = services_before(cluster, self.config)
         for position, component in enumerate(self.components):
             if component.name in self.running and component.kind is not Kind.EXTERNAL:
                 timeout = (
@@ -252,7 +255,8 @@ class LocalUnit:
         for a shutdown or for a service that it needs. It also finishes a restart, so that the guard holds all
         components that the owner might start, and stops them when the lease expires.
         """
-        host, mode = self.env.host, self.mode
+        host = self.env.host
+        mode = self.mode
         if mode is Mode.STOP or not self.running:
             return False
         is_stored = mode is Mode.HOLD and self.group.name in host.stored_maintenance
@@ -460,16 +464,8 @@ class LocalUnit:
 
         `aware` and `standby` components are left out, because they also run in a standby unit.
         """
-        present = (
-            component
-            for component in self.components
-            if component.name in self.running or component.name in self.held
-        )
-        return [
-            component
-            for component in present
-            if self.controls(component) and not (component.aware or component.standby)
-        ]
+        present = (step for step in self.components if step.name in self.running or step.name in self.held)
+        return [step for step in present if self.controls(step) and not (step.aware or step.standby)]
 
     @property
     def lacks_proof(self) -> bool:
@@ -481,25 +477,15 @@ class LocalUnit:
     def serves_unlisted_instance(self) -> bool:
         """True if a component serves an instance, but the table does not show the unit as active for it."""
         instances = self.env.host.table.cluster.instances
-        listed = {
-            instances[number].label
-            for number, assignment in self.assignments.items()
-            if assignment.may_be_active
-        }
+        listed = {instances[number].label for number, has in self.assignments.items() if has.may_be_active}
         return any(step.instance and step.instance not in listed for step in self._active_steps)
 
     def may_serve(self, instance: int) -> bool:
         """Return True if some component may still be doing the active work of an instance."""
-        unwanted = (
-            component
-            for component in self.components
-            if component.name in self.running and not component.aware
-        )
-        if (
-            self.takes_over_boot_stray
-            or self.has_stuck_boot_stray
-            or any(not self.should_run(component) for component in unwanted)
-        ):
+        if self.takes_over_boot_stray or self.has_stuck_boot_stray:
+            return True
+        running = (step for step in self.components if step.name in self.running and not step.aware)
+        if not all(map(self.should_run, running)):
             return True
         return bool(self.env.faults or self.agent.promoted) or self.csis.may_serve(instance)
 
@@ -534,7 +520,8 @@ class LocalUnit:
         """
         if self.mode is not Mode.RUN or not (self.config.is_aware_service and self.csis.may_be_active):
             return False
-        table, number = self.env.host.table, self.config.number
+        table = self.env.host.table
+        number = self.config.number
         has_conflict = any(table.conflicts(instance, number) for instance in self.group.instances)
         return not (has_conflict or table.units[number].fault)
 
@@ -569,9 +556,14 @@ class LocalUnit:
 
     def units_of(self, groups: Iterable[int]) -> list[LocalUnit]:
         """Return the local units of some groups. A removed unit has none, as its numbers are not valid."""
-        cluster, units = self.env.host.table.cluster, self.neighbours.units
-        numbers = (number for group in groups for number in cluster.groups[group].units)
-        return [] if self.records.is_removed else [units[number] for number in numbers if number in units]
+        if self.records.is_removed:
+            return []
+        cluster = self.env.host.table.cluster
+        units = self.neighbours.units
+        found: list[LocalUnit] = []
+        for group in groups:
+            found += [units[number] for number in cluster.groups[group].units if number in units]
+        return found
 
     @property
     def is_winding_down(self) -> bool:
@@ -616,8 +608,8 @@ class LocalUnit:
 
     def is_any_proxied_running(self, names: Container[str]) -> bool:
         """Return True if any of the named components is running on this node under a proxy's control."""
-        return any(
-            component.name in names and component.name in other.running and other.proxied.controls(component)
-            for other in self.neighbours.units.values()
-            for component in other.config.components
-        )
+        for other in self.neighbours.units.values():
+            for step in other.config.components:
+                if step.name in names and step.name in other.running and other.proxied.controls(step):
+                    return True
+        return False

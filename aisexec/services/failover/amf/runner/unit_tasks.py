@@ -124,7 +124,8 @@ class UnitTasks:
         Otherwise the unit could be reported as stopped in between. A start delay is therefore a separate
         task, after which the runner decides again whether to start.
         """
-        unit, name = self._unit, component.name
+        unit = self._unit
+        name = component.name
         if unit.start_delay:
             yield from self._back_off(component)
             return
@@ -188,8 +189,10 @@ class UnitTasks:
         unit.lacks_device = first.kind is Kind.ADDRESS and NO_DEVICE in problems[first.name]
         if not unit.lacks_device:
             self._count_failure(first)
+        # A step without a problem was stopped only with its batch, so this attempt does not count for it.
         failures = {step.name: attempts[step.name] - (step.name not in problems) for step in stopped}
-        for step in (step for step in stopped if step.name in problems):
+        failed = [step for step in stopped if step.name in problems]
+        for step in failed:
             if failures[step.name] >= step.attempts + step.late_attempts:
                 yield from self._fail(f"{short_name(step.name)} failed to start: {problems[step.name]}")
                 return
@@ -202,7 +205,8 @@ class UnitTasks:
 
         If the node is waiting to be unfenced, end the wait as soon as it is unfenced.
         """
-        unit, host = self._unit, self._env.host
+        unit = self._unit
+        host = self._env.host
         left, unit.start_delay = unit.start_delay, 0.0
         unit.enter(Activity.STARTING, component)
         try:
@@ -280,7 +284,8 @@ class UnitTasks:
 
     def restart(self, note: str) -> Task:
         """Stop all components for a requested restart. Later tasks start them again."""
-        unit, replica = self._unit, self._unit.replica
+        unit = self._unit
+        replica = unit.replica
         self._reporter.send_presence(Presence.RESTARTING, note)
         if replica and replica.takes_node_list and replica.name in unit.running - unit.inherited:
             yield from unit.agent.update_stop_command(replica)  # the guard's may have a node's old name
@@ -288,7 +293,8 @@ class UnitTasks:
 
     def recover(self, fault: Fault) -> Task:
         """Recover from a fault by restarting the component, restarting the unit, or failing over."""
-        unit, component = self._unit, fault.component
+        unit = self._unit
+        component = fault.component
         if not unit.controls(component):
             unit.csis.quiesce_unresponsive(component.name)
             self._env.host.registry.registered.pop(component.name, None)
@@ -384,7 +390,8 @@ class UnitTasks:
 
     def stop(self, component: Component, *others: Component) -> Task:
         """Stop a batch, retrying indefinitely: no other unit may take over until it has stopped."""
-        unit, env = self._unit, self._env
+        unit = self._unit
+        env = self._env
         if env.host.mode is Mode.STOP and not env.fault_of(component):
             yield from self._stop_proxied_by(component)
         unit.enter(Activity.STOPPING, component, *others)
@@ -405,7 +412,9 @@ class UnitTasks:
 
     def _try_to_stop(self) -> Task:
         """Make one attempt to stop the unit's batch, and leave in it only what has failed to stop."""
-        unit, env = self._unit, self._env
+        unit = self._unit
+        env = self._env
+        assert unit.activity is Activity.STOPPING
         batch = list(unit.batch.values())
         driver = unit.drivers[batch[0].kind]
         if batch[0].name in unit.inherited:
@@ -437,7 +446,8 @@ class UnitTasks:
         self._unit.set_wait(None)
 
     def _stop_in_reverse(self, components: Sequence[Component]) -> Task:
-        unit, names = self._unit, {step.name for step in components}
+        unit = self._unit
+        names = {step.name for step in components}
         for component in reversed(components):
             if component.name in unit.running and unit.controls(component):
                 self._postpone_in_maintenance()

@@ -42,7 +42,8 @@ def may_confirm(unit: LocalUnit) -> Wait | None:
 
 
 def _has_conflict(unit: LocalUnit) -> bool:
-    table, number = unit.env.host.table, unit.config.number
+    table = unit.env.host.table
+    number = unit.config.number
     for instance, assignment in unit.assignments.items():
         if assignment.role is ACTIVE and table.retained is not None and instance not in table.retained:
             # While nodes are absent, this partition may run only the instances in `retained`. This
@@ -157,7 +158,7 @@ def may_change(unit: LocalUnit) -> Wait | None:
     if not (unit.inherited or any(step.name in unit.running for step in unit.pending_changes({}).stopped)):
         return None
     dependents = unit.dependents
-    for other in dependents:  # the list grows
+    for other in dependents:  # this appends the indirect dependents to the list
         dependents += [further for further in other.dependents if further not in dependents]
     return _first(WaitReason.MAINTENANCE, (other for other in dependents if other.is_left_to_owner))
 

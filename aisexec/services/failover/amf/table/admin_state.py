@@ -9,7 +9,7 @@ own key, `maintained`, because every name in `maintenance` is that of a node.
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Set
+from collections.abc import Iterable, Mapping, Set
 from typing import Any, Final, NamedTuple
 
 from aisexec.services.failover.amf.names import EntityRef, entities_by_name, names_of_entities
@@ -93,7 +93,9 @@ def restore_admin_state(table: Table, content: bytes) -> bool:
     merged = _restored(table, content)
     if merged is None:
         return False
-    table.admin_time, table.admin_stamps, table.admin = merged.time, merged.stamps, merged.admin
+    table.admin_time = merged.time
+    table.admin_stamps = merged.stamps
+    table.admin = merged.admin
     updates.set_maintenance(table, merged.maintenance, restored=True)
     updates.set_maintained(table, merged.maintained)
     for nodeid in table.nodes.keys() & merged.unleased:
@@ -159,23 +161,21 @@ def _parse(table: Table, saved: Any) -> _State:
             raise TypeError(name)
         return entities.get(name)
 
+    def find_all(names: Iterable[object]) -> Iterable[EntityRef]:
+        return filter(None, map(find, names))
+
     time = _time(saved["time"], TIME_MAX)
     states = [(find(name), Admin[state]) for name, state in saved["states"]]
     values = {Setting(False, *target): state for target, state in states if target}
-    nodes = [
-        target for target in map(find, saved["maintenance"]) if target and target == _node(target.number)
-    ]
-    groups = [
-        target
-        for target in map(find, saved.get("maintained", []))
-        if target and target.entity is Entity.GROUP
-    ]
+    nodes = [target for target in find_all(saved["maintenance"]) if target == _node(target.number)]
+    groups = [target for target in find_all(saved.get("maintained", [])) if target.entity is Entity.GROUP]
     values |= {Setting(True, *target): Admin.LOCKED for target in (*nodes, *groups)}
     stamps = saved.get("stamps", {"floor": time, "recent": []})
     changes = [(find(name), bool(kind), _time(at, time)) for name, kind, at in stamps["recent"]]
     recent = {Setting(kind, *target): at for target, kind, at in changes if target}
-    unleased = {target.number for target in map(find, saved.get("unleased", [])) if target}
-    return _State(time, Stamps(_time(stamps["floor"], time)).join(Stamps(0, recent)), values, unleased)
+    unleased = {target.number for target in find_all(saved.get("unleased", []))}
+    floor = _time(stamps["floor"], time)
+    return _State(time, Stamps(floor).join(Stamps(0, recent)), values, unleased)
 
 
 def _time(value: object, latest: int) -> int:

@@ -24,7 +24,9 @@ def issue(table: Table, instance: int, unit: int, role: HaState) -> None:
     if assignment is None:
         assignment = Assignment(role, table.last_serial)
         table.assignments[instance][unit] = table.unit_assignments[unit][instance] = assignment
-    assignment.role, assignment.serial, assignment.done = role, table.last_serial, False
+    assignment.role = role
+    assignment.serial = table.last_serial
+    assignment.done = False
     assignment.unconfirmed = table.hosts(table.cluster.units[unit])
     assignment.may_be_active |= role is ACTIVE
     _add_to_checksum(table, instance, unit, assignment)
@@ -57,10 +59,13 @@ def confirm(table: Table, unit: int, instance: int, serial: int, nodeid: int, ti
 
 def complete_if_confirmed(table: Table, unit: int, instance: int, assignment: Assignment, time: int) -> None:
     """Mark an assignment as done if no node's confirmation is outstanding."""
-    config, role = table.cluster.units[unit], assignment.role
+    config = table.cluster.units[unit]
+    role = assignment.role
     if assignment.unconfirmed or assignment.done or (role is ACTIVE and not table.hosts(config)):
         return
-    assignment.done, assignment.since, table.units[unit].step = True, time, None
+    assignment.done = True
+    assignment.since = time
+    table.units[unit].step = None
     if role is not ACTIVE:
         _mark_inactive(table, instance, assignment)
     if not config.is_sa_aware:
@@ -109,8 +114,9 @@ def release(table: Table, unit: Unit, time: int, reason: str, up_to: int | None 
 
 
 def _remove(table: Table, unit: int, instance: int) -> None:
-    _mark_inactive(table, instance, table.assignments[instance].pop(unit))
+    assignment = table.assignments[instance].pop(unit)
     del table.unit_assignments[unit][instance]
+    _mark_inactive(table, instance, assignment)
     table.dirty_units.add(unit)
 
 

@@ -75,7 +75,8 @@ class Attributes(dict[AttributeKey, Attribute]):
 
     def drop(self, nodeid: int) -> None:
         """Delete the transient attributes of a node."""
-        for key in [key for key in self if key.nodeid == nodeid and not key.persistent]:
+        transient = [key for key in self if key.nodeid == nodeid and not key.persistent]
+        for key in transient:
             del self[key]
 
     def score(self, nodeid: int, resource: str, *, or_persistent: bool = True) -> int | None:

@@ -36,8 +36,10 @@ def service_of(table: Table, target: EntityRef) -> Group | None:
 
 def units_to_swap(table: Table, command: AdminCommand) -> tuple[int | None, int | None]:
     """Return the units that SI_SWAP moves an instance from and to."""
-    instance, nodeid = command.target.number, command.destination
-    plan, cluster = table.plan[instance], table.cluster
+    instance = command.target.number
+    nodeid = command.destination
+    plan = table.plan[instance]
+    cluster = table.cluster
     active = next((unit for unit, role in plan.items() if role is ACTIVE), None)
     units = cluster.groups[cluster.instances[instance].group].units
     if nodeid:
@@ -68,7 +70,8 @@ def stamp(table: Table, command: AdminCommand, time: int) -> None:
 
 def carry_out(table: Table, command: AdminCommand, time: int) -> None:
     """Apply a command that has passed validation against this table."""
-    operation, target = command.operation, _target_of(table, command)
+    operation = command.operation
+    target = _target_of(table, command)
     if is_setting(command):
         stamp(table, command, time)
     if operation in STATE_CHANGES:

@@ -101,21 +101,24 @@ def _locates_data(step: Component) -> bool:
 def describe(cluster: Cluster, group: Group) -> DataSet:
     """Return what amf.conf says about the data of a group with replicas."""
     units = [cluster.units[number] for number in group.units]
-    replica, nodes = units[0].replica, frozenset(unit.nodeid for unit in units)
+    replica = units[0].replica
+    nodes = frozenset(unit.nodeid for unit in units)
     assert replica is not None
-    agent, resource = replica.instantiate[0], resource_name(replica.name)
+    agent = replica.instantiate[0]
+    resource = resource_name(replica.name)
     identity = identity_of(step for unit in units for step in unit.components)
     return DataSet(group.label, agent, identity, resource, nodes=nodes)
 
 
 def stored_data_sets(attributes: Attributes) -> dict[str, DataSet]:
     """Return the description of each record, in the order of the records' names."""
-    names = {
-        key.name.removeprefix(prefix)
-        for key, (value, _) in attributes.persistent()
-        for prefix in (RECORD_PREFIX, DESCRIPTION_PREFIX)
-        if not key.nodeid and value is not None and key.name.startswith(prefix)
-    }
+    names = set()
+    for key, (value, _) in attributes.persistent():
+        if key.nodeid or value is None:
+            continue
+        for prefix in (RECORD_PREFIX, DESCRIPTION_PREFIX):
+            if key.name.startswith(prefix):
+                names.add(key.name.removeprefix(prefix))
     return {name: _parse(name, attributes.value(description_key(name))) for name in sorted(names)}
 
 
@@ -137,17 +140,20 @@ def match_records(attributes: Attributes, wanted: Mapping[int, DataSet], level: 
     stored = stored_data_sets(attributes)
     continued = _continued(attributes, stored, wanted)
     found = {number: Match(name, wanted[number]) for number, name in continued.items()}
-    in_use, taken = set(continued.values()), set(continued.values())
+    in_use = set(continued.values())
+    taken = set(continued.values())
+
+    def may_describe(name: str, data: DataSet) -> bool:
+        old = stored[name]
+        if old.was_same(data) or old.has_name_of(data):
+            return True
+        if name in in_use:
+            return False
+        return old.may_be(data) or (level >= LEVEL_1_8_0 and old.may_have_new_agent(data))
+
     for number in sorted(wanted.keys() - continued.keys()):
         data = wanted[number]
-        candidates = tuple(
-            name
-            for name, old in stored.items()
-            if old.was_same(data)
-            or old.has_name_of(data)
-            or (name not in in_use and old.may_be(data))
-            or (name not in in_use and level >= LEVEL_1_8_0 and old.may_have_new_agent(data))
-        )
+        candidates = tuple(name for name in stored if may_describe(name, data))
         reusable = (name for name in candidates if stored[name].is_same(data))
         numbered = chain([data.service], (f"{data.service}#{serial}" for serial in count(2)))
         unused = (name for name in numbered if name not in stored or not stored[name].agent)

@@ -54,14 +54,16 @@ def on_report(table: Table, sender: int, leftovers: Sequence[Leftover], time: in
 
 
 def _note_leftover_primaries(table: Table, sender: int, leftovers: Sequence[Leftover]) -> None:
-    """Drop the replicas that a primary may leave behind while it runs under a definition that is gone."""
-    groups, matches = table.cluster.groups, table.record_matches()
+    """If a primary is a leftover, mark the replicas as stale that may not be following it."""
+    groups = table.cluster.groups
+    matches = table.record_matches()
     served = {match.name for number, match in matches.items() if table.has_primary(groups[number])}
     users = {match.name: groups[number] for number, match in matches.items()}
     stored = stored_data_sets(table.attributes) if table.leftover_nodes else {}
     for name in stored.keys() - served:
         record = read_record(table.attributes, record_key(name), frozenset())
-        group, reported = users.get(name), leftovers if sender == record.primary else ()
+        group = users.get(name)
+        reported = leftovers if sender == record.primary else ()
         if group and group.label == stored[name].service and not _may_be_promoted(table, group, reported):
             continue
         following = {record.primary} if table.is_in_maintenance(record.primary) else table.present
@@ -72,7 +74,8 @@ def _note_leftover_primaries(table: Table, sender: int, leftovers: Sequence[Left
 
 def _may_be_promoted(table: Table, group: Group, leftovers: Sequence[Leftover]) -> bool:
     """Return True if the table shows that a group's data may have a primary, or a leftover could be one."""
-    instance, replica = group.instances[0], table.cluster.units[group.units[0]].replica
+    instance = group.instances[0]
+    replica = table.cluster.units[group.units[0]].replica
     assert replica is not None
     return (
         instance in table.awaited_leftovers
@@ -104,20 +107,24 @@ def continuing_primary(table: Table, match: Match) -> int:
     if stored[name].is_retired or not stored[name].may_have_new_agent(match.wanted):
         return 0
     primary = read_record(table.attributes, record_key(name), frozenset()).primary
-    groups = (group for group in table.cluster.groups if group.label == match.wanted.service)
-    active = {table.cluster.units[n].nodeid for group in groups for n in table.actives(group.instances[0])}
+    active: set[int] = set()
+    for group in table.cluster.groups:
+        if group.label == match.wanted.service:
+            active.update(table.cluster.units[unit].nodeid for unit in table.actives(group.instances[0]))
     return primary if primary in active & table.present & match.wanted.nodes else 0
 
 
 def assign_records(table: Table, time: int) -> None:
     """Store which service has which record. If that is unclear, at most a running primary is current."""
-    attributes, stored = table.attributes, stored_data_sets(table.attributes)
+    attributes = table.attributes
+    stored = stored_data_sets(table.attributes)
     matches = {match.name: match for match in table.record_matches().values()}
     services = {match.wanted.service: match.wanted for match in matches.values()}
     resources = {data.resource for data in services.values()}
     doubted = {name for match in matches.values() for name in match.candidates}
     configured = _configured_resources(table)
-    described, renamed = {}, {}
+    described = {}
+    renamed = {}
     for name, old in stored.items():
         # Another agent under the same name may work on the same data.
         successor = services.get(old.service)
@@ -170,7 +177,9 @@ def _forward_attributes(table: Table, stored: Mapping[str, DataSet]) -> None:
     so that it is not passed on itself.
     """
     successors = {data.former_resource: data.resource for data in stored.values() if data.former_resource}
-    for owner, key, (value, time) in list(_agent_attributes(table, stored)) if successors else ():
+    if not successors:
+        return
+    for owner, key, (value, time) in list(_agent_attributes(table, stored)):
         if owner in successors:
             copy = _renamed(key, owner, successors[owner])
             table.attributes.put(copy, value, time if value is None else time + 1, if_newer=True)
@@ -191,9 +200,13 @@ def _configured_resources(table: Table) -> set[str]:
 def _agent_attributes(
     table: Table, stored: Mapping[str, DataSet]
 ) -> Iterator[tuple[str, AttributeKey, Attribute]]:
-    """Yield each persistent attribute that has a resource's name in its own, after the longest such name."""
+    """Yield the persistent attributes whose names contain a resource's name, each after that resource.
+
+    If several resources match at the same position, the longest name counts.
+    """
     names = _configured_resources(table)
-    names.update(name for data in stored.values() for name in (data.resource, data.former_resource) if name)
+    for data in stored.values():
+        names.update(filter(None, (data.resource, data.former_resource)))
     choices = "|".join(map(re.escape, sorted(names, reverse=True)))
     pattern = re.compile(f"(?<![A-Za-z0-9])(?:{choices})(?![A-Za-z0-9])")
     for key, attribute in sorted(table.attributes.persistent()):

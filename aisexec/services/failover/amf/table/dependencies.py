@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from aisexec.config.types.cluster import Cluster, Group
 from aisexec.services.failover.amf.table.records import ACTIVE, Assignment, Plan
+from aisexec_ipc.layouts.amf import HaState
 
 Assignments = Sequence[Mapping[int, Assignment]]
 
@@ -22,7 +23,8 @@ def related_groups(cluster: Cluster) -> Mapping[int, tuple[int, ...]]:
 
 def with_dependencies(cluster: Cluster, groups: Iterable[int]) -> set[int]:
     """Return the groups, and all that they run `with` or `after`, directly or not."""
-    found, waiting = set[int](), list(groups)
+    found: set[int] = set()
+    waiting = list(groups)
     while waiting:
         if (number := waiting.pop()) not in found:
             found.add(number)
@@ -30,32 +32,38 @@ def with_dependencies(cluster: Cluster, groups: Iterable[int]) -> set[int]:
     return found
 
 
+def planned_units(group: Group, plan: Plan, role: HaState) -> Iterator[int]:
+    """Yield the units that are planned to have a role, once for each of the group's instances."""
+    for instance in group.instances:
+        for unit, planned in plan[instance].items():
+            if planned is role:
+                yield unit
+
+
 def missing_colocations(cluster: Cluster, group: Group, nodeid: int, plan: Plan) -> Iterator[str]:
     """Yield the services that a group must run `with` but that are not planned to be active on this node."""
     for number in group.beside:
         other = cluster.groups[number]
-        planned = ((unit, role) for instance in other.instances for unit, role in plan[instance].items())
-        if nodeid not in {cluster.units[unit].nodeid for unit, role in planned if role is ACTIVE}:
+        if all(cluster.units[unit].nodeid != nodeid for unit in planned_units(other, plan, ACTIVE)):
             yield other.label
 
 
 def stays_active(group: Group, plan: Plan, assignments: Assignments) -> bool:
     """Return True if a unit of the group is confirmed active and is planned to remain so."""
-    return any(
-        role is ACTIVE
-        and (has := assignments[instance].get(unit)) is not None
-        and has.role is role
-        and has.done
-        and not has.must_restart
-        for instance in group.instances
-        for unit, role in plan[instance].items()
-    )
+    for instance in group.instances:
+        for unit, assignment in assignments[instance].items():
+            is_active = assignment.role is ACTIVE and assignment.done and not assignment.must_restart
+            if is_active and plan[instance].get(unit) is ACTIVE:
+                return True
+    return False
 
 
 def waits_for_dependents(
     group: Group, dependents: Iterable[Group], plan: Plan, assignments: Assignments
 ) -> bool:
     """Return True if the group is due to stop but must wait for a group that runs `after` it."""
-    instances = (instance for other in dependents for instance in other.instances)
-    in_use = any(has.may_be_active for instance in instances for has in assignments[instance].values())
-    return in_use and not stays_active(group, plan, assignments)
+    for other in dependents:
+        for instance in other.instances:
+            if any(assignment.may_be_active for assignment in assignments[instance].values()):
+                return not stays_active(group, plan, assignments)
+    return False

@@ -155,7 +155,9 @@ def on_members(
     table: Table, present: frozenset[int], mismatched: frozenset[int], *, all_have_ledger: bool
 ) -> None:
     """Record the members that the state exchange has found."""
-    table.present, table.mismatched, table.all_have_ledger = present, mismatched, all_have_ledger
+    table.present = present
+    table.mismatched = mismatched
+    table.all_have_ledger = all_have_ledger
 
 
 def on_merge(table: Table) -> None:
@@ -182,7 +184,9 @@ def on_new_ring(table: Table, *, all_report: bool) -> None:
         table.leftover_nodes.clear()
         forget_preferences(table)
         forget_fitness(table)
-    table.may_assign, table.stopping, table.newcomers = False, frozenset(), frozenset()
+    table.may_assign = False
+    table.stopping = frozenset()
+    table.newcomers = frozenset()
     table.replica_reports.clear()
     restart_checksum(table)
     updates.lift_retention(table)
@@ -193,7 +197,8 @@ def on_new_ring(table: Table, *, all_report: bool) -> None:
 def on_mismatch(table: Table) -> None:
     """Discard the table of a node with another amf.conf, which cannot keep it up to date."""
     table.reset()
-    table.retained, table.admin_time = frozenset(), 0
+    table.retained = frozenset()
+    table.admin_time = 0
 
 
 def release_lost(table: Table, time: int) -> None:

@@ -11,6 +11,7 @@ from aisexec.services.failover.amf.table.fitness import Choice, assess
 from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec.services.failover.amf.table.role_checks import leader_problem
 from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import HaState
 
 
 def is_exhausted(table: Table, unit: int) -> bool:
@@ -23,22 +24,19 @@ def by_failures(table: Table, choice: Choice) -> Choice:
     """Reorder the inputs of placement so that exhausted units come last. Active units and replicas stay."""
     units, before, scores = choice
     exhausted = {unit for unit in units if is_exhausted(table, unit)} if table.failures else set()
+
+    def without_exhausted_standbys(roles: dict[int, HaState]) -> dict[int, HaState]:
+        return {unit: role for unit, role in roles.items() if role is ACTIVE or unit not in exhausted}
+
     if exhausted and scores is None:
-        before = {
-            instance: {unit: role for unit, role in roles.items() if role is ACTIVE or unit not in exhausted}
-            for instance, roles in before.items()
-        }
+        before = {instance: without_exhausted_standbys(roles) for instance, roles in before.items()}
     return Choice(sorted(units, key=exhausted.__contains__), before, scores)
 
 
 def has_better_node(table: Table, unit: Unit) -> bool:
     """Return True if a unit that is not exhausted would get this unit's work, should this unit give it up."""
     group = table.cluster.groups[unit.group]
-    roles = {
-        n: assignment.role
-        for instance in group.instances
-        for n, assignment in table.assignments[instance].items()
-    }
+    roles = {member: assignment.role for member, assignment in table.assignments_of(group)}
     scores = table.scores(group)
     if roles.get(unit.number) is not ACTIVE:  # a standby replica needs a node that has none
         others = [member for member in group.units if member not in roles]
@@ -57,15 +55,15 @@ def _could_take_over(table: Table, unit: Unit) -> bool:
         return False
     if is_exhausted(table, unit.number) or table.is_in_maintenance(unit.nodeid):
         return False
-    for leader in (table.cluster.groups[number] for number in table.cluster.groups[unit.group].beside):
+    for number in table.cluster.groups[unit.group].beside:
+        leader = table.cluster.groups[number]
         if table.occupies(leader, unit.nodeid):
             continue
         # These are the conditions under which preferences.py moves a leader for its follower.
         own = table.ties.units.get((leader.number, unit.nodeid))
         if own is None or not table.all_have_ledger or unit.group not in table.ties.followers[leader.number]:
             return False
-        if any(table.units[compared.number].has_failed for compared in (unit, own)) or not _could_take_over(
-            table, own
-        ):
+        has_failed = table.units[unit.number].has_failed or table.units[own.number].has_failed
+        if has_failed or not _could_take_over(table, own):
             return False
     return True

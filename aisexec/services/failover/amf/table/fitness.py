@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from aisexec.config.types.cluster import Group, Redundancy, Unit
 from aisexec.services.failover.amf.messages import FIT, Fitness, FitnessReport, Shortfall
-from aisexec.services.failover.amf.table.dependencies import with_dependencies
+from aisexec.services.failover.amf.table.dependencies import planned_units, with_dependencies
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, HistoryEvent, Plan
 from aisexec.services.failover.amf.table.role_checks import leader_problem, takeover_change
 from aisexec.services.failover.amf.table.state import Table
@@ -34,7 +34,8 @@ def apply_fitness(table: Table, report: FitnessReport, sender: int, time: int) -
     unit = table.cluster.units[report.unit]
     if unit.nodeid != sender or not table.all_have_ledger:
         return
-    before, fitness = table.fitness.get(unit.number, FIT), report.fitness
+    before = table.fitness.get(unit.number, FIT)
+    fitness = report.fitness
     table.fitness[unit.number] = fitness
     table.rechecking.discard(unit.number)
     if fitness.rank != before.rank:
@@ -74,10 +75,10 @@ def by_state_disk(table: Table, group: Group, choice: Choice) -> Choice:
 
 
 def _demoted(plan: Plan, units: set[int]) -> Plan:
-    return {
-        instance: {unit: STANDBY if unit in units else role for unit, role in roles.items()}
-        for instance, roles in plan.items()
-    }
+    demoted: Plan = {}
+    for instance, roles in plan.items():
+        demoted[instance] = {unit: STANDBY if unit in units else role for unit, role in roles.items()}
+    return demoted
 
 
 def by_fitness(table: Table, group: Group, choice: Choice) -> Choice:
@@ -97,9 +98,10 @@ def avoided_units(table: Table, group: Group, choice: Choice) -> set[int]:
     """Return the units in `choice.units` that should not be active, because others are fitter."""
     if not table.fitness and not table.ties.has_node_checks:
         return set()
-    units, offered = table.cluster.units, set(choice.units)
-    planned = [pair for instance in group.instances for pair in table.plan[instance].items()]
-    active, standby = ({unit for unit, has in planned if has is role} & offered for role in (ACTIVE, STANDBY))
+    units = table.cluster.units
+    offered = set(choice.units)
+    active = offered.intersection(planned_units(group, table.plan, ACTIVE))
+    standby = offered.intersection(planned_units(group, table.plan, STANDBY))
     frozen = _frozen(table, group, offered, active)
     promotable = offered if choice.scores is None else offered & choice.scores.keys()
     able = [unit for unit in choice.units if unit in active or unit in promotable - frozen]
@@ -115,10 +117,13 @@ def avoided_units(table: Table, group: Group, choice: Choice) -> set[int]:
     tested = [unit for unit in able if unit in active or not states[unit].is_untested]
     tested.sort(key=lambda unit: states[unit].rank)
     needed = tested[: _wanted(group)]
-    kept = {*needed, *(unit for unit in tested if states[unit].rank == states[tested[0]].rank)}
+    fittest = (unit for unit in tested if states[unit].rank == states[tested[0]].rank)
+    kept = {*needed, *fittest}
     leaving = {unit for unit in active - kept - frozen if states[unit].is_current}
     if leaving and all(states[unit].is_current for unit in needed):
-        return offered - (active - leaving) - {unit for unit in kept if states[unit].is_current}
+        # A service moves only between nodes whose results are both fresh.
+        successors = {unit for unit in kept if states[unit].is_current}
+        return offered - (active - leaving) - successors
     return set(able) - active - kept
 
 
@@ -156,7 +161,8 @@ class Assessment(NamedTuple):
 
 def assess(table: Table, unit: Unit) -> Assessment:
     """Return the assessment of a unit."""
-    family, others = [unit], [FIT]
+    family = [unit]
+    others = [FIT]
     for group in _followers(table, unit):
         own = table.ties.units.get((group.number, unit.nodeid))
         family += [own] if own else []
@@ -195,9 +201,9 @@ def _followers(table: Table, unit: Unit) -> Iterator[Group]:
 
     A follower that is tied to an elected leader is left out, because it could not move to a fitter node.
     """
-    movable = (number for number in table.ties.followers[unit.group] if number not in table.ties.elected)
-    for group in (table.cluster.groups[number] for number in movable):
-        if group.enabled and any(
-            (Entity.INSTANCE, instance) not in table.admin for instance in group.instances
-        ):
+    for number in table.ties.followers[unit.group]:
+        group = table.cluster.groups[number]
+        if number in table.ties.elected or not group.enabled:
+            continue
+        if any((Entity.INSTANCE, instance) not in table.admin for instance in group.instances):
             yield group

@@ -21,14 +21,16 @@ ROUNDS_MAX: Final = 8
 def plan_without(table: Table, groups: list[Group], lost: Set[int]) -> Plan:
     """Return the plan that the scheduler would reach once the `lost` and the absent nodes are released."""
     trial = copy(table)
-    trial.present, trial.plan = table.present.difference(lost), dict(table.plan)
+    trial.present = table.present.difference(lost)
+    trial.plan = dict(table.plan)
     trial.nodes = {
         nodeid: node if nodeid in trial.present else NodeState() for nodeid, node in table.nodes.items()
     }
     trial.replica_reports = {
         nodeid: has for nodeid, has in table.replica_reports.items() if nodeid in trial.present
     }
-    trial.retained, trial.fitness = None, dict(table.fitness)
+    trial.retained = None
+    trial.fitness = dict(table.fitness)
     for _ in range(ROUNDS_MAX):
         earlier = dict(trial.plan)
         for group in groups:
@@ -37,9 +39,8 @@ def plan_without(table: Table, groups: list[Group], lost: Set[int]) -> Plan:
                 # Assume that the election is won by a node whose takeover check passes.
                 elected = min(units, key=lambda unit: bool(takeover_doubt(table, table.cluster.units[unit])))
                 trial.fitness[elected] = trial.fitness.get(elected, FIT)._replace(not_leading="")
-            plan = decide(
-                trial, group, units, {instance: trial.plan[instance] for instance in group.instances}
-            ).plan
+            before = {instance: trial.plan[instance] for instance in group.instances}
+            plan = decide(trial, group, units, before).plan
             trial.plan |= {instance: plan.get(instance, {}) for instance in group.instances}
         if trial.plan == earlier:
             break

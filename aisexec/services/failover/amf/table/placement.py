@@ -40,17 +40,17 @@ class _Placement:
         self.instances = instances
         self.units = units
         self.rank = {unit: rank for rank, unit in enumerate(units)}
-        self.before: Plan = {
-            instance.number: {
-                unit: role for unit, role in before.get(instance.number, {}).items() if unit in self.rank
-            }
-            for instance in instances
-        }
+        self.before: Plan = {}
+        """The previous plan, without the units that are no longer usable."""
+        for instance in instances:
+            roles = before.get(instance.number, {})
+            self.before[instance.number] = {unit: role for unit, role in roles.items() if unit in self.rank}
         self.plan: Plan = {instance.number: {} for instance in instances}
         self.load = {role: dict.fromkeys(units, 0) for role in (ACTIVE, STANDBY)}
 
     def add(self, instance: int, unit: int, role: HaState) -> None:
         """Plan a role for a unit."""
+        assert unit not in self.plan[instance], "`load` counts one role for each unit and instance"
         self.plan[instance][unit] = role
         self.load[role][unit] += 1
 
@@ -62,6 +62,10 @@ class _Placement:
         """Return the usable units that had this role in the previous plan, in order of preference."""
         before = self.before[instance]
         return sorted((unit for unit, had in before.items() if had is role), key=self.rank.__getitem__)
+
+    def all_previous(self, role: HaState) -> set[int]:
+        """Return the usable units that had this role for any instance in the previous plan."""
+        return {unit for roles in self.before.values() for unit, had in roles.items() if had is role}
 
     def capacity(self, role: HaState) -> int:
         """Return the maximum number of instances that one unit can have in this role."""
@@ -86,11 +90,9 @@ class _Placement:
 
 def _two_n(placement: _Placement) -> Plan:
     """Place a 2N group: all instances share the same active units and the same standby units."""
-    had = {
-        role: {unit for one in placement.before for unit in placement.previous(one, role)}
-        for role in placement.load
-    }
-    order = placement.ranked_by(had[ACTIVE].__contains__, had[STANDBY].__contains__)
+    actives = placement.all_previous(ACTIVE)
+    standbys = placement.all_previous(STANDBY)
+    order = placement.ranked_by(actives.__contains__, standbys.__contains__)
     roles = [ACTIVE] * placement.group.active + [STANDBY] * placement.group.standby
     for instance in placement.instances:
         for unit, role in zip(order, roles, strict=False):
@@ -164,7 +166,10 @@ def _n_way(placement: _Placement) -> Plan:
     for sticky in (True, False):
         for instance in placement.instances:
             plan = placement.plan[instance.number]
-            for _ in range(instance.standby + 1 - len(plan) if placement.has(instance.number, ACTIVE) else 0):
+            if not placement.has(instance.number, ACTIVE):
+                continue
+            missing = instance.standby + 1 - len(plan)  # the plan includes the active unit
+            for _ in range(missing):
                 units = placement.previous(instance.number, STANDBY) if sticky else placement.units
                 chosen = placement.least_loaded((unit for unit in units if unit not in plan), STANDBY)
                 if chosen is not None:
@@ -180,10 +185,12 @@ def _n_plus_m(placement: _Placement) -> Plan:
             if placement.has_room(unit, ACTIVE):
                 placement.add(number, unit, ACTIVE)
     for number in instances:  # standbys take over
-        for unit in () if placement.has(number, ACTIVE) else placement.previous(number, STANDBY)[:1]:
+        if placement.has(number, ACTIVE):
+            continue
+        for unit in placement.previous(number, STANDBY)[:1]:
             if placement.has_room(unit, ACTIVE):
                 placement.add(number, unit, ACTIVE)
-    standbys = {unit for number in instances for unit in placement.previous(number, STANDBY)}
+    standbys = placement.all_previous(STANDBY)
     most_active, most_standby = _unit_counts(placement)
     order = placement.ranked_by(
         lambda unit: placement.load[ACTIVE][unit] > 0, lambda unit: unit not in standbys
@@ -203,23 +210,19 @@ def _n_plus_m(placement: _Placement) -> Plan:
 
 def _add_standbys(placement: _Placement, standbys: set[int], most: int) -> None:
     """Give each active instance a standby, using no more than `most` of the units that are not active."""
-    free = [unit for unit in placement.ranked_by(standbys.__contains__) if not placement.load[ACTIVE][unit]][
-        :most
-    ]
-    wanted = [
-        instance.number
-        for instance in placement.instances
-        if instance.standby and placement.has(instance.number, ACTIVE)
-    ]
+    ranked = placement.ranked_by(standbys.__contains__)
+    inactive = [unit for unit in ranked if not placement.load[ACTIVE][unit]]
+    free = inactive[:most]
+    with_standby = (instance.number for instance in placement.instances if instance.standby)
+    wanted = [number for number in with_standby if placement.has(number, ACTIVE)]
+    for number in wanted:  # standbys stay
+        kept = [unit for unit in placement.previous(number, STANDBY) if unit in free]
+        if kept and placement.has_room(kept[0], STANDBY):
+            placement.add(number, kept[0], STANDBY)
     for number in wanted:
-        for unit in [unit for unit in placement.previous(number, STANDBY) if unit in free][:1]:
-            if placement.has_room(unit, STANDBY):
-                placement.add(number, unit, STANDBY)
-    for number in wanted:
-        if (
-            not placement.has(number, STANDBY)
-            and (chosen := placement.least_loaded(free, STANDBY)) is not None
-        ):
+        if placement.has(number, STANDBY):
+            continue
+        if (chosen := placement.least_loaded(free, STANDBY)) is not None:
             placement.add(number, chosen, STANDBY)
 
 
@@ -228,7 +231,9 @@ def _unit_counts(placement: _Placement) -> tuple[int, int]:
 
     If there are too few units for the configured numbers, active units take priority over standbys.
     """
-    group, units, instances = placement.group, len(placement.units), len(placement.instances)
+    group = placement.group
+    units = len(placement.units)
+    instances = len(placement.instances)
     least_active = -(-instances // placement.capacity(ACTIVE)) if instances else 0
     least_standby = -(-instances // placement.capacity(STANDBY)) if instances and group.standby else 0
     active = min(max(group.active or units, least_active), instances)

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from enum import Enum
+from itertools import product
 from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Group, Unit
@@ -25,10 +26,10 @@ from aisexec.services.failover.amf.table.dependencies import with_dependencies
 from aisexec.services.failover.amf.table.failures import by_failures, is_exhausted
 from aisexec.services.failover.amf.table.fitness import Choice, by_fitness, by_leader, by_state_disk
 from aisexec.services.failover.amf.table.placement import place
-from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, Failback, Plan
+from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, Failback, Plan, swapped_roles
 from aisexec.services.failover.amf.table.role_checks import doubt_about_move, leader_problem
 from aisexec.services.failover.amf.table.state import Table
-from aisexec_ipc.layouts.amf import Admin, Entity
+from aisexec_ipc.layouts.amf import Admin, Entity, HaState
 
 NANOSECONDS: Final = 1_000_000_000
 
@@ -110,13 +111,12 @@ def _cannot_take_over(table: Table, plan: Plan) -> set[int]:
     """Return the standbys that a plan would activate, although their own node is in maintenance."""
     if not table.maintenance or 0 in table.maintenance:
         return set()
-    return {
-        unit
-        for roles in plan.values()
-        for unit, role in roles.items()
-        if role is ACTIVE and table.cluster.units[unit].nodeid in table.maintenance
-        if not any(assignment.may_be_active for assignment in table.unit_assignments[unit].values())
-    }
+    paused = (unit for unit in _active_units(plan) if table.cluster.units[unit].nodeid in table.maintenance)
+    return {unit for unit in paused if not table.may_be_active(unit)}
+
+
+def _active_units(plan: Plan) -> set[int]:
+    return {unit for roles in plan.values() for unit, role in roles.items() if role is ACTIVE}
 
 
 def _decide_among(table: Table, group: Group, units: Sequence[int], before: Plan) -> Decision:
@@ -126,13 +126,16 @@ def _decide_among(table: Table, group: Group, units: Sequence[int], before: Plan
     units, before, scores = by_failures(table, by_fitness(table, group, choice))
     if not has_preferences(table, group):
         return Decision(place(group, instances, units, before, scores))
-    roles = {unit: role for planned in before.values() for unit, role in planned.items()}
+    roles: dict[int, HaState] = {}
+    for planned in before.values():
+        roles |= planned
     merits = {unit: merit(table, table.cluster.units[unit]) for unit in units}
 
     def rank(unit: int) -> tuple[int, ...]:
         followers, obstructs, displaces = merits[unit]
         is_spare = group.failback is None and roles.get(unit) is not STANDBY
-        is_last, has_failed = is_exhausted(table, unit), table.units[unit].has_failed
+        is_last = is_exhausted(table, unit)
+        has_failed = table.units[unit].has_failed
         return is_last, -len(followers), len(obstructs), len(displaces), has_failed, is_spare
 
     ranked = sorted(units, key=rank)
@@ -140,34 +143,27 @@ def _decide_among(table: Table, group: Group, units: Sequence[int], before: Plan
     targets = [unit for unit in ranked if roles.get(unit) is not ACTIVE and _may_receive(table, unit)]
     if scores is not None:
         targets = [unit for unit in targets if unit in scores]
-    moves = [
-        move for source in sources for other in targets if (move := _compare(table, source, other, merits))
-    ]
+    compared = (_compare(table, source, target, merits) for source, target in product(sources, targets))
+    moves = list(filter(None, compared))
     due = (move for move in moves if _is_due(table, group, move))
     move = min(due, key=lambda candidate: _urgency(candidate, group), default=None)
     if move is not None:
-        swapped = {move.source: move.target, move.target: move.source}
-        before = {
-            instance: {swapped.get(u, u): role for u, role in has.items()} for instance, has in before.items()
-        }
+        before = {instance: swapped_roles(has, move.source, move.target) for instance, has in before.items()}
     if scores is None:
         # A standby without a replica runs nothing, so it can be replaced by a better-ranked unit at no cost.
-        before = {
-            instance: {u: role for u, role in has.items() if role is ACTIVE}
-            for instance, has in before.items()
-        }
+        before = {instance: _without_standbys(has) for instance, has in before.items()}
     waiting = frozenset(move.target for move in moves if move.reason is Reason.FAILBACK)
     return Decision(place(group, instances, ranked, before, scores), move, waiting)
 
 
+def _without_standbys(roles: dict[int, HaState]) -> dict[int, HaState]:
+    return {unit: role for unit, role in roles.items() if role is ACTIVE}
+
+
 def wanted_instances(table: Table, group: Group) -> list[int]:
     """Return the instances of a group that are neither disabled nor locked."""
-    unlocked = (
-        instance
-        for instance in group.instances
-        if table.admin_state(Entity.INSTANCE, instance) is Admin.UNLOCKED
-    )
-    return list(unlocked) if group.enabled else []
+    instances = group.instances if group.enabled else ()
+    return [number for number in instances if table.admin_state(Entity.INSTANCE, number) is Admin.UNLOCKED]
 
 
 def _may_receive(table: Table, unit: int) -> bool:
@@ -204,8 +200,7 @@ def _is_due(table: Table, group: Group, move: Move) -> bool:
     has_delay = move.reason is Reason.FAILBACK and group.failback
     if has_delay and table.units[move.target].failback is not Failback.DUE:
         return False
-    current = (assignment for number in group.instances for assignment in table.assignments[number].values())
-    return _is_reachable(table, move.source) and all(assignment.done for assignment in current)
+    return _is_reachable(table, move.source) and table.is_confirmed(group)
 
 
 def _urgency(move: Move, group: Group) -> tuple[int, int]:
@@ -214,7 +209,8 @@ def _urgency(move: Move, group: Group) -> tuple[int, int]:
 
 def merit(table: Table, unit: Unit) -> Merit:
     """Return the advantages and drawbacks of making a unit active."""
-    group, groups = table.cluster.groups[unit.group], table.cluster.groups
+    group = table.cluster.groups[unit.group]
+    groups = table.cluster.groups
     obstructs: set[int] = set()
     displaces: set[int] = set()
     for member in _family(table, group):
@@ -242,7 +238,9 @@ def follower_problems(table: Table, unit: Unit, *, is_retry: bool = False) -> It
     counts as a reason. It is ignored if `is_retry` is set. It is also ignored if the unit's group is already
     planned on that node, because the follower is then retried there anyway.
     """
-    group, ties, nodeid = table.cluster.groups[unit.group], table.ties, unit.nodeid
+    group = table.cluster.groups[unit.group]
+    ties = table.ties
+    nodeid = unit.nodeid
     counts_failures = not (is_retry or table.occupies(group, nodeid))
     is_there = {group.number: True}
 
@@ -285,7 +283,7 @@ def _own_problem(table: Table, unit: Unit, *, counts_failures: bool) -> str:
 
 def apply_decision(table: Table, group: Group, decision: Decision) -> None:
     """Start and cancel failback delays, and clear `is_chosen` on units that will not be active."""
-    active = {unit for roles in decision.plan.values() for unit, role in roles.items() if role is ACTIVE}
+    active = _active_units(decision.plan)
     for number in group.units:
         state = table.units[number]
         state.is_chosen &= number in active
@@ -334,4 +332,6 @@ def note_operator_move(table: Table, unit: Unit) -> None:
 def forget_preferences(table: Table) -> None:
     """Clear the units' preference state. Called when preferences are off (see `Table.all_have_ledger`)."""
     for state in table.units:
-        state.has_failed, state.is_chosen, state.failback = False, False, Failback.NONE
+        state.has_failed = False
+        state.is_chosen = False
+        state.failback = Failback.NONE

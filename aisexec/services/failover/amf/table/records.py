@@ -15,6 +15,12 @@ Plan = dict[int, dict[int, HaState]]
 """The intended role of each unit, by instance number and then by unit number."""
 
 
+def swapped_roles(roles: dict[int, HaState], first: int, other: int) -> dict[int, HaState]:
+    """Return one instance's part of a plan, with the roles of two units exchanged."""
+    partners = {first: other, other: first}
+    return {partners.get(unit, unit): role for unit, role in roles.items()}
+
+
 class Phase(IntEnum):
     """The stage of the cluster's startup. It only advances, unless the table is reset."""
 

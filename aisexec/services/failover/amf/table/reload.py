@@ -24,11 +24,17 @@ def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
     this ring, or if the reload comes from a change to the cluster's agreed definitions.
     """
     new = Table(cluster, present=old.present, mismatched=old.mismatched, may_assign=old.may_assign)
-    new.attributes, new.all_have_ledger = old.attributes, old.all_have_ledger
-    new.is_splitting, new.checksum = old.is_splitting, old.checksum
+    new.attributes = old.attributes
+    new.all_have_ledger = old.all_have_ledger
+    new.is_splitting = old.is_splitting
+    new.checksum = old.checksum
     new.protocol_level = old.protocol_level
-    new.phase, new.last_serial, new.admin_time = old.phase, old.last_serial, old.admin_time
-    new.maintenance, new.failovers, new.switchovers = old.maintenance, old.failovers, old.switchovers
+    new.phase = old.phase
+    new.last_serial = old.last_serial
+    new.admin_time = old.admin_time
+    new.maintenance = old.maintenance
+    new.failovers = old.failovers
+    new.switchovers = old.switchovers
     new.nodes = {node.nodeid: old.nodes.get(node.nodeid) or NodeState() for node in cluster.nodes}
     new.newcomers = (old.newcomers | (old.present - old.nodes.keys())).intersection(new.nodes)
     if cluster.any_node:
@@ -65,19 +71,19 @@ def _hold_back_new_instances(
     if old.retained is not None:
         new.retained = frozenset(instances[number] for number in old.retained & instances.keys())
     nodes: set[int] = set()
-    for number in set(range(len(old.assignments))) - instances.keys():
-        hosts = (
-            old.cluster.units[unit].nodeid
-            for unit, assignment in old.assignments[number].items()
-            if assignment.may_be_active
-        )
+    removed = set(range(len(old.assignments))) - instances.keys()
+    for number in removed:
+        active = (unit for unit, assignment in old.assignments[number].items() if assignment.may_be_active)
+        hosts = (old.cluster.units[unit].nodeid for unit in active)
         nodes.update(filter(None, hosts), old.awaited_leftovers.get(number, ()))
     if old.all_have_ledger:
         nodes |= old.leftover_nodes | (old.unreleased - old.present)
         nodes |= _hosts_of_removed_steps(old, new, units)
         new.leftover_nodes = nodes
-    for number in set(range(len(new.assignments))) - set(instances.values()) if nodes else ():
-        new.awaited_leftovers[number] = set(nodes)
+    if nodes:
+        added = set(range(len(new.assignments))) - set(instances.values())
+        for number in added:
+            new.awaited_leftovers[number] = set(nodes)
 
 
 def _hosts_of_removed_steps(old: Table, new: Table, units: Mapping[int, int]) -> set[int]:
@@ -88,9 +94,7 @@ def _hosts_of_removed_steps(old: Table, new: Table, units: Mapping[int, int]) ->
     """
     nodes = set()
     for was in old.cluster.units:
-        if was.nodeid and any(
-            assignment.may_be_active for assignment in old.unit_assignments[was.number].values()
-        ):
+        if was.nodeid and old.may_be_active(was.number):
             kept = []
             if was.number in units:
                 now = with_component_names(new.cluster.units[units[was.number]], was.components)
@@ -114,7 +118,8 @@ def _copy_states(
         was, now = old.cluster.units[before], new.cluster.units[after]
         if was.components != with_component_names(now, was.components).components:
             # The unit's new configuration may have fixed the cause of its failure.
-            state.fault, state.has_failed = "", False
+            state.fault = ""
+            state.has_failed = False
         elif before in old.failures:  # the scheduler may run before the unit's node has repeated its count
             new.failures[after] = old.failures[before]
         new.units[after] = state

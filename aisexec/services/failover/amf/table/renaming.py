@@ -75,14 +75,19 @@ def with_component_names(unit: Unit, earlier: Sequence[Component]) -> Unit:
 
 def under_held_names(unit: Unit, held: Iterable[Held]) -> list[Component]:
     """Return the programs of a unit that the guard holds under other names, with those names."""
-    return [
-        renamed
-        for name, key, _ in held
-        for component in unit.components
-        if component.kind is not Kind.ADDRESS
-        and without_node(name).partition(",")[2] == without_node(component.name).partition(",")[2]
-        and key_of(renamed := replace(component, name=name)) == key
-    ]
+    found = []
+    for name, key, _ in held:
+        for step in unit.components:
+            if step.kind is not Kind.ADDRESS and _parent_of(name) == _parent_of(step.name):
+                renamed = replace(step, name=name)
+                if key_of(renamed) == key:
+                    found.append(renamed)
+    return found
+
+
+def _parent_of(component: str) -> str:
+    """Return a component's name without the parts for the component itself and for its node."""
+    return without_node(component).partition(",")[2]
 
 
 def held_addresses(unit: Unit, held: Iterable[Held]) -> list[Component]:
@@ -91,8 +96,12 @@ def held_addresses(unit: Unit, held: Iterable[Held]) -> list[Component]:
     `held` are the steps of the unit's service. The guard reports only a hash, which includes the name.
     """
     keys = {name: key for name, key, _ in held}
+    if not keys:
+        return []
     found = []
-    for step in (step for step in unit.components if step.kind is Kind.ADDRESS) if keys else ():
+    for step in unit.components:
+        if step.kind is not Kind.ADDRESS:
+            continue
         key_under = key_under_name(step)
         name = next((name for name in (step.name, *keys) if key_under(name) == keys.get(name)), None)
         if name is not None:

@@ -21,23 +21,18 @@ def restarting_dependents(table: Table, group: int) -> list[Group]:
 
 def remote_dependents(table: Table, unit: Unit) -> list[Assignment]:
     """Return the active assignments that restart with a unit's service, on nodes without a copy of it."""
-    own_nodes = {
-        table.cluster.units[number].nodeid
-        for instance in table.cluster.groups[unit.group].instances
-        for number, assignment in table.assignments[instance].items()
-        if assignment.role is ACTIVE
-    }
+    units = table.cluster.units
+    own = table.assignments_of(table.cluster.groups[unit.group])
+    own_nodes = {units[number].nodeid for number, assignment in own if assignment.role is ACTIVE}
     if unit.nodeid not in own_nodes:  # no service depends on a standby
         return []
-    groups = restarting_dependents(table, unit.group)
-    others = (table.cluster.units[number] for group in groups for number in group.units)
-    return [
-        assignment
-        for other in others
-        if other.nodeid not in own_nodes and not table.is_in_maintenance(other.nodeid)
-        for assignment in table.unit_assignments[other.number].values()
-        if assignment.role is ACTIVE
-    ]
+    found = []
+    for group in restarting_dependents(table, unit.group):
+        for number, assignment in table.assignments_of(group):
+            nodeid = units[number].nodeid
+            if assignment.role is ACTIVE and nodeid not in own_nodes and not table.is_in_maintenance(nodeid):
+                found.append(assignment)
+    return found
 
 
 def on_restart(table: Table, unit: Unit) -> None:

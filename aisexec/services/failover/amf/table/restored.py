@@ -20,12 +20,14 @@ def restored_attributes(own: bytes, saved: bytes, replicated: Iterable[str], tim
     that has lost a service's record may have had the newest one, so it leaves the choice to an operator.
     """
     names = {key.name for key in unpack_attributes(saved) if key.name.startswith(RECORD_PREFIX)}
-    attributes, undecided = unpack_attributes(own), ReplicaRecord.undecided(time)
+    attributes = unpack_attributes(own)
+    undecided = ReplicaRecord.undecided(time)
     known = {data.service: name for name, data in stored_data_sets(attributes).items() if not data.is_retired}
     names.update(RECORD_PREFIX + known.get(service, service) for service in replicated)
     if not names:
         return saved
-    for key in (AttributeKey(0, name, persistent=True) for name in sorted(names)):
+    for name in sorted(names):
+        key = AttributeKey(0, name, persistent=True)
         if key not in attributes:
             attributes.put(key, undecided.text, undecided.version)
     return pack_persistent(attributes)

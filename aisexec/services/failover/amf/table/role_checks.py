@@ -22,7 +22,7 @@ def leader_problem(table: Table, unit: Unit) -> str:
     # A merge or a daemon restart drops the results for a moment, which must neither stop the service nor
     # cancel its stop.
     is_planned = table.plan[group.instances[0]].get(unit.number) is ACTIVE
-    if is_planned and any(given.may_be_active for given in table.unit_assignments[unit.number].values()):
+    if is_planned and table.may_be_active(unit.number):
         return ""
     return no_result(group.leader_check.name) if table.all_have_ledger else "checks need a quorum provider"
 
@@ -46,7 +46,9 @@ def takeover_change(group: Group, before: str, now: str) -> str:
     """Return the history's entry if the service's `takeover_check` has begun or ceased to fail, or ""."""
     if (check := group.takeover_check) is None:
         return ""
-    has_failed, fails = (doubt not in ("", no_result(check.name)) for doubt in (before, now))
+    not_failures = "", no_result(check.name)
+    has_failed = before not in not_failures
+    fails = now not in not_failures
     if fails and not has_failed:
         return now
     return f"node check {check.name} passes again" if has_failed and not now else ""
@@ -57,7 +59,10 @@ def doubt_about_move(table: Table, target: Unit) -> str:
     followers = (table.cluster.groups[number] for number in table.ties.followers[target.group])
     running = (group for group in followers if any(map(table.actives, group.instances)))
     units = (target, *(table.ties.units.get((group.number, target.nodeid)) for group in running))
-    return next((doubt for unit in units if unit and (doubt := takeover_doubt(table, unit))), "")
+    for unit in filter(None, units):
+        if doubt := takeover_doubt(table, unit):
+            return doubt
+    return ""
 
 
 def with_needed(table: Table, group: Group) -> list[Group]:

@@ -50,12 +50,8 @@ def _schedule_group(table: Table, group: Group) -> None:
         return
     units = candidates(table, group)
     before = {number: table.plan[number] for number in group.instances}
-    current = (assignment for number in group.instances for assignment in table.assignments[number].values())
-    if (
-        group.adjusts
-        and group.number not in table.maintained
-        and all(assignment.done for assignment in current)
-    ):
+    if group.adjusts and group.number not in table.maintained and table.is_confirmed(group):
+        # Without a previous plan, placement returns each instance to its preferred unit.
         before = {}
     decision = decide(table, group, units, before)
     apply_decision(table, group, decision)
@@ -104,18 +100,13 @@ def _is_candidate(table: Table, unit: Unit) -> bool:
     A unit on a lost node remains a candidate while it might still be active. Its services therefore do not
     move until the node is released.
     """
-    assignments = table.unit_assignments[unit.number]
     if unit.nodeid and table.is_in_maintenance(unit.nodeid) and unit.nodeid in table.present:
         # A unit in maintenance keeps its assignments and gets no new ones.
-        return bool(assignments)
+        return bool(table.unit_assignments[unit.number])
     if not unit.nodeid or unit.nodeid in table.present:
         return table.is_in_service(unit)
     node = table.nodes.get(unit.nodeid)
-    return (
-        node is not None
-        and node.ready
-        and any(assignment.may_be_active for assignment in assignments.values())
-    )
+    return node is not None and node.ready and table.may_be_active(unit.number)
 
 
 def _issue_next(table: Table, group: Group, instance: int) -> None:
@@ -125,17 +116,20 @@ def _issue_next(table: Table, group: Group, instance: int) -> None:
     plan = {unit: role for unit, role in plan.items() if not (unit in current and current[unit].must_restart)}
     dependents = (table.cluster.groups[number] for number in table.ties.dependents.get(group.number, ()))
     has_to_wait = waits_for_dependents(group, dependents, table.plan, table.assignments)
+    # First, the units that the plan no longer needs give up their roles.
     for unit, assignment in list(current.items()):
         stays = _is_in_maintenance(table, unit) or (has_to_wait and assignment.role is ACTIVE)
         if table.hosts(table.cluster.units[unit]) <= table.present and not stays:
             _withdraw(table, instance, unit, assignment, plan.get(unit, NONE))
     plan = {unit: role for unit, role in plan.items() if not _is_in_maintenance(table, unit)}
+    # Then the planned units become active, as soon as that is safe.
     may_start = not any(map(table.is_restarting, group.restarts_with))
     for unit, role in plan.items():
         is_assigned = unit in current and current[unit].role is ACTIVE
         is_free = role is ACTIVE and not is_assigned and not _may_run_elsewhere(table, group, instance, unit)
         if may_start and is_free and not _may_meet_excluded(table, table.cluster.units[unit]):
             issue(table, instance, unit, ACTIVE)
+    # The standbys come last, because they need an active unit to follow.
     actives = table.actives(instance)
     confirmed = [unit in actives for unit, role in plan.items() if role is ACTIVE]
     if all(confirmed) or (any(confirmed) and group.redundancy is Redundancy.N_WAY_ACTIVE):
@@ -161,15 +155,11 @@ def _may_meet_excluded(table: Table, unit: Unit) -> bool:
     """Return True if the unit's node may still run a service that must stay apart from the unit's service."""
     for number in table.ties.excluded[unit.group]:
         other = table.ties.units.get((number, unit.nodeid))
-        if other and any(
-            assignment.may_be_active for assignment in table.unit_assignments[other.number].values()
-        ):
+        if other and table.may_be_active(other.number):
             return True
-        if any(
-            unit.nodeid in table.awaited_leftovers.get(instance, ())
-            for instance in table.cluster.groups[number].instances
-        ):
-            return True
+        for instance in table.cluster.groups[number].instances:
+            if unit.nodeid in table.awaited_leftovers.get(instance, ()):
+                return True
     return False
 
 
@@ -185,7 +175,8 @@ def _withdraw(table: Table, instance: int, unit: int, current: Assignment, plann
         # A planned move can wait several rounds for dependent services to stop, so this unit may be quiesced
         # long after `_record_move` stored the move's reason in `handovers`. Do not overwrite that reason with
         # the generic "moved".
-        reason, known = _handover_reason(table, config), table.handovers.get(instance, "")
+        reason = _handover_reason(table, config)
+        known = table.handovers.get(instance, "")
         if reason or not (table.all_have_ledger and known.startswith(f"{config.label}: ")):
             table.handovers[instance] = f"{config.label}: {reason or 'moved'}"
         table.previous_active[instance] = PreviousActive(unit, quiesced=True)
@@ -209,13 +200,17 @@ def _handover_reason(table: Table, unit: Unit) -> str:
 
 def _complete_shutdowns(table: Table) -> None:
     """Change entities from SHUTTING_DOWN to LOCKED once they have only standby assignments left."""
-    for key in [key for key, state in table.admin.items() if state is Admin.SHUTTING_DOWN]:
-        target = EntityRef(*key)
-        if all(
-            assignment.role is STANDBY
-            for unit in reversed(units_of(table.cluster, target))  # the last units usually stop last
-            for instance, assignment in table.unit_assignments[unit].items()
-            if target.entity is not Entity.INSTANCE or instance == target.number
-        ):
+    shutting_down = [key for key, state in table.admin.items() if state is Admin.SHUTTING_DOWN]
+    for key in shutting_down:
+        if _has_only_standbys(table, EntityRef(*key)):
             table.admin[key] = Admin.LOCKED
             table.mark_all_units()
+
+
+def _has_only_standbys(table: Table, target: EntityRef) -> bool:
+    is_instance = target.entity is Entity.INSTANCE
+    for unit in reversed(units_of(table.cluster, target)):  # the last units usually stop last
+        for instance, assignment in table.unit_assignments[unit].items():
+            if assignment.role is not STANDBY and (not is_instance or instance == target.number):
+                return False
+    return True

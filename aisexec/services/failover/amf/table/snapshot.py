@@ -39,7 +39,8 @@ def snapshot(table: Table) -> Iterator[SnapshotEntry]:
 
     The entries keep the insertion order of the table's dictionaries.
     """
-    entry, kind = SnapshotEntry, EntryKind
+    entry = SnapshotEntry
+    kind = EntryKind
     for setting, time in sorted(table.admin_stamps.recent.items()):
         flags = _MAINTENANCE_STAMP if setting.is_maintenance else _STATE_STAMP
         yield entry(kind.CLUSTER, setting.number, setting.entity, table.phase, flags, since=time)
@@ -103,7 +104,9 @@ def restore(table: Table, entries: Iterable[SnapshotEntry]) -> None:
                 recent[Setting(flags == _MAINTENANCE_STAMP, Entity(instance), unit)] = since
             case EntryKind.CLUSTER:
                 table.admin_stamps = Stamps(since if floor is None else floor, recent)
-                table.phase, table.last_serial, table.admin_time = Phase(detail), number, since
+                table.phase = Phase(detail)
+                table.last_serial = number
+                table.admin_time = since
             case EntryKind.NODE:
                 table.nodes[unit] = NodeState(
                     ready=bool(detail & _READY),
@@ -113,14 +116,16 @@ def restore(table: Table, entries: Iterable[SnapshotEntry]) -> None:
                 )
             case EntryKind.UNIT:
                 table.units[unit] = state = UnitState(Presence(detail), text, since=since)
-                state.has_failed, state.is_chosen = bool(number & _HAS_FAILED), bool(number & _IS_CHOSEN)
+                state.has_failed = bool(number & _HAS_FAILED)
+                state.is_chosen = bool(number & _IS_CHOSEN)
                 state.failback = Failback(number & _FAILBACK_MASK)
                 if flags & _MAINTAINED:
                     table.maintained |= {table.cluster.units[unit].group}
             case EntryKind.REGISTRATION:
                 table.units[unit].registered_on[instance] = number
             case EntryKind.ASSIGNMENT:
-                done, may_be_active = bool(flags & _DONE), bool(flags & _MAY_BE_ACTIVE)
+                done = bool(flags & _DONE)
+                may_be_active = bool(flags & _MAY_BE_ACTIVE)
                 assignment = Assignment(HaState(detail), number, done, may_be_active, since)
                 assignment.must_restart = bool(flags & _MUST_RESTART)
                 table.assignments[instance][unit] = table.unit_assignments[unit][instance] = assignment

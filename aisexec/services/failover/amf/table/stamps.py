@@ -49,6 +49,8 @@ class Stamps:
 
         Only the newest STAMPS_MAX stamps are kept. `floor` rises to the newest stamp that is dropped.
         """
-        times = {one: max(self.of(one), other.of(one)) for one in sorted({*self.recent, *other.recent})}
-        floor = max(self.floor, other.floor, *sorted(times.values())[:-STAMPS_MAX])
-        return Stamps(floor, {one: time for one, time in times.items() if time > floor})
+        settings = sorted({*self.recent, *other.recent})
+        times = {setting: max(self.of(setting), other.of(setting)) for setting in settings}
+        dropped = sorted(times.values())[:-STAMPS_MAX]
+        floor = max(self.floor, other.floor, *dropped)
+        return Stamps(floor, {setting: time for setting, time in times.items() if time > floor})

@@ -155,7 +155,8 @@ class Table:
         self.units = [UnitState() for _ in self.cluster.units]
         self.admin = {}
         self.admin_stamps = Stamps()
-        self.maintenance, self.maintained = set(), frozenset()
+        self.maintenance = set()
+        self.maintained = frozenset()
         self.plan = {instance.number: {} for instance in self.cluster.instances}
         self.assignments = [{} for _ in self.cluster.instances]
         self.unit_assignments = [{} for _ in self.cluster.units]
@@ -164,7 +165,10 @@ class Table:
         self.previous_active = {}
         self.handovers = {}
         self.attributes = Attributes()
-        self.fitness, self.rechecking, self.troubles, self.failures = {}, set(), {}, {}
+        self.fitness = {}
+        self.rechecking = set()
+        self.troubles = {}
+        self.failures = {}
         self.dirty_units = set(range(len(self.units)))
         self._related = related_groups(self.cluster)
         self.mark_all_groups()
@@ -242,16 +246,18 @@ class Table:
     def occupies(self, group: Group, nodeid: int) -> bool:
         """Return True if a group is planned to be active on a node, and this partition may run it."""
         unit = self.ties.units.get((group.number, nodeid))
-        allowed = (
-            instance for instance in group.instances if self.retained is None or instance in self.retained
-        )
-        return unit is not None and any(
-            self.plan[instance].get(unit.number) is ACTIVE for instance in allowed
-        )
+        if unit is None:
+            return False
+        for instance in group.instances:
+            is_allowed = self.retained is None or instance in self.retained
+            if is_allowed and self.plan[instance].get(unit.number) is ACTIVE:
+                return True
+        return False
 
     def own_obstacles(self, unit: Unit) -> Iterator[str]:
         """Yield the obstacles of a unit that do not depend on where other services run."""
-        node, state = self.nodes.get(unit.nodeid), self.units[unit.number]
+        node = self.nodes.get(unit.nodeid)
+        state = self.units[unit.number]
         if not unit.nodeid:
             pass
         elif unit.nodeid in self.mismatched:
@@ -280,7 +286,8 @@ class Table:
 
     def registration_problem(self, unit: Unit) -> str:
         """Describe an SA-aware unit that should be running on a member and is not, or return ""."""
-        state, node = self.units[unit.number], self.nodes.get(unit.nodeid)
+        state = self.units[unit.number]
+        node = self.nodes.get(unit.nodeid)
         is_ready = unit.nodeid in self.present and node is not None and node.ready
         if not (is_ready and self.should_instantiate(unit)) or self.is_in_maintenance(unit.nodeid):
             return ""
@@ -309,6 +316,19 @@ class Table:
             and not self.units[unit.number].fault
             and all(self.admin.get(key) is not Admin.LOCKED_INSTANTIATION for key in scopes(unit))
         )
+
+    def assignments_of(self, group: Group) -> Iterator[tuple[int, Assignment]]:
+        """Yield the assignments for all instances of a group, each after the number of its unit."""
+        for instance in group.instances:
+            yield from self.assignments[instance].items()
+
+    def is_confirmed(self, group: Group) -> bool:
+        """Return True if every assignment of a group is done."""
+        return all(assignment.done for _, assignment in self.assignments_of(group))
+
+    def may_be_active(self, unit: int) -> bool:
+        """Return True if a unit may be active for some instance."""
+        return any(assignment.may_be_active for assignment in self.unit_assignments[unit].values())
 
     def actives(self, instance: int) -> list[int]:
         """Return the units that have confirmed that they are active for an instance."""
@@ -350,8 +370,8 @@ class Table:
         A restarting service in `restart_with` counts too, unless the group keeps an active assignment.
         """
         restarting = list(filter(self.is_restarting, group.restarts_with))
-        own = (has for instance in group.instances for has in self.assignments[instance].values())
-        if restarting and any(has.role is ACTIVE and not has.must_restart for has in own):
+        own = self.assignments_of(group)
+        if restarting and any(has.role is ACTIVE and not has.must_restart for _, has in own):
             restarting = []
         needed = (self.cluster.groups[number] for number in group.needs)
         return [
@@ -362,7 +382,9 @@ class Table:
 
     def is_restarting(self, group: int) -> bool:
         """Return True if a group has active units, and all of them are restarting."""
-        units = [unit for instance in self.cluster.groups[group].instances for unit in self.actives(instance)]
+        units: list[int] = []
+        for instance in self.cluster.groups[group].instances:
+            units += self.actives(instance)
         return bool(units) and all(self.units[unit].presence in _INTERRUPTED for unit in units)
 
     def score(self, unit: Unit) -> int | None:
@@ -377,12 +399,10 @@ class Table:
         """Return the scores of the units that could be promoted now, or None for a group without replicas."""
         if self.cluster.units[group.units[0]].replica is None:
             return None
-        assigned = [entry for instance in group.instances for entry in self.assignments[instance].items()]
-        is_current = {
-            unit: self.data_state(group, self.cluster.units[unit].nodeid) is DataState.CURRENT
-            for unit, _ in assigned
-        }
-        assigned = [(unit, assignment) for unit, assignment in assigned if is_current[unit]]
+        assigned = []
+        for unit, assignment in self.assignments_of(group):
+            if self.data_state(group, self.cluster.units[unit].nodeid) is DataState.CURRENT:
+                assigned.append((unit, assignment))
         is_first_start = not any(instance in self.handovers for instance in group.instances)
         if is_first_start and not all(assignment.done for _, assignment in assigned):
             # No replica is promoted yet, because one with a higher score may still be starting.
@@ -415,11 +435,10 @@ class Table:
 
     def has_primary(self, group: Group) -> bool:
         """Return True if a unit of the group on some member is assigned ACTIVE, confirmed or not."""
-        assigned = self.assignments[group.instances[0]].items()
-        return any(
-            assignment.role is ACTIVE and self.cluster.units[n].nodeid in self.present
-            for n, assignment in assigned
-        )
+        for unit, assignment in self.assignments[group.instances[0]].items():
+            if assignment.role is ACTIVE and self.cluster.units[unit].nodeid in self.present:
+                return True
+        return False
 
     def record_matches(self) -> Mapping[int, Match]:
         """Return the record that belongs to the data of each group with one primary."""
@@ -449,12 +468,12 @@ class Table:
         reports = self.replica_reports
         if reports.keys() != self.present or len({report.term for report in reports.values()}) != 1:
             return {}
-        return {
-            n: record
-            for n, report in reports.items()
-            for record in report.records
-            if record.group == group.number
-        }
+        statuses = {}
+        for nodeid, report in reports.items():
+            for status in report.records:
+                if status.group == group.number:
+                    statuses[nodeid] = status
+        return statuses
 
     def lacks_disk_for_promotion(self, unit: Unit) -> bool:
         """Return True if the promotion of a unit's replica needs a write that its node's disk cannot do."""

@@ -32,7 +32,7 @@ class Ties(NamedTuple):
     elected: frozenset[int]
     """The groups whose node a `leader_check` chooses: their own, or that of a group that they run `with`."""
     dependents: Mapping[int, tuple[int, ...]]
-    """For each of those groups, the groups that run directly `after` it, in ascending order."""
+    """For each group in `needed`, the groups that run directly `after` it, in ascending order."""
     replicas: tuple[Unit, ...]
     """The units that have a replica."""
     has_node_checks: bool
@@ -73,17 +73,17 @@ def index_ties(cluster: Cluster) -> Ties:
         affected[group.number] = sorted(found)
     checked = {group.number for group in groups if group.leader_check}
     return Ties(
-        {group.number: place for place, group in enumerate(ordered)},
-        _frozen(followers),
-        _frozen(excluded),
-        _frozen(yielding),
-        _frozen(affected),
-        {(unit.group, unit.nodeid): unit for unit in cluster.units},
-        frozenset(dependents),
-        frozenset(number for number in leaders if number in checked or leaders[number] & checked),
-        _frozen(dependents),
-        tuple(unit for unit in cluster.units if unit.replica is not None),
-        any(group.node_checks for group in groups),
+        order={group.number: place for place, group in enumerate(ordered)},
+        followers=_frozen(followers),
+        excluded=_frozen(excluded),
+        yielding=_frozen(yielding),
+        affected=_frozen(affected),
+        units={(unit.group, unit.nodeid): unit for unit in cluster.units},
+        needed=frozenset(dependents),
+        elected=frozenset(number for number in leaders if number in checked or leaders[number] & checked),
+        dependents=_frozen(dependents),
+        replicas=tuple(unit for unit in cluster.units if unit.replica is not None),
+        has_node_checks=any(group.node_checks for group in groups),
     )
 
 

@@ -35,6 +35,7 @@ from aisexec.services.failover.amf.table.records import (
     Phase,
     Trouble,
     UnitState,
+    swapped_roles,
 )
 from aisexec.services.failover.amf.table.restarts import on_restart
 from aisexec.services.failover.amf.table.state import Table, is_adoptable
@@ -63,7 +64,8 @@ def release_node(table: Table, nodeid: int, time: int, reason: str) -> None:
     for instance in list(table.awaited_leftovers):
         clear_awaited_leftovers(table, instance, nodeid)
     for number, state in enumerate(table.units):
-        for component in [index for index, host in state.registered_on.items() if host == nodeid]:
+        registered = [index for index, host in state.registered_on.items() if host == nodeid]
+        for component in registered:
             _set_registration(table, ComponentPresence(number, component, registered=False), nodeid, time)
     if nodeid not in table.nodes:
         return
@@ -102,7 +104,9 @@ def adopt_running(
     """
     at_startup = table.phase is not Phase.WORKING
     was_unleased = nodeid in table.unleased
-    to_restart = {unit for assigned in table.assignments for unit in assigned if assigned[unit].must_restart}
+    to_restart: set[int] = set()
+    for assignments in table.assignments:
+        to_restart.update(unit for unit, assignment in assignments.items() if assignment.must_restart)
     set_node_idle(table, nodeid, time, "daemon restarted")
     if was_unleased:
         table.nodes[nodeid].unleased = True
@@ -130,8 +134,9 @@ def set_node_stuck(table: Table, nodeid: int, units: Iterable[RunningUnit], time
     for instance in waiting:
         table.awaited_leftovers.setdefault(instance, set()).add(nodeid)
     for unit in stuck:
-        for instance in table.cluster.groups[unit.group].instances if unit.nodeid == nodeid else ():
-            _stop_conflicting(table, instance, unit.number)
+        if unit.nodeid == nodeid:
+            for instance in table.cluster.groups[unit.group].instances:
+                _stop_conflicting(table, instance, unit.number)
 
 
 def _adopt_unit(
@@ -196,13 +201,14 @@ def retain_active(table: Table) -> None:
     Normally each member reports its own instances with `Keep`. A member that has no ledger sends no
     `Keep`, so a ring with such a member uses this function instead.
     """
-    if table.retained is None:
-        table.retained = frozenset(
-            instance
-            for instance, units in enumerate(table.assignments)
-            for unit, assignment in units.items()
-            if assignment.may_be_active and table.hosts(table.cluster.units[unit]) <= table.present
-        )
+    if table.retained is not None:
+        return
+    active = []
+    for instance, assignments in enumerate(table.assignments):
+        for unit, assignment in assignments.items():
+            if assignment.may_be_active and table.hosts(table.cluster.units[unit]) <= table.present:
+                active.append(instance)
+    table.retained = frozenset(active)
 
 
 def retain(table: Table, instances: Iterable[int]) -> None:
@@ -265,7 +271,9 @@ def _set_presence(table: Table, report: UnitPresence, time: int) -> None:
         table.record(HistoryEvent(time, Entity.UNIT, unit, unit, note))
         state.last_failure = "" if is_planned_restart else note
     if presence is not state.presence or note:
-        state.presence, state.since, state.note = presence, time, note or state.note
+        state.presence = presence
+        state.since = time
+        state.note = note or state.note
         table.mark_group(table.cluster.units[unit].group)
         enter_phase(table, table.phase)
     if presence is Presence.RESTARTING:
@@ -273,7 +281,8 @@ def _set_presence(table: Table, report: UnitPresence, time: int) -> None:
 
 
 def _set_registration(table: Table, report: ComponentPresence, nodeid: int, time: int) -> None:
-    unit, state = table.cluster.units[report.unit], table.units[report.unit]
+    unit = table.cluster.units[report.unit]
+    state = table.units[report.unit]
     if report.registered:
         state.registered_on[report.component] = nodeid
     elif state.registered_on.get(report.component) == nodeid:
@@ -290,10 +299,11 @@ def _set_registration(table: Table, report: ComponentPresence, nodeid: int, time
 
 
 def _fail_unit(table: Table, report: UnitFailed, time: int) -> None:
-    unit, state, reason = table.cluster.units[report.unit], table.units[report.unit], report.reason
-    if not any(
-        assignment.serial <= report.serial for assignment in table.unit_assignments[unit.number].values()
-    ):
+    unit = table.cluster.units[report.unit]
+    state = table.units[report.unit]
+    reason = report.reason
+    assignments = table.unit_assignments[unit.number].values()
+    if all(assignment.serial > report.serial for assignment in assignments):
         # The report ends the assignments up to its `serial`, and none is left. Either the report is a
         # duplicate, or the unit had no assignment.
         return
@@ -302,7 +312,8 @@ def _fail_unit(table: Table, report: UnitFailed, time: int) -> None:
     state.presence = Presence.UNINSTANTIATED
     state.since = time
     state.note = state.last_failure = reason
-    state.fault, state.step = "" if report.auto_repair else reason, None
+    state.fault = "" if report.auto_repair else reason
+    state.step = None
     table.record(HistoryEvent(time, Entity.UNIT, unit.number, unit.number, f"failed: {reason}"))
     table.failovers += 1
     table.mark_group(unit.group)
@@ -314,7 +325,8 @@ def _apply_error(table: Table, report: ErrorReported | ErrorCleared, time: int) 
     An error report sets the fault only if the component is external, which means that AMF does not start it.
     For any other component, the runner on the unit's node handles the error.
     """
-    unit, state = table.cluster.units[report.unit], table.units[report.unit]
+    unit = table.cluster.units[report.unit]
+    state = table.units[report.unit]
     component = unit.components[report.component]
     if isinstance(report, ErrorCleared):
         repair_unit(table, unit.number)
@@ -383,10 +395,9 @@ def set_maintained(table: Table, groups: Iterable[int]) -> None:
 
 def swap_units(table: Table, first: int, other: int) -> None:
     """Exchange the planned roles of two units of a group."""
-    swapped = {first: other, other: first}
     group = table.cluster.groups[table.cluster.units[first].group]
     for instance in group.instances:
-        table.plan[instance] = {swapped.get(unit, unit): role for unit, role in table.plan[instance].items()}
+        table.plan[instance] = swapped_roles(table.plan[instance], first, other)
     table.mark_group(group.number)
 
 
