@@ -16,6 +16,7 @@ from aisexec.limits import ADMISSION_VISITS
 from aisexec.services.base.messages import exec_id
 from aisexec.services.corosync.cpg import joinlist as cpg_joinlist
 from aisexec.totem import stack
+from aisexec_ipc.layouts import calls
 from aisexec_ipc.layouts import cpg as cpg_layouts
 from aisexec_ipc.layouts import evs as evs_layouts
 
@@ -63,6 +64,7 @@ cdef Py_ssize_t REQUEST_MAX = stack.EXECUTIVE_MESSAGE_MAX
 cdef int32_t CPG_MCAST_ID = exec_id(cpg_joinlist.SERVICE, cpg_joinlist.MCAST)
 cdef Py_ssize_t CPG_PAYLOAD_MAX = cpg_layouts.DELIVER_MAX
 cdef Py_ssize_t EVS_PAYLOAD_MAX = evs_layouts.MESSAGE_MAX
+cdef Py_ssize_t PADDING_MAX = calls.PADDING_MAX
 cdef Py_ssize_t _visits = ADMISSION_VISITS
 
 
@@ -168,5 +170,8 @@ cdef const McastRequest *ordinary(object message, Py_ssize_t payload_max) noexce
     if request.id != MCAST or request.size != size:
         return NULL
     if request.msglen > size - <Py_ssize_t>sizeof(McastRequest) or request.msglen > payload_max:
+        return NULL
+    # The packer would keep the whole request in memory, and count only its payload.
+    if size - <Py_ssize_t>sizeof(McastRequest) - <Py_ssize_t>request.msglen > PADDING_MAX:
         return NULL
     return request

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer, Layout
@@ -10,6 +10,9 @@ from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, Request
 from aisexec_ipc.limits import LONG_PAYLOAD
 from aisexec_ipc.split_message import SplitMessage
 from aisexec_ipc.structure import NamedTuple
+
+PADDING_MAX: Final = 256
+"""The bytes after a payload that a view of it may keep in memory."""
 
 
 class Call(NamedTuple):
@@ -38,8 +41,11 @@ def payload(message: Buffer, offset: int, length: int) -> bytes:
 
 
 def payload_part(message: bytes, offset: int, length: int) -> bytes | memoryview:
-    """Like `payload`, but return a long one as a view.  That pins `message`, so pass it on, and keep none."""
-    if length < LONG_PAYLOAD or offset + length > len(message):
+    """Like `payload`, but return a long one as a view.  That pins `message`, so pass it on, and keep none.
+
+    The payload of a padded message is copied, because the queues would not count the pinned padding.
+    """
+    if length < LONG_PAYLOAD or not 0 <= len(message) - offset - length <= PADDING_MAX:
         return payload(message, offset, length)
     return memoryview(message)[offset : offset + length]
 

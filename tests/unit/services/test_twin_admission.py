@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import sys
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any
@@ -292,3 +293,14 @@ def test_header_of_the_wrong_size_is_rejected() -> None:
     executive = Alone(Executive, FAST).executive
     with pytest.raises(ValueError, match="head of 3 bytes"):
         executive.take_multicasts(b"abc", [mcast_request(b"x")], 0)
+
+
+@pytest.mark.parametrize(("padding", "is_kept"), [(0, True), (500_000, False)])
+def test_send_queue_keeps_no_padding_that_it_does_not_count(padding, is_kept):
+    daemon = Alone(Executive, replace(FAST, net_mtu=65_000))
+    body = bytes(300_000 + padding)
+    request = raw(CpgRequest.MCAST, MCAST_REQUEST.size + len(body), 2, 300_000, body)
+    references = sys.getrefcount(request)
+    assert daemon.requests(CLIENT, [request]) == 1
+    assert daemon.waiting()
+    assert (sys.getrefcount(request) > references) == is_kept
