@@ -90,6 +90,8 @@ def environment(reports: Path) -> dict[str, str]:
     # Leak detection is off because Python does not free all memory at exit. SIGBUS is left to ipc/guard.c,
     # which handles clients that truncate their rings.
     address = f"log_path='{reports}':detect_leaks=0:handle_sigbus=0:allocator_may_return_null=1"
+    # A suppression needs a stack trace, and the default unwinder crashes while greenlet switches stacks.
+    address += ":fast_unwind_on_fatal=1"
     return {
         **os.environ,
         # greenlet throws C++ exceptions, so libstdc++ must be loaded when the sanitizer starts.
