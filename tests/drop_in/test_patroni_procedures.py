@@ -224,6 +224,9 @@ def prepare_restore(cluster, steps, name):
     cluster.run(name, f"rm -rf /srv/pg/base; {AS_POSTGRES} {back_up}")
     assert ask(primary, "create table orders as select 42") is not None
     target = ask(primary, "select now()")
+    # The recovery pauses before the next commit. If that were the drop's, the table would be locked.
+    time_of_target = time.time()
+    cluster.wait(lambda: cluster.client.last_write() > time_of_target + 1, "the client commits later")
     assert ask(primary, "drop table orders") is not None
     cluster.wait_for_write()
     steps.run(name, "service stop")
