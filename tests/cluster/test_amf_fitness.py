@@ -158,7 +158,9 @@ def test_service_starts_when_its_device_appears(pair: Pair) -> None:
     for number in pair.nodes:
         pair.plug(number, "br0", f"late{number}")
     wait_until(lambda: pair.logged(": active"), 10, lambda: status_of(pair))
-    wait_until(lambda: "HEALTHY" in status_of(pair), 20, lambda: status_of(pair), poll=0.5)
+    # These two nodes lack a third vote, so the service cannot be healthy. That must be its only trouble.
+    wait_until(lambda: "would have no quorum" in status_of(pair), 20, lambda: status_of(pair), poll=0.5)
+    assert "failures={}" in status_of(pair)
 
 
 @pytest.mark.tier("ci")
