@@ -138,7 +138,8 @@ def test_stop_commands_work_after_the_library_and_the_interpreter_have_moved(gua
     old = "/gone/libais/ocf/bin"
     env = {"PATH": f"{old}:{os.defpath}", "HA_SBIN_DIR": old, "AISEXEC_PYTHON": "/gone/python"}
     env |= {"OCF_RESOURCE_INSTANCE": "db", "OCF_RESKEY_port": "7"}
-    script = 'for tool in crm_resource $HA_SBIN_DIR/crm_resource $1; do $tool -r db -g port; done >"$0"'
+    tools = 'crm_resource "$HA_SBIN_DIR/crm_resource" "$1"'
+    script = f'for tool in {tools}; do "$tool" -r db -g port; done >"$0"'
     agent = ["sh", "-c", script, str(tmp_path / "agent"), f"{old}/crm_resource"]
     guard.call(Run, "db", ["true"], env, agent, TIMEOUT, answer=Ran)
 
