@@ -15,7 +15,7 @@ OURS = {
     "aisexec_tools.corosync.console", "aisexec_tools.corosync.stock_options", "aisexec_ipc._event_batch",
     "aisexec_ipc._channel", "aisexec_ipc._ring", "aisexec_ipc.addresses", "aisexec_ipc.client",
     "aisexec_ipc.connection", "aisexec_ipc.deadline", "aisexec_ipc.errors", "aisexec_ipc.layout",
-    "aisexec_ipc._cleanup", "aisexec_ipc.layouts",
+    "aisexec_ipc._cleanup", "aisexec_ipc.layouts", "aisexec_ipc.split_message",
     "aisexec_ipc.layouts.calls", "aisexec_ipc.layouts.cmap", "aisexec_ipc.layouts.headers",
     "aisexec_ipc.limits", "aisexec_ipc.ring_sizes", "aisexec_ipc.structure", "aisexec_ipc.waiting",
     "libais._common", "libais._common.handle", "libais._common.iteration", "libais._common.records",
