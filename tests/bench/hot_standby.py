@@ -11,6 +11,7 @@ import sys
 import tempfile
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import cycle, islice, permutations
 from pathlib import Path
 from subprocess import PIPE
 
@@ -42,12 +43,12 @@ FOLLOWED = "followed"
 GOALS = {LOAD: Goal(10.0), CREATE: Goal(5.0), **dict.fromkeys(WRITES, Goal(0.95))}
 FOLLOWED_GOAL = Goal(0.75)
 """These goals are for rates, as ratios to the previous release, which has no followers."""
-SAMPLE = 10_000
-"""The sessions of the previous release, which would need minutes to create MANY."""
 CREATED = 1000
 """The sessions that one turn creates."""
-TURNS = {LOAD: 3, CREATE: 3, **dict.fromkeys(WRITES, 11)}
-WRITE_MILLISECONDS = 400
+TURNS = {LOAD: 1, CREATE: 3, **dict.fromkeys(WRITES, 42)}
+"""The previous release needs half a minute for one load."""
+WRITE_MILLISECONDS = 200
+"""The turns are short and many, because a shared machine's speed can halve within a few seconds."""
 
 Call = Callable[..., float]
 """Takes the name of a method of the client and its numbers, and returns its result."""
@@ -86,19 +87,33 @@ def _start_client(node: Node, checkout: Path | None) -> Call:
     return call
 
 
-def _turn(name: str, client: Call, followers: Sequence[Call]) -> Figures:
+def _rate(name: str, client: Call, followers: Sequence[Call]) -> float:
     if name == LOAD:
-        return {"rate": client("load")}
+        return client("load")
     if name == CREATE:
-        return {"rate": client("create", CREATED)}
-    figures = {"rate": client("write", WRITES[name], WRITE_MILLISECONDS)}
-    if followers:
-        for follower in followers:
-            follower("follow")
-        figures[FOLLOWED] = client("write", WRITES[name], WRITE_MILLISECONDS)
-        for follower in followers:
-            assert follower("unfollow"), "a follower has seen no change"
-    return figures
+        return client("create", CREATED)
+    for follower in followers:
+        follower("follow")
+    rate = client("write", WRITES[name], WRITE_MILLISECONDS)
+    for follower in followers:
+        assert follower("unfollow"), "a follower has seen no change"
+    return rate
+
+
+def _take_turns(name: str, sides: Mapping[str, tuple[Call, Sequence[Call]]]) -> dict[str, Figures]:
+    """Return each version's median rates. The order changes, because each measurement affects the next."""
+    steps = [(version, "rate") for version in sides]
+    if name in WRITES:
+        steps += [(version, FOLLOWED) for version, (_, followers) in sides.items() if followers]
+    rates = defaultdict(list)
+    for order in islice(cycle(permutations(steps)), TURNS[name]):
+        for version, figure in order:
+            client, followers = sides[version]
+            rates[version, figure].append(_rate(name, client, followers if figure == FOLLOWED else ()))
+    medians: dict[str, Figures] = {version: {} for version in sides}
+    for version, figure in steps:
+        medians[version][figure] = statistics.median(rates[version, figure])
+    return medians
 
 
 def measure_rates(
@@ -111,13 +126,9 @@ def measure_rates(
             cluster = stack.enter_context(Cluster("a" * NODES, *_place(stack, checkout)))
             cluster.start()
             client = _start_client(cluster[1], checkout)
-            client("fill", SAMPLE if checkout else MANY)
+            client("fill", MANY)
             followers = [] if checkout else [_start_client(cluster[nodeid], None) for nodeid in (2, 3)]
             sides[version] = client, followers
         for name in names:
-            turns = defaultdict(list)
-            for _ in range(TURNS[name]):
-                for version, (client, followers) in sides.items():
-                    turns[version].append(_turn(name, client, followers))
-            for version, found in turns.items():
-                yield version, name, {key: statistics.median(turn[key] for turn in found) for key in found[0]}
+            for version, figures in _take_turns(name, sides).items():
+                yield version, name, figures

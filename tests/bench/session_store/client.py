@@ -15,6 +15,8 @@ from libais import ckpt
 NAME = "sessions"
 RETRY = 60.0
 SIZE = 100
+FILLERS = 16
+"""The threads that create the sessions. The previous release waits for each session in turn."""
 ATTRIBUTES = ckpt.Attributes(
     max_sections=200_000, max_section_size=SIZE, max_section_id_size=32, retention_duration=None
 )
@@ -43,8 +45,13 @@ class Client:
 
     def fill(self, count):
         """Create the sessions before the checkpoint is durable, which saves a disk write for each."""
-        with connect() as handle, handle.mapping(NAME, ATTRIBUTES) as mapping:
-            mapping.update((key_of(number), os.urandom(SIZE)) for number in range(count))
+
+        def create_share(first):
+            with connect() as handle, handle.mapping(NAME, ATTRIBUTES) as mapping:
+                mapping.update((key_of(number), os.urandom(SIZE)) for number in range(first, count, FILLERS))
+
+        with ThreadPoolExecutor(FILLERS) as pool:
+            list(pool.map(create_share, range(FILLERS)))
         self._count = count
         self._mapping(0)[key_of(0)] = bytes(SIZE)  # returns when the checkpoint is on the disks
         return count
@@ -85,22 +92,23 @@ class Client:
             return sum(pool.map(overwrite, mappings)) / (time.perf_counter() - began)
 
     def follow(self):
-        """Load the sessions, and keep the copy current until `unfollow`."""
-        is_loaded = threading.Event()
+        """Read each changed session until `unfollow`. The first load is left out: `load` measures it."""
+        has_begun = threading.Event()
 
         def run():
             copy, count = {}, 0
             with connect() as handle, handle.mapping(NAME, ATTRIBUTES, durable=True) as mapping:
+                assert mapping.changes(0).reset
+                has_begun.set()
                 while self.is_following:
                     changes = mapping.changes(0.1)
                     copy.update(mapping.snapshot(None if changes.reset else changes.changed))
                     count += len(changes.changed)
-                    is_loaded.set()
             return count
 
         self.is_following = True
         self._follower = ThreadPoolExecutor(1).submit(run)
-        assert is_loaded.wait(RETRY), self._follower.exception(0)
+        assert has_begun.wait(RETRY), self._follower.exception(0)
         return 0
 
     def unfollow(self):
