@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import contextlib
 from types import TracebackType
-from typing import TYPE_CHECKING, NamedTuple, Self
+from typing import NamedTuple, Self
 
+import libais
 from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import on_failure
 from libais._common.sa_types import Name, encode
@@ -13,9 +14,6 @@ from libais._common.threads import threaded, to_completion
 from libais.errors import FORKED, CsException, NotExistError
 from libais.lck._types import Mode
 from libais.lck._watch import Watch
-
-if TYPE_CHECKING:
-    from libais.lck import Handle
 
 
 class Lost(NamedTuple):
@@ -28,7 +26,9 @@ class Lost(NamedTuple):
 class Lock:
     """A granted lock, returned by `Handle.exclusive` and `Handle.shared`.  A `with` block releases it."""
 
-    def __init__(self, handle: Handle, id: int, resource: int, name: bytes, mode: Mode, number: int) -> None:
+    def __init__(
+        self, handle: libais.lck.Handle, id: int, resource: int, name: bytes, mode: Mode, number: int
+    ) -> None:
         self.name = name
         self.mode = mode
         self.number = number
@@ -50,7 +50,7 @@ class Lock:
         self._watch: Watch | None = None
 
     @property
-    def handle(self) -> Handle:
+    def handle(self) -> libais.lck.Handle:
         """The connection that holds the lock."""
         return self._handle
 

@@ -2,13 +2,25 @@
 
 from __future__ import annotations
 
+import inspect
 import typing
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 
 import pytest
 
+import libais
 from libais import cfg, cmap, errors, quorum, votequorum, waiting
+
+IMPORTED_LATE = {
+    "amf_admin": {"ClusterHealth", "RestartPlan", "StandbyPlan"},
+    "cfg": {"Address"},
+    "cmap": {"Handle", "Track"},
+    "connection": {"KeyValue"},
+    "evt": {"Channel"},
+    "lck": {"Leader", "PendingLock"},
+}
+"""The names in each service's annotations that only type checkers import."""
 
 
 @pytest.mark.parametrize("module", [cfg, cmap, quorum, votequorum])
@@ -35,3 +47,22 @@ def test_handle_annotations_resolve(module: typing.Any) -> None:
 )
 def test_return_annotations_resolve(function: Callable[..., object], returned: object) -> None:
     assert typing.get_type_hints(function)["return"] == returned
+
+
+def public_functions(module):
+    """Yield the module's public functions, and the methods and property getters of its public classes."""
+    for exported in module.__all__:
+        value = getattr(module, exported)
+        members = inspect.getmembers(value) if inspect.isclass(value) else [(exported, value)]
+        for name, member in members:
+            function = member.fget if isinstance(member, property) else member
+            is_public = not name.startswith("_") or name.endswith("__")
+            if is_public and inspect.isfunction(function) and str(function.__module__).startswith("libais"):
+                yield function
+
+
+@pytest.mark.parametrize("service", libais._MODULES)
+def test_annotations_of_public_functions_resolve(service):
+    late = dict.fromkeys(IMPORTED_LATE.get(service, ()), list)  # a list can be subscripted, as a generic can
+    for function in public_functions(getattr(libais, service)):
+        typing.get_type_hints(function, localns=late)
