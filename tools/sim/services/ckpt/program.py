@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar
 
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import ckpt
 from aisexec_ipc.layouts.ckpt import CkptCreationFlag, CkptOpenFlag, CkptRequest, Vector
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.sa import TIME_END, pack_name
 from aisexec_tools.sim.cluster.history import Incarnation
-from aisexec_tools.sim.programs.caller import Caller
+from aisexec_tools.sim.programs.caller import Call, Caller
 from aisexec_tools.sim.programs.program import Pending, Recorder, pack
 
 SECTION_SIZE = 65_536
@@ -38,6 +39,7 @@ class CkptProgram(Caller):
     * create: section id, message, expiration time
     * write: section id, offset, message
     * overwrite: section id, message
+    * store: section ids, messages. Each section is also recorded as an overwrite, for the checkers.
     * read, copy, delete: section id
     * expire: section id, expiration time
 
@@ -55,6 +57,7 @@ class CkptProgram(Caller):
         "expire": "NODE PID SECTION TIME: set the expiration time",
         "write": "NODE PID SECTION OFFSET COUNT SIZE: write SIZE bytes at OFFSET, COUNT times",
         "overwrite": "NODE PID SECTION COUNT SIZE: replace the section with SIZE bytes, COUNT times",
+        "store": "NODE PID SECTIONS COUNT SIZE: store SECTIONS, such as `a,b`, in one batch, COUNT times",
         "read": "NODE PID SECTION",
         "changes": "NODE PID TIME: wait up to TIME seconds for changes, and read the sections that are named",
     }
@@ -175,6 +178,16 @@ class CkptProgram(Caller):
             head = pack(layout, CkptRequest.OVERWRITE, total, len(data), self._number, len(key), len(data))
             self._with("overwrite", head + key + data, key, self.recorder.intern(data))
 
+    def want_store(self, sections: str, count: str, size: str) -> None:
+        """Create or overwrite several sections with one request, as `Mapping.update` does, `count` times."""
+        layout, keys = ckpt.CKPT_SECTIONS_REQUEST, tuple(sections.encode().split(b","))
+        for _ in range(int(count)):
+            values = [self.recorder.new_message(int(size)) for _ in keys]
+            body = ckpt.pack_strings(keys) + ckpt.pack_strings(values)
+            head = pack(layout, CkptRequest.STORE_SECTIONS, layout.size + len(body), self._number, len(keys))
+            self._with("store", head + body, keys, tuple(map(self.recorder.intern, values)))
+            self._calls += len(keys)  # `_overwrites` uses these call numbers
+
     def want_read(self, section: str) -> None:
         """Read a whole section."""
         self.look_up(section.encode(), "read")
@@ -216,9 +229,19 @@ class CkptProgram(Caller):
             return pending._replace(request=layout.pack(request))
         return pending
 
+    def on_request_read(self, pending: Pending) -> None:
+        """Record the call, and each section of a batch."""
+        super().on_request_read(pending)
+        for overwrite in _overwrites(pending):
+            super().on_request_read(overwrite)
+
     def answered(self, pending: Pending, error: int, answer: bytes) -> None:
         """Record an answer, read what a report names, and remember a failed open."""
         super().answered(pending, error, answer)
+        for place, overwrite in enumerate(_overwrites(pending)):
+            # The response gives no reason for a section that was not stored. The library would repeat it.
+            is_stored = error == CsError.OK and answer[RESPONSE_HEADER.size + place]
+            super().answered(overwrite, CsError.OK if is_stored else CsError.TRY_AGAIN, b"")
         if pending.what == "follow" and error == CsError.OK:
             self._ticket = ckpt.CKPT_FOLLOW_RESPONSE.unpack(answer).ticket
             self._sequence = 0
@@ -241,6 +264,14 @@ class CkptProgram(Caller):
         if error == CsError.OK and pending.what in ("read", "look up", "copy"):
             return (answer[ckpt.CKPT_READ_RESPONSE.size + ckpt.CKPT_READ_RESULT.size :],)
         return ()
+
+
+def _overwrites(pending: Pending) -> Iterator[Pending]:
+    """If the call is a batch, yield the overwrite as which each of its sections is recorded."""
+    if pending.what == "store":
+        handle, name, keys, messages = pending.about.about
+        for number, (key, message) in enumerate(zip(keys, messages, strict=True), pending.about.number + 1):
+            yield Pending("overwrite", b"", Call(number, (handle, name, key, message)))
 
 
 def _nanoseconds(time: str) -> int:
