@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import shlex
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -14,6 +16,7 @@ from tests.harness.config_file import Settings
 from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT
 from tests.harness.programs import compiled
+from tests.harness.reader import Page
 from tests.harness.released import BUILD_TIMEOUT, released
 from tests.harness.wait import wait_until
 
@@ -134,6 +137,20 @@ def test_durable_checkpoint_without_retention_is_logged(cluster):
     log = cluster[1].log.path
     wait_until(lambda: "Deleted durable checkpoint 'brief'" in log.read_text(), TIMEOUT, "the deletion")
     assert log.read_text().count("has retention 0") == 1
+
+
+@pytest.mark.tier("ci")
+def test_command_of_the_upgrade_page_repairs_the_retention(cluster):
+    _, *arguments = shlex.split(Page("upgrading", site=None).command("python3 -c"))
+    as_in_1_7_0 = ckpt.Attributes(max_sections=4, retention_duration=0)
+    with connect(cluster[1]) as handle:
+        with handle.open("sessions", as_in_1_7_0, durable=True) as sessions:
+            sessions.section_create("a", b"1")
+            assert sessions.status_get().attributes.retention_duration == 0
+            cluster[2].run([sys.executable, *arguments])
+        with handle.open("sessions") as sessions:
+            assert sessions.status_get().attributes.retention_duration is None
+            assert sessions.read("a") == b"1"
 
 
 @pytest.mark.tier("ci")

@@ -197,6 +197,17 @@ def replace(page: Page, name: str, install: str) -> None:
     page.type("pcs property set maintenance-mode=false", name)
 
 
+def wait_for_address(site: Site, away_from: str = "") -> None:
+    """Wait until exactly one node has the service's address, and that node is not `away_from`."""
+
+    def is_placed() -> bool:
+        tables = {name: machine.run("cat /proc/net/fib_trie") for name, machine in site.machines.items()}
+        holders = [name for name, table in tables.items() if ADDRESS in table]
+        return len(holders) == 1 and away_from not in holders
+
+    wait_until(is_placed, TIMEOUT, lambda: site.machines["alpha"].call("aisctl status")[1])
+
+
 def test_rolling_upgrade_causes_no_outage(old: Old) -> None:
     page = Page("upgrading", old.site)
     user = User(old.site)
@@ -215,6 +226,12 @@ def test_rolling_downgrade_keeps_the_resource_running(old: Old) -> None:
     page = Page("upgrading", old.site)
     for name in NAMES:
         old.site.machines[name].run(f"cp /root/old/aisexec_*.deb /root/aisexec_{OLDEST_PEER}_amd64.deb")
+        page.type("aisctl status --wait", name, see=name)
+        page.type_with("aisctl node standby", name, {"NODE": name})
+        wait_for_address(old.site, away_from=name)
         replace(page, name, "apt-get install --allow-downgrades")
+        page.type("aisctl status --wait", name, see=name)
         assert OLDEST_PEER in page.type("aisexec -v", name)
+        page.type_with("aisctl node unstandby", name, {"NODE": name})
+    wait_for_address(old.site)
     old.check_resource()
