@@ -51,7 +51,7 @@ demo: bootstrap-demo $(VENV)/.libraries
 	@cd build/demo && PYTHONPYCACHEPREFIX= "$(abspath $(bin))/python" -m aisexec_tools.demo.command
 	@echo 'In this checkout, `make examples` puts these commands into $(bin), and `make test` runs the tests.'
 
-# One of quick, test, ci and all. Each tier includes the ones before it. Example: make test TIER=ci
+# One of quick, test, ci, release and all. Each tier includes the ones before it. Example: make test TIER=ci
 TIER ?= test
 # Arguments for pytest, as in: make test TESTS="tests/unit -k ring"
 TESTS ?=
@@ -67,6 +67,7 @@ options_quick = -q
 options_all = --timeout 300
 needs_quick = bootstrap-lint
 needs_ci = bootstrap-ci
+needs_release = bootstrap-ci
 needs_all = bootstrap-drop-in bootstrap-deb $(VENV)/.docs
 
 quick: $(needs_quick) $(VENV)/.stamp $(library)

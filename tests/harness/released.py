@@ -1,6 +1,6 @@
 """Builds earlier releases from this repository's history, so that tests can run them beside today's code.
 
-    python -m tests.harness.released     builds the last two releases now, instead of during the tests
+    python -m tests.harness.released     builds the previous release now, instead of during the tests
 """
 
 from __future__ import annotations
@@ -85,6 +85,5 @@ def _make_environment(checkout: Path) -> None:
 if __name__ == "__main__":
     try:
         released(PREVIOUS)
-        released(REFUSED)
     except pytest.skip.Exception as missing:
         print(f"The upgrade tests will be skipped. Each {missing}")

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-TIERS = ("quick", "test", "ci", "all")
+TIERS = ("quick", "test", "ci", "release", "all")
 """Each tier includes the ones before it."""
 
 LOWEST = {"unit": "quick", "golden": "quick", "wire": "quick", "drop_in": "all"}

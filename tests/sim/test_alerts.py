@@ -140,6 +140,7 @@ def test_service_that_crashes_on_every_node_is_reported():
     assert "service_failed" in [one[1] for one in sent(cluster)]
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("scope", ["cluster", "alpha"])
 def test_service_that_is_stopped_by_hand_in_maintenance_is_no_failure(scope):
     cluster = started(PAGER + WEB % "")
@@ -152,6 +153,7 @@ def test_service_that_is_stopped_by_hand_in_maintenance_is_no_failure(scope):
     assert sent(cluster, "a") == []
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("scope", ["cluster", "alpha"])
 def test_node_that_is_lost_in_maintenance_counts_as_a_failure_only_afterwards(scope):
     cluster = started(PAGER + WEB % "")

@@ -87,6 +87,7 @@ class Site:
         return outcome.services[0][2]
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("lines", "batches"),
     [
@@ -128,6 +129,7 @@ EDITS = {
 }
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("is_adopted", [False, True])
 @pytest.mark.parametrize("edit", EDITS)
 def test_edit_leaves_the_other_addresses_alone(edit, is_adopted):

@@ -100,6 +100,7 @@ CASES = {
 }  # fmt: skip
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(("old", "new", "expected", "reason"), CASES.values(), ids=CASES)
 def test_change_does_what_its_preview_says_and_survives_a_daemon_restart(old, new, expected, reason):
     cluster = running(old)

@@ -25,6 +25,7 @@ def test_three_services_with_two_disks_take_turns():
     assert len({*cluster.running("b"), *cluster.running("c")}) == 1, cluster.why("b") + cluster.why("c")
 
 
+@pytest.mark.tier("release")
 def test_holder_gets_a_further_disk_before_a_node_that_waits_for_the_holder():
     cluster = Failover(service("a", "beta alpha", FIRST)).start()
     assert cluster.runs("a", "beta")

@@ -101,6 +101,7 @@ def test_no_disk_is_mounted_over_a_copy_that_cannot_be_stopped(is_stray):
 # Leftovers.
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("owner", ["b", "c"], ids=["running service", "new service"])
 def test_every_node_prints_the_wait_and_its_advice_ends_it(owner):
     cluster = moved_in_maintenance(owner)
@@ -114,6 +115,7 @@ def test_every_node_prints_the_wait_and_its_advice_ends_it(owner):
     assert_disk_moves_only_after_maintenance(cluster)
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("names", ["alpha", "beta", "alpha beta"])
 def test_wait_outlasts_daemon_restarts(names):
     cluster = started(with_step_in("a"), **PAIR)
@@ -163,6 +165,7 @@ def test_status_names_a_removed_service_that_maintenance_keeps_running():
     assert cluster.wait(lambda: not mounted_on(cluster), 5)
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("owner", ["b", "c"], ids=["running service", "new service"])
 def test_node_of_the_previous_release_rejoins_during_a_wait(owner):
     cluster = moved_in_maintenance(owner)

@@ -42,6 +42,7 @@ def assert_waits_for_alpha(cluster):
     assert cluster.runs("files", "beta", within=2)
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("sources", [(DISK, DISK, DISK), (DISK, NFS, NFS), (NFS, NFS, UNKNOWN)])
 def test_one_report_of_a_disk_makes_the_takeover_wait(sources):
     cluster = started(*sources)
@@ -59,6 +60,7 @@ def test_pool_of_the_zfs_agent_waits():
     assert_waits_for_alpha(cluster)
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("source", "options"),
     [(NFS, {}), (DISK, {"keys": FENCE}), (DISK, {"conf": FILES.replace("}", "unfenced_takeover = yes\n}")})],
@@ -77,6 +79,7 @@ def test_node_examines_its_unit_before_a_takeover():
     assert_waits_for_alpha(cluster)
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("damaged", ["", "beta"])
 def test_report_of_an_absent_node_is_stored_and_passed_on(damaged):
     cluster = started(DISK, NFS, NFS)

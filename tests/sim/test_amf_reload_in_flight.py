@@ -134,6 +134,7 @@ def test_error_is_cleared(monkeypatch):
     assert cluster.wait(lambda: not is_barred(), 0.2)
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("kind", ["Hello", "Go", "NodeIdle", "EnterPhase", "AssignmentDone", "RenewLease"])
 def test_cluster_starts(monkeypatch, kind):
     cluster = Failover(WEB)
@@ -150,6 +151,7 @@ def test_cluster_starts(monkeypatch, kind):
     assert len(cluster.running("web")) == 1
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("kind", ["Hello", "Go", "ReleaseNode", "TableChecksum"])
 def test_service_fails_over(monkeypatch, kind):
     cluster, interception = running(monkeypatch, getattr(messages, kind), 3)

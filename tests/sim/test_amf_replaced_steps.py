@@ -28,6 +28,7 @@ def cluster():
     return cluster
 
 
+@pytest.mark.tier("release")
 def test_unit_waits_for_the_program_through_a_second_rename(cluster):
     cluster.reload(renamed())
     assert not cluster.wait(lambda: cluster.running("new", "unit"), 2)
@@ -45,6 +46,7 @@ def test_unit_waits_for_a_program_whose_command_another_service_runs_too():
     assert_starts_after_the_stop(cluster)
 
 
+@pytest.mark.tier("release")
 def test_program_waits_for_the_agent_but_other_services_do_not():
     cluster = started(AGENT + renamed("web", "unit = web.service"), FENCE)
     order(cluster, Operation.MAINTENANCE_ON, "alpha")

@@ -29,6 +29,7 @@ def fill_disk(cluster, name):
     cluster.pass_time(2)
 
 
+@pytest.mark.tier("release")
 def test_primary_returns_from_a_reboot_while_the_disk_of_its_replica_is_full():
     cluster = Failover(DB, 2, FENCE, quorum=TWO)
     primary = primary_of(cluster)
@@ -52,6 +53,7 @@ def test_replica_is_promoted_once_its_disk_has_room():
     assert cluster.wait(lambda: promoted(cluster) == [replica], 5)
 
 
+@pytest.mark.tier("release")
 def test_promotion_is_given_up_if_the_fault_shows_only_then():
     cluster = Failover(DB, 3)
     primary = primary_of(cluster)
@@ -61,6 +63,7 @@ def test_promotion_is_given_up_if_the_fault_shows_only_then():
     assert cluster.wait(lambda: promoted(cluster) == [worse], 10)
 
 
+@pytest.mark.tier("release")
 def test_primary_with_a_full_disk_stays_promoted_while_daemons_restart():
     cluster = Failover(DB, 3)
     primary = primary_of(cluster)

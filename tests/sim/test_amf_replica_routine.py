@@ -140,6 +140,7 @@ def test_rows_are_lost_if_the_record_of_the_backup_is_restored():
         database.recover()
 
 
+@pytest.mark.tier("release")
 @pytest.mark.parametrize("lost", [(0, 1), (1,)])
 def test_operator_chooses_the_replica_if_a_restored_node_has_lost_its_record(lost):
     database, new = restored_after_failover(restored_attributes, lost)
@@ -156,6 +157,7 @@ def test_operator_chooses_the_replica_if_a_restored_node_has_lost_its_record(los
     assert database.primaries == [new]
 
 
+@pytest.mark.tier("release")
 def test_excluding_the_absent_primary_does_not_make_a_stale_replica_current():
     database = Database("device")
     cluster, (stale,) = database.cluster, database.others

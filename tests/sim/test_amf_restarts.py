@@ -158,6 +158,7 @@ def test_process_that_died_during_the_daemon_restart_is_restarted():
     assert cluster.runs("web", "alpha", within=2.0)
 
 
+@pytest.mark.tier("release")
 def test_service_in_maintenance_survives_two_daemon_restarts_in_a_partition():
     cluster = make()
     assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"

@@ -280,6 +280,7 @@ def test_majority_promotes_a_current_replica_after_all_nodes_lost_power():
     database.work(1)
 
 
+@pytest.mark.tier("release")
 def test_gone_does_not_promote_a_replica_whose_unfenced_primary_may_have_continued():
     database = Database("two")
     database.cluster.partition([1], [2])

@@ -32,6 +32,7 @@ def cluster():
     return cluster
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("restarted", ["", "alpha", variant("beta")])
 def test_service_of_another_node_moves_to_a_free_node(cluster, restarted):
     if restarted:
@@ -49,6 +50,7 @@ def test_restarted_daemon_keeps_the_service_until_it_has_stopped(cluster):
     assert cluster.wait(lambda: cluster.running("db", "Database") == ["beta"], 60), cluster.why("db")
 
 
+@pytest.mark.tier("release")
 def test_wait_for_a_guard_that_does_not_say_what_it_holds_is_named(cluster, monkeypatch):
     monkeypatch.setattr(type(cluster.node("alpha").guard), "unstopped", [])
     restart_daemon(cluster, "alpha")
@@ -115,6 +117,7 @@ def assert_others_fail_over(cluster):
     assert cluster.wait(lambda: cluster.running("ip", "address") == ["beta"], 5), cluster.why("ip", "beta")
 
 
+@pytest.mark.tier("release")
 @pytest.mark.parametrize("fault", ["cut", "crash"])
 def test_released_node_that_returns_stuck_blocks_only_its_service(fault):
     cluster = released_while_stuck(fault)
@@ -148,6 +151,7 @@ def test_stuck_node_reports_once_the_previous_release_has_left():
     assert_others_fail_over(cluster)
 
 
+@pytest.mark.tier("release")
 @pytest.mark.parametrize("moment", [variant("joined"), variant("sent"), "delivered"])
 @pytest.mark.parametrize("fault", [*map(variant, ["alpha", "beta", "guard", "reload"]), "alpha beta gamma"])
 def test_interrupted_return_of_a_stuck_node(fault, moment):

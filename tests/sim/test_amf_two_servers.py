@@ -212,6 +212,7 @@ def test_disabling_fence_required_applies_once_the_lost_node_is_confirmed_off():
     assert cluster.wait(lambda: not cluster.engine("beta")._ledger.decision.requires_fence, 10.0)
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("name", ["alpha", "1"])
 def test_node_removed_from_the_nodelist_can_be_declared_gone(name):
     cluster = with_a_fence_that_fails()
@@ -328,6 +329,7 @@ def test_locks_of_a_leaving_node_are_held_until_its_services_have_stopped():
     assert "beta" not in cluster.running("db")
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("drawn", [402500, 402509])
 def test_comparing_configurations_does_not_split_the_ring(drawn):
     """Both nodes force a new ring, one just after the other."""
@@ -384,6 +386,7 @@ heal 20
 """
 
 
+@pytest.mark.tier("release")
 def test_nodes_that_each_deliver_only_their_own_report_in_a_split_do_not_both_become_active():
     history = run(parse(REGISTRATIONS_CROSS_A_SPLIT)).history
     roles = [one for one in history.records if isinstance(one, Notified) and one.event == "role"]

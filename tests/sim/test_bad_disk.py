@@ -84,6 +84,7 @@ def test_stop_of_the_only_member_waits_until_another_disk_has_the_state():
     assert (run.has_served(36), set(run.health)) == (True, {1, 2})
 
 
+@pytest.mark.tier("release")
 def test_beside_the_previous_release_the_status_names_the_full_disk_and_the_stop_does_not_wait():
     plan = "0 release 3 previous\n" + FULL
     health = Run(plan, 30).health
@@ -99,6 +100,7 @@ def test_ring_numbers_lost_with_a_hung_disk_do_not_let_an_older_state_win():
     assert (run.has_served(22), run.keys) == (True, {3})
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("cluster", [PAIR, DEVICE], ids=["fenced", "quorum device"])
 def test_two_disks_that_hang_in_turn_do_not_let_an_older_state_win(cluster):
     plan = cluster + "3 stall 2 15\n" + put(4, 1) + "17 stall 1 12\n20 crash 2\n20.5 start 2\n"
@@ -137,6 +139,7 @@ def time_of_first(handler, plan, until):
     return times[0]
 
 
+@pytest.mark.tier("release")
 @pytest.mark.tier("all", after=2)
 @pytest.mark.parametrize("delay", [0, 0.002, 0.004, 0.01, 0.5, 1.5])
 @pytest.mark.parametrize("nodes", [(1, 2, 3), (3,)], ids=["all", "full disk"])

@@ -13,6 +13,7 @@ BOTH = "service db {\n run = /bin/db\n}\nservice web {\n run = /bin/web\n with =
 CHANGED, RENAMED = BOTH.replace("/bin/db", "/bin/db -v"), BOTH.replace(" db", " pg")
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("maintained", "text", "expected"),
     [

@@ -29,6 +29,7 @@ def with_voter(voter, *, can_fence):
     return cluster, first, second
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("can_fence", [True, False])
 @pytest.mark.parametrize("voter", ["alpha", "gamma"])
 def test_voter_without_services_does_not_release_a_node_whose_fence_fails(voter, can_fence):
@@ -77,6 +78,7 @@ def test_maintenance_that_too_few_disks_have_is_not_acknowledged_while_a_ring_fo
     assert "not enough nodes have stored it" in cluster.order(Operation.MAINTENANCE_ON, "cluster")
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("late", ["gamma", "delta"])
 def test_three_intact_disks_of_five_serve_beside_a_new_one(late):
     cluster = running(5)

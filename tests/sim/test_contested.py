@@ -64,6 +64,7 @@ def cut():
     return next(at for at in moments if run(plan(at), mutation="ledger-start-clear").failed)
 
 
+@pytest.mark.tier("release")
 @pytest.mark.parametrize("mode", ["exclusive", "shared"])
 def test_next_waiter_is_granted_after_the_lease_with_a_higher_token(cut, mode):
     first, second = granted(run(plan(cut, mode=mode)))
@@ -72,6 +73,7 @@ def test_next_waiter_is_granted_after_the_lease_with_a_higher_token(cut, mode):
     assert first.number < second.number
 
 
+@pytest.mark.tier("release")
 def test_holder_that_returns_before_its_release_keeps_the_lock(cut):
     (only,) = granted(run(plan(cut, seconds=2.4)))
     assert only.program.incarnation[0] == 3

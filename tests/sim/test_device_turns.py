@@ -36,6 +36,7 @@ def in_the_end(plan: str, service: str, mutation: str = "") -> list[object]:
 
 
 @pytest.mark.tier("ci")
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(("mutation", "kept"), [("", b"message 4 "), (OLDER_WINS, b"message 3 ")])
 def test_checkpoint_of_the_last_quorate_node_wins(mutation, kept):
     plan = PLAN.format(service="ckpt", time=" end")

@@ -77,6 +77,7 @@ def test_power_supply_of_a_node_that_returns_is_switched_on_again():
     assert (actions(cluster)[-1], actions(cluster).count("on")) == ("on", 1)
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("is_planted", [False, True])
 def test_power_supply_stays_off_while_another_partition_may_need_that(monkeypatch, is_planted):
     if is_planted:

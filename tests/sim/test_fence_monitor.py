@@ -103,6 +103,7 @@ def test_each_device_is_tested_by_the_node_that_would_use_it_and_again_after_a_r
     assert [one[:2] for one in sorted(calls[6:])] == [("beta", "alpha"), ("beta", "gamma"), ("gamma", "beta")]
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("written", "broken", "is_degraded"),
     [

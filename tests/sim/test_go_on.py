@@ -68,6 +68,7 @@ def names(executive):
     return [*executive.services[Msg.id].table.names, *sections(executive)]
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(("at", "left"), [(45.0, [b"two", b"a"]), (55.0, [])])
 def test_retention_is_paused_while_durable_state_is_unavailable(at, left):
     plan = "2 use 2 11 msg\n2 msg.open 2 11 two 1000 10\n"

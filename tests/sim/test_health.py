@@ -293,6 +293,7 @@ def roles(status, cluster, at):
     return {one["node"]: one["role"] for one in places}
 
 
+@pytest.mark.tier("release")
 @pytest.mark.parametrize("nodes", [2, 3])
 def test_restart_loop_is_never_healthy_and_ends_after_a_quiet_time(nodes):
     """nginx runs for 2.5 s before it gives up on a port that is in use. That is so on every node."""

@@ -42,6 +42,7 @@ def test_key_is_gone_when_the_store_resumes_after_the_fence(leader):
     assert not has_lease(cluster, 3 - leader)
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("calls", "lasts"),
     [
@@ -78,6 +79,7 @@ def test_timeout_is_no_proof_but_a_confirmation_is():
     assert not has_lease(cluster)
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("milliseconds", range(4))
 def test_remote_renewal_counts_although_only_the_lost_node_has_applied_it(milliseconds):
     cluster = lead(Servers())

@@ -73,6 +73,7 @@ def restart(cluster, *nodeids, is_previous=False):
         node.start()
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(("unit", "share", "reserve"), [("keys", 5, 6), ("bytes", 2, 2), ("leases", 3, 3)])
 def test_application_fills_its_share_and_the_reserve_outlasts_a_restart(cluster, unit, share, reserve):
     assert fill(connect(cluster, 1, is_application=True), unit) == share
@@ -87,6 +88,7 @@ def test_application_fills_its_share_and_the_reserve_outlasts_a_restart(cluster,
     assert [entry.value for entry in common_contents(cluster)[0]] == [b"2"]
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("unit", GROWTH)
 def test_previous_release_takes_a_store_above_its_limits_and_its_rules_apply(cluster, unit):
     root = cluster.clients[1]

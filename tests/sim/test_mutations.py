@@ -53,10 +53,10 @@ def first_detection(name: str, checkers: Sequence[Checker], expected: Collection
 
 
 def tier_of(name: str) -> str:
-    """Return `ci` for one fault of each property and for the ledger's other faults, or else `all`."""
+    """Return `ci` for one fault of each property, `release` for the ledger's other faults, or else `all`."""
     if small_plan(name) and name in FIRST.values():
         return "ci"
-    return "ci" if name in ledger_faults.MUTATIONS or name in MASKS else "all"
+    return "release" if name in ledger_faults.MUTATIONS or name in MASKS else "all"
 
 
 @pytest.mark.parametrize("name", [variant(name, tier=tier_of(name)) for name in MUTATIONS])
@@ -127,6 +127,7 @@ def test_each_clause_of_the_ledger_model_has_a_planted_fault_and_a_plan() -> Non
 
 
 @pytest.mark.tier("ci")
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("name", sorted({*ledger_faults.MUTATIONS, *MASKS}))
 def test_plan_of_a_ledger_fault_passes_without_it(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Another layer that the fault removes stays removed, so that the rule alone has to hold."""

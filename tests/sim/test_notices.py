@@ -126,7 +126,7 @@ def test_restarted_sender_keeps_a_notice_that_is_between_the_thresholds(sizes):
     assert (shown(cluster), events(cluster, "store")) == ([("store_nearly_full", "")], ["store_nearly_full"])
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("release")
 def test_disk_is_named_on_all_members_until_the_advised_space_is_free():
     cluster = started()
     machine = cluster.node("gamma").machine
@@ -146,6 +146,7 @@ def test_disk_is_named_on_all_members_until_the_advised_space_is_free():
     assert sent(cluster) == [("alpha", kind, "gamma") for kind in kinds]
 
 
+@pytest.mark.tier("release")
 def test_certificate_warns_30_days_ahead_and_degrades_when_it_has_expired():
     cluster = started()
     node = cluster.node("gamma")
@@ -193,7 +194,7 @@ def test_incomplete_replicas_clear_nothing(sizes):
     assert (shown(cluster)[0], events(cluster, "store")) == (("store_full", ""), ["store_full"])
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("release")
 def test_notices_neither_cause_nor_delay_a_failover(sizes):
     def failover_time(has_notices):
         cluster = started()

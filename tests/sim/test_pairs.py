@@ -69,6 +69,7 @@ def test_every_event_while_a_defect_lasts(row):
     assert not violations, "\n".join(violations)
 
 
+@pytest.mark.tier("release", after=3)
 @pytest.mark.parametrize("name", SAMPLE)
 def test_sampled_pair(name):
     assert play(Cluster(Pair.named(name))) == []

@@ -140,6 +140,7 @@ def inject(cluster, fault, seconds, *nodes, name="shop"):
         cluster.node(node).guard.inject(fault, name, seconds)
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("nodes", [2, 3])
 @pytest.mark.parametrize("kind", SHOPS)
 def test_restart_takes_one_node_at_a_time_and_the_active_one_last(kind, nodes):
@@ -154,6 +155,7 @@ def test_restart_takes_one_node_at_a_time_and_the_active_one_last(kind, nodes):
     assert {health.state.value for health in cluster.health().services} == {"healthy"}
 
 
+@pytest.mark.tier("release")
 @pytest.mark.parametrize("nodes", [2, 3])
 @pytest.mark.parametrize("kind", ["aware", "copies", "addresses"])
 def test_broken_code_stops_one_program_however_often_it_is_deployed_and_can_be_rolled_back(kind, nodes):
@@ -171,6 +173,7 @@ def test_broken_code_stops_one_program_however_often_it_is_deployed_and_can_be_r
     assert survivor in cluster.stopped()
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("nodes", [2, 3])
 @pytest.mark.parametrize("fall", [1, 100])
 def test_unhealthy_successor_gives_the_service_back_to_the_old_program(fall, nodes):
@@ -181,6 +184,7 @@ def test_unhealthy_successor_gives_the_service_back_to_the_old_program(fall, nod
     assert "alpha" not in cluster.stopped()
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("lines", [(), ("restart_with = shop",)])
 def test_next_copy_waits_for_the_services_that_restart_with_the_last(lines):
     web = plain("web", "check = /bin/check", "copies = all", "after = shop", *lines)
@@ -205,6 +209,7 @@ def test_last_old_copy_stays_if_a_new_one_fails_its_check_while_a_dependent_star
 LEADS = "node_check leads {\n run = /bin/leads\n}\n"
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("text", "earlier", "reason"),
     [
@@ -263,6 +268,7 @@ def test_failed_start_on_the_target_is_reported_at_once(words):
     assert cluster.runs("shop", "alpha")
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("nodes", [2, 3])
 def test_standby_moves_batches_and_pins_nothing(nodes):
     cluster = Operated(MANY + SHOPS["copies"] + plain("bound", "nodes = alpha"), nodes)
@@ -332,6 +338,7 @@ def interrupt(cluster, words, step, lost):
     return command.status == output.INTERRUPTED
 
 
+@pytest.mark.tier("release")
 @pytest.mark.parametrize("nodes", [2, pytest.param(3, marks=pytest.mark.tier("all"))])
 @pytest.mark.parametrize(
     ("kind", "lost"),

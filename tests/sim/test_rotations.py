@@ -36,6 +36,7 @@ def rotations_per_call(cluster, request, think):
     return (stats.orf_token_rx - before) / CALLS
 
 
+@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("call", "think", "most"),
     [

@@ -168,6 +168,7 @@ def test_node_does_not_report_its_orphans_stopped_before_its_guard_has_reported(
     assert_moves_only_after_stop(cluster)
 
 
+@pytest.mark.tier("release")
 def test_claim_does_not_erase_an_orphan_that_still_runs():
     cluster = crash_during_slow_stop(service("vm", AGENT), service("vm", AGENT, "beta gamma"))
     cluster.node("alpha").start()

@@ -2,6 +2,7 @@
 
 import ast
 import re
+from functools import cache
 from pathlib import Path
 from typing import Final
 
@@ -28,6 +29,7 @@ def without_code(text: str) -> str:
     return re.sub(r"^```.*?^```", "", text, flags=re.M | re.S)
 
 
+@cache
 def anchors(page: Path) -> set[str]:
     """Return the anchors that GitHub generates for the page's headings."""
     headings = re.findall(r"^#+ (.*)$", LINK.sub("", without_code(page.read_text())), re.M)
@@ -71,7 +73,8 @@ def test_page_of_commands_is_current() -> None:
 
 
 def test_pages_cited_in_sources_exist() -> None:
-    cited = {(path, name) for path in SOURCES for name in DOCUMENT.findall(path.read_text(errors="replace"))}
+    texts = ((path, path.read_text(errors="replace")) for path in SOURCES)
+    cited = {(path, name) for path, text in texts if "docs/" in text for name in DOCUMENT.findall(text)}
     assert cited
     assert not [(path, name) for path, name in sorted(cited) if not (ROOT / name).exists()]
 

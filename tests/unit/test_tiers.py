@@ -55,8 +55,13 @@ def test_a_mark_can_leave_out_the_first_cases_or_seeds() -> None:
     assert tiers_of("sim", *marks, seeds=(5, 7, 6)) == ["test", "all", "ci"]
 
 
+def test_the_tier_release_lies_between_ci_and_all() -> None:
+    marks = tier("ci"), tier("release", after=1), tier("all", after=2)
+    assert tiers_of("sim", *marks, seeds=range(3)) == ["ci", "release", "all"]
+
+
 def test_an_unknown_tier_is_refused() -> None:
-    with pytest.raises(pytest.UsageError, match="'long' is not one of quick, test, ci, all"):
+    with pytest.raises(pytest.UsageError, match="'long' is not one of quick, test, ci, release, all"):
         tiers_of("sim", tier("long"))
 
 

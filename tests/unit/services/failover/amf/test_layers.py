@@ -1,6 +1,7 @@
 """The direction of imports between AMF's layers."""
 
 import ast
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -35,14 +36,17 @@ MAY_IMPORT = {
 each_source = pytest.mark.parametrize("path", SOURCES, ids=lambda path: str(path.relative_to(ROOT)))
 
 
+@cache
 def imported_names(path):
-    """Yield the dotted name of everything that a source file imports, also for type checking only."""
+    """Return the dotted name of everything that a source file imports, also for type checking only."""
+    names = []
     for node in ast.walk(ast.parse(path.read_text())):
         if isinstance(node, ast.ImportFrom):
             assert not node.level, "relative imports would escape this test"
-            yield from (f"{node.module}.{alias.name}" for alias in node.names)
+            names += [f"{node.module}.{alias.name}" for alias in node.names]
         elif isinstance(node, ast.Import):
-            yield from (alias.name for alias in node.names)
+            names += [alias.name for alias in node.names]
+    return tuple(names)
 
 
 @each_source
@@ -54,4 +58,4 @@ def test_layer_imports_only_lower_layers(path):
 
 @each_source
 def test_no_protocol_hides_a_reference_to_a_higher_layer(path):
-    assert "typing.Protocol" not in set(imported_names(path))
+    assert "typing.Protocol" not in imported_names(path)

@@ -44,6 +44,8 @@ def aliases_in(function):
 
 
 def writes(source):
+    if "table" not in source:  # Every alias begins with that name, and the search is slow.
+        return
     for function in (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.FunctionDef)):
         aliases = aliases_in(function)
         for node in ast.walk(function):
