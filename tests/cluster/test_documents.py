@@ -53,7 +53,7 @@ def python(block: Block, directory: Path, prelude: str = PRELUDE) -> list[str | 
     text = block.text
     if text.startswith("async def main():"):
         text += "\nasyncio.run(main())\n"
-    elif re.search(r"^(async|await|.*\bawait) ", text, re.M):
+    elif "asyncio.run(" not in text and re.search(r"^(async|await|.*\bawait) ", text, re.M):
         text = "async def main():\n" + re.sub("^", "    ", text, flags=re.M) + "\nasyncio.run(main())\n"
     setup = "" if "from libais import" in text else PAGE_SETUP.get(block.page.stem, "")
     program = directory / f"{block.page.stem}{block.line}.py"
