@@ -9,6 +9,7 @@ from aisexec.icmap import text
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health, Release
 from aisexec_tools.sim.cluster.history import Notified
+from aisexec_tools.sim.services.amf.fenced import device_keys
 from tests.harness.failover import NAMES, Failover
 
 pytestmark = pytest.mark.tier("ci")
@@ -128,6 +129,18 @@ def test_fence_or_watchdog_makes_the_takeover_automatic(keys, release):
     assert [(row.note, row.presence) for row in cluster.what_if("alpha")] == [("beta", release)]
     cluster.node("alpha").power_off()
     assert cluster.runs("files", "beta", within=LONG)
+
+
+@pytest.mark.parametrize("nodes", [2, 3])
+def test_node_is_fenced_once_and_powered_on_again(nodes):
+    keys = device_keys({"pdu": "fence_apc ip=a action=reboot"}, "pdu")
+    quorum = QuorumOptions(two_node=nodes == 2, wait_for_all=nodes == 2)
+    cluster = started(FILES, nodes, keys, quorum=quorum)
+    cluster.node("alpha").power_off()
+    assert cluster.runs("files", "beta", within=LONG)
+    cluster.pass_time(10)
+    assert cluster.fence_devices.switched == [("alpha", "off"), ("alpha", "on")]
+    assert "Fencing alpha" not in "\n".join(cluster.log(2)).partition("Fenced alpha")[2]
 
 
 @pytest.mark.tier("release")

@@ -308,7 +308,9 @@ class Fences:
             return
         for nodeid, absence in self.decision.absences.items():
             wait = absence.wait
-            if wait.released == Use.ALL and nodeid not in self._facts.services.may_have_disks:
+            # AMF learns of a proof only after this decision, so its list still has a node that is proven off.
+            may_have_disks = nodeid in self._facts.services.may_have_disks and Use.SERVICES not in wait.proven
+            if wait.released == Use.ALL and not may_have_disks:
                 continue
             is_fenced = wait.is_cut_off or nodeid in self.known_off or nodeid in self._cut_off
             is_spared = nodeid == UNLISTED or self._facts.is_in_maintenance(nodeid)
