@@ -53,6 +53,21 @@ def heal(cluster):
     cluster.pass_time(2)
 
 
+def test_each_loss_of_contact_is_logged_once():
+    cluster = on_beta()
+    for losses in (1, 2):
+        cluster.node("alpha").pause()
+        cluster.node("beta").pause()
+        cluster.pass_time(20)
+        cluster.node("beta").resume()
+        cluster.node("beta").guard.kill("db")  # its restart needs the lease again
+        cluster.pass_time(20)
+        assert cluster.running("db") == ["beta"]
+        assert sum("services keep running" in line for line in cluster.log(2)) == losses
+        cluster.node("alpha").resume()
+        heal(cluster)
+
+
 def test_mismatched_node_stops_its_services_before_its_peer_takes_over():
     cluster = on_beta(own_files=True)
     cluster.node("beta").guard.inject("stuck", "db", 30)

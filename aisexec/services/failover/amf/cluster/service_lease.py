@@ -54,6 +54,8 @@ class ServiceLease:
             self._extend_guard_lease,
         )
         self._guard_lease_end = 0.0
+        self._logged_end: float | None = None
+        """The end of the last lease whose expiry was logged. Each `start` of an expired lease reports it."""
         self._guard_expiry: Alarm | None = None
         """Fires when the guard's lease ends during re-adoption, in which `lease` might not be running."""
         self.is_unlimited = False
@@ -202,10 +204,15 @@ class ServiceLease:
 
     def _on_lease_over(self) -> None:
         if not self._takeover.may_be_replaced:
-            text = "Lost contact with the other nodes; services keep running, because no node can take over"
-            self._context.log(LOG_NOTICE, text)
+            self._log_lost_contact()
         elif not (self._may_wait_after_pause and self.pause_recovery.begin()):
             self._stop_services()
+
+    def _log_lost_contact(self) -> None:
+        if self._logged_end != self._guard_lease_end:
+            self._logged_end = self._guard_lease_end
+            text = "Lost contact with the other nodes; services keep running, because no node can take over"
+            self._context.log(LOG_NOTICE, text)
 
     def _stop_services(self) -> None:
         self.pause_recovery.cancel()
