@@ -91,3 +91,15 @@ def test_follower_waits_for_a_change_or_its_timeout():
     assert idle.until == pytest.approx(3.5, abs=0.05)
     assert woken.answer.result == ((b"a",),)
     assert 5 < woken.until < 5.5
+
+
+def test_checker_expects_nothing_of_partitions_without_a_quorum_provider():
+    head = HEAD.format(heal=20).replace("provider=1", "provider=0")
+    steps = """
+3 partition 1,2/3 15
+12 ckpt.create 1 11 b 20 end
+13 ckpt.create 3 13 active 20 end
+13 ckpt.changes 3 13 0
+"""
+    result = run(parse(head + steps))
+    assert not result.failed, result.what

@@ -20,6 +20,8 @@ def check(history: History) -> None:
     using = programs(history, "ckpt")
     if history.corrupted or not history.keys.get("ckpt.durable") or not using or has_lost_all_disks(history):
         return
+    if history.votes is not None and not history.votes.provider:
+        return  # no checkpoint is durable, and each partition has its own
     writes = Writes(history)
     answered = sorted(writes.by_call.values(), key=lambda write: write.call.until)
     removals = [call for program in using for call in program.calls.values() if may_remove(call)]
