@@ -188,6 +188,25 @@ def test_event_is_repeated_with_its_id_if_the_sender_dies_or_loses_its_guard():
     assert len(records(cluster, "alert=a", ENDS)) == 1
 
 
+@pytest.mark.tier("release")
+@pytest.mark.parametrize(("command", "failures"), [("/bin/page", 0), ("/bin/hang", 1)])
+def test_alert_that_times_out_in_a_pause_of_the_machines_is_repeated_once(command, failures):
+    conf = f"alert a {{\n run = {command}\n events = service_stopped\n timeout = 1s\n}}\n"
+    cluster = started(conf + WEB % "")
+    assert cluster.order(Operation.LOCK, "web") == "OK"
+    assert cluster.wait(lambda: sent(cluster, "a"), QUIET)
+    for node in cluster.nodes.values():
+        node.guard.pause()
+        node.pause()
+    cluster.pass_time(3)
+    for node in cluster.nodes.values():
+        node.guard.resume()
+        node.resume()
+    cluster.pass_time(QUIET)
+    assert (len(sent(cluster, "a")), len(records(cluster, "alert=a", ENDS))) == (2, 1)
+    assert sum("Alert a failed" in line for line in cluster.log(1)) == failures
+
+
 @pytest.mark.tier("all")
 def test_returning_node_leaves_an_alert_in_flight_to_its_sender():
     cluster = started("alert a {\n run = /bin/hang\n events = node_left\n timeout = 8s\n}\n" + WEB % "")

@@ -74,6 +74,11 @@ def test_seeds_that_once_failed(seed: int, profile: str) -> None:
     check(seed, profile)
 
 
+@pytest.mark.tier("release")
+def test_seed_that_pauses_the_sender_of_an_alert() -> None:
+    check(111394653, "snapshots")
+
+
 @pytest.mark.parametrize(
     "file", [variant(file, tier=tier_of(file)) for file in FOUND], ids=lambda file: file.stem
 )

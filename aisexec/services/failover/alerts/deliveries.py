@@ -9,7 +9,7 @@ from aisexec.services.base.programs import Ran
 from aisexec.services.base.service import Context
 from aisexec.services.failover.alerts.commands import Destination, Origin, alert_command, problem_of
 from aisexec.services.failover.alerts.history import AlertHistory
-from aisexec.services.failover.alerts.limits import ALERTS_QUEUED_MAX
+from aisexec.services.failover.alerts.limits import ALERTS_QUEUED_MAX, PAUSE_TIME
 from aisexec.services.failover.alerts.messages import Event, Finished, Pending
 from aisexec.services.failover.alerts.runner import Runner
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE
@@ -35,6 +35,9 @@ class Deliveries:
         self._queues: dict[str, dict[str, Event]] = {}
         """Each destination's events by id, oldest first. The one in flight stays until it has finished."""
         self._sequence = 0
+        self._awake_at = 0.0
+        self._interrupted: set[str] = set()
+        """The destinations whose delivery in flight has spanned a pause of this node."""
 
     def configure(self, destinations: Mapping[str, Destination]) -> None:
         """Switch to other destinations. Those that keep their names keep their queues."""
@@ -53,8 +56,15 @@ class Deliveries:
         if len(queue) > ALERTS_QUEUED_MAX:
             self._finish(name, next(iter(queue.values())), f"{ALERTS_QUEUED_MAX} newer events are waiting")
 
+    def note_awake(self) -> None:
+        """Record that this node runs. Call it at every tick, because a longer gap counts as a pause."""
+        if self._context.now - self._awake_at > PAUSE_TIME:
+            self._interrupted |= self.runner.running
+        self._awake_at = self._context.now
+
     def start_next(self) -> None:
         """Start a delivery for each idle destination that has an event."""
+        self.note_awake()
         for name, queue in self._queues.items():
             while queue and name not in self.runner.running:
                 event = next(iter(queue.values()))
@@ -68,7 +78,12 @@ class Deliveries:
                 self.runner.run(name, command, destination.time_limit, on_done)
 
     def _on_done(self, name: str, destination: Destination, event: Event, result: Ran) -> None:
-        self._finish(name, event, problem_of(result, destination))
+        self.note_awake()
+        problem, was_interrupted = problem_of(result, destination), name in self._interrupted
+        self._interrupted.discard(name)
+        # A pause uses up the timeout, so the destination may be well. The event then stays in its queue.
+        if not (problem and was_interrupted):
+            self._finish(name, event, problem)
 
     def _finish(self, name: str, event: Event, problem: str) -> None:
         self._queues.get(name, {}).pop(event.id, None)

@@ -104,6 +104,7 @@ class Alerts(Service):
 
     def _on_tick(self) -> None:
         status, has_more = self._status, False
+        self._deliveries.note_awake()
         if status.is_guard_ready:
             self._hooks.update()
         if self._deliveries.destinations and status.synchronised and status.participates:

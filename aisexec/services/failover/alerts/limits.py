@@ -35,6 +35,9 @@ SEND_INTERVAL: Final = 0.01
 TICK: Final = 0.5
 """The interval at which the cluster's state is compared with what has been reported."""
 
+PAUSE_TIME: Final = 2.0
+"""The time without a tick that shows that this node has been paused."""
+
 SERVICES_PER_STEP: Final = 50
 """The most services whose health is computed in one turn of the event loop."""
 
