@@ -11,6 +11,9 @@ from tests.harness.failover import Failover
 pytestmark = pytest.mark.tier("ci")
 
 PROGRAM = "service two {\n run = /usr/sbin/nginx\n address = 192.0.2.100/24\n}\n"
+TWO_SERVICES = "service all {\n run = /usr/sbin/cron\n}\n" + PROGRAM.replace(
+    "}", " with = all\n after = all\n}"
+)
 DISK = "service two {\n mount = /dev/sdb /srv\n run = /usr/sbin/nginx\n}\n"
 
 
@@ -40,6 +43,15 @@ def test_pause_of_all_nodes_restarts_nothing(skew):
         (1, "frozen"),
         (1, "thawed"),
     ]
+
+
+def test_steps_continue_in_order_and_a_withdrawn_address_has_not_ended():
+    cluster = Failover(TWO_SERVICES).start()
+    pause(cluster, "alpha", "beta", "gamma")
+    records = (one for one in cluster.history.records if isinstance(one, Notified) and not one.pid)
+    events = [(one.event, one.content[0].partition(",")[0]) for one in records]
+    steps = ("safComp=program", "safComp=address", "safComp=program")
+    assert events == [(event, step) for event in ("runs", "frozen", "thawed") for step in steps]
 
 
 def test_service_that_has_been_taken_over_is_never_thawed():

@@ -8,7 +8,7 @@ from typing import Final, Protocol
 from aisexec_guard.core.addresses import Address
 from aisexec_guard.core.events import Disconnected
 from aisexec_guard.core.guard import Mode
-from aisexec_guard.core.resource import FROZEN
+from aisexec_guard.core.resource import FROZEN, HELD
 from aisexec_guard.protocol import AddAddress, Keep, Mount, RemoveAddress, Run, Start, Stop, Unmount
 from aisexec_tools.sim.cluster.fence_devices import FenceDevices
 from aisexec_tools.sim.cluster.history import Incarnation, Notified, Record
@@ -123,10 +123,14 @@ class Components:
             self.record("frozen" if is_frozen else "thawed", component)
 
     def _is_suspended(self, component: str) -> bool:
-        """Return True if the component's address is only withdrawn until the lease is renewed."""
+        """Return True if the component's address is only withdrawn until the guard adds it again."""
         core = self._driver.core
         address = core.context.find(component, Address) if core and component in self._running else None
-        return address is not None and address.state is FROZEN
+        if address is None:
+            return False
+        # On a renewal the core resumes everything at once, but the kernel gets the effects one by one.
+        is_returning = self._running[component] and address.state is HELD and address.unseen > 0
+        return address.state is FROZEN or is_returning
 
     def _record_end(self, component: str, *, by_itself: bool, is_at_once: bool) -> None:
         how = [BY_ITSELF] if by_itself else []
