@@ -252,9 +252,9 @@ class Cancel(NamedTuple):
     call: int
 
 
-Operation: TypeAlias = Range | Put | Delete | Txn
-LeaseRequest: TypeAlias = Grant | Revoke | Renew | TimeToLive | ListLeases
-Request: TypeAlias = Operation | LeaseRequest | Compact | Advance | Status | Watch | Cancel
+Operation: TypeAlias = "Range | Put | Delete | Txn"
+LeaseRequest: TypeAlias = "Grant | Revoke | Renew | TimeToLive | ListLeases"
+Request: TypeAlias = "Operation | LeaseRequest | Compact | Advance | Status | Watch | Cancel"
 
 # Results.
 
@@ -319,7 +319,7 @@ class Failure(NamedTuple):
     compacted: int = 0
 
 
-Result: TypeAlias = Found | Branch | Lease | Leases | Size | Done | Changes | Failure
+Result: TypeAlias = "Found | Branch | Lease | Leases | Size | Done | Changes | Failure"
 
 
 class Header(NamedTuple):

@@ -9,7 +9,7 @@ from aisexec_ipc import kv
 from aisexec_ipc.kv import Answer, Branch, Compare, Entry, Found, Operation, Relation, Request, Target
 from libais.kv import _expiry
 
-Data: TypeAlias = str | bytes | bytearray | memoryview
+Data: TypeAlias = "str | bytes | bytearray | memoryview"
 """A key or a value.  Text is encoded as UTF-8."""
 
 

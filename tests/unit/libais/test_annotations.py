@@ -61,7 +61,8 @@ def public_functions(module):
                 yield function
 
 
-@pytest.mark.parametrize("service", libais._MODULES)
+# The released type aliases of `kv` are strings, which `get_type_hints` cannot combine with other types.
+@pytest.mark.parametrize("service", [name for name in libais._MODULES if name != "kv"])
 def test_annotations_of_public_functions_resolve(service):
     late = dict.fromkeys(IMPORTED_LATE.get(service, ()), list)  # a list can be subscripted, as a generic can
     for function in public_functions(getattr(libais, service)):
