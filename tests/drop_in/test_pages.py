@@ -346,7 +346,7 @@ def test_patroni(release: str, tmp_path: Path) -> None:
             machine.run("chown postgres /etc/patroni/config.yml; chmod 600 /etc/patroni/config.yml")
 
         page.type_at_once("systemctl enable --now corosync aisexec-gateway", both)
-        page.write("node_check leader", "/root/amf.conf", "alpha")
+        page.write("node_check public", "/root/amf.conf", "alpha")
         page.type_with("aisctl config apply amf.conf", "alpha", {"apply": "apply --yes"})
         page.type(members, "beta", see="Sync Standby")
         page.type("aisctl status", "beta", see=": healthy")
