@@ -8,6 +8,7 @@ from aisexec.icmap import text
 from aisexec.services.fencing.fencer import Fencing
 from aisexec.services.fencing.power_restore import RESTORE_TIMEOUT, SETTLE_TIME
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_tools.sim.cluster.fence_devices import Action
 from aisexec_tools.sim.services.amf.fenced import device_keys
 from tests.sim.test_amf_fencing import three
 from tests.sim.test_fence_levels import ledger, levels
@@ -105,3 +106,64 @@ def test_message_of_a_cancelled_poison_pill_is_not_cleared():
     cluster.partition([1, 2, 3])
     cluster.pass_time(SETTLE_TIME + 10)
     assert actions(cluster) == []
+
+
+REBOOTING = device_keys({"pdu": "fence_apc action=reboot"}, "pdu")
+
+
+def begun_actions(cluster, monkeypatch):
+    """Return a list that receives each action as its agent starts, even if the agent is killed later."""
+    begun, begin = [], cluster.fence_devices.begin
+
+    def record(command):
+        begun.append(Action.of(command).action)
+        return begin(command)
+
+    monkeypatch.setattr(cluster.fence_devices, "begin", record)
+    return begun
+
+
+def test_node_that_two_members_fence_is_powered_on_although_the_second_off_acts_late(monkeypatch):
+    cluster = three(REBOOTING)
+    begun = begun_actions(cluster, monkeypatch)
+    assert cluster.order(Operation.FENCE, "alpha", at="gamma") == "OK"
+    assert cluster.wait(lambda: actions(cluster) == ["off", "on"], 10)
+    assert begun.count("off") == 2  # beta fences every lost node, and gamma's proof has cancelled that
+    cluster.node("alpha").power_off()
+    assert cluster.wait(lambda: cluster.node("alpha").powered, SETTLE_TIME + 1)
+
+
+def powering_on_alpha(monkeypatch):
+    """Return a cluster in which beta has fenced alpha, and has started a slow `on`."""
+    cluster = three(REBOOTING)
+    begun = begun_actions(cluster, monkeypatch)
+    cluster.fence_devices.delay = 4.0
+    cluster.node("alpha").power_off()
+    assert cluster.wait(lambda: "on" in begun, 30)
+    cluster.fence_devices.delay = 0.2
+    assert cluster.runs("web", "beta")
+    assert actions(cluster) == ["off"]
+    return cluster
+
+
+def test_request_that_fails_during_the_power_on_leaves_the_node_on(monkeypatch):
+    cluster, problems = powering_on_alpha(monkeypatch), []
+    cluster.fence_devices.fails = True
+    fencing_of(cluster).request(1, "alpha", "a test", problems.append)
+    cluster.node("beta").carry_out()
+    assert cluster.wait(lambda: problems, 2)
+    assert "exited with status 1" in problems[0]
+    cluster.fence_devices.fails = False
+    assert cluster.wait(lambda: cluster.node("alpha").powered, SETTLE_TIME + 1)
+
+
+@pytest.mark.parametrize("loss", ["partition", "power"])
+def test_power_on_continues_when_the_fencer_loses_quorum(monkeypatch, loss):
+    cluster = powering_on_alpha(monkeypatch)
+    if loss == "power":
+        cluster.node("gamma").power_off()
+    else:
+        cluster.partition([1], [2], [3])
+    assert cluster.wait(lambda: ledger(cluster, "beta").decision.term is None, 3)
+    assert actions(cluster) == ["off"]
+    assert cluster.wait(lambda: cluster.node("alpha").powered, 3)

@@ -354,7 +354,10 @@ class PowerQuery:
 
 
 class Fencing:
-    """The fence operations that this node is running. `on_fenced` gets a node, and whether it is off."""
+    """The fence operations that this node is running.
+
+    `on_fenced` gets a node, and whether it is off. `is_kept_off` says whether a node has to stay off for now.
+    """
 
     def __init__(
         self,
@@ -362,6 +365,7 @@ class Fencing:
         may_run: Callable[[], bool],
         on_fenced: Callable[[int, bool], None],
         record: Callable[[int, str, str], None],
+        is_kept_off: Callable[[int], bool],
     ) -> None:
         self.config = FenceConfig(monitor.context)
         self.tasks = monitor.tasks
@@ -370,8 +374,7 @@ class Fencing:
         self._fences: dict[int, Fence] = {}
         self._active: set[Fence] = set()
         self._restores: dict[int, PowerRestore] = {}
-        self.kept_off: Set[int] = frozenset()
-        """The nodes that some member has to fence, or that another fence or an operator has powered off."""
+        self._is_kept_off = is_kept_off
 
     def _on_active(self, fence: Fence, is_active: bool) -> None:
         self._active = self._active | {fence} if is_active else self._active - {fence}
@@ -454,7 +457,7 @@ class Fencing:
         return fence
 
     def _may_power_on(self, nodeid: int) -> bool:
-        return self._hooks.may_run() and self._monitor.is_quiet and nodeid not in self.kept_off
+        return self._hooks.may_run() and self._monitor.is_quiet and not self._is_kept_off(nodeid)
 
     def cancel(self, nodeid: int) -> None:
         """Stop fencing a node. An operation that has succeeded may still power the node on again."""

@@ -57,7 +57,9 @@ class Fences:
         self._send = send
         self._update = update
         self.decision = Decision()
-        self.fencing = Fencing(monitor, lambda: self.decision.term is not None, self._on_fenced, self._record)
+        self.fencing = Fencing(
+            monitor, lambda: self.decision.term is not None, self._on_fenced, self._record, self._is_kept_off
+        )
         self.unfencing = Unfencing(monitor.tasks, monitor.metadata)
         self.power_status = PowerStatus(context, self.fencing, self._power_status_candidates, update)
         self._member_fences = MemberFences(context, self.fencing, update)
@@ -75,6 +77,8 @@ class Fences:
         """The members of the term that cannot stop a service."""
         self.lost_at: dict[int, float] = {}
         """The time when each absent node was last in a ring with this node."""
+        self._to_fence: Set[int] = frozenset()
+        """The nodes that some member has to fence."""
         self._cut_off: set[int] = set()
         """The nodes that this node has cut off from storage in this term."""
         self._confirmed_early: set[int] = set()
@@ -266,8 +270,8 @@ class Fences:
         )
         to_remove = set(filter(self.is_to_be_removed, self.failed_stops))
         candidates = dict(self._candidates())
-        self.fencing.kept_off = candidates.keys() | to_remove | self.known_off | self.confirmed_off
-        self._assign_tests(is_fence_due=bool(candidates or to_remove))
+        self._to_fence = candidates.keys() | to_remove
+        self._assign_tests(is_fence_due=bool(self._to_fence))
         starts = candidates if context.nodeid == self._fencer(without=to_remove) else None
         if not decision.is_deciding:
             self.power_status.ask_about(
@@ -279,6 +283,16 @@ class Fences:
             if self.can_power_off(nodeid):
                 self._member_fences.ensure(nodeid, self.name_of(nodeid))
         return min((start for start in (starts or {}).values() if start > context.now), default=inf)
+
+    def _is_kept_off(self, nodeid: int) -> bool:
+        """Return True if an unfinished fence must not power a node on again yet.
+
+        Another fence's proof is no reason: that fence powers the node on, and the unfinished `off` may have
+        undone that. Any other proof may be from an operator, who could be working on the node.
+        """
+        if nodeid in self._to_fence or nodeid in self.known_off:
+            return True
+        return nodeid in self.confirmed_off and self.monitor.departures.get(nodeid) != Departure.FENCED
 
     def _follow_quorum(self, decision: Decision) -> None:
         """Give the absent nodes one lease to appear when quorum returns, as they get at boot.
