@@ -10,7 +10,8 @@ from aisexec.services.fencing.power_restore import RESTORE_TIMEOUT, SETTLE_TIME
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.fence_devices import Action
 from aisexec_tools.sim.services.amf.fenced import device_keys
-from tests.sim.test_amf_fencing import three
+from tests.harness.failover import Failover
+from tests.sim.test_amf_fencing import WEB, three
 from tests.sim.test_fence_levels import ledger, levels
 
 pytestmark = pytest.mark.tier("ci")
@@ -123,14 +124,46 @@ def begun_actions(cluster, monkeypatch):
     return begun
 
 
-def test_node_that_two_members_fence_is_powered_on_although_the_second_off_acts_late(monkeypatch):
+def fenced_twice(monkeypatch):
+    """Return a cluster in which beta's cancelled `off` has acted after gamma has powered alpha on again."""
     cluster = three(REBOOTING)
     begun = begun_actions(cluster, monkeypatch)
     assert cluster.order(Operation.FENCE, "alpha", at="gamma") == "OK"
     assert cluster.wait(lambda: actions(cluster) == ["off", "on"], 10)
     assert begun.count("off") == 2  # beta fences every lost node, and gamma's proof has cancelled that
     cluster.node("alpha").power_off()
+    return cluster
+
+
+def test_node_that_two_members_fence_is_powered_on_although_the_second_off_acts_late(monkeypatch):
+    cluster = fenced_twice(monkeypatch)
     assert cluster.wait(lambda: cluster.node("alpha").powered, SETTLE_TIME + 1)
+
+
+@pytest.mark.parametrize("at", ["beta", "gamma"])
+def test_node_that_an_operator_confirms_off_after_a_fence_stays_off(monkeypatch, at):
+    cluster = fenced_twice(monkeypatch)
+    assert cluster.order(Operation.GONE, "alpha", at=at) == "OK"
+    cluster.pass_time(SETTLE_TIME + 5)
+    assert actions(cluster) == ["off", "on"]
+
+
+def test_fencer_that_has_missed_an_operators_confirmation_leaves_the_node_off(monkeypatch):
+    cluster = Failover(WEB, 5, REBOOTING).start()
+    assert cluster.runs("web", "alpha")
+    begun = begun_actions(cluster, monkeypatch)
+    cluster.fence_devices.delay = 10.0
+    cluster.node("alpha").power_off()
+    assert cluster.wait(lambda: "off" in begun, 20)
+    cluster.fence_devices.fails = True
+    cluster.partition([1], [2], [3, 4, 5])
+    assert cluster.wait(lambda: ledger(cluster, "gamma").fences.fencing.progress(2), 5)
+    assert cluster.order(Operation.GONE, "alpha", at="gamma") == "OK"
+    cluster.partition([1], [2, 3, 4, 5])
+    cluster.settle([2, 3, 4, 5], 10)
+    cluster.fence_devices.fails, cluster.fence_devices.delay = False, 0.2
+    cluster.pass_time(SETTLE_TIME + 10)
+    assert ("alpha", "on") not in cluster.fence_devices.switched
 
 
 def powering_on_alpha(monkeypatch):

@@ -29,6 +29,9 @@ from aisexec.totem.types import Configuration
 SHARING_STEP: Final = 0.05
 """Seconds between the members' reports in a new ring, so that each can leave out what another has sent."""
 
+PRECEDENCE: Final = Departure.LEFT, Departure.FENCED, Departure.CONFIRMED_OFF
+"""Of a node's departures, the one that comes last here is kept. An operator's confirmation keeps it off."""
+
 
 class FenceMonitor(Service):
     """Sends nothing and sets no timer while it has no device to test and nothing to tell."""
@@ -99,7 +102,8 @@ class FenceMonitor(Service):
 
     def note_departure(self, nodeid: int, departure: Departure) -> None:
         """Record why an absent node runs nothing."""
-        self.departures[nodeid] = max(departure, self.departures.get(nodeid, departure))
+        known = self.departures.get(nodeid, departure)
+        self.departures[nodeid] = max(departure, known, key=PRECEDENCE.index)
 
     # Restarts of the daemon.
 

@@ -43,7 +43,7 @@ class Action(NamedTuple):
 
 
 class Departure(IntEnum):
-    """Why an absent node runs nothing. If several are known, the greatest is shown."""
+    """Why an absent node runs nothing."""
 
     LEFT = 1
     CONFIRMED_OFF = 2

@@ -287,12 +287,13 @@ class Fences:
     def _is_kept_off(self, nodeid: int) -> bool:
         """Return True if an unfinished fence must not power a node on again yet.
 
-        Another fence's proof is no reason: that fence powers the node on, and the unfinished `off` may have
-        undone that. Any other proof may be from an operator, who could be working on the node.
+        Another fence's proof is no reason, because the unfinished `off` may have undone that fence's `on`.
+        Any other proof may be from an operator, who could be working on the node.
         """
-        if nodeid in self._to_fence or nodeid in self.known_off:
+        departure = self.monitor.departures.get(nodeid)
+        if nodeid in self._to_fence or nodeid in self.known_off or departure == Departure.CONFIRMED_OFF:
             return True
-        return nodeid in self.confirmed_off and self.monitor.departures.get(nodeid) != Departure.FENCED
+        return nodeid in self.confirmed_off and departure != Departure.FENCED
 
     def _follow_quorum(self, decision: Decision) -> None:
         """Give the absent nodes one lease to appear when quorum returns, as they get at boot.
