@@ -9,7 +9,7 @@ from aisexec.config.types.cluster import META
 from aisexec.services.failover.amf.cluster.sync import FORCE_GATHER
 from aisexec.services.failover.amf.drivers.serial_actions import SerialActions
 from aisexec.services.failover.amf.engine import Amf
-from aisexec.services.failover.amf.messages import RenewLease
+from aisexec.services.failover.amf.messages import NodeLeaving, RenewLease
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.software import Software
@@ -49,7 +49,9 @@ class Scenario:
             run_action(actions, number, component, command, timeout)
 
         def count_steps(engine, message):
-            if self.step is not None and not isinstance(message, RenewLease):
+            if self.step is type(message):
+                self.step = 0
+            if isinstance(self.step, int) and not isinstance(message, RenewLease):
                 if self.step == 0:
                     self.held, engine._outbox.closed = (engine, message), True
                 self.step -= 1
@@ -154,7 +156,10 @@ CONFS = {failed_primary: DB, lost_node: DB + WEB, shutdown: DB + WEB + MAIL + SL
 
 
 def run_scenario(transition, disturbance, nodes, step):
-    """Run a transition with a disturbance at one step. Return False if it has fewer steps."""
+    """Run a transition with a disturbance at a step, given by its number or by its message's type.
+
+    Return False if the transition has no such step.
+    """
     with pytest.MonkeyPatch.context() as monkeypatch:
         scenario = Scenario(monkeypatch, CONFS[transition], nodes)
         scenario.step = step
@@ -190,7 +195,13 @@ def test_transition_survives_a_disturbance_at_every_step(transition, disturbance
 @pytest.mark.parametrize("disturbance", [reload, new_ring])
 @pytest.mark.parametrize(
     ("transition", "nodes", "step"),
-    [(failed_primary, 2, 1), (failed_primary, 2, 2), (shutdown, 3, 0), (shutdown, 3, 12)],
+    [
+        (failed_primary, 2, 1),
+        (failed_primary, 2, 2),
+        (shutdown, 3, 0),
+        (shutdown, 3, 12),
+        (shutdown, 3, NodeLeaving),
+    ],
 )
 def test_transition_survives_a_disturbance(transition, disturbance, nodes, step):
     assert run_scenario(transition, disturbance, nodes, step)

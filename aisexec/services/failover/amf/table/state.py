@@ -56,7 +56,7 @@ class Table:
     mismatched: frozenset[int] = frozenset()
     """The ring members that have a different amf.conf."""
     stopping: frozenset[int] = frozenset()
-    """The members that are shutting down, and so get no work. A new ring or a reload empties the set."""
+    """The members that are shutting down, and so get no work. A new ring empties the set."""
     newcomers: frozenset[int] = frozenset()
     """The members that a reload has added to amf.conf, until each has reported that it is ready for work.
 
