@@ -7,6 +7,7 @@ import pytest
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
 from aisexec.services.failover.alerts import deliveries
+from aisexec.services.failover.alerts.engine import Alerts
 from aisexec.services.failover.alerts.limits import TRANSITION_TIME
 from aisexec.services.failover.alerts.messages import SERVICE
 from aisexec_ipc.layouts.amf import Operation
@@ -205,6 +206,19 @@ def test_alert_that_times_out_in_a_pause_of_the_machines_is_repeated_once(comman
     cluster.pass_time(QUIET)
     assert (len(sent(cluster, "a")), len(records(cluster, "alert=a", ENDS))) == (2, 1)
     assert sum("Alert a failed" in line for line in cluster.log(1)) == failures
+
+
+def test_alert_that_the_guard_has_lost_is_not_repeated_if_another_node_has_sent_it():
+    cluster = started("alert a {\n run = /bin/page\n events = service_stopped\n timeout = 9s\n}\n" + WEB % "")
+    assert cluster.order(Operation.LOCK, "web") == "OK"
+    assert cluster.wait(lambda: sent(cluster, "a"), QUIET)
+    cluster.node("alpha").guard.kill_guard()
+    cluster.partition([1], [2, 3])
+    assert cluster.wait(lambda: records(cluster, "alert=a", ENDS), 6)
+    cluster.partition([1, 2, 3])
+    cluster.pass_time(12)
+    assert [one[0] for one in sent(cluster, "a")] == ["alpha", "beta"]
+    assert not cluster.node("alpha").executive.services[Alerts.id]._deliveries.runner.running
 
 
 @pytest.mark.tier("all")

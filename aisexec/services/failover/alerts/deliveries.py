@@ -37,7 +37,7 @@ class Deliveries:
         self._sequence = 0
         self._awake_at = 0.0
         self._interrupted: set[str] = set()
-        """The destinations whose delivery in flight has spanned a pause of this node."""
+        """The destinations whose latest delivery has spanned a pause of this node."""
 
     def configure(self, destinations: Mapping[str, Destination]) -> None:
         """Switch to other destinations. Those that keep their names keep their queues."""
@@ -68,21 +68,22 @@ class Deliveries:
         for name, queue in self._queues.items():
             while queue and name not in self.runner.running:
                 event = next(iter(queue.values()))
-                if self._history.is_delivered(event.id, name):  # by another partition
+                is_delivered = partial(self._history.is_delivered, event.id, name)
+                if is_delivered():  # by another partition
                     del queue[event.id]
                     continue
                 destination = self.destinations[name]
                 self._sequence += 1
                 command = alert_command(destination, event, self._origin(), self._sequence)
                 on_done = partial(self._on_done, name, destination, event)
-                self.runner.run(name, command, destination.time_limit, on_done)
+                self._interrupted.discard(name)
+                self.runner.run(name, command, destination.time_limit, on_done, is_delivered)
 
     def _on_done(self, name: str, destination: Destination, event: Event, result: Ran) -> None:
         self.note_awake()
-        problem, was_interrupted = problem_of(result, destination), name in self._interrupted
-        self._interrupted.discard(name)
+        problem = problem_of(result, destination)
         # A pause uses up the timeout, so the destination may be well. The event then stays in its queue.
-        if not (problem and was_interrupted):
+        if not (problem and name in self._interrupted):
             self._finish(name, event, problem)
 
     def _finish(self, name: str, event: Event, problem: str) -> None:

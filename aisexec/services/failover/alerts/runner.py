@@ -21,6 +21,7 @@ class _Request(NamedTuple):
     command: Command
     timeout: float
     on_done: Callable[[Ran], None]
+    is_obsolete: Callable[[], bool]
 
 
 class Runner:
@@ -34,11 +35,21 @@ class Runner:
         self._doubted = Deadlines[int](context, self._repeat)
         self.running: set[str] = set()
 
-    def run(self, name: str, command: Command, timeout: float, on_done: Callable[[Ran], None]) -> None:
-        """Start a command, and call `on_done` with its result."""
+    def run(
+        self,
+        name: str,
+        command: Command,
+        timeout: float,
+        on_done: Callable[[Ran], None],
+        is_obsolete: Callable[[], bool] = lambda: False,
+    ) -> None:
+        """Start a command, and call `on_done` with its result.
+
+        A command that the guard has lost is repeated. If it has become obsolete, it ends without a result.
+        """
         assert name not in self.running
         self.running.add(name)
-        self._submit(_Request(name, command, timeout, on_done))
+        self._submit(_Request(name, command, timeout, on_done, is_obsolete))
 
     def _submit(self, request: _Request) -> None:
         # Numbers follow the clock, so that a result for an earlier daemon matches no request.
@@ -61,5 +72,10 @@ class Runner:
                 self._doubted.set(request.timeout + ANSWER_TIME, number)
 
     def _repeat(self, number: int) -> None:
-        if number in self._requests:
-            self._submit(self._requests.pop(number))
+        request = self._requests.pop(number, None)
+        if request is None:
+            return
+        if request.is_obsolete():
+            self.running.remove(request.name)
+        else:
+            self._submit(request)
