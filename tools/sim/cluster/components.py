@@ -87,6 +87,17 @@ class Components:
     def is_stopping_all(self) -> bool:
         return self._driver.core is None or self._driver.core.mode is Mode.STOPPING
 
+    @property
+    def _is_about_to_stop_all(self) -> bool:
+        """True if the lease has lapsed during the guard's upgrade, so that its first tick is still to come.
+
+        Such a guard withdraws its addresses when it starts.
+        """
+        core = self._driver.core
+        if core is None or core.mode is not Mode.SERVING:
+            return False
+        return self._driver.is_resuming and core.context.now >= core.context.lease
+
     def update_all(self) -> None:
         for component in list(self._running):
             self._update(component)
@@ -136,7 +147,7 @@ class Components:
         how = [BY_ITSELF] if by_itself else []
         if not by_itself and not self._may_end(component):
             how += IN_MAINTENANCE, repr(self._stop_began_at(component))
-        if not by_itself and is_at_once and self.is_stopping_all:
+        if not by_itself and is_at_once and (self.is_stopping_all or self._is_about_to_stop_all):
             how.append(AT_ONCE)
         self.on_ended(component)
         self.record("ended", component, *how)

@@ -39,6 +39,8 @@ class GuardDriver:
         self.on_idle: Callable[[], None] = lambda: None
         """Is called whenever the guard has handled all its events."""
         self.upgrades = 0
+        self.is_resuming = False
+        """True while the effects of an upgraded guard's start are carried out."""
         self._events: deque[Event] = deque()
         self._is_running = self._is_paused = self._is_starting = False
         self._wake_at = inf
@@ -174,7 +176,9 @@ class GuardDriver:
                 self.core = core = self.rules.core = Guard("", *effect.argv[1:2])
                 self._is_starting, self.upgrades = False, self.upgrades + 1
                 self.rules.on_awake()
+                self.is_resuming = True
                 self._carry_out(core, core.resume(json.loads(snapshot), self.kernel.clock.now))
+                self.is_resuming = False
                 self.run()
 
         self.kernel.later(START_TIME, resume)
