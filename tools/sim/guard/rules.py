@@ -97,6 +97,9 @@ class Rules:
                 self._on_attempt(effect.component)
             elif isinstance(effect, (ReleaseMount, ResolveMount)):
                 self._on_attempt(self._kernel.owner_of(effect.resource))
+        elif self.core is not None and isinstance(effect, Spawn) and effect.component in self.core._stops:
+            # The guard begins stops by itself when the executive disconnects, before it stops everything.
+            self._attempted.add(effect.component)
 
     def on_idle(self) -> None:
         assert self.core is not None
