@@ -17,10 +17,10 @@ TWO_SERVICES = "service all {\n run = /usr/sbin/cron\n}\n" + PROGRAM.replace(
 DISK = "service two {\n mount = /dev/sdb /srv\n run = /usr/sbin/nginx\n}\n"
 
 
-def pause(cluster, *names, skew=0.0):
+def pause(cluster, *names, skew=0.0, after=2.0):
     """Pause the machines, and return what has happened to the program on each node since."""
     assert cluster.runs("two", "alpha")
-    cluster.pass_time(2.0)
+    cluster.pass_time(after)
     first = len(cluster.history.records)
     nodes = [cluster.node(name) for name in names]
     for node in nodes:
@@ -43,6 +43,13 @@ def test_pause_of_all_nodes_restarts_nothing(skew):
         (1, "frozen"),
         (1, "thawed"),
     ]
+
+
+def test_pause_before_the_first_renewal_of_the_lease_restarts_nothing():
+    cluster = Failover(PROGRAM)
+    for node in cluster.nodes.values():
+        node.start()
+    assert pause(cluster, "alpha", "beta", "gamma", after=0.01) == [(1, "frozen"), (1, "thawed")]
 
 
 def test_steps_continue_in_order_and_a_withdrawn_address_has_not_ended():

@@ -99,9 +99,10 @@ class ServiceLease:
 
         The guard keeps them frozen during the wait (see pause_recovery.py). A node with a watchdog never
         waits: the watchdog resets a node whose services outlast the lease, and the other nodes rely on that
-        reset to take over without fencing.
+        reset to take over without fencing. An idle node allows the wait too, because the guard learns this
+        only with a lease, which it gets before the first service starts.
         """
-        return self._local.is_busy and not (self._readoption.is_pending or self._takeover.has_watchdog)
+        return not (self._readoption.is_pending or self._takeover.has_watchdog)
 
     @property
     def has_lapsed(self) -> bool:
@@ -205,7 +206,7 @@ class ServiceLease:
     def _on_lease_over(self) -> None:
         if not self._takeover.may_be_replaced:
             self._log_lost_contact()
-        elif not (self._may_wait_after_pause and self.pause_recovery.begin()):
+        elif not (self._local.is_busy and self._may_wait_after_pause and self.pause_recovery.begin()):
             self._stop_services()
 
     def _log_lost_contact(self) -> None:
