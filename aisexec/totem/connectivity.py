@@ -45,6 +45,13 @@ EARLY_SHARE = 8
 FAILED_LIST_JOINS = 3
 """For this many JOIN intervals after a JOIN with a failed list, its sender counts as forming a ring."""
 
+POSTPONE_ATTEMPTS = 3
+"""A ring postpones merges until it is as old as this many failed attempts, so that no node can block them.
+
+The limit must outlast another node's GATHER, which can take several consensus timeouts. Otherwise three
+rings can take turns at joining a GATHER that cannot succeed.
+"""
+
 LISTEN_JOINS = 10
 """This many consecutive JOINs from one sender may be lost before the sender counts as unreachable."""
 
@@ -260,7 +267,7 @@ class Connectivity:
         pace = self.settings.join + self.settings.send_join
         return (
             now - self._failures_seen_at < FAILED_LIST_JOINS * pace
-            and now - self._installed_at < self.attempt
+            and now - self._installed_at < POSTPONE_ATTEMPTS * self.attempt
         )
 
     def ignores_frame(self, nodeid: int, now: float) -> bool:

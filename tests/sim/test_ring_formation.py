@@ -1,6 +1,7 @@
 """An attempt to form a ring that fails costs far less than a token timeout, and few rounds synchronise it."""
 
 from dataclasses import replace
+from pathlib import Path
 from unittest.mock import patch
 
 import pytest
@@ -131,3 +132,10 @@ def test_rings_merge_soon_after_a_switch_restart(seed):
     assert not result.failed, result.what
     merged = max(record.at for record in result.history.records if isinstance(record, Regular))
     assert 30 < merged < 33
+
+
+def test_three_rings_merge_as_soon_as_their_failed_attempts_have_ended():
+    plan = parse(Path(__file__).with_name("found").joinpath("queues-930342.plan").read_text())
+    rings = [one for one in run(plan, trace=False).history.records if isinstance(one, Regular)]
+    assert len(rings[-1].members) == 5
+    assert rings[-1].at - plan.heal < 3 * plan.timeouts["consensus"]
