@@ -7,6 +7,7 @@ import pytest
 from aisexec.icmap import text
 from aisexec.services.fencing.fencer import Fencing
 from aisexec.services.fencing.power_restore import RESTORE_TIMEOUT, SETTLE_TIME
+from aisexec.services.fencing.tasks import POLL_INTERVAL
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.fence_devices import Action
 from aisexec_tools.sim.services.amf.fenced import device_keys
@@ -113,11 +114,12 @@ REBOOTING = device_keys({"pdu": "fence_apc action=reboot"}, "pdu")
 
 
 def begun_actions(cluster, monkeypatch):
-    """Return a list that receives each action as its agent starts, even if the agent is killed later."""
+    """Return a list that receives each action for alpha as its agent starts, even if that is killed later."""
     begun, begin = [], cluster.fence_devices.begin
 
     def record(command):
-        begun.append(Action.of(command).action)
+        if (started := Action.of(command)).node == "alpha":
+            begun.append(started.action)
         return begin(command)
 
     monkeypatch.setattr(cluster.fence_devices, "begin", record)
@@ -148,7 +150,8 @@ def test_node_that_an_operator_confirms_off_after_a_fence_stays_off(monkeypatch,
     assert actions(cluster) == ["off", "on"]
 
 
-def test_fencer_that_has_missed_an_operators_confirmation_leaves_the_node_off(monkeypatch):
+@pytest.mark.parametrize("apart", [0.0, SETTLE_TIME, SETTLE_TIME + POLL_INTERVAL / 2])
+def test_fencer_that_has_missed_an_operators_confirmation_leaves_the_node_off(monkeypatch, apart):
     cluster = Failover(WEB, 5, REBOOTING).start()
     assert cluster.runs("web", "alpha")
     begun = begun_actions(cluster, monkeypatch)
@@ -159,11 +162,11 @@ def test_fencer_that_has_missed_an_operators_confirmation_leaves_the_node_off(mo
     cluster.partition([1], [2], [3, 4, 5])
     assert cluster.wait(lambda: ledger(cluster, "gamma").fences.fencing.progress(2), 5)
     assert cluster.order(Operation.GONE, "alpha", at="gamma") == "OK"
+    cluster.pass_time(apart)
     cluster.partition([1], [2, 3, 4, 5])
     cluster.settle([2, 3, 4, 5], 10)
-    cluster.fence_devices.fails, cluster.fence_devices.delay = False, 0.2
-    cluster.pass_time(SETTLE_TIME + 10)
-    assert ("alpha", "on") not in cluster.fence_devices.switched
+    cluster.pass_time(SETTLE_TIME + 2)
+    assert "on" not in begun
 
 
 def powering_on_alpha(monkeypatch):

@@ -293,7 +293,10 @@ class Fences:
         departure = self.monitor.departures.get(nodeid)
         if nodeid in self._to_fence or nodeid in self.known_off or departure == Departure.CONFIRMED_OFF:
             return True
-        return nodeid in self.confirmed_off and departure != Departure.FENCED
+        # A node that has missed a `ConfirmOff` has its proof from the term, before it gets the departures.
+        absence = self.decision.absences.get(nodeid)
+        is_proven = absence is not None and Use.SERVICES in absence.wait.proven
+        return (is_proven or nodeid in self.confirmed_off) and departure != Departure.FENCED
 
     def _follow_quorum(self, decision: Decision) -> None:
         """Give the absent nodes one lease to appear when quorum returns, as they get at boot.
