@@ -8,6 +8,7 @@ from aisexec_ipc.layouts.sa import pack_name
 from aisexec_tools.sim.programs.program import Pending
 from tests.harness.failover import Failover
 from tests.harness.simulated import Client
+from tests.sim.test_amf_fencing import events
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -132,3 +133,39 @@ def test_maintenance_that_ended_without_a_node_still_applies_at_the_next_startup
     assert "aisctl node confirm-off gamma" in cluster.health().services[0].next_step
     assert cluster.order(Operation.GONE, "gamma") == "OK"
     assert cluster.runs("web", "alpha", within=120.0)
+
+
+def warming_up():
+    """Return a cluster in maintenance, in which a program runs but has not yet passed its first check."""
+    conf = "service web {\n run = /usr/sbin/nginx\n check = /bin/check\n start = 5s\n}\n"
+    cluster = Failover(conf, 3).start()
+    assert cluster.runs("web", "alpha")
+    assert cluster.order(Operation.LOCK, "web") == "OK"
+    assert cluster.runs("web")
+    cluster.node("alpha").guard.inject("ill", "web", 12)
+    assert cluster.order(Operation.UNLOCK, "web") == "OK"
+    assert cluster.runs("web", "alpha")
+    assert cluster.order(Operation.MAINTENANCE_ON, "cluster", at="beta") == "OK"
+    cluster.pass_time(1)
+    return cluster
+
+
+@pytest.mark.parametrize("interruption", ["start timeout", "kill", "upgrade"])
+def test_program_that_is_still_starting_keeps_running_in_maintenance(interruption):
+    cluster = warming_up()
+    since = cluster.now
+    if interruption != "start timeout":
+        cluster.node("alpha").guard.restart(interruption)
+    cluster.pass_time(13)
+    assert cluster.order(Operation.MAINTENANCE_OFF, "cluster", at="beta") == "OK"
+    cluster.pass_time(3)
+    assert (events(cluster, since), cluster.running("web")) == ([], ["alpha"])
+
+
+def test_start_timeout_applies_again_after_maintenance():
+    cluster = warming_up()
+    cluster.pass_time(6)
+    since = cluster.now
+    assert cluster.order(Operation.MAINTENANCE_OFF, "cluster", at="beta") == "OK"
+    assert cluster.wait(lambda: events(cluster, since), 2)
+    assert events(cluster, since)[0].event == "ended"

@@ -31,7 +31,7 @@ class AddressDriver(ProcessDriver):
                 problems[step.name] = problem
         for step in batch:
             if step.name not in problems and not any(problems.values()):
-                problems[step.name] = yield from self._await_first_check(step)
+                problems[step.name] = yield from self._await_first_check(step, step.times.instantiate)
         return problems
 
     def stop_batch(self, batch: Sequence[Component]) -> Task:

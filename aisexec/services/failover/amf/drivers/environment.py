@@ -123,6 +123,11 @@ class UnitEnvironment:
         """True if the unit belongs to a `service` block, and False for the OpenAIS formats."""
         return is_service_block(self.host.table.cluster.groups[self.unit.group], self.unit)
 
+    @property
+    def is_in_maintenance(self) -> bool:
+        """True if the unit's node is in maintenance."""
+        return self.host.table.is_in_maintenance(self.unit.nodeid)
+
     def describe_limit(self, seconds: float, key: str) -> str:
         """Return a timeout with the key that sets it. The OpenAIS formats have other keys."""
         return f"{seconds:g} s ('{key}' in amf.conf)" if self.is_service_block else f"{seconds:g} s"

@@ -9,12 +9,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from aisexec.config.types.canonical import key_of
 from aisexec.config.types.cluster import Check, Component, Kind, Times
 from aisexec.config.types.stop_time import command_timeout
 from aisexec.config.types.wrappers import UNLESS_MISSING
 from aisexec.services.base.programs import DECLARED_TIMEOUT, Command, Ran, describe_failure
 from aisexec.services.failover.amf.drivers.dispatcher import Task
-from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
+from aisexec.services.failover.amf.drivers.environment import Mode, UnitEnvironment
 from aisexec.services.failover.amf.drivers.systemd import (
     is_inconclusive,
     is_systemd_check,
@@ -67,8 +68,8 @@ class ProcessDriver:
         if not problem and component.aware:
             problem = yield from self._await_registration(component)
         # A systemd unit that is not active after its start has died, and more time only delays a failover.
-        asks_systemd = is_systemd_check(component)
-        return problem or (yield from self._await_first_check(component if asks_systemd else timed))
+        timeout = (component if is_systemd_check(component) else timed).times.instantiate
+        return problem or (yield from self._await_first_check(component, timeout))
 
     def take_over(self, component: Component) -> Task:
         """Give the guard the stop command of a component that might already be running.
@@ -190,18 +191,29 @@ class ProcessDriver:
             waited += REGISTRATION_POLL_INTERVAL
         return ""
 
-    def _await_first_check(self, component: Component) -> Task:
+    def _await_first_check(self, component: Component, timeout: float) -> Task:
+        """Wait until a component passes its check. Maintenance must not stop it meanwhile.
+
+        The deadline is therefore suspended in maintenance, and the guard keeps the component if the daemon
+        exits. Otherwise the guard stops it then, so that the next daemon does not take it for ready.
+        """
         check = component.check
         context = self._env.host.context
         if check is None:
             return ""
-        deadline = context.now + component.times.instantiate
+        is_kept = False
+        deadline = context.now + timeout
         passes = 0
         while not (fault := self._env.fault_of(component)):
             problem = yield from self.check_now(component)
             passes = 0 if problem else passes + 1
-            if passes >= component.check_options.rise or (problem and context.now >= deadline):
-                limit = self._env.describe_limit(component.times.instantiate, "start")
+            is_spared = self._env.is_in_maintenance and self._env.host.mode is not Mode.STOP
+            if is_spared is not is_kept and not component.aware:
+                is_kept = is_spared
+                self._env.host.programs.keep(component.name, key_of(component) if is_kept else "")
+            is_overdue = context.now >= deadline and not is_spared
+            if passes >= component.check_options.rise or (problem and is_overdue):
+                limit = self._env.describe_limit(timeout, "start")
                 return problem and f"its check fails after {limit}: {problem}"
             yield from self._env.waiter.sleep(FIRST_CHECK_INTERVAL if problem else check.period)
         return f"it {fault}"
