@@ -66,6 +66,8 @@ class History(Service):
         self._sent_running: tuple[Running, ...] | None = ()
         """The running actions of this node as the members know them, or None if the members differ."""
         self._is_synchronised = self._is_leaving = self._has_newcomers = False
+        self._members = frozenset[int]()
+        """The members of the last ring that was synchronised."""
         self._send_timer: Alarm | None = None
         self._store_timer: Alarm | None = None
         self._stored_bytes = 0
@@ -219,8 +221,13 @@ class History(Service):
 
     def on_synchronised(self) -> None:
         self._is_synchronised = True
-        if self._has_newcomers:
+        members = frozenset(self.context.members)
+        # Members record different entries until they notice that their amf.conf files differ. They then
+        # form a ring of the same nodes.
+        if self._has_newcomers or members == self._members:
             self._backlog = dict.fromkeys(self.store.entries)
+        self._members = members
+        if self._has_newcomers:
             self._sent_running = () if self._sent_running == () else None
         self._has_newcomers, self._backlog_due = False, self.context.now + BACKLOG_DELAY
         self.node_events.on_synchronised()
