@@ -106,6 +106,9 @@ def may_take_over(history: History, members: Collection[int]) -> bool:
         return False
     if _has_had_maintenance(history) or _was_founded_in_doubt(history):
         return False
+    ledgers = weights(history).keys() - history.corosync
+    if not is_majority(history, ledgers) and not ledgers.issubset(members):
+        return False  # by rule EMPTY, the doubt of a new cluster lasts until the nodes with a ledger cover
     empty = history.disks_lost.intersection(members) | _latecomers(history, members)
     with_ledger = (one for one in _final_tenures(history) if one.incarnation[0] not in history.corosync)
     if not any(_has_kept_majority(history, tenure) for tenure in with_ledger):
