@@ -79,8 +79,8 @@ def link_address(host):
 
 
 def answers(network, family):
-    """Return True if a third host can ping the virtual IP."""
-    command = ["ping", "-c1", f"-W{TIMEOUT}", VIRTUAL[family]]
+    """Return True if a third host can ping the virtual IP. With `-w`, ping repeats until it has an answer."""
+    command = ["ping", "-c1", "-i0.2", f"-w{TIMEOUT:.0f}", VIRTUAL[family]]
     return subprocess.run(network.hosts[3].enter(command), capture_output=True).returncode == 0
 
 
