@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import sys
 import traceback
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
@@ -29,6 +30,7 @@ from aisexec_tools.sim.cluster.sealed import SealedNetwork
 from aisexec_tools.sim.cluster.sizes import limits
 from aisexec_tools.sim.durable.go_on import has_given_up_data
 from aisexec_tools.sim.plans.plan import Plan, Votes, lifetime
+from aisexec_tools.sim.plans.step import Step
 from aisexec_tools.sim.plans.steps import StepRunner
 from aisexec_tools.sim.services.registry import SERVICES
 
@@ -42,6 +44,9 @@ SETTLE_ROUNDS = 12
 
 WORK_ROUNDS = 36
 """Extra rounds that are allowed while the ring is stable and client calls keep returning."""
+
+LONG_MESSAGE = 500_000
+"""The bytes from which one message can outlast a round on a slow network, so that no call returns in it."""
 
 STABLE_TIMEOUTS = 3.0
 """The number of token timeouts for which a settled cluster must remain stable."""
@@ -291,10 +296,11 @@ class Simulation:
             self._settle(network.now + SETTLE_ROUNDS * round_time)
 
     def _drain_work(self, round_time: float) -> bool:
-        """Extend the deadline while client calls keep returning, as on a slow network. Return True if
-        settled.
+        """Extend the deadline while client calls keep returning, or a long message is being sent, as on a
+        slow network. Return True if settled.
         """
         network, history = self.network, self.network.history
+        queued = sys.maxsize
         for _ in range(WORK_ROUNDS):
             last = list(
                 takewhile(lambda record: record.at > network.now - round_time, reversed(history.records))
@@ -304,12 +310,19 @@ class Simulation:
                 for record in last
                 if isinstance(record, Answered) and record.error != CsError.TRY_AGAIN
             )
-            if not any(answers) or any(isinstance(record, Regular) for record in last):
+            queued_before = queued
+            queued = self._queued_packets()
+            is_sending = 0 < queued < queued_before and any(map(_has_long_messages, self.plan.steps))
+            if not (any(answers) or is_sending) or any(isinstance(record, Regular) for record in last):
                 return False
             history.must_settle_by += round_time
             if self._settle(history.must_settle_by):
                 return True
         return False
+
+    def _queued_packets(self) -> int:
+        nodes = (self.network.nodes[nodeid] for nodeid in self._alive())
+        return sum(len(node.executive.totem.core.q_new) for node in nodes)
 
     def _stop_clients(self) -> None:
         """Kill the clients of the services other than CPG, and wait until the retention times have expired.
@@ -382,3 +395,7 @@ class Simulation:
         return (
             all(node.is_synchronised(members) for node in nodes) and len({n.position() for n in nodes}) <= 1
         )
+
+
+def _has_long_messages(step: Step) -> bool:
+    return step.verb == "mix" and int(step.arguments[3]) >= LONG_MESSAGE
