@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import importlib
-import sys
 import traceback
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, fields, replace
 from itertools import takewhile
+from math import inf
 from typing import Any
 
 from aisexec.config.types.failover_time import RESET_FACTOR
@@ -300,7 +300,7 @@ class Simulation:
         slow network. Return True if settled.
         """
         network, history = self.network, self.network.history
-        queued = sys.maxsize
+        queued: float = inf
         for _ in range(WORK_ROUNDS):
             last = list(
                 takewhile(lambda record: record.at > network.now - round_time, reversed(history.records))
