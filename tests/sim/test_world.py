@@ -75,6 +75,17 @@ def test_takeover_with_a_corosync_voter_is_due_only_in_a_continued_term(restart:
 
 
 @pytest.mark.parametrize(
+    ("quorum", "is_due"), [("", False), ("tie_breaker=1", True), ("tie_breaker=2", False)]
+)
+def test_takeover_with_half_of_the_votes_on_corosync_needs_the_tie_breaker(quorum, is_due):
+    simulation = simulated(text(3, "5 crash 2", before="0 corosync 3\n0 votes 3 2", quorum=quorum))
+    assert (1, 3) in quorate_rings(simulation)
+    assert must_serve(simulation.network.history) is is_due
+    ledger = simulation.network.nodes[1].executive.services[Ledger.id]
+    assert bool(ledger.decision.clear) is is_due
+
+
+@pytest.mark.parametrize(
     ("before", "quorum", "winner"),
     [("", "tie_breaker=1", 1), ("", "tie_breaker=2", 2), ("0 votes 2 2", "", 2)],
 )

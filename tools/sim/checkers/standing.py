@@ -11,6 +11,7 @@ from math import inf
 from typing import Final
 
 from aisexec.config.types.lease_length import STOPPING
+from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.sim.checkers.calls import programs
 from aisexec_tools.sim.checkers.index import Tenure, index
 from aisexec_tools.sim.cluster.history import History, Incarnation, Reconfigured, Started
@@ -32,6 +33,16 @@ def is_majority(history: History, nodes: Collection[int]) -> bool:
     """Return True if the nodes have more than half of all votes, without the quorum device's."""
     votes, device = weights(history), history.votes is not None and history.votes.device
     return 2 * sum(votes[nodeid] for nodeid in nodes) > sum(votes.values()) + int(device)
+
+
+def _wins_every_split(history: History, nodes: Collection[int]) -> bool:
+    """Return True if the nodes have more than half of all votes, or half including the tie breaker."""
+    if history.votes is None or not history.votes.tie_breaker:
+        return is_majority(history, nodes)
+    votes = weights(history)
+    tie_breaker = min(votes) if history.votes.tie_breaker == TieBreaker.LOWEST else max(votes)
+    present = sum(votes[nodeid] for nodeid in nodes)
+    return 2 * present + (tie_breaker in nodes) > sum(votes.values()) + int(history.votes.device)
 
 
 def may_have_quorum(history: History, tenure: Tenure) -> bool:
@@ -107,7 +118,7 @@ def may_take_over(history: History, members: Collection[int]) -> bool:
     if _has_had_maintenance(history) or _was_founded_in_doubt(history):
         return False
     ledgers = weights(history).keys() - history.corosync
-    if not is_majority(history, ledgers) and not ledgers.issubset(members):
+    if not _wins_every_split(history, ledgers) and not ledgers.issubset(members):
         return False  # by rule EMPTY, the doubt of a new cluster lasts until the nodes with a ledger cover
     empty = history.disks_lost.intersection(members) | _latecomers(history, members)
     with_ledger = (one for one in _final_tenures(history) if one.incarnation[0] not in history.corosync)
