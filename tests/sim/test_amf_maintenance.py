@@ -135,10 +135,12 @@ def test_maintenance_that_ended_without_a_node_still_applies_at_the_next_startup
     assert cluster.runs("web", "alpha", within=120.0)
 
 
+CHECKED_WEB = "service web {\n run = /usr/sbin/nginx\n check = /bin/check\n start = 5s\n}\n"
+
+
 def warming_up():
     """Return a cluster in maintenance, in which a program runs but has not yet passed its first check."""
-    conf = "service web {\n run = /usr/sbin/nginx\n check = /bin/check\n start = 5s\n}\n"
-    cluster = Failover(conf, 3).start()
+    cluster = Failover(CHECKED_WEB, 3).start()
     assert cluster.runs("web", "alpha")
     assert cluster.order(Operation.LOCK, "web") == "OK"
     assert cluster.runs("web")
@@ -150,11 +152,13 @@ def warming_up():
     return cluster
 
 
-@pytest.mark.parametrize("interruption", ["start timeout", "kill", "upgrade"])
+@pytest.mark.parametrize("interruption", ["start timeout", "kill", "upgrade", "reload"])
 def test_program_that_is_still_starting_keeps_running_in_maintenance(interruption):
     cluster = warming_up()
     since = cluster.now
-    if interruption != "start timeout":
+    if interruption == "reload":
+        cluster.reload(CHECKED_WEB + "service mail {\n run = /usr/sbin/exim\n enabled = no\n}\n")
+    elif interruption != "start timeout":
         cluster.node("alpha").guard.restart(interruption)
     cluster.pass_time(13)
     assert cluster.order(Operation.MAINTENANCE_OFF, "cluster", at="beta") == "OK"
@@ -169,3 +173,24 @@ def test_start_timeout_applies_again_after_maintenance():
     assert cluster.order(Operation.MAINTENANCE_OFF, "cluster", at="beta") == "OK"
     assert cluster.wait(lambda: events(cluster, since), 2)
     assert events(cluster, since)[0].event == "ended"
+
+
+def test_edit_of_a_program_that_is_still_starting_waits_until_maintenance_ends():
+    cluster = warming_up()
+    since = cluster.now
+    cluster.reload(CHECKED_WEB.replace("nginx", "nginx -q"))
+    cluster.pass_time(13)
+    assert (events(cluster, since), cluster.running("web")) == ([], ["alpha"])
+    assert cluster.order(Operation.MAINTENANCE_OFF, "cluster", at="beta") == "OK"
+    assert cluster.wait(lambda: [one.event for one in events(cluster, since)] == ["ended", "runs"], 10)
+
+
+def test_program_that_was_still_starting_at_a_power_failure_starts_after_maintenance():
+    cluster = warming_up()
+    cluster.node("alpha").power_off()
+    cluster.settle([2, 3])
+    cluster.node("alpha").start()
+    cluster.pass_time(13)
+    assert cluster.running("web") == []
+    assert cluster.order(Operation.MAINTENANCE_OFF, "cluster", at="beta") == "OK"
+    assert cluster.wait(lambda: len(cluster.running("web")) == 1, 20)
