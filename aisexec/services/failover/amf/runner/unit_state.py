@@ -235,7 +235,7 @@ class LocalUnit:
     @property
     def is_in_maintenance(self) -> bool:
         """True if the unit's node is in maintenance."""
-        return self.env.host.table.is_in_maintenance(self.config.nodeid)
+        return self.env.is_in_maintenance
 
     @property
     def may_be_run_by_hand(self) -> bool:
