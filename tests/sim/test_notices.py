@@ -37,7 +37,7 @@ def sizes(monkeypatch):
     """Return the counters that every node's store reports. tests/cluster/test_notices.py fills a real one."""
     counters, readings = {"keys": 0, "bytes": 0, "leases": 0}, gauges.store_readings
     name = "aisexec.services.notices.engine.store_readings"
-    monkeypatch.setattr(name, lambda _, has_reserve: readings(counters, has_reserve))
+    monkeypatch.setattr(name, lambda _: readings(counters))
     return counters
 
 
@@ -105,14 +105,6 @@ def test_no_failover_is_promised_once_the_reserve_is_used_up(sizes):
         for service in "db", "app":
             assert roles.health(cluster, service).reason.startswith("It cannot fail over")
             assert roles.successors(cluster, "beta")[service].startswith("nobody: the key-value store")
-
-
-@pytest.mark.parametrize("excess", [0, 1])
-def test_store_has_no_reserve_beside_the_previous_release(excess):
-    counters = {"keys": 0, "bytes": kv.STORE_BYTES_MAX + excess, "leases": 0}
-    detail = next(gauges.store_readings(counters, has_reserve=False)).finding.detail
-    assert "Patroni cannot fail over" in detail
-    assert gauges.printable(detail).endswith("stop the nodes that run 1.7.0") == bool(excess)
 
 
 @pytest.mark.tier("ci")

@@ -24,7 +24,7 @@ SCRIPTS = {"deb": ((ROOT / "debian" / "aisexec.preinst").read_text(), "upgrade")
     [
         (WARNING, OLDEST_PEER, WARNING),
         ("healthy", "1.3.4", ADVICE),
-        (WARNING, "1.6.0", ADVICE),
+        (WARNING, "1.7.0", ADVICE),
         ("healthy", OLDEST_PEER, ""),
         ("", "", ""),
     ],

@@ -52,8 +52,6 @@ class Agreement:
     """
     loading: frozenset[int] = NO_NODES
     """Members that were still loading their journals when the ring began. They are not `present`."""
-    is_upgraded: bool = False
-    """True if all members run release 1.8.0 or a later one, as the rules PROMOTE and RESIGN require."""
     sources: frozenset[int] = NO_NODES
     """The nodes whose state replaces that of the others. Empty if no node has a complete one in memory."""
     newer_on_disk: int | None = None
@@ -166,7 +164,7 @@ class Agreement:
                 self._stop(self.view)
             elif self.view_committed and needs_renewal(self.view, self._configured):
                 self._begin(renewed(self.view, self.view.members, self._configured))
-            elif self.view_committed and self.is_upgraded:
+            elif self.view_committed:
                 self._commit_view(self.view)  # a disk may have failed, or may work again
             else:
                 self._remove_failing_member(self.view)
@@ -223,7 +221,7 @@ class Agreement:
             assert view == with_members(self.view, view.members), "only a committed view is renewed"
         self.resigned = NO_NODES
         self.promoted &= view.members
-        if self.is_upgraded and len(view.members) == 1:
+        if len(view.members) == 1:
             may_be_alone = suffices_in_pair(min(view.members), self.present, view.voter_sets)
             self.alone = view.members if may_be_alone else NO_NODES
         self.left_out |= self.statuses.keys() - view.members
@@ -274,7 +272,7 @@ class Agreement:
         """Return True if the ring seems to have enough working disks to promote this node."""
         doubtful = (self.failing | self.holders) - self.recorded_by - {nodeid}
         reliable = self.statuses.keys() - doubtful
-        return self.is_upgraded and self.view is not None and not self.view.others_may_have_quorum(reliable)
+        return self.view is not None and not self.view.others_may_have_quorum(reliable)
 
     def on_resign(self, nodeid: int, number: ViewNumber) -> None:
         """Rule RESIGN: treat a non-member with a failing disk as if it had left cleanly."""
@@ -286,14 +284,14 @@ class Agreement:
     def _view_without(self, nodeid: int, number: ViewNumber) -> View | None:
         """Return the current view if it has this number and leaves out this node of the ring."""
         view = self.view
-        if view is None or view.number != number or not self.is_upgraded:
+        if view is None or view.number != number:
             return None
         return view if nodeid in self.statuses.keys() - view.members else None
 
     def _only_disk_of_pair(self, view: View) -> frozenset[int]:
         """Return the node with the only working disk of two, if it can have quorum alone. Otherwise none."""
         working = frozenset(self.statuses) - self.failing
-        if not self.is_upgraded or view.is_first or len(working) != 1 or not self.failing:
+        if view.is_first or len(working) != 1 or not self.failing:
             return NO_NODES
         voter_sets = (*view.voter_sets, *self._configured)
         return working if suffices_in_pair(min(working), self.present, voter_sets) else NO_NODES

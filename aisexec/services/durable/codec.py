@@ -20,7 +20,7 @@ WAS_WRITABLE: Final = 2
 """The value of the field `wanted` for `Status.was_writable`, which implies it."""
 
 DAMAGED: Final = 2
-"""The value of the field `complete` for `ReplicaStatus.is_damaged`. Release 1.7.0 must not be sent it."""
+"""The value of the field `complete` for `ReplicaStatus.is_damaged`."""
 
 VOTER_SETS_MAX: Final = 64
 """Maximum number of voter sets that are decoded for one view."""

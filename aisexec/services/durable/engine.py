@@ -22,7 +22,7 @@ from typing import ClassVar, Final, TypeVar, cast
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.icmap import Change, text
 from aisexec.services.base.machine import Writes
-from aisexec.services.base.messages import EXEC_HEADER, LEVEL_1_8_0
+from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.corosync.votequorum.view import KEYS as VOTER_KEYS
@@ -383,17 +383,13 @@ class Durable(Service):
 
     # ------------------------------------------------------------- sending
 
-    @property
-    def _is_ring_upgraded(self) -> bool:
-        return self.context.protocol_level >= LEVEL_1_8_0
-
     def _own_status(self) -> Status:
         writer, decision = self._writer, self._ledger.decision
         # No other node can have formed a view since this node's, and none can do so now.
         is_current = self._lineage == decision.lineage and decision.is_sole
         is_current &= not self._is_leaving  # the others may have resumed without this node
         off = frozenset(decision.absences) - {UNLISTED} if is_current else NO_NODES
-        is_damaged = self._loader.found_damage and writer.view is None and self._is_ring_upgraded
+        is_damaged = self._loader.found_damage and writer.view is None
         replica = ReplicaStatus(writer.view, writer.complete, writer.position, is_current, off, is_damaged)
         return Status(
             replica,
@@ -557,7 +553,7 @@ class Durable(Service):
         if not self.is_loading:
             waits = self.context.nodeid not in self._agreement.first_to_record
             self._writer.begin(view, self._agreement.position, waits=waits)
-            if self.context.nodeid not in view.members and self._agreement.is_upgraded:
+            if self.context.nodeid not in view.members:
                 self._reply_to(view, has_waited=False)
         self._publish_catching_up()
         if resumes:
@@ -661,7 +657,7 @@ class Durable(Service):
         unconfigured, loading = context.aisexec_members - with_service, with_service - self._statuses.keys()
         self._agreement = Agreement(
             self._ring_seq, frozenset(context.members) - loading, self._statuses, position, self._on_view,
-            unconfigured, loading, self._is_ring_upgraded,
+            unconfigured, loading,
         )  # fmt: skip
         self.behind |= loading
         self._agreement.choose_sources()

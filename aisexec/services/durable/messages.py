@@ -1,7 +1,7 @@
 """The messages of the durable-state service. Their encodings are in aisexec.services.durable.codec.
 
 Besides the two types here there is LEAVE, which has no fields: its sender is shutting down cleanly. READY
-and RESIGN have only a view number. Release 1.7.0 does not know them.
+and RESIGN have only a view number.
 """
 
 from __future__ import annotations

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from itertools import chain
 from typing import ClassVar, cast
 
-from aisexec.services.base.messages import EXEC_HEADER, LEVEL_1_8_0
+from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.data.kv.engine import KeyValueSocket
 from aisexec.services.data.msg.engine import Msg
@@ -119,7 +119,7 @@ class Notices(Service):
         if self.has_replicas:
             yield from self._queue_gauge.readings(self._queues.table, self._queues.calls.limits)
             if self._durable is not None:
-                yield from store_readings(self._store.counters(), self.context.protocol_level >= LEVEL_1_8_0)
+                yield from store_readings(self._store.counters())
 
     # Reporting.
 

@@ -59,13 +59,13 @@ def _fullest(*usages: Usage) -> Usage:
     return max(usages, key=lambda usage: usage.share)
 
 
-def store_readings(counters: Mapping[str, int], has_reserve: bool) -> Iterator[Reading]:
+def store_readings(counters: Mapping[str, int]) -> Iterator[Reading]:
     """Yield the readings of the key-value store, given the counters of its service."""
     keys, size, leases = counters["keys"], counters["bytes"], counters["leases"]
     is_used_up = {
-        Usage(size, kv.STORE_BYTES_MAX, "bytes"): kv.is_full(0, size - has_reserve * kv.RESERVED_BYTES, 0),
-        Usage(keys, kv.KEYS_MAX, "keys"): kv.is_full(keys - has_reserve * kv.RESERVED_KEYS, 0, 0),
-        Usage(leases, kv.LEASES_MAX, "leases"): kv.is_full(0, 0, leases - has_reserve * kv.RESERVED_LEASES),
+        Usage(size, kv.STORE_BYTES_MAX, "bytes"): kv.is_full(0, size - kv.RESERVED_BYTES, 0),
+        Usage(keys, kv.KEYS_MAX, "keys"): kv.is_full(keys - kv.RESERVED_KEYS, 0, 0),
+        Usage(leases, kv.LEASES_MAX, "leases"): kv.is_full(0, 0, leases - kv.RESERVED_LEASES),
     }
     usage = max(is_used_up, key=lambda usage: (is_used_up[usage], usage.share))
     detail, is_full = str(usage), kv.is_full(keys, size, leases)
@@ -73,8 +73,6 @@ def store_readings(counters: Mapping[str, int], has_reserve: bool) -> Iterator[R
         detail += f". {NO_RESERVE}"
     elif is_full:
         detail += ". Root and the etcd gateway can still use the reserve"
-    if not has_reserve and (keys > kv.KEYS_MAX or size > kv.STORE_BYTES_MAX):
-        detail += ". Even deletions fail until you upgrade or stop the nodes that run 1.7.0"
     finding = Finding(NoticeKind.STORE_FULL, usage.unit, detail)
     yield Reading(finding, is_full, not is_full)
     finding = Finding(NoticeKind.STORE_NEARLY_FULL, usage.unit, str(usage))

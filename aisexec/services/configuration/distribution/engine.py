@@ -62,7 +62,6 @@ from aisexec.services.configuration.distribution.messages import (
 )
 from aisexec.services.configuration.distribution.preview import NO_MAINTENANCE, Maintenance
 from aisexec.services.configuration.distribution.round import Round, base_of, node_names
-from aisexec.services.failover.amf.admin.new_options import review_options
 from aisexec.services.failover.amf.admin.replica_edits import review
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.history.engine import History
@@ -99,9 +98,7 @@ class Distribution(Service):
         self._definitions = definitions
         self._amf = amf
         if amf is not None:
-            definitions.review = lambda result: review(
-                amf.table, review_options(context, amf.table.cluster, result)
-            )
+            definitions.review = lambda result: review(amf.table, result)
         self._is_encrypted = context.options.encrypted
         self._outbox = Outbox(context, UNSENT_MAX, 4 * PACKED_FILES_BYTES_MAX)
         self.catalogue = Catalogue(context, self._load, self._report_installed)

@@ -30,7 +30,7 @@ class Function(IntEnum):
     BEGINNING = 6
     """SERIAL and the first MESSAGE_BYTES_MAX of a longer request. The sender's next WRITE has the rest."""
     APPLICATION_WRITE = 7
-    """A WRITE that cannot use the reserve. This kind and the next replace WRITE from release 1.8.0 on."""
+    """A WRITE that cannot use the reserve. This kind and the next replace WRITE on the wire."""
     RESERVE_WRITE = 8
 
 

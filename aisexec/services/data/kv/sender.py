@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import OrderedDict
 from typing import Final
 
-from aisexec.services.base.messages import LEVEL_1_8_0
 from aisexec.services.base.service import Context
 from aisexec.services.data.kv import messages
 from aisexec.services.data.kv.calls import Call
@@ -70,8 +69,7 @@ class Sender:
                 self._begun = call.serial
             body = body[kv.MESSAGE_BYTES_MAX :]
         function, is_write = call.function, call.function is Function.WRITE
-        # A message counts only in its own ring, whose level is agreed before the store serves.
-        if is_write and self._context.protocol_level >= LEVEL_1_8_0:
+        if is_write:
             function = Function.APPLICATION_WRITE if call.is_of_application else Function.RESERVE_WRITE
         return self._multicast(function, serial + body, safe=not is_write)
 

@@ -39,7 +39,7 @@ class Limits(NamedTuple):
 
 
 LIMITS: Final = Limits(kv.KEYS_MAX, kv.STORE_BYTES_MAX, kv.KEYS_PER_CALL_MAX, ANSWER_BYTES_MAX, kv.LEASES_MAX)
-"""The limits of release 1.7.0, which has no reserve."""
+"""The limits without the reserve."""
 APPLICATION_LIMITS: Final = LIMITS._replace(
     keys_per_call=LIMITS.keys_per_call + 2 * kv.RESERVED_KEYS,  # one call can still list all keys
     allows_excess=True,

@@ -1,6 +1,6 @@
 """Encodes causes as the sentences that AMF nodes exchange, and decodes them.
 
-Release 1.7.0 has no field for a cause, and recognises these phrases in a message's text. They are therefore
+A message has no field for a cause, so its receiver recognises these phrases in the text. They are therefore
 part of the wire format, and must not change. Only decoders look into a text that another node has sent.
 This part of the codec is a layer of its own, because a unit's runner composes the text that it reports.
 """

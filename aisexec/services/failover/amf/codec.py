@@ -430,7 +430,7 @@ def _pack_report(report: ReplicaReport) -> bytes:
 
 
 def _pack_record_status(status: RecordStatus) -> bytes:
-    # Release 1.7.0 lacks `can_store`, and takes a negative version for one that is too old.
+    # The format has no field for `can_store`, so the sign of the version carries it.
     stored = status.stored if status.can_store else ~status.stored
     return _RECORD_STATUS.pack(status.group, stored, status.is_certain, status.remembers)
 

@@ -382,7 +382,7 @@ class Amf(Service):
         time, digest = codec.decode_stamp(data)
         if sender == self.context.nodeid:
             self._reports.on_delivered(bytes(data))
-        has_own_digest = self.sync.on_delivered(sender, digest)
+        has_own_digest = self.sync.on_delivered(digest)
         sender_participates = sender in self.table.present
         if function is Function.CLEAN and not (self.status.participates and sender_participates):
             self._on_report_across_mismatch(sender, codec.decode(function, data))
@@ -396,7 +396,6 @@ class Amf(Service):
                 self.sync.request_comparison()
         elif sender_participates:
             # A reload has overtaken the message, or this node has yet to make the sender's reload.
-            self.sync.on_dropped()
             message = codec.decode(function, data)
             if isinstance(message, ReloadPosition):
                 self.sync.on_reload_position(sender, message)

@@ -8,7 +8,6 @@ from dataclasses import replace
 from aisexec.config.types.cluster import Cluster
 from aisexec.config.types.findings import Finding
 from aisexec.config.types.options import AMF_CONF, ConfigResult
-from aisexec.services.base.messages import LEVEL_1_8_0
 from aisexec.services.failover.amf.table.data_sets import match_records, stored_data_sets
 from aisexec.services.failover.amf.table.data_updates import continuing_primary
 from aisexec.services.failover.amf.table.state import Table, wanted_data
@@ -32,18 +31,12 @@ def _unclear_data(table: Table, cluster: Cluster) -> Iterator[str]:
     """Yield a warning for each service that may have the data of a record which it does not continue."""
     wanted = wanted_data(cluster)
     stored = stored_data_sets(table.attributes)
-    in_effect = match_records(table.attributes, wanted, table.protocol_level)
-    for number, match in match_records(table.attributes, wanted, LEVEL_1_8_0).items():
+    for number, match in match_records(table.attributes, wanted).items():
         if not match.candidates:
             continue
         service = match.wanted.service
         command = f"aisctl service promote {service} NODE --accept-data-loss"
-        if not in_effect[number].candidates:
-            yield (
-                f"{service} gets another agent while a member runs release 1.7.0, so the cluster will forget"
-                " which replicas are stale, and may promote one. Upgrade all nodes first."
-            )
-        elif continuing_primary(table, match):
+        if continuing_primary(table, match):
             yield (
                 f"{service} gets another agent, so only its primary will count as current at first."
                 f" If the primary is lost during the change, choose a replica with: {command}."

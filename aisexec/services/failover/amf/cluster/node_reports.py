@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from aisexec.services.base.messages import LEVEL_1_8_0
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.config_mismatch import ConfigMismatch
 from aisexec.services.failover.amf.cluster.handover import Handover
@@ -98,9 +97,6 @@ class NodeReports:
         """True if the guard has failed to stop everything, and this node can list what is left."""
         status = self._status
         if self._local.host.guard_stop_failure is None:
-            return False
-        # An older member would not know the flag `is_stuck`.
-        if status.table.protocol_level < LEVEL_1_8_0:
             return False
         return status.has_units and self._leftover_reports.is_all_named and not status.is_leaving
 

@@ -11,7 +11,6 @@ from collections.abc import Callable
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.base.messages import LEVEL_1_8_0
 from aisexec.services.base.timers import Alarm
 from aisexec.services.disk.engine import DiskMonitor
 from aisexec.services.durable.voters import current_voters, voters
@@ -182,7 +181,7 @@ class ReplicaKeeper:
 
     @property
     def _has_bad_disk(self) -> bool:
-        return not self._disks.is_state_dir_writable and self._status.table.protocol_level >= LEVEL_1_8_0
+        return not self._disks.is_state_dir_writable
 
     def _lacks_disk_for_promotion(self, group: Group) -> bool:
         """Return True if the local replica could become the primary only by a write that the disk refuses."""
@@ -368,8 +367,7 @@ class ReplicaKeeper:
         The contenders stay, because this node may have missed a promotion of one of them.
         """
         table = self._status.table
-        may_act = self._ledger.decision.term is not None and table.protocol_level >= LEVEL_1_8_0
-        if not may_act or self.may_be_fenced or self._is_proposing(group):
+        if self._ledger.decision.term is None or self.may_be_fenced or self._is_proposing(group):
             return
         reduced = record._replace(current=record.current & _possible_followers(table, group))
         if reduced != record:

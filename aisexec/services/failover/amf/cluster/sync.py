@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from aisexec import icmap
 from aisexec.config.types.cluster import NOTHING
 from aisexec.services.base.exchange import Exchange, Origin, State, Version
-from aisexec.services.base.messages import LEVEL_1_8_0, exec_id
+from aisexec.services.base.messages import exec_id
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.corosync.cmap.runtime_keys import FORCE_GATHER
@@ -187,11 +187,6 @@ class TableSync:
             return None
         return (status.ring_seq ^ self._reloads) & LOW_32_BITS
 
-    @property
-    def _compares_positions(self) -> bool:
-        """True if every member follows each reload with `ReloadPosition`."""
-        return self._status.table.protocol_level >= LEVEL_1_8_0
-
     def on_reload(self) -> ReloadPosition | None:
         """Record a reload and its position in the message order. Return the message to send, if any.
 
@@ -202,27 +197,14 @@ class TableSync:
         self._unconfirmed = set(self._status.table.present) - {self._context.nodeid}
         self._recent_reloads.append(self._reloads)
         is_between_exchanges = self._ring and self._trans is None
-        if is_between_exchanges and self._compares_positions:
+        if is_between_exchanges:
             return ReloadPosition(self._ring, self._reloads)
         return None
 
-    def on_delivered(self, nodeid: int, digest: int) -> bool:
+    def on_delivered(self, digest: int) -> bool:
         """Count a delivered message, and return True if its sender has this node's amf.conf."""
         self.position += 1
-        if digest != self._digest:
-            return False
-        if not self._compares_positions:
-            self._unconfirmed.discard(nodeid)
-        return True
-
-    def on_dropped(self) -> None:
-        """Handle a participating member's message that has the digest of another amf.conf.
-
-        The message may only have been in flight at a reload that all members have made together. Without
-        `ReloadPosition`, it takes a new ring to tell that from a member that has reloaded differently.
-        """
-        if not self._compares_positions:
-            self.request_comparison()
+        return digest == self._digest
 
     def on_reload_position(self, nodeid: int, message: ReloadPosition) -> None:
         """Check that this node has made the same reloads as a member, and so dropped the same messages."""

@@ -15,7 +15,6 @@ from typing import Final, NamedTuple
 from aisexec.config.types.cluster import Cluster, Component, Group
 from aisexec.config.types.disks import source_of
 from aisexec.config.types.resources import resource_key, short_hash
-from aisexec.services.base.messages import LEVEL_1_8_0
 from aisexec.services.failover.amf.names import resource_name
 from aisexec.services.failover.amf.table.attributes import AttributeKey, Attributes
 from aisexec.services.failover.amf.table.replica_record import RECORD_PREFIX, record_key
@@ -132,11 +131,8 @@ def _parse(name: str, text: str | None) -> DataSet:
         return DataSet(name)
 
 
-def match_records(attributes: Attributes, wanted: Mapping[int, DataSet], level: int) -> dict[int, Match]:
-    """Return the record of each group, given the data that each one wants. No two groups get the same.
-
-    `level` is the protocol level whose rules apply.
-    """
+def match_records(attributes: Attributes, wanted: Mapping[int, DataSet]) -> dict[int, Match]:
+    """Return the record of each group, given the data that each one wants. No two groups get the same."""
     stored = stored_data_sets(attributes)
     continued = _continued(attributes, stored, wanted)
     found = {number: Match(name, wanted[number]) for number, name in continued.items()}
@@ -149,7 +145,7 @@ def match_records(attributes: Attributes, wanted: Mapping[int, DataSet], level: 
             return True
         if name in in_use:
             return False
-        return old.may_be(data) or (level >= LEVEL_1_8_0 and old.may_have_new_agent(data))
+        return old.may_be(data) or old.may_have_new_agent(data)
 
     for number in sorted(wanted.keys() - continued.keys()):
         data = wanted[number]

@@ -174,7 +174,6 @@ def on_merge(table: Table) -> None:
 def on_protocol_level(table: Table, level: int) -> None:
     """Record which release's placement rules apply in the new ring."""
     table.protocol_level = level
-    table.attributes.derived = None  # the level decides which record a service has
 
 
 def on_new_ring(table: Table, *, all_report: bool) -> None:

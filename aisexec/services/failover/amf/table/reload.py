@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from aisexec.config.types.cluster import Cluster, Group, Instance
-from aisexec.services.base.messages import LEVEL_1_8_0
 from aisexec.services.failover.amf.table.records import NodeState
 from aisexec.services.failover.amf.table.renaming import match_units, with_component_names
 from aisexec.services.failover.amf.table.stamps import Stamps
@@ -30,8 +29,7 @@ def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
     new.is_splitting = old.is_splitting
     new.checksum = old.checksum
     new.protocol_level = old.protocol_level
-    if old.protocol_level >= LEVEL_1_8_0:  # an older member empties the set, and all tables must be equal
-        new.stopping = old.stopping
+    new.stopping = old.stopping
     new.phase = old.phase
     new.last_serial = old.last_serial
     new.admin_time = old.admin_time

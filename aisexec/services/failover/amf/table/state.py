@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from aisexec.config.types.cluster import Cluster, Group, Redundancy, Unit
-from aisexec.services.base.messages import LEVEL_1_8_0, PROTOCOL_LEVEL
+from aisexec.services.base.messages import PROTOCOL_LEVEL
 from aisexec.services.failover.amf.messages import FIT, Fitness, RecordStatus, ReplicaReport
 from aisexec.services.failover.amf.names import in_words, resource_name
 from aisexec.services.failover.amf.table.attributes import AttributeKey, Attributes
@@ -445,7 +445,7 @@ class Table:
         attributes = self.attributes
         if attributes.derived is None or attributes.derived[0] is not self.cluster:
             wanted = wanted_data(self.cluster)
-            attributes.derived = self.cluster, match_records(attributes, wanted, self.protocol_level)
+            attributes.derived = self.cluster, match_records(attributes, wanted)
         matches: Mapping[int, Match] = attributes.derived[1]
         return matches
 
@@ -479,7 +479,7 @@ class Table:
         """Return True if the promotion of a unit's replica needs a write that its node's disk cannot do."""
         group = self.cluster.groups[unit.group]
         status = self.record_statuses(group).get(unit.nodeid)
-        return status is not None and not status.can_store and self.protocol_level >= LEVEL_1_8_0
+        return status is not None and not status.can_store
 
     def is_record_certain(self, group: Group) -> bool:
         """Return True if no absent node can have a newer replica record for the group than the members."""

@@ -6,7 +6,7 @@ from dataclasses import fields
 
 import pytest
 
-from aisexec.services.base.messages import LEVEL_1_8_0, PROTOCOL_LEVEL
+from aisexec.services.base.messages import PROTOCOL_LEVEL
 from aisexec.services.failover.amf.table import events
 from aisexec.services.failover.amf.table.reload import migrate
 from aisexec.services.failover.amf.table.snapshot import restore, snapshot
@@ -80,10 +80,3 @@ def test_transition_has_the_declared_effect(samples, column, transition):
             blank = Table(table.cluster)
             expected = {"carried": table, "kept": table, "omitted": blank, "reset": blank}[effect]
             assert getattr(without_details(transition(copied(table))), name) == getattr(expected, name), name
-
-
-def test_reload_beside_an_older_member_forgets_a_shutdown_as_that_member_does(samples):
-    table = copied(samples["stopping"])
-    table.protocol_level = LEVEL_1_8_0 - 1
-    assert table.stopping
-    assert not reloaded(table).stopping
