@@ -64,13 +64,13 @@ def client_for_web(cluster, at):
 
 
 @pytest.mark.parametrize("has_old_member", [False, True])
-def test_dropped_message_forces_a_ring_only_beside_the_previous_release(monkeypatch, has_old_member):
+def test_dropped_message_forces_no_ring(monkeypatch, has_old_member):
     cluster, interception = running(monkeypatch, messages.UnitPresence, has_old_member=has_old_member)
     ring = cluster.totem(1).ring_id
     cluster.node("alpha").guard.kill("web")
     interception.reload()
-    assert has_forced_ring(cluster) == has_old_member
-    assert (cluster.totem(1).ring_id != ring) == has_old_member
+    assert not has_forced_ring(cluster)
+    assert cluster.totem(1).ring_id == ring
     assert cluster.runs("web", "alpha")
     assert cluster.runs("added", "beta")
 
@@ -104,7 +104,7 @@ def test_error_report_takes_effect_once(monkeypatch, at, has_old_member):
     assert client_for_web(cluster, at).report_error(FAIL_OVER) is CsError.OK
     interception.reload()
     assert cluster.runs("web", "beta", within=5)
-    assert has_forced_ring(cluster) == has_old_member
+    assert not has_forced_ring(cluster)
     assert cluster.engine().table.failovers == 1
 
 

@@ -72,11 +72,3 @@ def test_primary_with_a_full_disk_stays_promoted_while_daemons_restart():
         cluster.node(name).restart(0.2)
         cluster.pass_time(2)
         assert promoted(cluster) == [primary]
-
-
-def test_disks_are_not_considered_beside_the_previous_release():
-    cluster = Failover(DB, 3)
-    cluster.node("gamma").is_previous_release = True
-    assert primary_of(cluster) != "alpha"
-    fill_disk(cluster, "alpha")
-    assert NO_DISK not in "".join(cluster.why("db", "alpha"))

@@ -151,13 +151,6 @@ def test_preview_says_that_the_rollback_of_an_agent_needs_the_operator():
     assert "even if db has a primary now" in warning
 
 
-def test_copied_agent_gets_a_new_record_and_a_warning_beside_the_previous_release():
-    cluster, primary, replica = started(previous="beta")
-    leave_only_a_stale_replica(cluster, primary, replica)
-    assert "Upgrade all nodes first" in edit(cluster, COPY)
-    assert promoted(cluster) == [replica]
-
-
 @pytest.mark.tier("all")
 @pytest.mark.parametrize("has_primary", [False, True])
 def test_power_loss_after_each_write_of_a_change_of_the_agent(has_primary):

@@ -206,21 +206,11 @@ def test_option_needs_after():
         described(DB + FAR.replace("after = db", ""), 2)
 
 
-def test_option_is_refused_until_all_nodes_are_upgraded_and_then_restarts_nothing():
+def test_option_is_accepted_beside_the_previous_release_and_restarts_nothing():
     cluster = Failover(DB + FAR.replace("restart_with = db", ""))
-    gamma = cluster.node("gamma")
-    gamma.is_previous_release = True
+    cluster.node("gamma").is_previous_release = True
     assert cluster.start().runs("far", "beta")
     since = len(cluster.history.records)
-    for culprit in ("a member", "node 3"):
-        with pytest.raises(AssertionError):
-            cluster.reload(DB + FAR)
-        assert any(f"restart_with cannot be used yet, because {culprit}" in line for line in cluster.log(1))
-        gamma.power_off()
-        cluster.pass_time(6)
-    gamma.is_previous_release = False
-    gamma.start()
-    cluster.pass_time(6)
     cluster.reload(DB + FAR)
     cluster.pass_time(3)
     assert cluster.engine().table.cluster.groups[1].restarts_with == (0,)

@@ -90,13 +90,11 @@ def test_stopped_service_leaves_a_stuck_node_that_quorum_needs():
     assert "Next step" in why
 
 
-def released_while_stuck(fault, previous=""):
+def released_while_stuck(fault):
     """Return a cluster that has taken over from alpha, which cannot stop db and is about to return."""
     db = service("db", "nodes = alpha beta", "agent = ocf:sim:Database", "stop = 3s")
     ip = service("ip", "nodes = alpha gamma beta", "address = 192.0.2.100/24")
     cluster = Failover(db + ip + service("web", "nodes = gamma beta", "run = /bin/web"), 3)
-    if previous:
-        cluster.node(previous).is_previous_release = True
     cluster.start().pass_time(4)
     alpha = cluster.node("alpha")
     alpha.guard.inject("wedged", "db", 70)
@@ -142,13 +140,6 @@ def test_successor_of_a_stuck_unit_restarts_in_place():
     cluster.node("beta").guard.kill("db")
     assert cluster.wait(lambda: cluster.running("db", "Database") == ["alpha"], 1)
     assert cluster.wait(lambda: cluster.running("db", "Database") == ["alpha", "beta"], 20), cluster.why("db")
-
-
-def test_stuck_node_reports_once_the_previous_release_has_left():
-    cluster = released_while_stuck("cut", previous="gamma")
-    cluster.pass_time(6)
-    assert not cluster.engine("gamma").table.nodes[1].ready
-    assert_others_fail_over(cluster)
 
 
 @pytest.mark.tier("release")

@@ -53,15 +53,6 @@ def test_replica_that_was_away_from_a_stuck_primary_is_not_promoted(fault):
     assert cluster.wait(lambda: replica in promoted(cluster), 5)
 
 
-def test_stuck_primary_leaves_the_record_alone_beside_the_previous_release():
-    cluster = Failover(DB, 3)
-    cluster.node("gamma").is_previous_release = True
-    replica = fail_to_stop(cluster, primary_of(cluster))
-    cluster.node(replica).power_off()
-    cluster.pass_time(10)
-    assert replica in current(cluster, "gamma")
-
-
 def test_stuck_primary_continues_alone_only_once_the_record_is_stored():
     database = Database("three", DB)
     cluster, primary = database.cluster, database.first

@@ -29,7 +29,6 @@ THREE = "nodes 1 2 3\nquorum provider=1\n" + each(0, "start") + put(1, 1, 2000)
 PAIR = "nodes 1 2\nquorum provider=1 two_node=1\nkeys amf.fence=/bin/off\n"
 PAIR += each(0, "start", (1, 2)) + put(1, 1)
 DEVICE = "nodes 1 2\nquorum provider=1 device=1 qnetd=1\n" + each(0, "start", (1, 2)) + put(1, 1)
-PREVIOUS = "0 release 2 previous\n"
 
 HUNG = THREE + "3 stall 3 17\n" + put(5, 2) + "6 leave 1\n7 start 1\n"
 # After the power cut, node 3 needs a new segment. Node 2 leaves while node 1 copies, so only 3 is a member.
@@ -69,11 +68,6 @@ def test_hung_disk_counts_again_when_it_resumes():
     assert (run.has_served(18), run.has_served(24), run.members) == (True, True, {1, 3})
 
 
-def test_beside_the_previous_release_a_restart_waits_until_the_hang_is_detected():
-    run = Run(PREVIOUS + HUNG + put(10, 1) + put(18, 1), 19.5)
-    assert (run.has_served(10), run.has_served(18)) == (False, True)
-
-
 def test_only_member_with_a_full_disk_passes_its_state_on_and_stops_at_once():
     run = Run(FULL + put(30, 2) + "32 leave 3\n" + put(36, 1), 38)
     assert (run.has_served(30), run.has_served(36), set(run.health)) == (True, True, {1, 2})
@@ -82,15 +76,6 @@ def test_only_member_with_a_full_disk_passes_its_state_on_and_stops_at_once():
 def test_stop_of_the_only_member_waits_until_another_disk_has_the_state():
     run = Run(FULL + "14.5 leave 3\n" + put(36, 1), 38)
     assert (run.has_served(36), set(run.health)) == (True, {1, 2})
-
-
-@pytest.mark.tier("release")
-def test_beside_the_previous_release_the_status_names_the_full_disk_and_the_stop_does_not_wait():
-    plan = "0 release 3 previous\n" + FULL
-    health = Run(plan, 30).health
-    assert {one.state for one in health.values()} == {Health.FAILED}
-    assert health[1].reason.endswith("cannot be written on 3.")
-    assert set(Run(plan + "30 leave 3\n", 35).health) == {1, 2}
 
 
 def test_ring_numbers_lost_with_a_hung_disk_do_not_let_an_older_state_win():
@@ -180,20 +165,14 @@ def test_two_nodes_restart_in_turn_beside_a_full_disk():
     assert (run.has_served(9), run.has_served(18)) == (True, True)
 
 
-@pytest.mark.parametrize(
-    "plan", [PREVIOUS + PAIR, PAIR + "4 leave 1\n7 start 1\n"], ids=["previous release", "was alone"]
-)
-def test_two_nodes_that_need_the_hung_disk_say_so(plan):
+def test_two_nodes_that_need_the_hung_disk_say_so():
+    plan = PAIR + "4 leave 1\n7 start 1\n"
     run = Run(plan + "3 stall 2 25\n" + put(23, 1), 25)
     assert not run.has_served(23)
     assert {one.state for one in run.health.values()} == {Health.FAILED}
     assert run.health[1].reason.endswith("cannot be written on 2.")
 
 
-@pytest.mark.parametrize(
-    "plan",
-    [PREVIOUS + PAIR, PAIR + "4 leave 1\n7 start 1\n29 go-on 1\n"],
-    ids=["previous release", "was alone"],
-)
-def test_two_nodes_that_need_the_hung_disk_go_on_once_its_node_is_stopped(plan):
+def test_two_nodes_that_need_the_hung_disk_go_on_once_its_node_is_stopped():
+    plan = PAIR + "4 leave 1\n7 start 1\n29 go-on 1\n"
     assert Run(plan + "3 stall 2 35\n23 leave 2\n" + put(31, 1), 33).has_served(31)

@@ -117,9 +117,6 @@ def test_only_go_on_replaces_the_last_journal_by_an_empty_state(plan):
 
 
 @pytest.mark.tier("ci")
-@pytest.mark.parametrize(
-    "plan", [HEALTHY_PEER, NEW_DISK + "4 release 2 previous\n"], ids=["healthy peer", "previous release"]
-)
-def test_damaged_files_are_kept_if_the_ring_resumes_by_itself(plan):
-    ((health, _, writes),) = play_with_damage(plan + "7 use 1 12 kv\n7 kv.put 1 12 b 20\n", 12)
+def test_damaged_files_are_kept_if_the_ring_resumes_by_itself():
+    ((health, _, writes),) = play_with_damage(HEALTHY_PEER + "7 use 1 12 kv\n7 kv.put 1 12 b 20\n", 12)
     assert (health.state, writes[0]) == (Health.HEALTHY, KeepSegments((1,), is_damaged=True))

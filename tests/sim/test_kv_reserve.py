@@ -90,16 +90,12 @@ def test_application_fills_its_share_and_the_reserve_outlasts_a_restart(cluster,
 
 @pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("unit", GROWTH)
-def test_previous_release_takes_a_store_above_its_limits_and_its_rules_apply(cluster, unit):
+def test_reserve_can_be_used_beside_the_previous_release(cluster, unit):
     root = cluster.clients[1]
     fill(connect(cluster, 1, is_application=True), unit)
     assert succeeds(root, GROWTH[unit]())
     before = common_contents(cluster)
     restart(cluster, 3, is_previous=True)
-    assert common_contents(cluster) == before
-    assert fill(root, unit) == 0
-    assert succeeds(root, kv.Delete(b"absent")) == (unit == "leases")
-    restart(cluster, 3)
     assert common_contents(cluster) == before
     assert fill(root, unit) > 0
     assert common_contents(cluster) != before
@@ -127,6 +123,6 @@ def test_replicas_agree_on_calls_during_a_join_and_a_copy(cluster, is_previous):
     cluster.pass_time(1)
     leader = common_contents(cluster)[0][-1]
     results = [answer.result for answer in root.answers]
-    assert leader.version == len(results) - results.count(NO_SPACE) > 0
-    assert (NO_SPACE in results) == is_previous
+    assert leader.version == len(results) > 0
+    assert NO_SPACE not in results
     assert {answer.result for answer in application.answers} == {NO_SPACE}
