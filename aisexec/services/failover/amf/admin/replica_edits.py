@@ -31,7 +31,7 @@ def _unclear_data(table: Table, cluster: Cluster) -> Iterator[str]:
     """Yield a warning for each service that may have the data of a record which it does not continue."""
     wanted = wanted_data(cluster)
     stored = stored_data_sets(table.attributes)
-    for number, match in match_records(table.attributes, wanted).items():
+    for match in match_records(table.attributes, wanted).values():
         if not match.candidates:
             continue
         service = match.wanted.service
