@@ -140,8 +140,8 @@ def test_durable_checkpoint_without_retention_is_logged(cluster):
 
 
 @pytest.mark.tier("ci")
-def test_command_of_the_upgrade_page_repairs_the_retention(cluster):
-    _, *arguments = shlex.split(Page("upgrading", site=None).command("python3 -c"))
+def test_command_of_the_manual_repairs_the_retention(cluster):
+    _, *arguments = shlex.split(Page("reference/older-releases", site=None).command("python3 -c"))
     as_in_1_7_0 = ckpt.Attributes(max_sections=4, retention_duration=0)
     with connect(cluster[1]) as handle:
         with handle.open("sessions", as_in_1_7_0, durable=True) as sessions:
@@ -161,8 +161,7 @@ def test_mappings_work_beside_the_previous_release(new_cluster):
     cluster.start()
     with connect(cluster[1]) as one, connect(cluster[2]) as two, inside(cluster[2]):
         old, new = one.mapping("state", durable=True), two.mapping("state", durable=True)
-        with pytest.raises(errors.NotSupportedError, match="too old"):
-            old.changes()
+        assert old.changes() == RESET
         assert new.changes() == RESET
         old.update(a=b"1")
         assert new.changes(TIMEOUT).changed == ["a"]

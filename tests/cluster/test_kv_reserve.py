@@ -1,4 +1,4 @@
-"""Release 1.7.0 with a store that has grown into the reserve, and so is above that release's limits."""
+"""The previous release with a store that has grown into the reserve."""
 
 import os
 import shutil
@@ -9,7 +9,6 @@ import pytest
 import libais
 from aisexec.host.state import JOURNAL_FOLDER
 from aisexec_ipc import kv
-from libais.errors import NoSpaceError
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
 from tests.harness.node import python_of
@@ -54,9 +53,8 @@ def test_previous_release_copies_and_restores_the_whole_store(new_cluster, tmp_p
         cluster.start()
         for node in cluster.nodes.values():
             assert call(node, kv.Status()).keys == COUNT
-            for request in kv.Put(b"new"), kv.Delete(b"0"):
-                with pytest.raises(NoSpaceError):
-                    call(node, request)
+            call(node, kv.Put(b"new"))
+            assert call(node, kv.Delete(b"new")).total == 1
     cluster[2].stop()
     cluster[2].install(None)
     cluster.start()

@@ -71,11 +71,11 @@ class Pair:
         evidence = "aisctl status || :; systemctl list-jobs; journalctl -n 60"
         wait_until(succeeds, TIMEOUT, lambda: f"{script}\n{self.machine.call(evidence)[1]}", poll=1.0)
 
-    def replace_package(self, package, later_unit):
+    def replace_package(self, package):
         before = self.jobs.read_text()
         self.servers.install(self.active, package)
         self.wait_for("journalctl -u corosync | grep -q 'guard has upgraded itself'")
-        self.wait_for(f"systemctl show --property=Before shop | grep -q {later_unit}; aisctl status")
+        self.wait_for(f"systemctl show --property=Before shop | grep -q {TARGET}; aisctl status")
         assert self.jobs.read_text() == before
 
     def check_restart_with(self, unit):
@@ -117,7 +117,7 @@ def new_pair(tmp_path):
 def test_restart_waits_for_no_unit_and_shutdown_keeps_the_order(new_pair, is_upgraded):
     pair = new_pair(released_package(PREVIOUS) if is_upgraded else None)
     if is_upgraded:
-        pair.replace_package(None, TARGET)
+        pair.replace_package(None)
     assert pair.machine.call(f"systemctl stop {TARGET}")[0] != 0
     pair.check_restart_with("iscsid.service")
     pair.check_restart_with("shop.service")
@@ -126,7 +126,7 @@ def test_restart_waits_for_no_unit_and_shutdown_keeps_the_order(new_pair, is_upg
 
 def test_shutdown_keeps_the_order_after_a_downgrade(new_pair):
     pair = new_pair()
-    pair.replace_package(released_package(PREVIOUS), "corosync.service")
+    pair.replace_package(released_package(PREVIOUS))
     pair.check_shutdown()
 
 
