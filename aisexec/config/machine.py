@@ -14,6 +14,7 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from aisexec.config.certificates import read_expiries
+from aisexec.config.fstab import Fstab
 from aisexec.config.keyfile import KeyFileError, exposure, read_key
 from aisexec.config.limits import KEY_SIZE_MIN
 from aisexec.config.resolver import IPAddress, Resolver
@@ -130,8 +131,8 @@ class Machine:
     """
     account_problem: Callable[[str], str] = _no_problem
     """Returns why no process can run as NAME or NAME:GROUP, or ""."""
-    mounted_at_boot: Callable[[str, str], str] = lambda device, directory: ""
-    """Returns the fstab(5) line that mounts the device or the directory at boot, or ""."""
+    fstab: Fstab | None = None
+    """The machine's /etc/fstab, or None if not searched."""
     started_at_boot: Callable[[str], str] = _no_problem
     """Returns the systemd unit to disable so that the given unit does not start at boot, or ""."""
     unit_problem: Callable[[str], str] = _no_problem
@@ -256,7 +257,7 @@ def this_machine(addresses: Sequence[LocalAddress], environ: Mapping[str, str] =
         _no_problem,
         _no_problem,
         cache(account_problem),
-        mounted_at_boot,
+        Fstab(),
         partial(started_at_boot, directories=UnitDirectories(UNIT_DIRECTORIES)),
         partial(unit_problem, directories=UnitDirectories(UNIT_FILES)),
         device_problem,
@@ -424,17 +425,6 @@ def _describe(command: Sequence[str], environ: Mapping[str, str]) -> str:
         last_line = answer.stderr.decode("utf-8", "replace").strip().rpartition("\n")[2]
         raise ValueError(last_line or f"exit status {answer.returncode}")
     return answer.stdout.decode("utf-8", "replace")
-
-
-def mounted_at_boot(device: str, directory: str, table: str = "/etc/fstab") -> str:
-    """Return the fstab line without `noauto` that names the device or the directory, or ""."""
-    with suppress(OSError), open(table, encoding="utf-8", errors="replace") as lines:
-        for line in lines:
-            fields = line.split()
-            concerns = fields[:1] == [device] or fields[1:2] == [directory]
-            if concerns and "noauto" not in "".join(fields[3:4]).split(","):
-                return " ".join(fields)
-    return ""
 
 
 UNIT_DIRECTORIES: Final = (

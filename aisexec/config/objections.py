@@ -6,12 +6,14 @@ change that can still be refused, they are errors.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Container
 from dataclasses import replace
 from functools import cache
 
 from aisexec.config.drbd import pacemaker_handler
 from aisexec.config.effective import effective
+from aisexec.config.fstab import Fstab
 from aisexec.config.load import Loaded
 from aisexec.config.machine import Machine
 from aisexec.config.model import Effective
@@ -26,6 +28,7 @@ def searching_files(machine: Machine) -> Machine:
     return replace(
         machine,
         resolve_peer=None,
+        fstab=Fstab(resolve=os.path.realpath),
         drbd_handler=cache(pacemaker_handler),
         show_units_soon=queries.prefetch,
         grouped_units=queries.parts,

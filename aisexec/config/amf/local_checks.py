@@ -9,7 +9,9 @@ from aisexec.config.amf.grammar import Item
 from aisexec.config.amf.pacemaker_only import check_agent, check_drbd
 from aisexec.config.amf.parameters import can_be_promoted, read_parameters
 from aisexec.config.amf.steps import Step
+from aisexec.config.fstab import FSTAB
 from aisexec.config.types.cluster import META, NODE_LIST, SHIPPED_SCRIPTS, Component, Kind, Node
+from aisexec.config.types.disks import mount_unit_of, source_of
 
 
 def check_on_this_node(step: Step, component: Component, builder: Builder, *, follows_agent: bool) -> None:
@@ -35,9 +37,6 @@ def check_on_this_node(step: Step, component: Component, builder: Builder, *, fo
     ):
         _check_parameters(step.item, component, builder)
     check_drbd(step.item, component, builder)
-    if component.mount[0] and (line := machine.mounted_at_boot(*component.mount[:2])):
-        what = f"/etc/fstab mounts it at boot, even if the service runs on another node: {line}"
-        _warn(step.item, what, "add the option noauto to that line", builder)
     if component.mount[0] and not follows_agent:  # An agent such as DRBD's creates the device.
         _warn(step.item, machine.device_problem(component.mount[0]), "set it up", builder)
     if step.item.key == "unit":
@@ -50,6 +49,24 @@ def check_on_this_node(step: Step, component: Component, builder: Builder, *, fo
     if "directory" in step.lines:
         problem = machine.directory_problem(component.directory)
         _warn(step.lines["directory"], problem and f"{component.directory}: {problem}", "create it", builder)
+
+
+def check_fstab(item: Item, component: Component, builder: Builder, *, moves: bool) -> None:
+    """Report the fstab lines that mount a step's file system at boot. For an exclusive disk, object to them.
+
+    `moves` is True if the step runs on one of several nodes at a time.
+    """
+    fstab = builder.machine.fstab
+    if fstab is None:
+        return
+    unit = mount_unit_of(component)
+    source = fstab.source_of_unit(unit) if unit else source_of(component)
+    if source is None or not source.device:
+        return
+    report = _object if moves and source.is_exclusive else _warn
+    for entry in fstab.mounted_at_boot(source):
+        what = f"line {entry.number} of {FSTAB} mounts it at boot, even if the service runs on another node"
+        report(item, f"{what}: {entry.text}", entry.remedy, builder)
 
 
 def _check_unit(item: Item, unit: str, builder: Builder) -> None:

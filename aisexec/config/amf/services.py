@@ -19,16 +19,17 @@ from aisexec.config.amf.hooks import HOOK_KEYS, hooks_of
 from aisexec.config.amf.local_checks import (
     check_addresses,
     check_command,
+    check_fstab,
     check_node_list,
     check_on_this_node,
 )
 from aisexec.config.amf.node_checks import node_checks_of, with_role_checks
 from aisexec.config.amf.placement import PLACEMENT_KEYS, SEPARATIONS, flag, with_placement
 from aisexec.config.amf.standby import arranged, replicas
-from aisexec.config.amf.steps import OPTION_KEYS, PROGRAMS, STEP_OPTIONS, steps_of
+from aisexec.config.amf.steps import OPTION_KEYS, PROGRAMS, STEP_OPTIONS, Step, steps_of
 from aisexec.config.problems import Where
 from aisexec.config.types.cluster import ALL, Component, Group, Instance, Kind, Node, Part, Redundancy, Unit
-from aisexec.config.types.disks import may_be_disk
+from aisexec.config.types.disks import device_of, may_be_disk
 
 SERVICE_KEYS: Final = (
     "nodes", "copies", "cleanup", "with", "after", "node_checks", "address_probe", "unfenced_takeover",
@@ -52,9 +53,11 @@ def add_service(block: Block, builder: Builder) -> None:
     nodes = _nodes(items.get("nodes"), block.where, builder)
     copies = _copies(items.get("copies"), builder)
     is_here = any(node.nodeid == builder.here for node in nodes)
-    steps = _components(block, nodes, builder, is_here=is_here)
+    written = steps_of(block, builder)
+    steps = _components(block, written, nodes, builder, is_here=is_here)
     if not steps or not nodes:
         return
+    lines = [(step.item, made[0]) for step, made in zip(written, steps, strict=True)]
     if "cleanup" in items:
         last = cleanup(items["cleanup"], builder)
         steps = [[last], *steps]
@@ -90,11 +93,22 @@ def add_service(block: Block, builder: Builder) -> None:
     group = replace(group, node_checks=node_checks_of(items.get("node_checks"), builder))
     group = with_role_checks(group, items, builder, has_replicas=any(step.standby for step in components))
     group = replace(group, hooks=hooks_of(items, builder, is_here=is_here))
+    if is_here:
+        _check_fstab(lines, components, builder, can_move=group.is_single_copy and len(nodes) > 1)
     for key in ("with", "after", "restart_with", *SEPARATIONS):
         if key in items:
             builder.relations.append((items[key], name))
     units = [_unit(node, f"safSu={node.name},{group.name}", components) for node in nodes]
     builder.add(group, _with_takeover(units, group, items.get("unfenced_takeover"), builder), instances)
+
+
+def _check_fstab(
+    lines: list[tuple[Item, Component]], components: list[Component], builder: Builder, *, can_move: bool
+) -> None:
+    """Check each step's line against fstab. Only the final `components` show which disks a replica owns."""
+    disks = {device_of(component) for component in components if may_be_disk(component)}
+    for item, component in lines:
+        check_fstab(item, component, builder, moves=can_move and device_of(component) in disks)
 
 
 def _with_takeover(units: list[Unit], group: Group, item: Item | None, builder: Builder) -> list[Unit]:
@@ -194,9 +208,10 @@ def _shared(
     return found
 
 
-def _components(block: Block, nodes: list[Node], builder: Builder, *, is_here: bool) -> list[list[Component]]:
+def _components(
+    block: Block, steps: list[Step], nodes: list[Node], builder: Builder, *, is_here: bool
+) -> list[list[Component]]:
     """Return the components of each step in start order, or [] if a step is invalid."""
-    steps = steps_of(block, builder)
     if not steps:
         write = "write run = COMMAND, or unit = NAME.service"
         builder.problems.error(block.where, f"service {block.name} has nothing to run", write)

@@ -106,7 +106,11 @@ def device_of(component: Component) -> str:
 
     The name of a mount unit stands for its device.
     """
-    device = mount_unit_of(component) or source_of(component).device
+    return device_path(mount_unit_of(component) or source_of(component).device)
+
+
+def device_path(device: str) -> str:
+    """Return a device's normalised path. A tag such as UUID= becomes a path in /dev/disk."""
     for tag, directory in _TAGS.items():
         if device.startswith(tag):
             return f"/dev/disk/by-{directory}/" + device.removeprefix(tag).strip(" \"'")

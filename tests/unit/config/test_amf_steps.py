@@ -9,7 +9,7 @@ import pytest
 from aisexec.checking import read_configuration
 from aisexec.config.amf.grammar import parse
 from aisexec.config.amf.load import build_cluster
-from aisexec.config.machine import device_problem, mounted_at_boot, started_at_boot, unit_problem
+from aisexec.config.machine import device_problem, started_at_boot, unit_problem
 from aisexec.config.problems import Problems
 from aisexec.config.types.cluster import Component, Kind, Recovery
 from aisexec.config.unit_directories import UnitDirectories
@@ -323,14 +323,6 @@ def test_mount_takes_the_fields_of_fstab(tmp_path: Path) -> None:
 )
 def test_invalid_mount_lines_are_reported(tmp_path: Path, line: str, expected: str) -> None:
     assert wrong(tmp_path, f"service a {{\nmount = {line}\n}}") == [f"2: {expected}"]
-
-
-def test_fstab_entries_mounted_at_boot_are_detected(tmp_path: Path) -> None:
-    table = tmp_path / "fstab"
-    table.write_text("# /dev/a /a\n/dev/b /b ext4 defaults 0 0\n/dev/c  /c ext4 noatime,noauto 0 0\n\n")
-    found = [mounted_at_boot(f"/dev/{one}", "/x", str(table)) for one in "abc"]
-    assert found == ["", "/dev/b /b ext4 defaults 0 0", ""]
-    assert mounted_at_boot("UUID=1", "/b", str(table))
 
 
 def test_cleanup_is_the_first_step_so_that_it_stops_last(tmp_path: Path) -> None:
