@@ -23,6 +23,7 @@ LOOP = re.compile(r"^\s*(while|(async )?for) ", re.M)
 NOT_RUN = (
     # These loops end by themselves.
     "in parts:", "handle.iteration(", ").links:", ".sections()", '"orders/last"', "in changes.changed:",
+    "def overwrite(",
     # AMF must start a component, and SAM needs no daemon.
     "Component(", "sam.Handle(",
 )  # fmt: skip
