@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import pwd
 import shlex
 import signal
 import subprocess
@@ -57,7 +58,11 @@ shift 3
 mount --make-rprivate /
 hostname "$name"
 eval "$prepare"
-for path in {own}; do mount --bind "$own/$path" "/$path"; done
+for path in {own}; do
+    # A host without Pacemaker lacks its directories.
+    case $path in */pacemaker) [ -d "/$path" ] || continue ;; esac
+    mount --bind "$own/$path" "/$path"
+done
 mount -t tmpfs -o mode=1777 none /dev/shm
 exec "$@"
 """.format(own=" ".join(OWN))
@@ -126,6 +131,10 @@ class Machine:
 
     def _own_by_hacluster(self) -> None:
         """Create Pacemaker's directories with the owners and modes that its packages set."""
+        try:
+            pwd.getpwnam("hacluster")
+        except KeyError:
+            return  # Pacemaker is not installed
         state, logs = self.path("var/lib/pacemaker"), self.path("var/log/pacemaker")
         for name in OF_PACEMAKER:
             (state / name).mkdir(exist_ok=True)
