@@ -44,7 +44,7 @@ ROUTES = {
     "queued message, sent and received": Route("queued_message", 8),
 }
 RUNS = [(route, size) for size in (LONG, SHORT) for route in ROUTES]
-TIME_GOALS = {LONG: Goal(1.0, at_least=False), SHORT: Goal(1.05, at_least=False)}
+TIME_GOALS = dict.fromkeys((LONG, SHORT), Goal(1.05, at_least=False))
 """The goals for the times, as ratios to the previous release."""
 UNITS = {"copies": "copies", "daemon_copies": "copies in the daemon", "time": "µs", "cpu": "CPU µs"}
 

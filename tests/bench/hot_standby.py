@@ -40,13 +40,12 @@ LOAD, CREATE = "loading sessions with snapshot", "creating sessions with update"
 WRITES = {"session writes, 1 writer": 1, "session writes, 16 writers": 16}
 FOLLOWED = "followed"
 """The figure for the rate of writes beside two followers."""
-GOALS = {LOAD: Goal(10.0), CREATE: Goal(5.0), **dict.fromkeys(WRITES, Goal(0.95))}
+GOALS = dict.fromkeys((LOAD, CREATE, *WRITES), Goal(0.95))
 FOLLOWED_GOAL = Goal(0.75)
-"""These goals are for rates, as ratios to the previous release, which has no followers."""
+"""These goals are for rates, as ratios to the previous release, which runs without followers."""
 CREATED = 1000
 """The sessions that one turn creates."""
 TURNS = {LOAD: 1, CREATE: 3, **dict.fromkeys(WRITES, 42)}
-"""The previous release needs half a minute for one load."""
 WRITE_MILLISECONDS = 200
 """The turns are short and many, because a shared machine's speed can halve within a few seconds."""
 

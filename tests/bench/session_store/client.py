@@ -16,7 +16,7 @@ NAME = "sessions"
 RETRY = 60.0
 SIZE = 100
 FILLERS = 16
-"""The threads that create the sessions. The previous release waits for each session in turn."""
+"""The threads that create the sessions."""
 ATTRIBUTES = ckpt.Attributes(
     max_sections=200_000, max_section_size=SIZE, max_section_id_size=32, retention_duration=None
 )
