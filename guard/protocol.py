@@ -340,6 +340,11 @@ stop. Queuing the stop first keeps systemd from restarting the unit. It is part 
 The guard recognises a unit by a cleanup command that ends in this prefix and a name.
 """
 
+UNMOUNTER: Final = "aisexec-unmounter"
+"""Stands for the program in unmounter.py at the start of a command. The executive replaces it."""
+MOUNTED_ELSEWHERE: Final = 3
+"""The unmounter's exit status if the directory does not lead to the disk."""
+
 STOPPER: Final = "aisexec-stopper"
 """Stands for the program in stopper.py at the start of a cleanup command. The executive replaces it."""
 STOP_SETTINGS: Final = "AISEXEC_STOP"

@@ -10,9 +10,9 @@ import struct
 import sys
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from aisexec.config.types.expiry import Expiry
 from aisexec.host.certificate_reader import CertificateReader
@@ -33,6 +33,10 @@ from aisexec_guard._linux import (
     WDIOS_ENABLECARD,
 )
 from aisexec_guard.launch import AGENTS_COMMANDS
+
+if TYPE_CHECKING:
+    from aisexec.config.types.cluster import Component
+    from aisexec_guard.core.mount_table import Entry
 
 MAGIC_CLOSE: Final = b"V"
 """The character that must be written before closing the watchdog, which would otherwise reset the machine."""
@@ -208,6 +212,18 @@ class LocalMachine:
                 return float(file.read().split()[2])
         except (OSError, ValueError, IndexError):
             return None
+
+    def mounts_of(self, steps: Sequence[Component]) -> list[list[Entry]]:
+        """Return the mounts of each step's device. May raise OSError."""
+        from aisexec.host import kernel_tables  # most nodes have no amf.conf
+
+        return kernel_tables.mounts_of(steps, self._proc)
+
+    def interfaces_with(self, addresses: Collection[str]) -> list[tuple[str, tuple[str, ...]]]:
+        """Pair IP addresses with the names of their interfaces. May raise OSError."""
+        from aisexec.host import kernel_tables  # most nodes have no amf.conf
+
+        return kernel_tables.interfaces_with(addresses)
 
     def open_watchdog(self, path: str) -> Watchdog:
         """Open and start the watchdog device. May raise OSError."""

@@ -31,7 +31,7 @@ from aisexec_guard.codec import decode_report, encode, release_with_leftovers
 from aisexec_guard.kernel.executives import find_guard
 from aisexec_guard.kernel.handles import ProcessHandle
 from aisexec_guard.launch import AGENTS_COMMANDS, build, launch
-from aisexec_guard.protocol import LINE_MAX, NOT_UNDERSTOOD, NOTIFIER, STOPPER, Request
+from aisexec_guard.protocol import LINE_MAX, NOT_UNDERSTOOD, NOTIFIER, STOPPER, UNMOUNTER, Request
 
 ANSWER_TIMEOUT: Final = 5.0
 """A guard that does not answer for this many seconds is considered hung and is replaced within the lease.
@@ -404,6 +404,8 @@ class GuardedPrograms(GuardRequests):
             return launch("notifier")
         if tuple(argv[:1]) == (STOPPER,):
             return launch("stopper", *argv[1:])
+        if tuple(argv[:1]) == (UNMOUNTER,):
+            return launch("unmounter", *argv[1:])
         return [str(AGENTS_COMMANDS / "aisexec-dlm") if word == DLM_AGENT else word for word in argv]
 
     @property

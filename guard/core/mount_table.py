@@ -42,6 +42,11 @@ class Entry(NamedTuple):
         return bool(own_pool) and (self.source == dataset or own_pool == pool)
 
     @property
+    def reference(self) -> str:
+        """The word that names this mount on a command line."""
+        return f"{self.mount_id}:{self.device}"
+
+    @property
     def identity(self) -> MountIdentity:
         return MountIdentity(self.mount_id, self.device, self.root)
 

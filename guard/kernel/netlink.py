@@ -38,6 +38,7 @@ IFLA_LINKINFO: Final = 18
 IFLA_CARRIER_CHANGES: Final = 35
 IFLA_PROP_LIST: Final = 52
 IFLA_ALT_IFNAME: Final = 53
+IFLA_INFO_KIND: Final = 1
 IFLA_INFO_SLAVE_KIND: Final = 4
 IFLA_INFO_SLAVE_DATA: Final = 5
 IFLA_VRF_PORT_TABLE: Final = 1
@@ -119,6 +120,7 @@ class Link(NamedTuple):
     carrier_changes: int
     table: int
     """The routing table for the device's subnets: that of its VRF, or the main one."""
+    is_dummy: bool = False
 
     @property
     def problem(self) -> str:
@@ -264,12 +266,13 @@ def _parse_link(body: bytes) -> Link:
     )
     names = tuple(os.fsdecode(name.rstrip(b"\0")) for name in (attributes.get(IFLA_IFNAME, b""), *others))
     (changes,) = _NUMBER.unpack(attributes.get(IFLA_CARRIER_CHANGES, bytes(_NUMBER.size)))
-    table = _routing_table(attributes.get(IFLA_LINKINFO, b""))
-    return Link(index, names, flags, attributes.get(IFLA_ADDRESS, b""), hardware, changes, table)
+    info = dict(_attributes(attributes.get(IFLA_LINKINFO, b"")))
+    table = _routing_table(info)
+    is_dummy = info.get(IFLA_INFO_KIND) == b"dummy\0"
+    return Link(index, names, flags, attributes.get(IFLA_ADDRESS, b""), hardware, changes, table, is_dummy)
 
 
-def _routing_table(link_info: bytes) -> int:
-    info = dict(_attributes(link_info))
+def _routing_table(info: dict[int, bytes]) -> int:
     if info.get(IFLA_INFO_SLAVE_KIND) != b"vrf\0":
         return RT_TABLE_MAIN
     table = dict(_attributes(info.get(IFLA_INFO_SLAVE_DATA, b""))).get(IFLA_VRF_PORT_TABLE)

@@ -26,7 +26,7 @@ _TAGS: Final = {
 }  # fmt: skip
 """The prefixes that name a device in mount(8) and in the Filesystem agent, each with its /dev/disk/by-*."""
 
-_HARMLESS_TYPES: Final = frozenset(
+HARMLESS_TYPES: Final = frozenset(
     {
         "gfs2", "ocfs2", "gpfs", "cvfs",  # several nodes may mount these
         "squashfs", "erofs", "cramfs", "iso9660",  # these cannot be written
@@ -53,7 +53,7 @@ class Source(NamedTuple):
         """True if the mount writes to a device that admits only one node."""
         device, _, kind, options = self
         modes = [word for word in options.split(",") if word in ("ro", "rw")]
-        if kind in _HARMLESS_TYPES or modes[-1:] == ["ro"] or self.is_bind:
+        if kind in HARMLESS_TYPES or modes[-1:] == ["ro"] or self.is_bind:
             return False
         if device.startswith(("/dev/", *_TAGS)) or kind == "zfs":
             return True

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from typing import NamedTuple, Protocol
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from aisexec.config.types.expiry import Expiry
 from aisexec.journal.steps import EMPTY, Files
 from aisexec.services.base.programs import NoPrograms, Programs
+
+if TYPE_CHECKING:
+    from aisexec.config.types.cluster import Component
+    from aisexec_guard.core.mount_table import Entry
 
 
 class DiskAge(NamedTuple):
@@ -183,6 +187,15 @@ class Machine(Protocol):
     def load_15min(self) -> float | None:
         """Return the 15-minute load average, or None if it cannot be read."""
 
+    def mounts_of(self, steps: Sequence[Component]) -> list[list[Entry]]:
+        """Return the mounts of each step's device, without opening it. Raise OSError on failure."""
+
+    def interfaces_with(self, addresses: Collection[str]) -> list[tuple[str, tuple[str, ...]]]:
+        """Pair IP addresses with the names of each interface that has them. Raise OSError on failure.
+
+        Loopback and dummy interfaces are left out, because servers behind a load balancer need its address.
+        """
+
     def open_watchdog(self, path: str) -> Watchdog:
         """Open and arm a watchdog device. Raise OSError on failure."""
 
@@ -247,6 +260,12 @@ class NoMachine:
 
     def load_15min(self) -> float | None:
         return None
+
+    def mounts_of(self, steps: Sequence[Component]) -> list[list[Entry]]:
+        return [[] for _ in steps]
+
+    def interfaces_with(self, addresses: Collection[str]) -> list[tuple[str, tuple[str, ...]]]:
+        return []
 
     def open_watchdog(self, path: str) -> Watchdog:
         raise FileNotFoundError(2, "no computer", path)

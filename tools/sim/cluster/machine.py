@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Sequence
+
+from aisexec.config.types.cluster import Component
+from aisexec.config.types.disks import pool_of, source_of
 from aisexec.journal.steps import Stored
 from aisexec.services.base.machine import DiskProbe, NoMachine, Watchdog, Writes
+from aisexec_guard.core.mount_table import Entry
 from aisexec_tools.sim.cluster.disk import PROBE, Disk
+from aisexec_tools.sim.guard.kernel import FakeKernel
 
 EPOCH = 1_700_000_000
 """The Unix time at which a run begins."""
@@ -29,12 +35,19 @@ class SimulatedMachine(NoMachine):
         self._nodeid = nodeid
         self._zero = zero
         self.disk: Disk
+        self.kernel: FakeKernel
         self.ahead = 0.0
         """Seconds by which the wall clock has been stepped forward."""
         self.space = DiskProbe(0, 0.0, 0, 0, 0)
         """What test writes find. With these values they are fast, and the disk's size is unknown."""
         self._probe: DiskProbe | None = None
         self.watchdog: Watchdog | None = None
+
+    def mounts_of(self, steps: Sequence[Component]) -> list[list[Entry]]:
+        return [self.kernel.mounts.entries_of(source_of(step).device, pool_of(step)) for step in steps]
+
+    def interfaces_with(self, addresses: Collection[str]) -> list[tuple[str, tuple[str, ...]]]:
+        return [(address, (name,)) for address, name in self.kernel.network.listed() if address in addresses]
 
     def open_watchdog(self, path: str) -> Watchdog:
         return self.watchdog or super().open_watchdog(path)

@@ -61,7 +61,7 @@ class SimulatedPrograms(GuardRequests):
     def __init__(self, node: Node) -> None:
         super().__init__()
         self._node = node
-        self.kernel = FakeKernel(node.world)
+        self.kernel = node.machine.kernel = FakeKernel(node.world)
         self.driver = GuardDriver(self.kernel, VERSION, self._on_report)
         self.components = Components(node, self.driver)
         self.software = software.Software(node, self.kernel, self.components)

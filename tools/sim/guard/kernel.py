@@ -8,7 +8,7 @@ from typing import Any, Final
 from aisexec_guard.core import effects
 from aisexec_guard.core.events import CgroupSeen, Emptied, Event, Executed, Exited, Observed, ProcessesSeen
 from aisexec_guard.core.unit_names import unit_stopped_by
-from aisexec_guard.protocol import UNKNOWN_STATUS, Ended, Unwatch, Watched, WatchLink, WatchUnit
+from aisexec_guard.protocol import UNKNOWN_STATUS, UNMOUNTER, Ended, Unwatch, Watched, WatchLink, WatchUnit
 from aisexec_tools.sim.guard.machine import Clock, Machine, Thing
 from aisexec_tools.sim.guard.mounts import Mounts
 from aisexec_tools.sim.guard.network import Network
@@ -34,6 +34,7 @@ class FakeKernel(Machine):
         self.programs: dict[str, Program] = {
             "systemctl": self.systemd.systemctl,
             "mount": self.mounts.mount_command,
+            UNMOUNTER: self.mounts.unmounter,
         }
         """The installed programs, by the first word of a command."""
         self.find_program: Callable[[Process], Program | None] = self.installed_program

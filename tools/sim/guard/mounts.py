@@ -17,6 +17,7 @@ from aisexec_guard.core.events import (
     UsersKilled,
 )
 from aisexec_guard.core.mount_table import Entry, MountIdentity, is_remounted
+from aisexec_guard.protocol import MOUNTED_ELSEWHERE
 from aisexec_tools.sim.guard.machine import Action, Kind, Machine, Thing, service_of
 from aisexec_tools.sim.guard.processes import Process
 
@@ -107,6 +108,11 @@ class Mounts:
     @property
     def table(self) -> list[Entry]:
         return [mount.entry for mount in self.mounts if mount.is_attached]
+
+    def entries_of(self, source: str, pool: str) -> list[Entry]:
+        """Return the mounts of a block device, a ZFS dataset or a ZFS pool."""
+        number = self._disks.get(source)
+        return [entry for entry in self.table if entry.device == number or entry.is_of_zfs(source, pool)]
 
     def at(self, path: str) -> Mount:
         """Return the mount to which a path leads."""
@@ -271,6 +277,21 @@ class Mounts:
 
         process.waits += 1
         self._machine.perform("mount", process.component, act, answer)
+
+    def unmounter(self, process: Process) -> None:
+        """The program aisexec_guard.unmounter."""
+        directory, *references = process.argv[1:]
+        mount = self.at(directory)
+        if mount.directory != directory or mount.entry.reference not in references:
+            process.exit(MOUNTED_ELSEWHERE)
+        elif mount.system.is_hung:
+            self._block(mount.system, process)
+        elif self.unmount(mount):
+            if mount.component:
+                self._machine.harmed.append(f"unmounted {mount.component} as if it were foreign")
+            process.exit()
+        else:
+            process.exit(1, "Device or resource busy")
 
     # Effects.
 

@@ -52,6 +52,10 @@ class Network:
     def has(self, address: str) -> bool:
         return any(one == address for _, one in self.addresses)
 
+    def listed(self) -> list[tuple[str, str]]:
+        """Return each address, without its prefix length, and its device."""
+        return [(address.partition("/")[0], self._devices[index - 2]) for index, address in self.addresses]
+
     def add_own(self, address: str, device: str = "") -> None:
         """Give the node an address of its own, as DHCP would."""
         self.addresses.setdefault((self.index(device), address), Address(address))

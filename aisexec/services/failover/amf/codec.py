@@ -40,6 +40,7 @@ from aisexec.services.failover.amf.messages import (
     FailuresCounted,
     Fitness,
     FitnessReport,
+    ForeignCopy,
     Go,
     Hello,
     Keep,
@@ -161,6 +162,7 @@ _DISKS_FREE = 56
 _OLD_GUARD = 57
 _FAILURES = 58
 _STRAYS = 60
+_FOREIGN_COPY = struct.Struct("<??HH")
 _RELOAD_POSITION = 91
 _LEFTOVERS = 70
 _WAITS = 71
@@ -211,9 +213,7 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
         Function.CONTINUE, m.term, _DISKS_FREE, m.nodeid, payload=_pack_numbers(m.instances)
     ),
     OldGuardMounts: lambda m: _Fields(Function.CONTINUE, m.ring, _OLD_GUARD, payload=_pack_numbers(m.groups)),
-    StrayReport: lambda m: _Fields(
-        Function.CONTINUE, m.ring, _STRAYS, len(m.unchecked), payload=_pack_numbers(m.unchecked + m.found)
-    ),
+    StrayReport: lambda m: _Fields(Function.CONTINUE, m.ring, _STRAYS, len(m.unchecked), *_pack_strays(m)),
     LeftoverReport: lambda m: _Fields(
         Function.CONTINUE, m.ring, _LEFTOVERS, len(m.new or ()), m.new is not None, _pack_leftovers(m)
     ),
@@ -323,8 +323,7 @@ def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
     if op.detail in lists:
         return lists[op.detail](op, payload)
     if op.detail == _STRAYS:
-        groups = _unpack_numbers(payload)
-        return StrayReport(op.number, groups[: op.unit], groups[op.unit :])
+        return _unpack_strays(op, payload)
     if op.detail == _OLD_GUARD:
         return OldGuardMounts(op.number, _unpack_numbers(payload))
     if op.detail in (_MISMATCH_IDLE, _STOPPING):
@@ -475,6 +474,18 @@ def _unpack_leftovers(op: AmfOp, payload: bytes) -> AmfMessage:
     leftovers = tuple(Leftover(unpack_key(key), name, label, *flags) for key, *flags, name, label in entries)
     new = struct.unpack_from(f"<{op.unit}Q", payload) if op.instance else None
     return LeftoverReport(op.number, leftovers, new)
+
+
+def _pack_strays(report: StrayReport) -> tuple[int, bytes]:
+    """Return the size of the encoded copies, and the payload that begins with them."""
+    copies = b"".join(_pack_named(_FOREIGN_COPY, copy[:2], *copy[2:]) for copy in report.copies)
+    return len(copies), copies + _pack_numbers(report.unchecked + report.found)
+
+
+def _unpack_strays(op: AmfOp, payload: bytes) -> AmfMessage:
+    copies = tuple(ForeignCopy(*entry) for entry in _unpack_named(_FOREIGN_COPY, payload[: op.instance]))
+    groups = _unpack_numbers(payload[op.instance :])
+    return StrayReport(op.number, groups[: op.unit], groups[op.unit :], copies)
 
 
 def _pack_waits(report: WaitReport) -> bytes:

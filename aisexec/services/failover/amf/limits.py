@@ -76,6 +76,9 @@ A restart waits equally long for the AMF-aware services to move.
 PROBE_INTERVAL: Final = 60.0
 """Seconds between two probes of a systemd unit or OCF resource that should be stopped on this node."""
 
+LOOKUP_INTERVAL: Final = 20.0
+"""Seconds between two probes of an exclusive disk or virtual IP that this node should not have."""
+
 PROBES_AT_ONCE_MAX: Final = 8
 """The maximum number of probe commands that run at a time, unless a node's start or a failover waits."""
 

@@ -245,6 +245,17 @@ class OldGuardMounts(NamedTuple):
     groups: tuple[int, ...]
 
 
+class ForeignCopy(NamedTuple):
+    """An exclusive disk or a virtual IP that a node has outside cluster control."""
+
+    is_disk: bool
+    is_leaving: bool
+    """True if the node is about to unmount the disk."""
+    service: str
+    """The result of `names.service_of`, which a reload does not change."""
+    description: str
+
+
 class StrayReport(NamedTuple):
     """The results of the sender's probes for services that run outside cluster control.
 
@@ -256,6 +267,8 @@ class StrayReport(NamedTuple):
     """The groups that must not start for the first time, because a stray might be running on the sender."""
     found: tuple[int, ...]
     """The groups of which the sender has found a stray that it will not or cannot stop."""
+    copies: tuple[ForeignCopy, ...] = ()
+    """The sender's stray disks and addresses. It is empty beside release 1.8.0, which cannot decode them."""
 
 
 class Leftover(NamedTuple):

@@ -211,9 +211,21 @@ class LeftoverTracker:
         for nodeid, report in status.strays.items():
             for group in report.unchecked:
                 outlook.unchecked[group] = nodeid
+        self._index_mounted_disks(suspects)
         own = status.leftovers.get(status.nodeid, ())
         self._own_leftovers = LeftoverIndex({status.nodeid: own}, self.uses.all)
         self.held_groups = {}
+
+    def _index_mounted_disks(self, suspects: set[int]) -> None:
+        """Update `Outlook.mounted`. A node's entry outlasts a new ring until it reports or is released."""
+        status = self._status
+        mounted = self._outlook.mounted
+        for nodeid in list(mounted):
+            is_released = self._is_settled and nodeid not in status.table.present and nodeid not in suspects
+            if is_released or nodeid in self.reporters:
+                del mounted[nodeid]
+        for nodeid, report in status.strays.items():
+            mounted[nodeid] = {copy.service for copy in report.copies if copy.is_disk}
 
     def _learn_old_uses(self) -> None:
         """Stop counting a use as new if it is old on every node that may have leftovers."""

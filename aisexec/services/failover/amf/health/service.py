@@ -37,6 +37,7 @@ def _judge(service: ServiceFacts, problems: dict[int, str]) -> Verdict:
         # The service's data is in danger.
         failed.runs_twice(service)
         or failed.mounted_twice(service)
+        or failed.foreign_copy(service)
         or failed.stray_found(service)
         # A node cannot stop the service.
         or failed.cannot_stop(service)

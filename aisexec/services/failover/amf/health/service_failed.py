@@ -29,7 +29,7 @@ from aisexec.services.failover.amf.health.targets import (
 )
 from aisexec.services.failover.amf.health.view import Verdict
 from aisexec.services.failover.amf.messages import FIT, Shortfall, TroubleCause
-from aisexec.services.failover.amf.names import short_name
+from aisexec.services.failover.amf.names import service_of, short_name
 from aisexec.services.failover.amf.table.records import ACTIVE, Phase
 from aisexec.services.failover.amf.table.state import Table, has_single_active
 from aisexec_ipc.layouts.amf import Presence
@@ -39,6 +39,9 @@ from aisexec_ipc.status.health import Health, abbreviate
 UNDECIDED: Final = (
     "No replica is promoted, because after a restore or an edit it is unknown which has the newest data."
 )
+
+UNMOUNT_COPY: Final = "unmount the disk and mark it noauto in /etc/fstab"
+REMOVE_ADDRESS: Final = "remove the address from the interface and from the network configuration"
 
 
 # The service may be running twice.
@@ -66,6 +69,32 @@ def mounted_twice(service: ServiceFacts) -> Verdict | None:
     if service.holders and (what := service.view.mounted_twice(service.group)):
         return Verdict(Health.FAILED, f"{what}, which can destroy its files.", MOUNT_ONCE)
     return None
+
+
+def foreign_copy(service: ServiceFacts) -> Verdict | None:
+    """Return a verdict if a member has one of the service's disks or addresses outside cluster control."""
+    view = service.view
+    reported = [(nodeid, copy) for nodeid, report in sorted(view.strays.items()) for copy in report.copies]
+    if not reported:
+        return None
+    names = {service_of(step.name) for unit in service.present for step in unit.components[:1]}
+    copies = [(view.names[nodeid], copy) for nodeid, copy in reported if copy.service in names]
+    if not copies:
+        return None
+    node, worst = max(copies, key=lambda found: (not found[1].is_leaving, found[1].is_disk))
+    reason = f"On {node}, {worst.description} outside cluster control"
+    advice = WAIT if worst.is_leaving else NO_ADVICE
+    for is_disk, cure in (True, UNMOUNT_COPY), (False, REMOVE_ADDRESS):
+        if nodes := {name: None for name, copy in copies if copy.is_disk is is_disk and not copy.is_leaving}:
+            advice |= Advice.of(act(Act.REMOVE_CAUSE, *nodes, subject=cure))
+    is_only_copy = not service.holders and all(name == node for name, _ in copies)
+    if is_only_copy and is_switched_off(service.table, service.instance):
+        return Verdict(Health.DEGRADED, f"It is stopped. {reason}.", advice, in_transition=worst.is_leaving)
+    if worst.is_disk:
+        reason += ". A second mount can destroy its files, so new starts wait."
+    else:
+        reason += ", so clients may reach the wrong node."
+    return Verdict(Health.FAILED, reason, advice, in_transition=worst.is_leaving)
 
 
 def stray_found(service: ServiceFacts) -> Verdict | None:

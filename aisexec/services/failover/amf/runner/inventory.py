@@ -315,6 +315,8 @@ class Inventory:
             if same is None:
                 same = Record(unit, step, resource_key(step), step)
                 added.append(same)
+            elif step.kind is Kind.MOUNT and step.mount[0] != same.component.mount[0]:
+                added.append(same)  # the step keeps its record, but its disk is new
             same.configured = step
             unit.configured[step.name] = same
             self._index_probed(same, is_member=True)

@@ -98,6 +98,8 @@ class Outlook:
     """The nodes that have not reported their leftovers, and so may have any."""
     unchecked: dict[int, int] = field(default_factory=dict)
     """For each group that may have a stray, a node whose first probe has not ruled that out yet."""
+    mounted: dict[int, set[str]] = field(default_factory=dict)
+    """For each node, the services of which it has mounted a disk outside cluster control."""
     new: set[Use] = field(default_factory=set)
     """The uses that a reload may have added. Each stays in the set until it has nothing to wait for."""
     is_complete: bool = False
@@ -106,6 +108,10 @@ class Outlook:
     def is_new(self, use: Use) -> bool:
         """Return True if a step may have moved here from another service."""
         return use in self.new
+
+    def node_with_disk_of(self, service: str) -> int:
+        """Return a node that has mounted one of a service's disks outside cluster control, or 0."""
+        return min((nodeid for nodeid, services in self.mounted.items() if service in services), default=0)
 
     def wait_for(self, use: Use, group: int, *, is_exclusive: bool) -> Wait | None:
         """Return what a step of a group has to wait for on any node."""

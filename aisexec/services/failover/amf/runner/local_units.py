@@ -31,15 +31,8 @@ from aisexec.services.failover.amf.names import service_of
 from aisexec.services.failover.amf.reports import Reports
 from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
 from aisexec.services.failover.amf.runner.action_results import without_secrets
-from aisexec.services.failover.amf.runner.inventory import (
-    Input,
-    Inventory,
-    Origin,
-    Record,
-    State,
-    UnitRecords,
-)
-from aisexec.services.failover.amf.runner.prober import Prober, can_be_probed
+from aisexec.services.failover.amf.runner.inventory import Input, Inventory, UnitRecords
+from aisexec.services.failover.amf.runner.prober import Prober
 from aisexec.services.failover.amf.runner.recovery import Budget
 from aisexec.services.failover.amf.runner.sweeper import BOOT_STRAY_KEY, Sweeper
 from aisexec.services.failover.amf.runner.unit import UnitRunner
@@ -150,7 +143,7 @@ class LocalUnits:
             self.neighbours.units[unit.number] = self.neighbours.owners[records] = runner.unit
             added = self.inventory.configure(records, runner.unit.config.components)
             if self._is_guard_ready():  # otherwise all steps are probed when the guard has reported
-                self._check(added)
+                self.sweeper.check(added)
         for runner in removed:
             runner.unit.env.host = old_host
             runner.unit.set_wait(None)
@@ -162,12 +155,6 @@ class LocalUnits:
                 del self.neighbours.owners[records], self._runner_of[records]
         self._assigned = set(self.runners)
         self.sweeper.on_reload()
-
-    def _check(self, records: Iterable[Record]) -> None:
-        """Give the stopped steps among these their first probe."""
-        for record in records:
-            if record.state is State.STOPPED and can_be_probed(record.component):
-                self.inventory.apply(record, Input.CHECK, Origin.EARLY_STRAY)
 
     def _configure(self, runner: UnitRunner, unit: Unit, names: Iterable[str], running: Steps) -> None:
         """Give a runner its unit's new configuration. `names` are the component names that the guard knows.
@@ -392,7 +379,7 @@ class LocalUnits:
         Components that amf.conf no longer has on this node (orphans) are stopped.
         """
         self._adopt(held)
-        self._check(self.inventory.probed)  # an earlier daemon may not have finished its first probes
+        self.sweeper.check(self.inventory.probed)  # an earlier daemon may not have finished its first probes
 
     def _take_held_names(self, held: Collection[Held]) -> None:
         """Give the steps the names that the guard has for them, which may be from an earlier amf.conf."""

@@ -1,7 +1,7 @@
 """Asks whether systemd units and OCF resources run, and stops those that are strays.
 
-Only these two kinds of component can be probed. The check of any other component might get its answer from
-the copy on another node.
+lookups.py probes disks and addresses. No other component can be probed, because its check might get its
+answer from the copy on another node.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any, Final
 
 from aisexec.config.types.cluster import Component, Kind
+from aisexec.config.types.disks import is_disk, source_of
 from aisexec.config.types.stop_time import command_timeout
 from aisexec.config.types.unit_properties import named_units
 from aisexec.services.base.programs import Command, Ran
@@ -21,6 +22,7 @@ from aisexec.services.failover.amf.drivers.environment import Host
 from aisexec.services.failover.amf.drivers.systemd import SHOW_ACTIVE_STATE
 from aisexec.services.failover.amf.names import short_name
 from aisexec.totem.types import LOG_ERR, LOG_WARNING
+from aisexec_guard.core.mount_table import Entry
 from aisexec_guard.core.unit_members import (
     STOPPED_STATES,
     Query,
@@ -28,6 +30,7 @@ from aisexec_guard.core.unit_members import (
     has_other_members,
     parse_properties,
 )
+from aisexec_guard.protocol import UNMOUNTER
 
 PROBE_TIMEOUT: Final = 30.0
 
@@ -47,8 +50,13 @@ class Finding(Enum):
 
 
 def can_be_probed(component: Component) -> bool:
-    """Return True for an OCF resource or a systemd unit."""
-    return component.kind is Kind.AGENT or bool(component.systemd_unit)
+    """Return True for an OCF resource, a systemd unit, a disk or an address."""
+    return component.kind in (Kind.AGENT, Kind.ADDRESS) or bool(component.systemd_unit) or is_disk(component)
+
+
+def is_looked_up(component: Component) -> bool:
+    """Return True if a probe of the step reads the kernel's tables instead of running a command."""
+    return component.kind in (Kind.MOUNT, Kind.ADDRESS)
 
 
 def _without_answer(result: Ran) -> Finding:
@@ -146,6 +154,11 @@ class Prober:
             command = agent.stop_command(component)
             timeout = command_timeout(component)
         self._run(done, component.name, command, timeout)
+
+    def unmount(self, component: Component, mounts: Sequence[Entry], done: Callable[[Ran], None]) -> None:
+        """Unmount the step's directory if it leads to one of `mounts`."""
+        argv = (UNMOUNTER, source_of(component).directory, *(entry.reference for entry in mounts))
+        self._run(done, component.name, Command(argv, {}), component.times.terminate or ocf.STOP_TIMEOUT)
 
     def log_found(self, component: Component) -> None:
         """Log that a stray is about to be stopped."""

@@ -2,21 +2,36 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import islice
 from typing import Any, Final
 
 from aisexec.config.types.cluster import Kind
+from aisexec.config.types.disks import has_exclusive_disk, is_disk
 from aisexec.config.types.stop_time import command_timeout
 from aisexec.services.base.programs import Busy, Ran, describe_failure
 from aisexec.services.failover.amf.drivers.environment import Host, Mode
-from aisexec.services.failover.amf.limits import PROBE_INTERVAL, PROBES_AT_ONCE_MAX, STOP_RETRY_INTERVAL
-from aisexec.services.failover.amf.names import resource_name, short_name
+from aisexec.services.failover.amf.limits import (
+    LOOKUP_INTERVAL,
+    PROBE_INTERVAL,
+    PROBES_AT_ONCE_MAX,
+    STOP_RETRY_INTERVAL,
+)
+from aisexec.services.failover.amf.messages import ForeignCopy
+from aisexec.services.failover.amf.names import resource_name, service_of, short_name
 from aisexec.services.failover.amf.runner.inventory import Input, Origin, Record, State
-from aisexec.services.failover.amf.runner.prober import UNITS_PER_QUERY, Finding, Prober, can_be_probed
+from aisexec.services.failover.amf.runner.lookups import Found, find_addresses, find_disks
+from aisexec.services.failover.amf.runner.prober import (
+    UNITS_PER_QUERY,
+    Finding,
+    Prober,
+    can_be_probed,
+    is_looked_up,
+)
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
+from aisexec_guard.protocol import MOUNTED_ELSEWHERE
 
 BOOT_STRAY_KEY: Final = "stray"
 """The key under which the guard remembers a boot stray that could not be stopped."""
@@ -42,11 +57,16 @@ class Sweeper:
         """The records whose visit a start or the node's first report waits for."""
         self._due_units: dict[Record, None] = {}
         self._due_agents: dict[Record, None] = {}
+        self._due_lookups: dict[Record, None] = {}
+        self._copies: dict[Record, str] = {}
+        """The disks and addresses that their last lookup has found, each with a description."""
         self._unclear: set[Record] = set()
         """The boot strays whose agent has failed its probe."""
         self._open_probes = 0
         self._round = 0
         """The number of the timer for the next round of periodic probes, or 0."""
+        self._lookup_round = 0
+        """The same for the lookups of disks and addresses."""
 
     def _unit(self, record: Record) -> LocalUnit:
         return self._neighbours.owners[record.unit]
@@ -67,11 +87,22 @@ class Sweeper:
         found = {self._unit(record).config.group for record in records if self._needs_operator(record)}
         return tuple(sorted(unchecked)), tuple(sorted(found))
 
+    def copies(self) -> list[ForeignCopy]:
+        """Return the disks and addresses that this node has outside cluster control, with the disks first."""
+        copies = []
+        for record in filter(self._inventory.unowned.__contains__, self._copies):
+            step = record.component
+            is_leaving = self._may_unmount(record) and record.state is not State.STUCK
+            copies.append(ForeignCopy(is_disk(step), is_leaving, service_of(step.name), self._copies[record]))
+        return sorted(copies, key=lambda copy: not copy.is_disk)
+
     def _needs_operator(self, record: Record) -> bool:
         if record.policy.occupies or record.state not in (State.RUNNING, State.STUCK):
             return False
         if record.state is State.STUCK:
             return True
+        if is_looked_up(record.component):
+            return not self._may_unmount(record)
         is_manual = self._unit(record).may_be_run_by_hand
         # Normally the cluster stops a stray that is in the way, and reports the others. In maintenance it
         # stops none, and reports only those that are in the way, because an operator may run the others.
@@ -85,8 +116,18 @@ class Sweeper:
         for record in unclear:
             if record.origin is Origin.BOOT_STRAY and record.configured is not None:
                 self._inventory.redefine(record, record.configured)
-        if not self._round and self._inventory.probed:
+        self._copies = {record: text for record, text in self._copies.items() if record.configured}
+        if not self._round and self._probed(by_lookup=False):
             self._round = self._host.dispatcher.call_later(self._on_round, PROBE_INTERVAL)
+        if not self._lookup_round and self._probed(by_lookup=True):
+            self._lookup_round = self._host.dispatcher.call_later(self._on_lookup_round, LOOKUP_INTERVAL)
+
+    def check(self, records: Iterable[Record]) -> None:
+        """Give the stopped steps among these their first probe. No start waits for that of an address."""
+        for record in records:
+            step = record.component
+            if record.state is State.STOPPED and can_be_probed(step) and step.kind is not Kind.ADDRESS:
+                self._inventory.apply(record, Input.CHECK, Origin.EARLY_STRAY)
 
     def search(self) -> None:
         """Look for boot strays. A step that cannot be probed gets its stop command, if it has one."""
@@ -94,7 +135,9 @@ class Sweeper:
             for record in unit.records.configured.values():
                 step = record.component
                 has_stop = command_timeout(step) and not (step.aware or step.kind is Kind.CLEANUP)
-                if (can_be_probed(step) or has_stop) and record.state is State.STOPPED:
+                if is_looked_up(step):  # a boot stray that cannot be stopped would become the active copy
+                    self.check([record])
+                elif (can_be_probed(step) or has_stop) and record.state is State.STOPPED:
                     self._inventory.apply(record, Input.CHECK, Origin.BOOT_STRAY)
 
     def on_boot_stray_remembered(self, record: Record) -> None:
@@ -111,8 +154,19 @@ class Sweeper:
                 self._host.programs.keep(record.component.name, BOOT_STRAY_KEY)
             self._enqueue(record)
 
+    def _probed(self, *, by_lookup: bool) -> list[Record]:
+        return [record for record in self._inventory.probed if is_looked_up(record.component) is by_lookup]
+
+    def _on_lookup_round(self, timer: object) -> None:
+        records = self._probed(by_lookup=True)
+        dispatcher = self._host.dispatcher
+        self._lookup_round = dispatcher.call_later(self._on_lookup_round, LOOKUP_INTERVAL) if records else 0
+        for record in records:
+            if record.state is State.STOPPED:
+                self._enqueue(record)
+
     def _on_round(self, timer: object) -> None:
-        records = self._inventory.probed
+        records = self._probed(by_lookup=False)
         self._round = self._host.dispatcher.call_later(self._on_round, PROBE_INTERVAL) if records else 0
         for record in filter(self._should_be_stopped, records):
             self._enqueue(record)
@@ -122,7 +176,9 @@ class Sweeper:
     def _enqueue(self, record: Record) -> None:
         if record in self._awaited:
             return
-        if record.policy.occupies or (record.origin, record.state) == (Origin.LATE_STRAY, State.UNCHECKED):
+        if is_looked_up(record.component) and not record.policy.occupies:
+            self._due_lookups[record] = None
+        elif record.policy.occupies or (record.origin, record.state) == (Origin.LATE_STRAY, State.UNCHECKED):
             self._urgent[record] = None
         elif record.component.kind is Kind.AGENT:
             self._due_agents[record] = None
@@ -158,6 +214,8 @@ class Sweeper:
         self._follow_inventory()
         if not self._host.has_guard_report:
             return
+        if self._due_lookups:
+            self._look_up()
         if self._urgent:
             self._probe(list(filter(self._take_slot, self._take(self._urgent))))
         while (self._due_units or self._due_agents) and self._open_probes < PROBES_AT_ONCE_MAX:
@@ -294,6 +352,75 @@ class Sweeper:
         if record.state is not State.STUCK:
             self._prober.log_found(record.component)
         self._stop(record)
+
+    # Disks and addresses.
+
+    def _look_up(self) -> None:
+        """Probe all disks and addresses that are due."""
+        due = [one for one in self._due_lookups if not (one.policy.occupies or one in self._awaited)]
+        self._due_lookups.clear()
+        wanted = list(filter(self._should_be_absent, due))
+        disks = [record for record in wanted if record.component.kind is Kind.MOUNT]
+        addresses = [record for record in wanted if record.component.kind is Kind.ADDRESS]
+        context = self._host.context
+        try:
+            found = find_disks(context.machine, self._inventory, disks)
+            found |= find_addresses(context.machine, addresses)
+        except OSError as error:
+            context.log(LOG_WARNING, f"Cannot look for disks and addresses outside cluster control: {error}")
+            # A known copy still counts. Other starts go ahead, because the guard examines them, too.
+            found = {}
+            for record in filter(self._copies.__contains__, wanted):
+                due.remove(record)
+                self._retry(record)
+        for record in due:
+            if record in found:
+                self._on_copy_found(record, found[record])
+            else:
+                self._copies.pop(record, None)
+                self._inventory.apply(record, Input.GONE)
+
+    def _should_be_absent(self, record: Record) -> bool:
+        """Return True if a disk or an address would be a stray, were a lookup to find it."""
+        if record.configured is None or self._inventory.holders(record.key):
+            return False
+        step = record.component
+        if step.kind is Kind.ADDRESS:  # a start does not wait for it, but is refused by the guard
+            is_watched = self._should_be_stopped(record)
+        else:  # a second mount destroys files in maintenance, too
+            group = self._unit(record).group
+            is_watched = is_disk(step) and has_exclusive_disk(self._host.table.cluster, group)
+        # A leftover whose definition is lost may hold the same thing under another name.
+        unknown = (other.key for other in self._inventory.leftovers if other.remembered)
+        return is_watched and (record in self._copies or not any(map(record.key.may_be, unknown)))
+
+    def _may_unmount(self, record: Record) -> bool:
+        return record.origin is Origin.EARLY_STRAY and not self._unit(record).may_be_run_by_hand
+
+    def _on_copy_found(self, record: Record, found: Found) -> None:
+        text = f"{record.label} is {'mounted' if found.mounts else 'configured'} on {found.places}"
+        if record not in self._copies:
+            self._host.context.log(LOG_WARNING, f"Found outside cluster control: {text}")
+        self._copies[record] = text
+        self._inventory.apply(record, Input.FOUND)
+        if not self._may_unmount(record):
+            self._retry(record)
+        elif self._host.mode is not Mode.RUN:  # the table may yet show a maintenance
+            self._retry(record, LEFTOVER_POLL_INTERVAL)
+        else:
+            self._inventory.apply(record, Input.STOP)
+            self._prober.unmount(record.component, found.mounts, self._expect(record, self._on_unmount))
+
+    def _on_unmount(self, record: Record, result: Ran) -> None:
+        if result.timed_out or result.status not in (0, MOUNTED_ELSEWHERE):
+            self._on_stop_command(record, result)
+            return
+        if not result.status:
+            text = f"Unmounted {record.label}, which the cluster did not mount; mark it noauto in /etc/fstab"
+            self._host.context.log(LOG_WARNING, text)
+        # Only a lookup shows that no mount is left. One on another directory is only reported from now on.
+        self._inventory.apply(record, Input.FOUND, Origin.LATE_STRAY if result.status else None)
+        self._enqueue(record)
 
     # Stops.
 

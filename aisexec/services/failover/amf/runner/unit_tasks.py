@@ -106,13 +106,14 @@ class UnitTasks:
     def look_for_strays(self, first: Component) -> None:
         """Have the steps probed that might already run, so that no disk is mounted over a running server.
 
-        Systemd is asked about the later units before the service's first step and before a mount.
+        The disks and the later systemd units are probed before the service's first step and before a mount.
         """
         unit = self._unit
         is_due = first.name not in unit.held and (first.kind is Kind.MOUNT or not unit.is_active)
         for record in unit.records.configured.values():
             step = record.component
-            is_unknown = is_due and record.state is State.STOPPED and step.systemd_unit and step != first
+            needs_probe = step.kind is Kind.MOUNT or (step.systemd_unit and step != first)
+            is_unknown = is_due and record.state is State.STOPPED and needs_probe
             is_known = record.state is State.RUNNING and record.origin is Origin.LATE_STRAY
             if (is_unknown or is_known) and unit.should_run(step):
                 unit.neighbours.inventory.apply(record, Input.CHECK)

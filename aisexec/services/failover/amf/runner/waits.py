@@ -122,6 +122,10 @@ def may_promote(unit: LocalUnit, step: Component) -> Wait | None:
 def _for_resource(unit: LocalUnit, step: Component, *, is_active: bool) -> Wait | None:
     if disk := unit.neighbours.disk_wait(unit.config, step):
         return disk
+    mounted_on = unit.neighbours.outlook.node_with_disk_of(service_of(step.name))
+    # A service that runs already may still start the steps that mount nothing.
+    if mounted_on and is_active and (step.kind is Kind.MOUNT or not unit.is_active):
+        return Wait(WaitReason.STUCK_STRAY, mounted_on, unit.group.label)
     is_exclusive = is_active and has_single_active(unit.group)
     return unit.neighbours.outlook.wait_for(Use.of(step), unit.config.group, is_exclusive=is_exclusive)
 

@@ -1,0 +1,66 @@
+"""Finds the exclusive disks and virtual IPs that this node has although none of its steps has set them up.
+
+A lookup reads the kernel's tables. Unlike the probes of prober.py it starts no process, and answers at once.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from aisexec.config.types.cluster import Component
+from aisexec.config.types.disks import HARMLESS_TYPES, source_of
+from aisexec.services.base.machine import Machine
+from aisexec.services.failover.amf.runner.inventory import Inventory, Record
+from aisexec_guard.core.mount_table import Entry
+from aisexec_guard.core.unit_names import mount_unit
+from aisexec_ipc.status.health import abbreviate
+
+
+class Found(NamedTuple):
+    """Where a lookup has found a step's disk or address."""
+
+    places: str
+    """The directories or the interfaces, for an operator."""
+    mounts: Sequence[Entry] = ()
+
+
+def find_disks(machine: Machine, inventory: Inventory, records: Sequence[Record]) -> dict[Record, Found]:
+    """Return those of the records whose disk is mounted outside cluster control. May raise OSError."""
+    mounts = machine.mounts_of([record.component for record in records]) if records else []
+    if not any(mounts):
+        return {}
+    running = [record.component for unit in inventory.occupied for record in unit.running.values()]
+    spared = _mounts_of_steps(machine, running, [entry for entries in mounts for entry in entries])
+    found = {}
+    for record, entries in zip(records, mounts, strict=True):
+        # A step need not name its type, so only the mount table may show a cluster file system.
+        foreign = [entry for entry in entries if entry not in spared and entry.type not in HARMLESS_TYPES]
+        if foreign:
+            found[record] = Found(abbreviate([entry.directory for entry in foreign]), foreign)
+    return found
+
+
+def _mounts_of_steps(machine: Machine, steps: Sequence[Component], entries: Sequence[Entry]) -> set[Entry]:
+    """Return the steps' bind mounts among `entries`, and all mounts of the disks that the steps hold."""
+    mounting = [step for step in steps if source_of(step).device]
+    spared = {entry for mounts in machine.mounts_of(mounting) for entry in mounts}
+    binds = {posixpath.normpath(source.directory) for source in map(source_of, mounting) if source.is_bind}
+    units = {step.systemd_unit.replace(".automount", ".mount") for step in steps}
+    of_units = {entry.device for entry in entries if mount_unit(entry.directory) in units}
+    return spared | {entry for entry in entries if entry.directory in binds or entry.device in of_units}
+
+
+def find_addresses(machine: Machine, records: Sequence[Record]) -> dict[Record, Found]:
+    """Return those of the records whose address is on an interface. May raise OSError."""
+    wanted: dict[str, list[Record]] = {}
+    for record in records:
+        wanted.setdefault(record.label.partition("%")[0], []).append(record)
+    found = {}
+    for address, names in machine.interfaces_with(wanted) if wanted else ():
+        for record in wanted[address]:
+            # The same link-local address on another interface belongs to another network.
+            if not address.startswith("fe80:") or record.component.device in names:
+                found[record] = Found(names[0])
+    return found
