@@ -35,7 +35,7 @@ allow_missing_option = click.option(
     "--allow-missing",
     is_flag=True,
     help="Only warn of a program, unit, user or network device that a node lacks, such as a program on a"
-    " shared disk, and of a systemd unit that is enabled.",
+    " shared disk, of a systemd unit that is enabled, and of a disk that /etc/fstab mounts at boot.",
 )
 
 
