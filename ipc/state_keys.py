@@ -17,13 +17,16 @@ DISK_KEY: Final = "runtime.aisexec.durable_disk_error"
 """The error that prevents this node from writing to its disk."""
 
 CATCHING_UP_KEY: Final = "runtime.aisexec.durable_catching_up"
-"""LOADING or COPYING while this node cannot serve durable data that the other nodes can. Otherwise empty."""
+"""LOADING, COPYING or WAITING_TO_WRITE while this node catches up with durable state. Otherwise empty."""
 
 LOADING: Final = "loading"
 """The node is reading its journal."""
 
 COPYING: Final = "copying"
 """The node is copying the key-value store from another node."""
+
+WAITING_TO_WRITE: Final = "waiting to write"
+"""The node has a complete copy in memory, and may not store it until another node's disk works."""
 
 KEPT_KEY: Final = "runtime.aisexec.durable_go_on_keeps"
 """While durable state waits, `status.durable.KeptState` as a JSON object. Otherwise empty."""

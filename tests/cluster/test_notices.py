@@ -67,7 +67,7 @@ def test_what_if_warns_of_a_node_that_catches_up(node, capsys, monkeypatch):
     behind = replace(health, notices=(describe(Finding(NoticeKind.CATCHING_UP, COPYING), "beta"),))
     monkeypatch.setattr("aisexec_tools.aisctl.node.read_health", lambda *_, **__: behind)
     assert main(["node", "what-if", health.here]) == 0
-    assert "for durability. Do not stop or restart another node yet, unless" in capsys.readouterr().err
+    assert "for durability. Do not stop or restart another node yet. Wait" in capsys.readouterr().err
 
 
 @pytest.mark.tier("ci")

@@ -5,6 +5,7 @@ import pytest
 from aisexec.icmap import text
 from aisexec.services.data.ckpt.engine import Ckpt
 from aisexec.services.data.msg.engine import Msg
+from aisexec.services.durable.engine import Durable
 from aisexec_ipc.state_keys import AWAITED_KEY, FORCE_RESUME_KEY
 from aisexec_tools.sim.cluster.run import Simulation
 from aisexec_tools.sim.plans.plan import parse
@@ -66,6 +67,17 @@ def test_go_on_works_twice_for_the_same_node():
 
 def names(executive):
     return [*executive.services[Msg.id].table.names, *sections(executive)]
+
+
+def test_go_on_keeps_checkpoints_and_queues_that_were_copied_only_into_memory():
+    plan = writes(2, 1, "a") + "4 leave 1\n" + writes(6, 2, "b")
+    plan += "6 use 2 11 msg\n6 msg.open 2 11 two 1000 900\n6 msg.send 2 11 two 1 20 0\n"
+    plan += "8 stall 2 50\n9 start 1\n25 leave 2\n40 unplug 1\n41 start 1\n"
+
+    def contents(executive):
+        return names(executive), executive.services[Durable.id]._own_status().contents.messages
+
+    assert simulate(plan, [35], contents) == [([b"two", b"a", b"b"], 1)]
 
 
 @pytest.mark.tier("release", after=1)

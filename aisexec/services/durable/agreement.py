@@ -74,6 +74,8 @@ class Agreement:
     """The members by rule PROMOTE that have the view's state only in memory so far."""
     ready: frozenset[int] = NO_NODES
     """The nodes that have sent READY, and so have synced this ring's number."""
+    copied: frozenset[int] = NO_NODES
+    """The nodes that have sent COPIED in this ring."""
     resigned: frozenset[int] = NO_NODES
     """The non-members that have sent RESIGN for the current view."""
     alone: frozenset[int] = NO_NODES
@@ -281,6 +283,11 @@ class Agreement:
             self.resigned |= {nodeid}
             self._commit_view(view)
 
+    def on_copied(self, nodeid: int, number: ViewNumber) -> None:
+        """Note that a non-member has the state in memory. That has no effect on views or commits."""
+        if self._view_without(nodeid, number) is not None:
+            self.copied |= {nodeid}
+
     def _view_without(self, nodeid: int, number: ViewNumber) -> View | None:
         """Return the current view if it has this number and leaves out this node of the ring."""
         view = self.view
@@ -372,10 +379,15 @@ class Agreement:
         """The nodes that are loading, or that are copying the view's state to a disk that works."""
         if self.view is None:
             return self.loading
-        copying = self.statuses.keys() - self.holders - self.failing
-        if self.view.members <= self.failing and not self.recorded_by - self.failing:
-            copying = set(filter(self.may_promote, copying))  # no other copy can reach a disk
-        return self.loading | copying
+        return self.loading | self.statuses.keys() - self.holders - self.failing - self.blocked
+
+    @property
+    def blocked(self) -> frozenset[int]:
+        """The nodes that can copy the state only into memory, because no member can record the view."""
+        if self.view is None or (self.view.members | self.recorded_by) - self.failing:
+            return NO_NODES
+        working = self.statuses.keys() - self.failing
+        return frozenset(nodeid for nodeid in working if not self.may_promote(nodeid))
 
     def _advance_stored(self) -> None:
         """Advance `stored` to the highest position that is on enough disks."""

@@ -71,13 +71,13 @@ def unpack_saved(message: bytes) -> tuple[int, DiskProgress]:
 
 
 def pack_reply(function: Function, ring_seq: int, number: ViewNumber) -> bytes:
-    """Encode a READY or RESIGN message."""
+    """Encode a READY, RESIGN or COPIED message."""
     header = ExecHeader(exec_id(SERVICE, function), DURABLE_REPLY.size)
     return DURABLE_REPLY.pack(_Reply(header, ring_seq, *number))
 
 
 def unpack_reply(message: bytes) -> tuple[int, ViewNumber]:
-    """Return the ring sequence number and the view number of a READY or RESIGN message."""
+    """Return the ring sequence number and the view number of a READY, RESIGN or COPIED message."""
     reply = DURABLE_REPLY.unpack(message)
     return reply.ring_seq, ViewNumber(reply.view_seq, reply.view_time)
 

@@ -22,7 +22,7 @@ from typing import ClassVar, Final, TypeVar, cast
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.icmap import Change, text
 from aisexec.services.base.machine import Writes
-from aisexec.services.base.messages import EXEC_HEADER
+from aisexec.services.base.messages import EXEC_HEADER, LEVEL_1_9_0
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.corosync.votequorum.view import KEYS as VOTER_KEYS
@@ -49,6 +49,7 @@ from aisexec_ipc.state_keys import (
     LOADING,
     LOST_KEY,
     OTHERS,
+    WAITING_TO_WRITE,
 )
 from aisexec_ipc.status.durable import SECOND_DISK, KeptState, format_given_up, format_nodes
 
@@ -299,6 +300,18 @@ class Durable(Service):
     def _has_state(self) -> bool:
         return all(owner.is_complete for owner in self._owners)
 
+    @property
+    def _has_blocked_copy(self) -> bool:
+        """True if this node has the view's state in memory, and waits for a bad disk before it stores it."""
+        return self.context.nodeid in self._agreement.blocked and self._has_state
+
+    @property
+    def _unfinished_copies(self) -> frozenset[int]:
+        """The blocked nodes that have yet to send COPIED. No node sends it beside release 1.8.0."""
+        if self.context.protocol_level < LEVEL_1_9_0:
+            return NO_NODES
+        return self._agreement.blocked - self._agreement.copied
+
     def _publish_catching_up(self) -> None:
         view = self._agreement.view
         is_behind = view is not None and self.context.nodeid not in self._agreement.holders
@@ -306,6 +319,8 @@ class Durable(Service):
         is_copying = is_behind and not (self._disk_error and self._has_state)
         is_loading = self.is_loading or self._agreement.reloading == self.context.nodeid
         state = LOADING if is_loading else COPYING if is_copying else ""
+        if state == COPYING and self._has_blocked_copy:
+            state = WAITING_TO_WRITE
         if self.context.map.text(CATCHING_UP_KEY) == LOADING != state:
             self.context.log(LOG_NOTICE, "Durable state has been loaded")
         self._publish(CATCHING_UP_KEY, state)
@@ -335,11 +350,13 @@ class Durable(Service):
             Function.LEAVE: Message(self._on_leave, EXEC_HEADER.size),
             Function.READY: Message(self._on_ready, codec.DURABLE_REPLY.size),
             Function.RESIGN: Message(self._on_resign, codec.DURABLE_REPLY.size),
+            Function.COPIED: Message(self._on_copied, codec.DURABLE_REPLY.size),
         }
 
     def replicas(self) -> Iterator[Replicas]:
         if self._agreement.wanted:
-            yield Replicas("durable state", self._agreement.holders, self.catching_up)
+            receivers = self.catching_up | self._unfinished_copies
+            yield Replicas("durable state", self._agreement.holders, receivers)
 
     @property
     def is_settling(self) -> bool:
@@ -428,7 +445,7 @@ class Durable(Service):
         self._send_status()
 
     def _reply_to(self, view: View, *, has_waited: bool = True) -> None:
-        """While the view leaves this node out, send READY or RESIGN if a bad disk holds up the ring."""
+        """While the view leaves this node out, send READY, RESIGN or COPIED as a bad disk requires."""
         agreement, nodeid = self._agreement, self.context.nodeid
         if agreement.view is not view or not self._synchronised:
             return
@@ -439,6 +456,8 @@ class Durable(Service):
             is_suitable = self._writer.view is not None and not self._disk_error
             if (is_suitable or view.members <= agreement.failing) and agreement.may_promote(nodeid):
                 self._send_ready(view)
+        if nodeid in self._unfinished_copies and self._has_state:
+            self.context.multicast([codec.pack_reply(Function.COPIED, self._ring_seq, view.number)])
         self.context.call_later(REPLY_INTERVAL, lambda: self._reply_to(view))
 
     def _send_ready(self, view: View) -> None:
@@ -506,6 +525,9 @@ class Durable(Service):
 
     def _on_resign(self, nodeid: int, message: bytes) -> None:
         self._apply(self._agreement.on_resign, nodeid, *codec.unpack_reply(message))
+
+    def _on_copied(self, nodeid: int, message: bytes) -> None:
+        self._apply(self._agreement.on_copied, nodeid, *codec.unpack_reply(message))
 
     def _apply(
         self, handler: Callable[[int, _Content], None], nodeid: int, ring_seq: int, content: _Content

@@ -1,7 +1,7 @@
 """The messages of the durable-state service. Their encodings are in aisexec.services.durable.codec.
 
-Besides the two types here there is LEAVE, which has no fields: its sender is shutting down cleanly. READY
-and RESIGN have only a view number.
+Besides the two types here there is LEAVE, which has no fields: its sender is shutting down cleanly. READY,
+RESIGN and COPIED have only a view number.
 """
 
 from __future__ import annotations
@@ -25,6 +25,8 @@ class Function(IntEnum):
     """The sender has the view's state in memory, and the ring's number on disk. See rule PROMOTE."""
     RESIGN = 4
     """The sender knows that the view leaves it out, and cannot record that. See rule RESIGN."""
+    COPIED = 5
+    """The sender has the view's state in memory, so a source with a bad disk may stop. Needs LEVEL_1_9_0."""
 
 
 class Status(NamedTuple):

@@ -100,6 +100,8 @@ class Writer:
         self._on_read: Callable[[str | None], None] | None = None
         """A read that waits for the disk, and the callback of the one in flight."""
         self._in_memory = self._on_disk = NO_STATE
+        self._has_ring_state = False
+        """True once the owners have all of this ring's state in memory, whatever the journal has."""
         self._urgent_progress: tuple[int, DiskProgress] | None = None
         """The entry of `_progress_queue` for a view record that does not wait for the new state."""
         self._progress_queue: deque[tuple[int, DiskProgress]] = deque(maxlen=PROGRESS_MAX)
@@ -248,13 +250,13 @@ class Writer:
     def stop(self) -> None:
         """Pause writing at a ring change, because later changes may be rolled back."""
         self._end_view()
-        self.writes = False
+        self.writes = self._has_ring_state = False
         self._target, self._comparing = None, None
 
     def _end_view(self) -> None:
         self._finish_batch()
-        if self.writes and self._recorded is not None:
-            self._in_memory = StateVersion(self._recorded[0].number, self._latest)
+        if self._has_ring_state and self._target is not None:
+            self._in_memory = StateVersion(self._target.number, self._latest)
         self._recorded = self._urgent_progress = None
 
     def begin(self, view: View, position: int, *, waits: bool = False) -> None:
@@ -267,7 +269,7 @@ class Writer:
         self._latest = position
         if self._context.nodeid not in view.members:
             self.complete = False
-            if not self.writes:
+            if not self._has_ring_state:
                 self._in_memory = NO_STATE
         self.advance()
 
@@ -289,12 +291,14 @@ class Writer:
         view = self._target
         if view is None or (self._recorded is not None and self._recorded == (view, True)):
             return
+        has_state = all(owner.is_complete for owner in self._owners)
+        self._has_ring_state |= has_state
         if self._waits and not self.members_recorded:
             return
         if self._context.nodeid not in view.members and self._recorded is None:
             self.view, self.position = view, self._latest
             self._record(view, complete=False)
-        if all(owner.is_complete for owner in self._owners):
+        if has_state:
             self._catch_up(view)
         elif self._context.nodeid in view.members:
             return  # keep the old record until the last changes of the previous ring have arrived

@@ -40,7 +40,7 @@ class Notices(Service):
     subsystem: ClassVar[str] = "MAIN"
 
     def __init__(
-        self, context: Context, durable: Service | None, store: Service, queues: Msg, history: History
+        self, context: Context, durable: Durable | None, store: Service, queues: Msg, history: History
     ) -> None:
         super().__init__(context)
         self._durable, self._store, self._queues, self._history = durable, store, queues, history
@@ -55,13 +55,17 @@ class Notices(Service):
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
         queues, history = cast("Msg", others[Msg.id]), cast("History", others[History.id])
-        return cls(context, others.get(Durable.id), others[KeyValueSocket.id], queues, history)
+        durable = cast("Durable | None", others.get(Durable.id))
+        return cls(context, durable, others[KeyValueSocket.id], queues, history)
 
     def notices(self, names: Mapping[int, str]) -> list[Notice]:
         """Return the notices of the named members, the most urgent first."""
         found: dict[tuple[NoticeKind, str], Notice] = {}
+        failing = () if self._durable is None else self._durable.failing
+        bad_disks = [names[nodeid] for nodeid in sorted(failing) if nodeid in names]
         for nodeid, findings in sorted({**self._reports, self.context.nodeid: self._own}.items()):
-            for notice in (describe(finding, names[nodeid]) for finding in findings if nodeid in names):
+            for finding in findings if nodeid in names else ():
+                notice = describe(finding, names[nodeid], bad_disks)
                 found.setdefault((notice.kind, notice.node), notice)
         if (NoticeKind.STORE_FULL, "") in found:
             found.pop((NoticeKind.STORE_NEARLY_FULL, ""), None)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from aisexec.config.types.expiry import renewal
 from aisexec.services.notices.latches import Finding
-from aisexec_ipc.state_keys import LOADING
-from aisexec_ipc.status.advice import Act, Advice, Step, act, aisctl
+from aisexec_ipc.state_keys import LOADING, WAITING_TO_WRITE
+from aisexec_ipc.status.advice import Act, Advice, Step, abbreviate, act, aisctl
 from aisexec_ipc.status.health import Notice, NoticeKind
 
 CLEARED: Final = {
@@ -23,8 +24,11 @@ CLEARED: Final = {
 """The log line for the end of each notice that has a threshold."""
 
 
-def describe(finding: Finding, node: str = "") -> Notice:
-    """Return the notice for a finding of the named node. A node goes unnamed in its own log."""
+def describe(finding: Finding, node: str = "", bad_disks: Sequence[str] = ()) -> Notice:
+    """Return the notice for a finding of the named node. A node goes unnamed in its own log.
+
+    `bad_disks` names the members that cannot write their journals.
+    """
     kind, subject, detail = finding
     nodes = (node,) if node else ()
     place = f"{subject} on {node}" if node else subject
@@ -51,10 +55,15 @@ def describe(finding: Finding, node: str = "") -> Notice:
         case NoticeKind.LINK_DOWN:
             reason = f"A redundant link of {node or 'this node'} is down: {subject}."
             advice = Advice.of(act(Act.REPAIR_LINK, *nodes))
+        case NoticeKind.CATCHING_UP if subject == WAITING_TO_WRITE and bad_disks:
+            reason = f"{node} has copied durable state into memory, and waits for the disk of"
+            reason += f" {abbreviate(bad_disks)} before it stores the copy."
+            note = f"Do not stop or restart {node}, because it would lose the copy."
+            advice = Advice(((act(Act.REPAIR_DISK, *bad_disks),),), note)
         case NoticeKind.CATCHING_UP:
             work = "reading its journal" if subject == LOADING else "copying the store from another node"
             reason = f"{node or 'This node'} is {work}, and does not yet count for durability."
-            note = "Do not stop or restart another node yet, unless its disk is bad."
+            note = "Do not stop or restart another node yet."
             advice = Advice(((Step(Act.WAIT),),), note)
     return Notice(kind, node if kind.is_of_node else "", reason, advice=advice)
 
