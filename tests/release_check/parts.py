@@ -13,7 +13,11 @@ YEAR_TIMEOUT = 1800
 
 SIMULATION_CPU_SECONDS = 600
 
-PAIRS = "tests/sim/test_pairs.py::test_every_event_while_a_defect_lasts"
+PAIRS = (
+    "tests/sim/test_pairs.py::test_every_event_while_a_defect_lasts",
+    "tests/sim/test_durable_sequence.py",
+    "tests/sim/test_replica_sequence.py",
+)
 
 UPGRADE = ("test_upgrades.py::test_rolling_upgrade_causes_no_outage",)
 
@@ -75,8 +79,8 @@ def _drop_in(cases):
 
 
 def _pairs(number):
-    """The seeds 4 and 5 put the primary on different nodes. Only one of them fits into ten minutes."""
-    command = _module("pytest", "--tier=all", "-n", 2, PAIRS)
+    """The seeds 4 and 5 put the primary on different nodes. A check has time for only one of them."""
+    command = _module("pytest", "--tier=all", "-n", 2, *PAIRS)
     return Part(["env", f"AISEXEC_PAIRS_SEED={4 + number % 2}", *command], is_pytest=True)
 
 
