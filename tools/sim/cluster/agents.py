@@ -49,6 +49,8 @@ class SimulatedAgents:
         self._parameters: dict[str, dict[str, str | None]] = {}
         self.started: set[str] = set()
         """The components that an agent has started or tried to start."""
+        self.scorer: Callable[[], int] | None = None
+        """Returns the score of a replica that has started. Without it, the scores are arbitrary."""
 
     def on_stopped(self, component: str) -> None:
         """Record that a resource has stopped, which also ends its promotion."""

@@ -1,7 +1,7 @@
-"""Checks that a promoted replica has all writes to its data, whatever the services were called.
+"""Checks that a promoted replica has the acknowledged writes to its data, whatever the services were called.
 
-A primary writes to its node's disk when it is promoted. A replica of the same data copies that disk if it
-runs beside the primary.
+Without the operator's consent, a promotion may lose only the last writes of the previous primary: those of
+LAG_MAX, and those that it acknowledged while its node had no quorum and so could record nothing.
 """
 
 from __future__ import annotations
@@ -9,21 +9,34 @@ from __future__ import annotations
 from typing import Final
 
 from aisexec_tools.sim.cluster.history import History, Violation
+from aisexec_tools.sim.edits.observations import Holding
+from aisexec_tools.sim.edits.writes import WRITE_INTERVAL, Writes
+from aisexec_tools.sim.operations.logbook import Command
 
 PROPERTY = "newest data"
 
-NOTICE_TIME: Final = 3.0
-"""The seconds for which a replica and a primary may count as connected after one of them has stopped."""
+LAG_MAX: Final = 10.0
+"""The guarantee's five seconds, and the time in which a ring notices the loss of the replica's node."""
 
 
 def check(history: History) -> None:
-    seen = history.edits
-    for place, new in enumerate(seen.primaries):
-        old = next((held for held in reversed(seen.primaries[:place]) if held.resource == new.resource), None)
-        if old is None:
+    for new in history.edits.primaries:
+        writes = Writes(history, new.resource, new.since)
+        lost = writes.acknowledged[writes.last_received(new.nodeid) :]
+        if not lost:
             continue
-        since, until = old.since - NOTICE_TIME, min(old.until + NOTICE_TIME, new.since)
-        own = (held for held in seen.replicas if (held.nodeid, held.resource) == (new.nodeid, new.resource))
-        if not any(held.since <= until and since < held.until for held in own):
-            text = f"{new} was promoted at {new.since:.3f} without the writes of {old} at {old.since:.3f}"
+        old = lost[-1].primary
+        # A promotion waits for its record, so no lag excuses a replica that has never followed the primary.
+        has_followed = any(write.primary is old for write in writes.acknowledged[: -len(lost)])
+        lag = WRITE_INTERVAL * sum(bool(write.quorum) for write in lost)
+        if (lag > LAG_MAX or not has_followed) and not _has_consent(history, old, new):
+            numbers = f"{lost[0].number} to {lost[-1].number}"
+            text = f"{new} was promoted at {new.since:.3f} without the writes {numbers} of {old}"
             raise Violation(PROPERTY, text)
+
+
+def _has_consent(history: History, old: Holding, new: Holding) -> bool:
+    """Return True if the operator has accepted the loss of the service's data between two promotions."""
+    commands = (entry for entry in history.logbook if isinstance(entry, Command))
+    words = {"promote", new.service, "--accept-data-loss"}
+    return any(old.since <= command.at <= new.since and words <= set(command.argv) for command in commands)

@@ -108,8 +108,10 @@ class AmfProgram(Caller):
             self._do("start", self.want_register)
 
     def want_score(self) -> None:
-        """Set the replica's promotion score, which differs after each start."""
+        """Set the replica's promotion score. By default it differs after each start."""
         score = (31 * self.incarnation[0] + 17 * self.incarnation[1] + self.pid) % SCORES
+        if (scorer := self._programs.software.agents.scorer) is not None:
+            score = scorer()
         name, value = f"{SCORE_PREFIX}{resource_name(self._component)}".encode(), str(score).encode()
         layout, node = amf.AMF_ATTRIBUTE_REQUEST, pack_name(b"")
         size = layout.size + len(name) + len(value)
