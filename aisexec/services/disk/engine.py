@@ -37,6 +37,8 @@ class DiskMonitor(Service):
         self.on_own_change: Callable[[], None] = lambda: None
         """Called when this node's fault has begun, changed or ended."""
         self._checks = 0
+        self._is_testing = False
+        self._first_test: bool | None = None
         self._has_news = self._is_synchronised = False
 
     @classmethod
@@ -48,6 +50,20 @@ class DiskMonitor(Service):
         """False while this node cannot write its small files. The journal may be on another disk."""
         fault = self.faults.get(self.context.nodeid)
         return fault is None or fault.directory != printable(self.context.machine.state_dir)
+
+    def first_test(self) -> bool | None:
+        """Return whether the test write that the first call begins has succeeded, or None while it runs."""
+        if self._first_test is None:
+            machine = self.context.machine
+            if not self._is_testing:
+                self._is_testing = True
+                machine.probe_disk()
+            writers = machine.writes()
+            if not self.is_state_dir_writable or any(writes.error for writes in writers):
+                self._first_test = False
+            elif not any(writes.is_busy for writes in writers):
+                self._first_test = True
+        return self._first_test
 
     def start(self) -> None:
         self.context.call_later(CHECK_INTERVAL, self._check)

@@ -11,9 +11,11 @@ from collections.abc import Callable
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.base.messages import LEVEL_1_9_0
 from aisexec.services.base.timers import Alarm
 from aisexec.services.disk.engine import DiskMonitor
 from aisexec.services.durable.voters import current_voters, voters
+from aisexec.services.failover.amf.cluster.replica_lag import LagTimers
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import RecordStatus, ReplicaReport, RestoreAttribute, WaitReason
@@ -65,6 +67,10 @@ class ReplicaKeeper:
         Each record is stored as a persistent attribute. This node remembers a record if the attribute file
         had it at startup, or if this node has since been certain that its version was the newest.
         """
+        self._unverified = set(self._remembered)
+        """The stored records of which this node may have failed to store a newer version before it started.
+        """
+        self._lags = LagTimers(context, self.update)
         self._certain: dict[str, int] = {}
         """For each record, the ledger's `lineage` when this node last knew that it had the newest version.
 
@@ -116,7 +122,9 @@ class ReplicaKeeper:
                 committed = self._committed.get(self._name(group))
                 if committed is None or self._is_proposing(group):
                     return False
-                following = _possible_followers(table, group) if is_stuck else _followers(table, group)
+                following = _followers(table, group) | {self._status.nodeid}
+                if is_stuck and not self._has_fallbacks:
+                    following = set(_possible_followers(table, group))
                 if not record.current | committed.current <= following:
                     return False
         return True
@@ -155,7 +163,11 @@ class ReplicaKeeper:
         if self._context.machine.is_synced(ATTRIBUTES_FILE):
             self._on_disk = versions
             self._interval = POLL_INTERVAL_MIN
-        elif versions != self._on_disk and (self._timer is None or not self._timer.pending):
+        elif versions != self._on_disk:
+            self._poll_later()
+
+    def _poll_later(self) -> None:
+        if self._timer is None or not self._timer.pending:
             self._timer = self._context.call_later(self._interval, self._poll)
 
     def _poll(self) -> None:
@@ -163,8 +175,51 @@ class ReplicaKeeper:
         self._interval = min(2 * self._interval, POLL_INTERVAL_MAX)
         self.update()
 
+    @property
+    def _has_fallbacks(self) -> bool:
+        """False beside release 1.8.0, which keeps a replica current if the primary cannot record its loss."""
+        return self._status.table.protocol_level >= LEVEL_1_9_0
+
+    def _verify_stored_record(self, group: Group) -> bool:
+        """Make all other replicas stale if this node, as their primary, may have lost the version that did.
+
+        That is so if this daemon has started on a disk that refuses writes, and no other member would know of
+        that version. Return False while this is undecided.
+        """
+        name = self._name(group)
+        if name not in self._unverified:
+            return True
+        table = self._status.table
+        is_writable = self._disks.first_test()
+        if is_writable is None:
+            self._poll_later()
+        if self._has_fallbacks and not is_writable and not self._may_be_promoted(group):
+            # Each member's stored records arrive before its report.
+            if self._ledger.decision.term is None or table.replica_reports.keys() != table.present:
+                return False
+            if self._depends_on_own_disk(group):
+                if is_writable is not None:
+                    self._propose(group, table.replica_record(group).with_primary_only(table.nodes_of(group)))
+                return False
+        self._unverified.discard(name)
+        return True
+
+    def _depends_on_own_disk(self, group: Group) -> bool:
+        """Return True if only this node's disk can tell that the other current replicas really are."""
+        here = self._status.nodeid
+        record = self._status.table.replica_record(group)
+        if record.primary != here or record.current <= {here}:
+            return False
+        others = self._status.table.reported_statuses(group)
+        others.pop(here, None)
+        if any(status.is_certain for status in others.values()):
+            return False
+        intact = {nodeid for nodeid, status in others.items() if status.remembers}
+        return not current_voters(self._context).covers(intact)
+
     def _send_report(self) -> None:
-        term = self._ledger.decision.term
+        verdicts = [self._verify_stored_record(group) for group in self._groups]
+        term = self._ledger.decision.term if all(verdicts) else None  # no promotion happens without a term
         records = []
         for group in self._groups:
             name = self._name(group)
@@ -190,6 +245,8 @@ class ReplicaKeeper:
         table = self._status.table
         here = self._status.nodeid
         record = table.replica_record(group)
+        if self._is_stored_by_the_others(group, record):
+            return False
         is_stored = self._on_disk.get(self._name(group), 0) >= record.version
         return not is_stored or record.advanced(here, _followers(table, group) | {here}) != record
 
@@ -302,7 +359,24 @@ class ReplicaKeeper:
         diskless = set(context.members) - context.aisexec_members
         return voter_set.of(stored | diskless) + voter_set.device >= voter_set.needed
 
+    def _is_stored_by_the_others(self, group: Group, record: ReplicaRecord) -> bool:
+        """Return True if this node's disk is bad, but each other contender has stored that it is stale.
+
+        None of them can then be promoted, so the primary needs no write of its own.
+        """
+        here = self._status.nodeid
+        is_only_current = record.primary == here and record.current == {here}
+        if not (self._has_fallbacks and self._has_bad_disk and is_only_current):
+            return False
+        statuses = self._status.table.record_statuses(group)
+        stored = {nodeid for nodeid, status in statuses.items() if status.stored >= record.version}
+        return bool(stored - {here}) and record.contenders <= stored | {here}
+
     # Changing the record.
+
+    def _propose(self, group: Group, record: ReplicaRecord) -> None:
+        key = self._status.table.record_key(group)
+        self._reports.send(key, RestoreAttribute(*key, record.text, record.version))
 
     def _is_proposing(self, group: Group) -> bool:
         table = self._status.table
@@ -314,6 +388,8 @@ class ReplicaKeeper:
         table = self._status.table
         host = self._local.host
         is_recorded = table.guards_replicas(group) and self._advance(group)
+        if table.guards_replicas(group):
+            self._drop_lagging_replicas(group)
         (host.recorded_primaries.add if is_recorded else host.recorded_primaries.discard)(group.number)
         primaries = [
             n for n, assignment in table.assignments[group.instances[0]].items() if assignment.role is ACTIVE
@@ -331,7 +407,8 @@ class ReplicaKeeper:
         table = self._status.table
         here = self._status.nodeid
         record = table.replica_record(group)
-        if not self._is_committed(group, record):
+        needs_no_write = self._is_stored_by_the_others(group, record)
+        if not (needs_no_write or self._is_committed(group, record)):
             return False
         self._committed[self._name(group)] = record
         if self._is_stuck_primary(group):
@@ -346,6 +423,8 @@ class ReplicaKeeper:
             return False
         if not (is_current or self._is_primary(group)):
             return False
+        if needs_no_write:
+            return True  # the other replicas stay stale until this disk could record their next loss
         if record.primary != here and not self._has_started_replica(group):
             # Recording this node as the primary can remove other replicas from the record's current ones. If
             # the local replica then failed to start, they could not be promoted. So wait until it has
@@ -357,22 +436,43 @@ class ReplicaKeeper:
         # A version that this node cannot store would not promote it, but could make all other replicas stale.
         is_futile = self._has_bad_disk and not self._local.runners[unit.number].unit.agent.promoted
         if advanced != record and not is_futile:
-            key = table.record_key(group)
-            self._reports.send(key, RestoreAttribute(*key, advanced.text, advanced.version))
+            self._propose(group, advanced)
         return advanced == record
 
     def _drop_lost_replicas(self, group: Group, record: ReplicaRecord) -> None:
-        """Send a version without the replicas that cannot follow a stuck primary.
-
-        The contenders stay, because this node may have missed a promotion of one of them.
-        """
+        """Send a version without the replicas that cannot follow a stuck primary."""
         table = self._status.table
         if self._ledger.decision.term is None or self.may_be_fenced or self._is_proposing(group):
             return
-        reduced = record._replace(current=record.current & _possible_followers(table, group))
-        if reduced != record:
-            key = table.record_key(group)
-            self._reports.send(key, RestoreAttribute(*key, reduced.text, record.version + 1))
+        if lost := record.current - _possible_followers(table, group):
+            self._propose(group, record.without(lost))
+
+    def _drop_lagging_replicas(self, group: Group) -> None:
+        """Send a version without the replicas that a local primary has outrun while `_advance` had to wait.
+
+        An asynchronous primary goes on writing during a slow or failed stop, in maintenance, until its peer
+        is fenced, and beside a bad disk. Making a replica stale is safe in all of these.
+        """
+        table = self._status.table
+        record = table.replica_record(group)
+        may_write = self._has_fallbacks and self._may_write(group)
+        missing = record.current - _followers(table, group) - {record.primary} if may_write else frozenset()
+        overdue = self._lags.overdue(self._name(group), missing)
+        if not overdue or self._is_proposing(group):
+            return
+        if self._is_committed(group, record):
+            self._propose(group, record.without(overdue))
+        else:
+            self._propose(group, record.with_primary_only(table.nodes_of(group)))
+
+    def _may_write(self, group: Group) -> bool:
+        """Return True if the record's primary is still promoted on this node, which has quorum."""
+        table = self._status.table
+        here = self._status.nodeid
+        unit = table.ties.units.get((group.number, here))
+        if unit is None or table.replica_record(group).primary != here or not self._context.quorate:
+            return False
+        return bool(self._local.runners[unit.number].unit.agent.promoted) or self._is_stuck_primary(group)
 
     def _withdraw_records(self) -> None:
         """Delete the records while some member has no quorum provider, and therefore no ledger.
@@ -392,7 +492,8 @@ class ReplicaKeeper:
 def _possible_followers(table: Table, group: Group) -> frozenset[int]:
     """Return the members that may stay current beside a stuck primary: all but the barred replicas.
 
-    A stopped replica counts, because it may have been stopped together with the primary.
+    A stopped replica counts, because it may have been stopped together with the primary. `LagTimers` limits
+    for how long.
     """
     units = (table.cluster.units[number] for number in group.units)
     barred = {unit.nodeid for unit in units if table.is_barred_by_agent(unit)}

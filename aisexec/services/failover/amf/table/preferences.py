@@ -25,6 +25,7 @@ from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
 from aisexec.services.failover.amf.table.failures import by_failures, is_exhausted
 from aisexec.services.failover.amf.table.fitness import Choice, by_fitness, by_leader, by_state_disk
+from aisexec.services.failover.amf.table.last_primary import by_last_primary
 from aisexec.services.failover.amf.table.placement import place
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, Failback, Plan, swapped_roles
 from aisexec.services.failover.amf.table.role_checks import doubt_about_move, leader_problem
@@ -123,6 +124,7 @@ def _decide_among(table: Table, group: Group, units: Sequence[int], before: Plan
     instances = [table.cluster.instances[number] for number in wanted_instances(table, group)]
     choice = by_leader(table, group, Choice(units, before, table.scores(group)))
     choice = by_state_disk(table, group, choice)
+    choice = by_last_primary(table, group, choice)
     units, before, scores = by_failures(table, by_fitness(table, group, choice))
     if not has_preferences(table, group):
         return Decision(place(group, instances, units, before, scores))

@@ -70,6 +70,22 @@ class ReplicaRecord(NamedTuple):
         is_promotion = primary != self.primary
         return record._replace(version=_next_epoch(self.version) if is_promotion else self.version + 1)
 
+    def without(self, stale: Set[int]) -> ReplicaRecord:
+        """Return the next version, in which these nodes are not current.
+
+        The contenders stay, because the author may have missed a promotion of one of them.
+        """
+        return self._replace(version=self.version + 1, current=self.current - stale)
+
+    def with_primary_only(self, nodes: Set[int]) -> ReplicaRecord:
+        """Return the next version, in which only the primary is current, and all `nodes` are contenders.
+
+        This is the fallback of a primary whose disk may lack some of its versions, and which may therefore
+        use a version's number twice. The result is safe whichever of its versions it replaces.
+        """
+        current = frozenset({self.primary})
+        return ReplicaRecord(self.version + 1, self.primary, current, self.contenders | nodes | current)
+
     def overridden(self, nodeid: int, time: int) -> ReplicaRecord:
         """Return a record in which only `nodeid` is current. `time` is in nanoseconds since 1970.
 

@@ -468,8 +468,12 @@ class Table:
         reports = self.replica_reports
         if reports.keys() != self.present or len({report.term for report in reports.values()}) != 1:
             return {}
+        return self.reported_statuses(group)
+
+    def reported_statuses(self, group: Group) -> dict[int, RecordStatus]:
+        """Return the group's `RecordStatus` of each member that has reported in this ring so far."""
         statuses = {}
-        for nodeid, report in reports.items():
+        for nodeid, report in self.replica_reports.items():
             for status in report.records:
                 if status.group == group.number:
                     statuses[nodeid] = status
