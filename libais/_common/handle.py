@@ -23,6 +23,7 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
 from aisexec_ipc.limits import MESSAGE_SIZE
 from aisexec_ipc.ring_sizes import RingSizes
 from aisexec_ipc.waiting import Waiter, default_waiter
+from libais._common import send_check
 from libais._common.types import Dispatch
 from libais.errors import (
     BadHandleError,
@@ -166,6 +167,7 @@ class ServiceHandle(Generic[E]):
         responses.
         late, on_response: see `Connection.call`.
         """
+        send_check.before_send()
         retry = None
         while True:
             try:
@@ -178,6 +180,7 @@ class ServiceHandle(Generic[E]):
                         raise NoQuorumError(what) from None
                     raise
                 self._waiter.sleep(pause)
+                send_check.before_retry()
 
     def _lacks_quorum(self) -> bool:
         """Return True if the daemon reports that it has no quorum."""

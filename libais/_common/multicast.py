@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from aisexec_ipc.client import LIMIT_BULK
 from aisexec_ipc.connection import IpcError
 from aisexec_ipc.layout import Buffer
+from libais._common import send_check
 from libais._common.handle import ContextHandle, E, Retry
 from libais.errors import TryAgainError, from_os_error
 
@@ -26,6 +27,7 @@ class MulticastHandle(ContextHandle[E]):
                 if pause is None:
                     raise
                 self._waiter.sleep(pause)
+                send_check.before_retry()
 
     async def _amulticast(self, what: str, request: Sequence[Buffer]) -> None:
         """Multicast a request without blocking the asyncio loop."""

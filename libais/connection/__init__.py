@@ -25,7 +25,8 @@ from libais._common.closing import Closing
 from libais._common.sa_types import Name
 from libais._common.threads import cancellable
 from libais.connection.base import Acquiring, Opening
-from libais.connection.locks import Leadership, Lock, LockLostError, await_lock
+from libais.connection.changes import LockLostError
+from libais.connection.locks import Leadership, Lock, await_lock
 from libais.connection.queues import Job, Queue, QueueOptions
 from libais.connection.session import Link, Loss, Session, log
 from libais.connection.settings import Settings

@@ -9,7 +9,10 @@ from typing import Any, Generic, TypeVar
 
 from libais._common.closing import Closing
 from libais._common.threads import cancellable
+from libais.connection.changes import run_change
 from libais.connection.session import H, Link, R
+
+T = TypeVar("T")
 
 
 class Named(Closing, Generic[H, R]):
@@ -30,6 +33,12 @@ class Named(Closing, Generic[H, R]):
         except BaseException:
             link.close()
             raise
+
+    def _change(
+        self, what: str, action: Callable[[R], T], timeout: float | None = None, *, repeatable: bool = True
+    ) -> T:
+        link = self._link
+        return run_change(link.session, what, lambda: link.call(what, action, timeout, repeatable=repeatable))
 
     @property
     def closed(self) -> bool:

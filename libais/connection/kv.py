@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import time
 from collections.abc import Iterable
 from typing import Final, SupportsInt
 
 from aisexec_ipc import deadline, kv
+from aisexec_ipc._cleanup import Override
 from aisexec_ipc.kv import Answer, Branch, Compare, Entry, Found, Operation, Request
+from libais._common import send_check
 from libais._common.threads import cancellable
 from libais._common.timeouts import end_of
 from libais._common.waking import Signal
 from libais.connection.base import Opening
+from libais.connection.changes import ChangeLockLostError, arun_change, run_change, with_callers_locks
+from libais.connection.held_locks import held_locks, recorded
 from libais.connection.kv_background import Background, CompactPipeline, Dispatcher
 from libais.connection.kv_leases import RENEWALS_PER_TTL, Lease
 from libais.connection.kv_pause import TtlCheck
@@ -20,7 +25,7 @@ from libais.connection.kv_watches import Watch
 from libais.connection.session import RETRY_PAUSE, H, Link, R, Session
 from libais.errors import LibraryError, TimedOutError, TryAgainError
 from libais.kv import _expiry
-from libais.kv._errors import describe, error_of, unanswered
+from libais.kv._errors import OutcomeUnknownError, describe, error_of, unanswered
 from libais.kv._operations import (
     Data,
     Operations,
@@ -36,6 +41,15 @@ from libais.kv._pipeline import CONNECTION_LOST, NO_ANSWER, Calls, Pipeline
 
 REPEATABLE: Final = (TryAgainError, TimedOutError, LibraryError)
 """The errors of a call that has had no effect.  A write that may have had one raises OutcomeUnknownError."""
+
+
+class StoreLockLostError(ChangeLockLostError, OutcomeUnknownError):
+    """The LockLostError of a write to the store."""
+
+
+def _is_change(request: Request) -> bool:
+    """Return False for a read, and for the renewal or release of a lease."""
+    return kv.may_write(request) and not isinstance(request, kv.Revoke)
 
 
 def _reopen(link: Link[H, R], request: Request, end: float) -> R:
@@ -72,6 +86,12 @@ class KeyValue(Operations):
 
     def call(self, request: Request, timeout: float | None = None) -> Answer:
         _refuse_watch(request)
+        if not _is_change(request):
+            return self._call(request, timeout)
+        call = functools.partial(self._call, request, timeout)
+        return run_change(self._session, describe(request), call, StoreLockLostError)
+
+    def _call(self, request: Request, timeout: float | None) -> Answer:
         end = end_of(self._timeout(timeout))
         while True:
             calls = self._link.current() or _reopen(self._link, request, end)
@@ -83,6 +103,7 @@ class KeyValue(Operations):
                     raise
             self._session.waiter.sleep(RETRY_PAUSE)
             deadline.check()
+            send_check.before_retry()
 
     def watch(
         self,
@@ -130,9 +151,16 @@ class KeyValue(Operations):
 
     # --- asyncio -------------------------------------------------------------------------------
 
+    @with_callers_locks
     async def acall(self, request: Request, timeout: float | None = None) -> Answer:
         """See `call`.  The write of a cancelled task may still take effect."""
         _refuse_watch(request)
+        if not _is_change(request):
+            return await self._acall(request, timeout)
+        call = functools.partial(self._acall, request, timeout)
+        return await arun_change(self._session, describe(request), call, StoreLockLostError)
+
+    async def _acall(self, request: Request, timeout: float | None) -> Answer:
         end, link = end_of(self._timeout(timeout)), self._background.link
         while True:
             dispatcher = link.current() or await cancellable(lambda: _reopen(link, request, end))
@@ -143,6 +171,7 @@ class KeyValue(Operations):
                     raise
             await asyncio.sleep(RETRY_PAUSE)
             deadline.check()
+            send_check.before_retry()
 
     async def aget(self, key: Data, *, revision: int = 0, timeout: float | None = None) -> Entry | None:
         """See `get`."""
@@ -163,6 +192,7 @@ class KeyValue(Operations):
         request = kv.Range(*key_range(key, end is None, end), limit, revision, keys_only)
         return found(await self.acall(request, timeout))
 
+    @with_callers_locks
     async def aput(
         self,
         key: Data,
@@ -178,12 +208,14 @@ class KeyValue(Operations):
             return await _expiry.arun(_expiry.put_steps(request, ttl, self._timeout(timeout)), self.acall)
         return (await self.acall(request, timeout)).header.revision
 
+    @with_callers_locks
     async def adelete(
         self, key: Data, *, prefix: bool = False, end: Data | None = None, timeout: float | None = None
     ) -> int:
         """See `delete`."""
         return found(await self.acall(kv.Delete(*key_range(key, prefix, end)), timeout)).total
 
+    @with_callers_locks
     async def acompare_and_swap(
         self,
         key: Data,
@@ -200,6 +232,7 @@ class KeyValue(Operations):
             return await _expiry.arun(_expiry.swap_steps(request, ttl, self._timeout(timeout)), self.acall)
         return branch(await self.acall(request, timeout)).succeeded
 
+    @with_callers_locks
     async def atransaction(
         self,
         compares: Iterable[Compare] = (),
@@ -227,7 +260,13 @@ class KeyValue(Operations):
 
     def alease(self, ttl: float, *, renew: bool = True, timeout: float | None = None) -> Opening[Lease]:
         """See `lease`.  Use `await`, or `async with`."""
-        return Opening(lambda: self.lease(ttl, renew=renew, timeout=timeout))
+        locks = held_locks.of_caller(self._session.waiter)
+
+        def grant() -> Lease:
+            with Override(recorded, locks):
+                return self.lease(ttl, renew=renew, timeout=timeout)
+
+        return Opening(grant)
 
 
 async def _call_once(dispatcher: Dispatcher, request: Request, end: float) -> Answer:

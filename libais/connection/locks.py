@@ -15,22 +15,17 @@ from libais._common.closing import Closing
 from libais._common.sa_types import Name, decode
 from libais._common.threads import cancellable, threaded
 from libais._common.timeouts import Countdown, end_of, timeout_error
+from libais.connection.changes import LockLostError, run_change, with_callers_locks
+from libais.connection.held_locks import HeldLock, held_locks
 from libais.connection.session import RETRY_PAUSE, Session
 from libais.errors import (
     FORKED,
     NoQuorumError,
-    NotExistError,
     TimedOutError,
     TryAgainError,
     with_builtin,
 )
 from libais.limits import ANSWER_MARGIN, RETRY_PAUSE_MAX
-
-
-class LockLostError(NotExistError):
-    """Another program may hold the lock."""
-
-    advice = "stop using what the lock protects, then acquire it again"
 
 
 class Lock(Closing):
@@ -47,6 +42,8 @@ class Lock(Closing):
         """
         self._session = session
         self._lock = lock
+        self._held = HeldLock(lock, lock._owner, session)
+        held_locks.add(self._held)
 
     @property
     def lost(self) -> bool:
@@ -90,6 +87,7 @@ class Lock(Closing):
     @on_failure(lambda lock: lock._lock._abandon())
     def close(self) -> None:
         """Release the lock.  If the daemon is busy or hangs, this returns, and the release follows later."""
+        held_locks.remove(self._held)
         with contextlib.suppress(deadline.Expired, TryAgainError), deadline.Deadline(ANSWER_MARGIN):
             self._lock.release()
 
@@ -112,9 +110,10 @@ class Leadership(Lock):
             self.check()
             self._lock.say(value)
 
-        self._session.locks.call(f"leader {self.name!r}", publish, timeout)
+        what = f"leader {self.name!r}"
+        run_change(self._session, what, lambda: self._session.locks.call(what, publish, timeout))
 
-    asay = threaded(say)
+    asay = with_callers_locks(threaded(say))
 
 
 L = TypeVar("L", bound=Lock)

@@ -7,22 +7,33 @@ import functools
 import itertools
 import math
 import weakref
-from collections.abc import AsyncGenerator, Generator, Iterable, Iterator, Mapping
-from typing import Any, Final, TypedDict
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterable, Iterator, Mapping
+from typing import Any, Final, TypedDict, TypeVar
 
 from aisexec_ipc._cleanup import Finally, contextmanager
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.limits import MESSAGE_SIZE_MIN
 from libais import msg
 from libais._common.sa_types import Name
+from libais.connection.changes import ChangeLockLostError, arun_change, run_change, with_callers_locks
 from libais.connection.session import DISCONNECTED, DISCONNECTION, Link, Loss, Session, in_python_terms
 from libais.connection.streams import Stream
-from libais.errors import FORKED, CsException
+from libais.errors import FORKED, CsException, QueueFullError
 from libais.limits import ANSWER_MARGIN
 from libais.msg._backoff import Delay
 
 JOBS_AT_ONCE: Final = 1000
 """`put_many` sends this many jobs within one timeout.  After a restart of the daemon, it repeats no more."""
+
+T = TypeVar("T")
+
+
+class PutLockLostError(ChangeLockLostError, QueueFullError):
+    """The LockLostError of a call that adds jobs, which is also repeated while the queue is full."""
+
+
+class AckLockLostError(ChangeLockLostError, msg.JobLostError):
+    """The LockLostError of an acknowledgement."""
 
 
 class QueueOptions(TypedDict, total=False):
@@ -81,6 +92,7 @@ class Job:
                 self._job._begin_keeping(block, seconds)
             yield
 
+    @with_callers_locks
     async def aack(self, *, timeout: float | None = None) -> None:
         """The asyncio form of `ack`."""
         await self._queue.aack_many([self], timeout=timeout)
@@ -146,10 +158,12 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
         for jobs in _batches(items):
             self._put(jobs, delay, timeout)
 
+    @with_callers_locks
     async def aput(self, data: Buffer, *, delay: Delay = 0.0, timeout: float | None = None) -> None:
         """The asyncio form of `put`."""
         await self._aput([data], delay, timeout)
 
+    @with_callers_locks
     async def aput_many(
         self, items: Iterable[Buffer], *, delay: Delay = 0.0, timeout: float | None = None
     ) -> None:
@@ -158,14 +172,14 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
             await self._aput(jobs, delay, timeout)
 
     def _put(self, jobs: list[Buffer], delay: Delay, timeout: float | None) -> None:
-        self._link.wait(
+        self._add(
             f"sending to {self._what}",
             lambda queue, left: queue.put_many(jobs, delay=delay, timeout=_or_forever(left)),
             self._seconds(timeout),
         )
 
     async def _aput(self, jobs: list[Buffer], delay: Delay, timeout: float | None) -> None:
-        await self._link.await_action(
+        await self._aadd(
             f"sending to {self._what}",
             lambda queue, left: queue.aput_many(jobs, delay=delay, timeout=_or_forever(left)),
             self._seconds(timeout),
@@ -173,19 +187,30 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
 
     def requeue(self, dead_letter: Name | None = None, *, timeout: float | None = None) -> int:
         """Move the dead letters back, and return their number.  See `libais.msg.WorkQueue.requeue`."""
-        return self._link.wait(
+        return self._add(
             f"requeueing to {self._what}",
             lambda queue, left: queue.requeue(dead_letter, timeout=_or_forever(left)),
             self._seconds(timeout),
         )
 
+    @with_callers_locks
     async def arequeue(self, dead_letter: Name | None = None, *, timeout: float | None = None) -> int:
         """The asyncio form of `requeue`."""
-        return await self._link.await_action(
+        return await self._aadd(
             f"requeueing to {self._what}",
             lambda queue, left: queue.arequeue(dead_letter, timeout=_or_forever(left)),
             self._seconds(timeout),
         )
+
+    def _add(self, what: str, action: Callable[[msg.WorkQueue, float | None], T], seconds: float) -> T:
+        link = self._link
+        return run_change(link.session, what, lambda: link.wait(what, action, seconds), PutLockLostError)
+
+    def _aadd(
+        self, what: str, action: Callable[[msg.WorkQueue, float | None], Awaitable[T]], seconds: float
+    ) -> Awaitable[T]:
+        call = functools.partial(self._link.await_action, what, action, seconds)
+        return arun_change(self._link.session, what, call, PutLockLostError)
 
     # --- workers -------------------------------------------------------------------------------
 
@@ -220,15 +245,28 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
 
     def ack_many(self, jobs: Iterable[Job], *, timeout: float | None = None) -> None:
         """Acknowledge several jobs at once.  JobLostError is raised after the others are acknowledged."""
-        with self._using("acknowledging", list(jobs), settles=True) as held:
-            if held:
-                held[0]._queue.ack_many(held, timeout=self._seconds(timeout))
+        done = list(jobs)
 
+        def acknowledge() -> None:
+            with self._using("acknowledging", done, settles=True) as held:
+                if held:
+                    held[0]._queue.ack_many(held, timeout=self._seconds(timeout))
+
+        what = f"acknowledging a job of {self._what}"
+        run_change(self._link.session, what, acknowledge, AckLockLostError)
+
+    @with_callers_locks
     async def aack_many(self, jobs: Iterable[Job], *, timeout: float | None = None) -> None:
         """The asyncio form of `ack_many`."""
-        with self._using("acknowledging", list(jobs), settles=True) as held:
-            if held:
-                await held[0]._queue.aack_many(held, timeout=self._seconds(timeout))
+        done = list(jobs)
+
+        async def acknowledge() -> None:
+            with self._using("acknowledging", done, settles=True) as held:
+                if held:
+                    await held[0]._queue.aack_many(held, timeout=self._seconds(timeout))
+
+        what = f"acknowledging a job of {self._what}"
+        await arun_change(self._link.session, what, acknowledge, AckLockLostError)
 
     def nack_many(
         self, jobs: Iterable[Job], *, delay: Delay | None = None, timeout: float | None = None

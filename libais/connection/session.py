@@ -13,14 +13,17 @@ from dataclasses import dataclass
 from typing import Any, Final, Generic, Literal, TypeVar
 
 from aisexec_ipc import deadline
+from aisexec_ipc._cleanup import Override
 from aisexec_ipc.addresses import socket_directory, using_directory
 from aisexec_ipc.waiting import Waiter, default_waiter
 from libais import lck, quorum
+from libais._common import send_check
 from libais._common.handle import ServiceHandle
 from libais._common.sa_types import decode
 from libais._common.threads import cancellable
 from libais._common.timeouts import Countdown, check_seconds, timeout_error
 from libais._common.waking import Signal
+from libais.connection.held_locks import held_locks, recorded
 from libais.errors import (
     AccessError,
     BadHandleError,
@@ -168,6 +171,7 @@ class Link(Generic[H, R]):
             except CsException as error:
                 if not (isinstance(error, DISCONNECTION) and self._is_broken(ready)):
                     raise in_python_terms(error, what) from None
+            send_check.before_retry()
 
     def _run(
         self,
@@ -188,6 +192,7 @@ class Link(Generic[H, R]):
                         has_begun = False
                         try:
                             ready = self._get()
+                            send_check.before_send()
                             has_begun = True
                             return action(ready[1])
                         except TryAgainError as error:
@@ -204,6 +209,7 @@ class Link(Generic[H, R]):
                             unreachable = error
                         self.session.waiter.sleep(RETRY_PAUSE)
                         limit.check()
+                        send_check.before_retry()
             except deadline.Expired as expired:
                 if expired.deadline is not limit:
                     expired.is_read = is_read
@@ -347,7 +353,9 @@ class Session:
             log.warning("%s", loss)
             return
         try:
-            self._on_lost(loss)
+            # The callback, and any task that it starts, is no part of the change that has noticed the loss.
+            with Override(send_check.current, None), Override(recorded, ()):
+                self._on_lost(loss)
         except Exception:
             log.exception("on_lost failed for: %s", loss)
 
@@ -384,6 +392,7 @@ class Session:
     def close(self) -> None:
         """Close all handles.  The locks are released last, because they may protect the rest."""
         self.closed = True
+        held_locks.remove_session(self)
         for link in [*(self.links - {self.locks}), self.locks]:
             link.close()
 

@@ -8,13 +8,34 @@ from itertools import islice
 from operator import methodcaller
 from typing import Any
 
+from aisexec_ipc import deadline
 from aisexec_ipc.layouts.ckpt import STORE_SECTIONS_MAX
 from libais import ckpt
+from libais._common import send_check
 from libais._common.threads import cancellable, threaded
 from libais._common.timeouts import Countdown
 from libais.ckpt._mapping import pairs_of
 from libais.connection.base import Named
+from libais.connection.changes import with_callers_locks
 from libais.connection.session import Link, Session
+
+
+class _SettingsHandle(ckpt.Handle):
+    """Checks the locks of a change only when no other request is ahead of it.
+
+    The daemon can defer a request until a partition heals, and other threads' requests wait for that.
+    """
+
+    def __init__(self, **options: Any) -> None:
+        super().__init__(**options)
+        self._turn = self._waiter.lock()
+
+    def _request_once(self, what: str, *arguments: Any, **options: Any) -> bytes:
+        with deadline.holding(self._turn):
+            if self._connection.has_unanswered:
+                self._settle(what, self.retry_for)
+            send_check.before_send()
+            return super()._request_once(what, *arguments, **options)
 
 
 class Settings(Named[ckpt.Handle, ckpt.Mapping], MutableMapping[str, bytes]):
@@ -31,7 +52,7 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], MutableMapping[str, bytes]):
             return handle.mapping(name, durable=durable, max_keys=max_keys)
 
         # With retry_for, the handle would give up on a read before the connection's timeout.
-        link = Link(session, ckpt.Handle, open_mapping, retry_for=0.0)
+        link = Link[ckpt.Handle, ckpt.Mapping](session, _SettingsHandle, open_mapping, retry_for=0.0)
         super().__init__("settings", name, link, timeout)
 
     def __getitem__(self, key: str) -> bytes:
@@ -39,11 +60,11 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], MutableMapping[str, bytes]):
         return self._link.call(what, lambda mapping: mapping[key], is_read=True)
 
     def __setitem__(self, key: str, value: bytes) -> None:
-        self._link.call(f"writing {key!r} to {self._what}", lambda mapping: mapping.__setitem__(key, value))
+        self._change(f"writing {key!r} to {self._what}", lambda mapping: mapping.__setitem__(key, value))
 
     def __delitem__(self, key: str) -> None:
         what = f"deleting {key!r} from {self._what}"
-        self._link.call(what, lambda mapping: mapping.__delitem__(key), repeatable=False)
+        self._change(what, lambda mapping: mapping.__delitem__(key), repeatable=False)
 
     def __iter__(self) -> Iterator[str]:
         keys = self._link.call(f"reading {self._what}", lambda mapping: list(iter(mapping)), is_read=True)
@@ -55,14 +76,14 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], MutableMapping[str, bytes]):
     def setdefault(self, key: str, default: bytes = b"") -> bytes:
         """Return the value of `key`, after setting it to `default` if it is missing.  This is atomic."""
         what = f"writing {key!r} to {self._what}"
-        return self._link.call(what, lambda mapping: mapping.setdefault(key, default))
+        return self._change(what, lambda mapping: mapping.setdefault(key, default))
 
     def update(self, other: Any = (), /, **more: bytes) -> None:
         """Assign many keys, with many changes in flight.  After an error, any of them may be assigned."""
         pairs = iter(pairs_of(other, more))
         # Each batch has the connection's timeout, so the number of keys is not limited by it.
         while batch := list(islice(pairs, STORE_SECTIONS_MAX)):
-            self._link.call(f"writing to {self._what}", methodcaller("update", batch))
+            self._change(f"writing to {self._what}", methodcaller("update", batch))
 
     def snapshot(self, keys: Iterable[str] | None = None) -> list[tuple[str, bytes]]:
         """Return the given keys, by default all, with their values.  See `libais.ckpt.Mapping.snapshot`."""
@@ -106,7 +127,7 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], MutableMapping[str, bytes]):
         return list(iter(self))
 
     aitems = threaded(snapshot)
-    aset = threaded(__setitem__)
-    asetdefault = threaded(setdefault)
-    aupdate = threaded(update)
-    adelete = threaded(__delitem__)
+    aset = with_callers_locks(threaded(__setitem__))
+    asetdefault = with_callers_locks(threaded(setdefault))
+    aupdate = with_callers_locks(threaded(update))
+    adelete = with_callers_locks(threaded(__delitem__))

@@ -14,6 +14,7 @@ from libais._common.handle import ServiceHandle
 from libais._common.threads import cancellable, threaded
 from libais._common.timeouts import Countdown
 from libais.connection.base import Named
+from libais.connection.changes import with_callers_locks
 from libais.connection.session import DISCONNECTED, H, Link, Loss, R, Session
 from libais.errors import FORKED, BadHandleError, BadOperationError, CsException, TimedOutError
 from libais.evt._types import Pattern
@@ -128,14 +129,14 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
 
         Raises ConnectionError if the daemon exits during the call; the event may have been published.
         """
-        return self._link.call(
+        return self._change(
             f"publishing on {self._what}",
             lambda opened: opened[1].publish(data, patterns, **attributes),
             timeout,
             repeatable=False,
         )
 
-    apublish = threaded(publish)
+    apublish = with_callers_locks(threaded(publish))
 
     def _receive(self, opened: tuple[evt.Handle, evt.Channel], timeout: float | None) -> None:
         if not self._is_subscribed:
@@ -177,7 +178,7 @@ class Group(Subscription[cpg.Handle, cpg.Handle, cpg.Deliver | cpg.ConfigChange]
         Raises ConnectionError if the daemon exits during the call; the message may have been sent.
         """
         what = f"sending to {self._what}"
-        self._link.call(what, lambda handle: handle.mcast_joined(data), timeout, repeatable=False)
+        self._change(what, lambda handle: handle.mcast_joined(data), timeout, repeatable=False)
 
     def members(self, timeout: float | None = None) -> tuple[cpg.Process, ...]:
         """Return the processes that are in the group."""
@@ -185,7 +186,7 @@ class Group(Subscription[cpg.Handle, cpg.Handle, cpg.Deliver | cpg.ConfigChange]
             self._what, lambda handle: handle.membership_get(self.name), timeout, is_read=True
         )
 
-    asend = threaded(send)
+    asend = with_callers_locks(threaded(send))
     amembers = threaded(members)
 
     def _receive(self, opened: cpg.Handle, timeout: float | None) -> None:

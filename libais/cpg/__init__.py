@@ -58,7 +58,7 @@ from aisexec_ipc.layouts.cpg import (
 )
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.waiting import Waiter
-from libais._common import set_public_module
+from libais._common import send_check, set_public_module
 from libais._common.buffers import flatten, fragments, total_size
 from libais._common.handle import Retry
 from libais._common.multicast import MulticastHandle
@@ -286,6 +286,7 @@ class Handle(MulticastHandle[Event]):
                     if pause is None:
                         raise
                     self._waiter.sleep(pause)
+                    send_check.before_retry()
 
     def _send_fragments(self, parts: Sequence[Buffer], size: int, guarantee: Guarantee) -> None:
         fragment_retry = max(self.retry_for, FRAGMENT_RETRY)

@@ -18,6 +18,7 @@ from aisexec_ipc.kv_codec import PART, Assembler, join_answer, pack_call, split_
 from aisexec_ipc.limits import MESSAGE_SIZE, MESSAGE_SIZE_MIN
 from aisexec_ipc.ring_sizes import RingSizes
 from aisexec_ipc.waiting import Waiter
+from libais._common import send_check
 from libais._common.gate import Gate
 from libais._common.handle import ServiceHandle
 from libais.errors import (
@@ -93,6 +94,7 @@ class Pipeline(ServiceHandle[Answer]):
                         raise IpcError(errno.EAGAIN, "another long request is being sent: try again")
                     deadline.check()
                     yield pause
+                    send_check.before_retry()
                     pause = min(2 * pause, RETRY_PAUSE_MAX)
             for part in parts:
                 pause = RING_FULL_PAUSE
@@ -105,6 +107,7 @@ class Pipeline(ServiceHandle[Answer]):
                             raise
                     deadline.check()
                     yield pause
+                    send_check.before_retry()
                     pause = min(2 * pause, RETRY_PAUSE_MAX)
                 end = time.monotonic() + kv.CALL_TIMEOUT if end is None else end
         except kv.RefusedError as refusal:

@@ -195,6 +195,7 @@ class Handle(WaitingHandle[Lost]):
             raise
 
     def _acquire(self, lock: Lock, timeout: float | None, owner: int) -> None:
+        lock._owner = owner
         provide_resource(self, lock)
         request = lock_request(LckRequest.LOCK, lock, owner, timeout)
         is_queued = False
@@ -233,6 +234,7 @@ class Handle(WaitingHandle[Lost]):
             return await cancellable(lambda: self._lock(kind, name, mode, timeout, owner), kind.release)
         self._check_open(LOCK_CALL)
         lock = kind(self, next(self._numbers), 0, encode(name), mode, 0)
+        lock._owner = owner
         waiters = self._task_waiters()
         end = None if timeout is None else time.monotonic() + timeout
 

@@ -43,6 +43,8 @@ class Lock:
         self._resource = resource
         """Invariant: while the daemon may have the lock, this is not 0 or the lock is in `_abandoned`."""
         self._handle = handle
+        self._owner = 0
+        """The thread, greenlet or task that has requested the lock.  See `current_owner`."""
         self._lost = False
         self._has_expired = False
         """True if the library has reported the loss, so that the daemon's notice is no further event."""

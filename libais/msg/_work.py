@@ -37,6 +37,7 @@ from aisexec_ipc.layouts.msg_work import (
 from aisexec_ipc.layouts.sa import TIME_END, name_of
 from aisexec_ipc.limits import MESSAGE_SIZE, MESSAGE_SIZE_MIN
 from aisexec_ipc.ring_sizes import RingSizes
+from libais._common import send_check
 from libais._common.closing import Closing
 from libais._common.sa_types import Name, as_bytes, decode, encode, packed_name, to_time
 from libais.errors import (
@@ -674,6 +675,7 @@ class WorkQueue(Closing):
         self, request: WorkRequest, number: int, body: bytes, deadline: float
     ) -> Steps[tuple[int, int]]:
         call, pause = next(self._calls), RETRY_PAUSE_MIN
+        send_check.before_send()
         while not self._send(request, call, number, body):
             if time.monotonic() >= deadline:
                 return CsError.TIMEOUT, 0
@@ -709,4 +711,5 @@ class WorkQueue(Closing):
 def _sleep(pause: float, deadline: float) -> Steps[float]:
     """Wait for `pause` seconds or until the deadline, and return the length of the next pause."""
     yield Wait(lambda: False, min(time.monotonic() + pause, deadline))
+    send_check.before_retry()
     return min(2 * pause, RETRY_PAUSE_MAX)
