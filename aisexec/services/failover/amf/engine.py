@@ -154,7 +154,9 @@ class Amf(Service):
         ledger.subscribe(self.settle)
         disks.on_own_change = self.settle
         self._handshake = handshake = Handshake(context, status, ledger)
-        self._supervisor = Supervisor(status, send, local, sync, takeover, handshake, self.settle)
+        self._supervisor = Supervisor(
+            status, send, local, self._fitness, sync, takeover, handshake, self.settle
+        )
         self._service_lease = self._supervisor.service_lease
         self._maintenance = self._supervisor.maintenance
         self._restart_moves = RestartMoves(status, local, takeover)

@@ -79,6 +79,9 @@ PROBE_INTERVAL: Final = 60.0
 LOOKUP_INTERVAL: Final = 20.0
 """Seconds between two probes of an exclusive disk or virtual IP that this node should not have."""
 
+ABSENT_MOUNT_TIME: Final = 60.0
+"""Seconds for which starts still wait for the foreign mount of a node that has left, as for a restart."""
+
 PROBES_AT_ONCE_MAX: Final = 8
 """The maximum number of probe commands that run at a time, unless a node's start or a failover waits."""
 

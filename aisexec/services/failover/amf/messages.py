@@ -499,7 +499,7 @@ class Fitness(NamedTuple):
     not_leading: str = ""
     """How the service's `leader_check` fails, or "" if it passes."""
     not_ready: str = ""
-    """How the service's `takeover_check` fails, or "" if it passes."""
+    """Why no planned move may go to the node, such as a failing `takeover_check`, or ""."""
 
     @property
     def rank(self) -> tuple[int, int]:

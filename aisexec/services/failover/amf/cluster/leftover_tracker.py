@@ -12,10 +12,13 @@ it counts every step as new until the members tell it which are old.
 
 from __future__ import annotations
 
+from functools import partial
+
 from aisexec.services.failover.amf.cluster.resource_note import ResourceNote
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.cluster.uses import ConfiguredUses
+from aisexec.services.failover.amf.limits import ABSENT_MOUNT_TIME
 from aisexec.services.failover.amf.messages import (
     LeftoverReport,
     ReloadApplied,
@@ -55,6 +58,8 @@ class LeftoverTracker:
         self._own_leftovers = LeftoverIndex({}, frozenset())
         self.held_groups: dict[int, Wait] = {}
         """The groups that `LeftoverReports` has found to wait for local leftovers, since the last refresh."""
+        self._mount_timers: dict[int, int] = {}
+        """The timer of each node in `Outlook.mounted` that has yet to repeat its report."""
         self._version = 0
         """This number grows with each report and event, so that `update` can skip needless work."""
         self._outlook_inputs: object = None
@@ -211,21 +216,29 @@ class LeftoverTracker:
         for nodeid, report in status.strays.items():
             for group in report.unchecked:
                 outlook.unchecked[group] = nodeid
-        self._index_mounted_disks(suspects)
+        self._index_mounted_disks()
         own = status.leftovers.get(status.nodeid, ())
         self._own_leftovers = LeftoverIndex({status.nodeid: own}, self.uses.all)
         self.held_groups = {}
 
-    def _index_mounted_disks(self, suspects: set[int]) -> None:
-        """Update `Outlook.mounted`. A node's entry outlasts a new ring until it reports or is released."""
-        status = self._status
+    def _index_mounted_disks(self) -> None:
+        """Update `Outlook.mounted`. A node's entry outlasts a new ring and a restart of its daemon."""
         mounted = self._outlook.mounted
-        for nodeid in list(mounted):
-            is_released = self._is_settled and nodeid not in status.table.present and nodeid not in suspects
-            if is_released or nodeid in self.reporters:
-                del mounted[nodeid]
-        for nodeid, report in status.strays.items():
-            mounted[nodeid] = {copy.service for copy in report.copies if copy.is_disk}
+        dispatcher = self._local.host.dispatcher
+        for nodeid in self.reporters | self._status.strays.keys():
+            mounted.pop(nodeid, None)
+            dispatcher.cancel(self._mount_timers.pop(nodeid, 0))
+        for nodeid in sorted(mounted.keys() - self._mount_timers.keys()):
+            on_timeout = partial(self._on_mount_timeout, nodeid)
+            self._mount_timers[nodeid] = dispatcher.call_later(on_timeout, ABSENT_MOUNT_TIME)
+        for nodeid, report in self._status.strays.items():
+            if services := {copy.service for copy in report.copies if copy.is_disk}:
+                mounted[nodeid] = services
+
+    def _on_mount_timeout(self, nodeid: int, timer: object) -> None:
+        del self._mount_timers[nodeid]
+        del self._outlook.mounted[nodeid]
+        self._version += 1
 
     def _learn_old_uses(self) -> None:
         """Stop counting a use as new if it is old on every node that may have leftovers."""

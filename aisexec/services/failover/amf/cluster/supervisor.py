@@ -32,6 +32,7 @@ from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import DaemonRestarting, Hello, Send
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.runner.node_fitness import NodeFitness
 from aisexec.services.fencing.unfencing import LocalServices
 from aisexec.services.ledger.decision import Claim
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
@@ -49,6 +50,7 @@ class Supervisor:
         status: NodeStatus,
         send: Send,
         local: LocalUnits,
+        fitness: NodeFitness,
         sync: TableSync,
         takeover: Takeover,
         handshake: Handshake,
@@ -58,6 +60,7 @@ class Supervisor:
         self._status = status
         self._reports = local.reports
         self._local = local
+        self._fitness = fitness
         self._sync = sync
         self._takeover = takeover
         self._handshake = handshake
@@ -146,6 +149,7 @@ class Supervisor:
         self._leftover_reports.report()
         self._leftover_reports.release_instances()
         self._leftover_reports.report_waits()
+        self._fitness.report_foreign_mounts()  # `NodeIdle` can begin a failback
         self.node_reports.send_if_due()
         self._report_holdings()
         # The coordinator assigns no work until an unsure hello has been followed by a sure one.

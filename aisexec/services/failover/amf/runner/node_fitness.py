@@ -9,12 +9,15 @@ from aisexec.config.types.cluster import LINK_CHECK, Kind, NodeCheck, Unit
 from aisexec.services.failover.amf.drivers.systemd import MISSING_STATES
 from aisexec.services.failover.amf.limits import TEXT_MAX
 from aisexec.services.failover.amf.messages import FIT, Fitness, FitnessReport, Shortfall
+from aisexec.services.failover.amf.names import service_of
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.node_probes import MissingUnits, Probe
 from aisexec.services.failover.amf.table.role_checks import no_result
 
 WEIGHT_MAX: Final = 0xFFFFFFFF
 """The highest sum of weights that a report can carry."""
+
+FOREIGN_MOUNT: Final = "its disk is mounted outside cluster control"
 
 
 class NodeFitness:
@@ -38,6 +41,8 @@ class NodeFitness:
         self._missing = MissingUnits(host, self.report_all)
         self._asked: set[int] = set()
         """The units whose probes are being repeated because `Table.rechecking` asks for that."""
+        self._mounted: set[str] = set()
+        """The services of which some node has mounted a disk outside cluster control."""
         self._is_guard_ready = False
         self.load()
 
@@ -119,6 +124,14 @@ class NodeFitness:
         cluster = self._host.table.cluster
         self._report_some(cluster.groups[cluster.units[report.unit].group].units)
 
+    def report_foreign_mounts(self) -> None:
+        """Keep planned moves from stopping a service whose next start would wait for an unmount."""
+        mounted = {copy.service for copy in self._local.sweeper.copies() if copy.is_disk}
+        mounted.update(*self._neighbours.outlook.mounted.values())
+        if mounted != self._mounted:
+            self._mounted = mounted
+            self._report_some(self._checks)
+
     def report_all(self) -> None:
         """Send the reports that are due."""
         self._report_some(self._checks)
@@ -141,15 +154,17 @@ class NodeFitness:
             self._asked.add(number)
             for probe in probes:
                 probe.check_again()
-        if any(probe.problem is None for probe in probes):
+        assumed = None if group.node_checks or group.role_checks else FIT
+        is_mounted = any(service_of(step.name) in self._mounted for step in unit.components[:1])
+        # A node that is assumed to be fit would get a failback while it waits for its link checks.
+        if any(probe.problem is None for probe in probes) and not (is_mounted and assumed is FIT):
             return
         fitness = self._fitness(unit)
         fitness = fitness._replace(
             reason=_as_sent(fitness.reason),
             not_leading=_as_sent(self._role_problem(group.leader_check)),
-            not_ready=_as_sent(self._role_problem(group.takeover_check)),
+            not_ready=FOREIGN_MOUNT if is_mounted else _as_sent(self._role_problem(group.takeover_check)),
         )
-        assumed = None if group.node_checks or group.role_checks else FIT
         known = table.fitness.get(number, assumed)
         if known is not None and number in self._asked:
             # Any report counts as the result of the repeated checks, so a takeover verdict waits for them.

@@ -7,6 +7,7 @@ check must have no influence on a failover.
 from __future__ import annotations
 
 from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.base.messages import LEVEL_1_9_0
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
 from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec.services.failover.amf.table.state import Table
@@ -34,11 +35,13 @@ def leaders(table: Table, group: Group) -> list[Unit]:
 
 
 def takeover_doubt(table: Table, unit: Unit) -> str:
-    """Return why the service's `takeover_check` does not pass on the unit's node, or "" if it does."""
+    """Return why a unit is not ready to take over: its `takeover_check`, or a foreign mount. Else ""."""
     check = table.cluster.groups[unit.group].takeover_check
-    if check is None or not table.all_have_ledger:
+    if not table.all_have_ledger:
         return ""
     fitness = table.fitness.get(unit.number)
+    if check is None:
+        return fitness.not_ready if fitness and table.protocol_level >= LEVEL_1_9_0 else ""
     return no_result(check.name) if fitness is None else fitness.not_ready
 
 

@@ -36,6 +36,7 @@ from aisexec.services.failover.amf.messages import (
     FailuresCounted,
     Fitness,
     FitnessReport,
+    ForeignCopy,
     Go,
     Hello,
     Keep,
@@ -203,6 +204,7 @@ def test_message_round_trips_through_the_released_encoding(message, text):
 NEW_MESSAGES = [Keep(8, (0, 3)), NodeStopping(8), DisksFree(2**62, 3, (0, 3)), OldGuardMounts(8, (1,))]
 NEW_MESSAGES += [DiskClaims(8, (DiskClaim(0, 2, True), DiskClaim(1, 0, False)))]
 NEW_MESSAGES += [StrayReport(8, (0, 3), (3,))]
+NEW_MESSAGES += [StrayReport(8, (0,), (3,), (ForeignCopy(True, False, "db", "/dev/a is mounted on /b"),))]
 WITH_ENTRIES = [
     MountSources((MountSource(2, "srv.mount", MountKind.BIND),)),
     LeftoverReport(8, (Leftover(UNKNOWN_KEY, "db,safApp=db", "/dev/sdb", True, False),), None),
