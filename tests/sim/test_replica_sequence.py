@@ -89,10 +89,15 @@ def test_replica_that_was_stopped_beside_a_running_primary_needs_consent():
 def test_checker_finds_the_stale_promotions_of_the_previous_release(layout, steps):
     cluster = DatabaseCluster(layout, scores=Scores.ROWS)
     cluster.stale.is_previous_release = True
-    with pytest.raises(Violation, match="newest data"), cluster:
-        for step in steps:
-            step(cluster)
-        cluster.wait_for_primary()
+
+    def run():
+        with cluster:
+            for step in steps:
+                step(cluster)
+            cluster.wait_for_primary()
+
+    with pytest.raises(Violation, match="newest data"):
+        run()
 
 
 def test_stale_replica_waits_while_the_primary_with_the_full_disk_cannot_start():
