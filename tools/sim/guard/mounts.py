@@ -53,6 +53,7 @@ class Mount(Thing):
         self.id, self.system, self.directory, self.parent = number, system, directory, parent
         self.root, self.is_bind, self.source = "/", False, ""
         self.users: list[Process] = []
+        self.on_unmounted: Action = lambda: None
         self.is_attached = True
         """False in another mount namespace, and after a lazy unmount."""
         self.namespace: Process | None = None
@@ -191,6 +192,7 @@ class Mounts:
         if not (by_itself or mount.component):
             self._machine.harmed.append(f"unmounted a foreign mount on {mount.directory}")
         mount.is_attached = False
+        mount.on_unmounted()
         self._machine.drop(mount, by_itself=by_itself)
         self._pass_on(mount)
         self._collect(by_itself=by_itself)

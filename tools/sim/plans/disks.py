@@ -9,11 +9,15 @@ from typing import Final
 from aisexec_tools.sim.plans.plan import Plan
 from aisexec_tools.sim.plans.step import Step
 from aisexec_tools.sim.services.amf.cluster import DISK_KEY, DISK_STEPS, FILES
+from aisexec_tools.sim.services.amf.foreign_mounts import NOTICE_TIME
 
 SHARE: Final = 0.3
 """The share of the plans with AMF that get the service."""
 
 CONFIRMATIONS_MAX: Final = 4
+
+FOREIGN_MOUNT_SHARE: Final = 0.3
+"""The share of the plans with a `mount` step in which an operator mounts the disk after all faults."""
 
 
 def with_disk(plan: Plan) -> Plan:
@@ -34,5 +38,11 @@ def with_disk(plan: Plan) -> Plan:
         # The client sends `gone` only if that node is powered off at the time.
         arguments = node, pid, str(draw.choice(plan.aisexec_nodes))
         steps.append(Step(round(draw.uniform(at, max(at, plan.heal)), 4), "amf.gone", arguments))
+    watches = [step for step in plan.steps if step.verb == "amf.watch"]
+    if kind == "mount" and watches and draw.random() < FOREIGN_MOUNT_SHARE:
+        at, _, (node, pid, settling) = watches[-1]
+        delay = float(settling) + max(plan.heal - at, 0.0)
+        steps.append(Step(at, "amf.mount", (node, pid, f"{delay:.4f}")))
+        steps.append(Step(at, "amf.watch", (node, pid, f"{delay + NOTICE_TIME + 1:.4f}")))
     ordered = sorted((*plan.steps, *steps), key=lambda step: step.at)
     return replace(plan, keys={**plan.keys, DISK_KEY: kind}, steps=tuple(ordered))

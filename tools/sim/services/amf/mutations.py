@@ -392,6 +392,26 @@ def _amf_probe_stops() -> Patches:
     return [(Sweeper, "_on_periodic_result", Sweeper._on_stray_in_the_way)]
 
 
+@mutation("amf-disk-unprobed", "a node does not look for foreign mounts", "copies")
+def _amf_disk_unprobed() -> Patches:
+    return [(Sweeper, "_on_lookup_round", lambda self, timer: None)]
+
+
+@mutation("amf-probe-unmounts", "a periodic probe unmounts the disk that it finds", "copies")
+def _amf_probe_unmounts() -> Patches:
+    return [(Sweeper, "_may_unmount", lambda self, record: True)]
+
+
+@mutation("amf-fstab-mount-stays", "a starting daemon leaves a foreign mount", "copies")
+def _amf_fstab_mount_stays() -> Patches:
+    return [(Sweeper, "_may_unmount", lambda self, record: False)]
+
+
+@mutation("amf-start-beside-mount", "a start ignores another node's foreign mount", "copies")
+def _amf_start_beside_mount() -> Patches:
+    return [(Outlook, "node_with_disk_of", lambda self, service: 0)]
+
+
 @mutation("alert-every-node", "every member reports what it notices", "alerts once")
 def _alert_every_node() -> Patches:
     return [(Alerts, "_is_sender", True), (Alerts, "_publish", lambda self, entry: self.history.apply(entry))]

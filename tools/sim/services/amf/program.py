@@ -30,6 +30,7 @@ from aisexec_tools.sim.guard.processes import KILLED
 from aisexec_tools.sim.programs.caller import Caller
 from aisexec_tools.sim.programs.program import Pending, Recorder, pack
 from aisexec_tools.sim.services.amf.cluster import (
+    DISK_STEPS,
     EDITED,
     HEALTHCHECK,
     MEMBERS,
@@ -40,6 +41,7 @@ from aisexec_tools.sim.services.amf.cluster import (
     WITH_UNIT,
 )
 from aisexec_tools.sim.services.amf.copies import BY_HAND, COPY_ENDED
+from aisexec_tools.sim.services.amf.foreign_mounts import MOUNTED, UNMOUNTED
 from aisexec_tools.sim.services.amf.supervised import UNSTOPPABLE
 
 SLOW: Final = 0.15
@@ -68,6 +70,7 @@ class AmfProgram(Caller):
         "slow": "NODE PID SERVICE TIME: for TIME, its agent needs its whole stop timeout when the lease ends",
         "wedged": "NODE PID SERVICE TIME: for TIME, its agent fails to stop here when the lease ends",
         "by_hand": "NODE PID TIME: after TIME, start the systemd unit of the service `unit` here by hand",
+        "mount": "NODE PID TIME: after TIME, mount the disk of the service `files` here by hand",
         "register": "NODE PID: register as this node's component of group `members`",
         "unregister": "NODE PID: unregister that component",
         "report": "NODE PID: report an error of that component",
@@ -281,6 +284,19 @@ class AmfProgram(Caller):
                 programs.components.record(BY_HAND, WITH_UNIT)
 
         programs.later(float(time), start)
+
+    def want_mount(self, time: str) -> None:
+        """Mount the exclusive disk on its own directory, unless this node has it already."""
+        programs = self._programs
+        mounts = programs.kernel.mounts
+        device, directory, *_ = DISK_STEPS["mount"].mount
+
+        def mount() -> None:
+            if mounts.disk_number(device) not in mounts.systems:
+                mounts.mount(device, directory).on_unmounted = lambda: programs.components.record(UNMOUNTED)
+                programs.components.record(MOUNTED)
+
+        programs.later(float(time), mount)
 
     def want_unfit(self, service: str) -> None:
         self._set_fitness(service, is_fit=False)
