@@ -161,7 +161,8 @@ def test_mappings_work_beside_the_previous_release(new_cluster):
     cluster.start()
     with connect(cluster[1]) as one, connect(cluster[2]) as two, inside(cluster[2]):
         old, new = one.mapping("state", durable=True), two.mapping("state", durable=True)
-        assert old.changes() == RESET
+        with inside(cluster[1]):
+            assert old.changes() == RESET
         assert new.changes() == RESET
         old.update(a=b"1")
         assert new.changes(TIMEOUT).changed == ["a"]
