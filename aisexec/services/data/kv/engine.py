@@ -37,7 +37,7 @@ from aisexec.services.data.kv.messages import EXPIRE, HAVE, HEAD, REVISION, SERI
 from aisexec.services.data.kv.replica import Outcome, Replica
 from aisexec.services.data.kv.sender import Sender
 from aisexec.services.data.kv.store import Stamp
-from aisexec.services.data.kv.transactions import APPLICATION_LIMITS, LIMITS, RESERVE_LIMITS
+from aisexec.services.data.kv.transactions import LIMITS, RESERVE_LIMITS
 from aisexec.services.data.kv.transfer import Have, Receiver, choose_sender, parts_of
 from aisexec.services.data.kv.validation import validate
 from aisexec.services.data.kv.watches import Caller
@@ -54,8 +54,7 @@ from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.calls import BadMessageError
 
 WRITE_LIMITS: Final = {
-    Function.WRITE: LIMITS,
-    Function.APPLICATION_WRITE: APPLICATION_LIMITS,
+    Function.APPLICATION_WRITE: LIMITS,
     Function.RESERVE_WRITE: RESERVE_LIMITS,
 }
 """The kind of a message alone selects the limits, so every replica decides alike whenever it applies it."""
@@ -284,7 +283,8 @@ class KeyValue(KeyValueSocket):
     # ------------------------------------------------------------- receiving
 
     def messages(self) -> Mapping[int, Message]:
-        return {function: Message(partial(self._on_message, function), HEAD.size) for function in Function}
+        sent = (function for function in Function if function is not Function.WRITE)
+        return {function: Message(partial(self._on_message, function), HEAD.size) for function in sent}
 
     def _on_message(self, function: Function, sender: int, data: bytes) -> None:
         _, size, ring_seq = HEAD.unpack_from(data)

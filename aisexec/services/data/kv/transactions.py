@@ -34,17 +34,17 @@ class Limits(NamedTuple):
     keys_per_call: int
     answer_bytes: int
     leases: int
-    allows_excess: bool = False
-    """True if a store that is above a limit still takes the calls that add nothing to that excess."""
 
 
-LIMITS: Final = Limits(kv.KEYS_MAX, kv.STORE_BYTES_MAX, kv.KEYS_PER_CALL_MAX, ANSWER_BYTES_MAX, kv.LEASES_MAX)
-"""The limits without the reserve."""
-APPLICATION_LIMITS: Final = LIMITS._replace(
-    keys_per_call=LIMITS.keys_per_call + 2 * kv.RESERVED_KEYS,  # one call can still list all keys
-    allows_excess=True,
+LIMITS: Final = Limits(
+    keys=kv.KEYS_MAX,
+    size=kv.STORE_BYTES_MAX,
+    keys_per_call=kv.KEYS_PER_CALL_MAX + 2 * kv.RESERVED_KEYS,  # one call can still list all keys
+    answer_bytes=ANSWER_BYTES_MAX,
+    leases=kv.LEASES_MAX,
 )
-RESERVE_LIMITS: Final = APPLICATION_LIMITS._replace(
+"""The limits of applications. A store that is above one still takes the calls that add nothing to it."""
+RESERVE_LIMITS: Final = LIMITS._replace(
     keys=LIMITS.keys + kv.RESERVED_KEYS,
     size=LIMITS.size + kv.RESERVED_BYTES,
     leases=LIMITS.leases + kv.RESERVED_LEASES,
@@ -130,7 +130,7 @@ class Transaction:
                 size += len(put.value) - len(previous.value)
         limits = self._limits
         for used, added, limit in (len(store.entries), keys, limits.keys), (store.size, size, limits.size):
-            if used + added > limit and (added > 0 or not limits.allows_excess):
+            if used + added > limit and added > 0:
                 raise RefusedError(Error.NO_SPACE)
 
     def _check_range(self, read: kv.Range, own_events: int) -> None:
