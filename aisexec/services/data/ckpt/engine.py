@@ -544,6 +544,8 @@ class Ckpt(Service):
                 self._persistence.wait(request)
             else:
                 self._requests.on_applied(request.pending, CsError.OK, request.detail)
+        while self._outbox.refused:
+            self._requests.on_applied(self._outbox.refused.pop(0), CsError.TRY_AGAIN)
         self._outbox.flush()
         self._scheduler.retry(list(self._requests.users))
         self._receiver.advance()

@@ -57,6 +57,8 @@ class Outbox(OutboxState):
         self.repeated = 0
         self.transitional = False
         self.undecided: list[Undecided] = []
+        self.refused: list[Pending] = []
+        """The durable operations that a merge has rolled back. They get TRY_AGAIN when the sync has ended."""
 
     def __iter__(self) -> Iterator[Pending]:
         yield from self.sent.values()
@@ -113,11 +115,14 @@ class Outbox(OutboxState):
         self.submit(pending)
 
     def decide(self, chosen: Mapping[CheckpointId, Version]) -> None:
-        """Resend the unanswered operations that a merge has rolled back. `chosen` holds the kept versions."""
+        """Resend or refuse the operations that a merge has rolled back. `chosen` holds the kept versions."""
         undecided, self.undecided = self.undecided, []
         for one in undecided:
             if one.is_included_in(chosen, self._context.nodeid):
                 self.undecided.append(one)
+            elif one.durable:
+                # It may have waited for a whole partition. Only its client knows if its lock has lasted.
+                self.refused.append(one.pending)
             else:
                 self.repeat(one.pending)
 
