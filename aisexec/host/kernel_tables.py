@@ -16,9 +16,8 @@ from typing import Final
 
 from aisexec.config.types.cluster import Component
 from aisexec.config.types.disks import device_of, pool_of, source_of
-from aisexec.net.interfaces import IFF_LOOPBACK
 from aisexec_guard.core.mount_table import Entry, parse
-from aisexec_guard.kernel.netlink import Netlink
+from aisexec_guard.kernel.netlink import IFF_LOOPBACK, Netlink
 
 _ESCAPED_BY_UDEV: Final = re.compile(r"[^\w#+\-.:=@\x80-\U0010ffff]")
 

@@ -18,7 +18,7 @@ from aisexec.config.types.expiry import Expiry
 from aisexec.host.certificate_reader import CertificateReader
 from aisexec.host.stored_files import StoredFiles
 from aisexec.journal.steps import EMPTY, Files
-from aisexec.services.base.machine import DiskProbe, Memory, Pace, Watchdog, Writes
+from aisexec.services.base.machine import DiskProbe, Memory, MountEntry, Pace, Watchdog, Writes
 from aisexec.services.base.programs import NoPrograms, Programs
 from aisexec.totem.types import LOG_ERR, LOG_INFO
 from aisexec_guard._linux import (
@@ -36,7 +36,6 @@ from aisexec_guard.launch import AGENTS_COMMANDS
 
 if TYPE_CHECKING:
     from aisexec.config.types.cluster import Component
-    from aisexec_guard.core.mount_table import Entry
 
 MAGIC_CLOSE: Final = b"V"
 """The character that must be written before closing the watchdog, which would otherwise reset the machine."""
@@ -213,7 +212,7 @@ class LocalMachine:
         except (OSError, ValueError, IndexError):
             return None
 
-    def mounts_of(self, steps: Sequence[Component]) -> list[list[Entry]]:
+    def mounts_of(self, steps: Sequence[Component]) -> Sequence[Sequence[MountEntry]]:
         """Return the mounts of each step's device. May raise OSError."""
         from aisexec.host import kernel_tables  # most nodes have no amf.conf
 

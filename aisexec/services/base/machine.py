@@ -11,7 +11,6 @@ from aisexec.services.base.programs import NoPrograms, Programs
 
 if TYPE_CHECKING:
     from aisexec.config.types.cluster import Component
-    from aisexec_guard.core.mount_table import Entry
 
 
 class DiskAge(NamedTuple):
@@ -58,6 +57,26 @@ class DiskProbe(NamedTuple):
     """The bytes of the journal's files."""
     run_free: int | None = None
     """The free bytes in /run, or None on a machine without systemd."""
+
+
+class MountEntry(Protocol):
+    """A line of the mount table."""
+
+    @property
+    def directory(self) -> str:
+        """The mount point."""
+
+    @property
+    def device(self) -> str:
+        """The major and minor number of the file system."""
+
+    @property
+    def type(self) -> str:
+        """The type of the file system."""
+
+    @property
+    def reference(self) -> str:
+        """The word that names this mount to the unmounter."""
 
 
 class Watchdog(Protocol):
@@ -187,7 +206,7 @@ class Machine(Protocol):
     def load_15min(self) -> float | None:
         """Return the 15-minute load average, or None if it cannot be read."""
 
-    def mounts_of(self, steps: Sequence[Component]) -> list[list[Entry]]:
+    def mounts_of(self, steps: Sequence[Component]) -> Sequence[Sequence[MountEntry]]:
         """Return the mounts of each step's device, without opening it. Raise OSError on failure."""
 
     def interfaces_with(self, addresses: Collection[str]) -> list[tuple[str, tuple[str, ...]]]:
@@ -261,7 +280,7 @@ class NoMachine:
     def load_15min(self) -> float | None:
         return None
 
-    def mounts_of(self, steps: Sequence[Component]) -> list[list[Entry]]:
+    def mounts_of(self, steps: Sequence[Component]) -> Sequence[Sequence[MountEntry]]:
         return [[] for _ in steps]
 
     def interfaces_with(self, addresses: Collection[str]) -> list[tuple[str, tuple[str, ...]]]:

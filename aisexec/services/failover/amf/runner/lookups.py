@@ -11,9 +11,8 @@ from typing import NamedTuple
 
 from aisexec.config.types.cluster import Component
 from aisexec.config.types.disks import HARMLESS_TYPES, source_of
-from aisexec.services.base.machine import Machine
+from aisexec.services.base.machine import Machine, MountEntry
 from aisexec.services.failover.amf.runner.inventory import Inventory, Record
-from aisexec_guard.core.mount_table import Entry
 from aisexec_guard.core.unit_names import mount_unit
 from aisexec_ipc.status.health import abbreviate
 
@@ -23,7 +22,7 @@ class Found(NamedTuple):
 
     places: str
     """The directories or the interfaces, for an operator."""
-    mounts: Sequence[Entry] = ()
+    mounts: Sequence[MountEntry] = ()
 
 
 def find_disks(machine: Machine, inventory: Inventory, records: Sequence[Record]) -> dict[Record, Found]:
@@ -42,7 +41,9 @@ def find_disks(machine: Machine, inventory: Inventory, records: Sequence[Record]
     return found
 
 
-def _mounts_of_steps(machine: Machine, steps: Sequence[Component], entries: Sequence[Entry]) -> set[Entry]:
+def _mounts_of_steps(
+    machine: Machine, steps: Sequence[Component], entries: Sequence[MountEntry]
+) -> set[MountEntry]:
     """Return the steps' bind mounts among `entries`, and all mounts of the disks that the steps hold."""
     mounting = [step for step in steps if source_of(step).device]
     spared = {entry for mounts in machine.mounts_of(mounting) for entry in mounts}

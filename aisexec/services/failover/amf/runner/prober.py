@@ -15,6 +15,7 @@ from aisexec.config.types.cluster import Component, Kind
 from aisexec.config.types.disks import is_disk, source_of
 from aisexec.config.types.stop_time import command_timeout
 from aisexec.config.types.unit_properties import named_units
+from aisexec.services.base.machine import MountEntry
 from aisexec.services.base.programs import Command, Ran
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.agent import AgentDriver
@@ -22,7 +23,6 @@ from aisexec.services.failover.amf.drivers.environment import Host
 from aisexec.services.failover.amf.drivers.systemd import SHOW_ACTIVE_STATE
 from aisexec.services.failover.amf.names import short_name
 from aisexec.totem.types import LOG_ERR, LOG_WARNING
-from aisexec_guard.core.mount_table import Entry
 from aisexec_guard.core.unit_members import (
     STOPPED_STATES,
     Query,
@@ -155,7 +155,9 @@ class Prober:
             timeout = command_timeout(component)
         self._run(done, component.name, command, timeout)
 
-    def unmount(self, component: Component, mounts: Sequence[Entry], done: Callable[[Ran], None]) -> None:
+    def unmount(
+        self, component: Component, mounts: Sequence[MountEntry], done: Callable[[Ran], None]
+    ) -> None:
         """Unmount the step's directory if it leads to one of `mounts`."""
         argv = (UNMOUNTER, source_of(component).directory, *(entry.reference for entry in mounts))
         self._run(done, component.name, Command(argv, {}), component.times.terminate or ocf.STOP_TIMEOUT)
