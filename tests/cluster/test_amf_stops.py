@@ -14,6 +14,7 @@ from tests.conftest import need, variant
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
+from tests.harness.ocf import installed_agent
 from tests.harness.power import lose_power
 from tests.harness.wait import wait_until
 
@@ -51,22 +52,14 @@ os.open = lambda path, flags, *a, **k: real_open(path, flags | os.O_CREAT * (pat
 def running(directory: Path, extra: str, options: str, others: str = "") -> Iterator[Cluster]:
     """Provide three nodes whose service `db` is active on node 1."""
     need("aaa")
-    provider = Path("/usr/lib/ocf/resource.d") / f"aisexec-test-{os.getpid()}"
-    provider.mkdir(parents=True)
-    (provider / "Stuck").write_text(AGENT)
-    (provider / "Stuck").chmod(0o755)
-    cluster = Cluster("aaa", directory, Settings(totem={"token": 1000, "token_coefficient": 0}, extra=extra))
-    try:
+    settings = Settings(totem={"token": 1000, "token_coefficient": 0}, extra=extra)
+    with installed_agent("Stuck", AGENT) as agent, Cluster("aaa", directory, settings) as cluster:
         for node in cluster.nodes.values():
-            step = f"agent = ocf:{provider.name}:Stuck place={directory}"
+            step = f"agent = {agent} place={directory}"
             (node.directory / "amf.conf").write_text(f"service db {{\n {step}\n {options}\n}}\n{others}")
         cluster.start()
         cluster[1].log.wait_for("db on node1: active", TIMEOUT)
         yield cluster
-    finally:
-        cluster.close()
-        (provider / "Stuck").unlink()
-        provider.rmdir()
 
 
 def test_node_whose_stop_hangs_is_fenced_while_it_is_a_member(tmp_path: Path) -> None:

@@ -5,6 +5,7 @@ from math import inf
 
 import pytest
 
+from aisexec_ipc.status.advice import Act
 from aisexec_tools.sim.cluster.history import Violation
 from tests.sim.pairs import events
 from tests.sim.pairs.durable_sequence import Role
@@ -167,3 +168,23 @@ def test_primary_with_a_full_disk_tells_the_members_of_a_second_lost_replica():
         assert cluster.wait_for_primary() is None
         cluster.follow_advice()
         assert cluster.wait_for_primary() is cluster.writer
+
+
+def test_fallback_outranks_a_version_that_only_an_absent_node_has_stored():
+    with DatabaseCluster(Layout.THREE_UNFENCED, replicas=3) as cluster:
+        stale, writer, third = cluster.nodes
+        cluster.begin_defect(Defect.FULL_DISK, writer)
+        cluster.lose_in_turn(third)
+        for node in stale, writer:
+            events.power_loss(cluster, node)
+        for node in writer, third:
+            cluster.boot(node)
+        assert cluster.wait_for_primary() is None
+        assert cluster.service(third).advice.steps[0][:2] == (Act.REPAIR_DISK, (writer.name,))
+        cluster.boot(stale)
+        assert cluster.wait_for_primary() is writer
+        cluster.lose_in_turn(stale, writer)
+        events.power_loss(cluster, third)
+        for node in stale, third:
+            cluster.boot(node)
+        assert cluster.wait_for_primary() is None

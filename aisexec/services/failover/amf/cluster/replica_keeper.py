@@ -70,6 +70,8 @@ class ReplicaKeeper:
         self._unverified = set(self._remembered)
         """The stored records of which this node may have failed to store a newer version before it started.
         """
+        self._fallbacks: dict[str, ReplicaRecord] = {}
+        """The version of each record that `_fall_back` has sent last."""
         self._lags = LagTimers(context, self.update)
         self._certain: dict[str, int] = {}
         """For each record, the ledger's `lineage` when this node last knew that it had the newest version.
@@ -199,17 +201,19 @@ class ReplicaKeeper:
                 return False
             if self._depends_on_own_disk(group):
                 if is_writable is not None:
-                    self._propose(group, table.replica_record(group).with_primary_only(table.nodes_of(group)))
+                    self._fall_back(group)
                 return False
         self._unverified.discard(name)
         return True
 
     def _depends_on_own_disk(self, group: Group) -> bool:
-        """Return True if only this node's disk can tell that the other current replicas really are."""
+        """Return True if this node, as the last primary, needs its disk to trust or to commit the record."""
         here = self._status.nodeid
         record = self._status.table.replica_record(group)
-        if record.primary != here or record.current <= {here}:
+        if record.primary != here or record == self._fallbacks.get(self._name(group)):
             return False
+        if record.current <= {here}:
+            return here in record.current and self._on_disk.get(self._name(group), 0) < record.version
         others = self._status.table.reported_statuses(group)
         others.pop(here, None)
         if any(status.is_certain for status in others.values()):
@@ -360,13 +364,12 @@ class ReplicaKeeper:
         return voter_set.of(stored | diskless) + voter_set.device >= voter_set.needed
 
     def _is_stored_by_the_others(self, group: Group, record: ReplicaRecord) -> bool:
-        """Return True if this node's disk is bad, but each other contender has stored that it is stale.
+        """Return True if this node's disk is bad, but each other contender has stored its fallback.
 
         None of them can then be promoted, so the primary needs no write of its own.
         """
         here = self._status.nodeid
-        is_only_current = record.primary == here and record.current == {here}
-        if not (self._has_fallbacks and self._has_bad_disk and is_only_current):
+        if not self._has_bad_disk or record != self._fallbacks.get(self._name(group)):
             return False
         statuses = self._status.table.record_statuses(group)
         stored = {nodeid for nodeid, status in statuses.items() if status.stored >= record.version}
@@ -377,6 +380,13 @@ class ReplicaKeeper:
     def _propose(self, group: Group, record: ReplicaRecord) -> None:
         key = self._status.table.record_key(group)
         self._reports.send(key, RestoreAttribute(*key, record.text, record.version))
+
+    def _fall_back(self, group: Group) -> None:
+        """Send a version in which all other replicas are stale."""
+        table = self._status.table
+        record = table.replica_record(group).with_primary_only(table.nodes_of(group))
+        self._fallbacks[self._name(group)] = record
+        self._propose(group, record)
 
     def _is_proposing(self, group: Group) -> bool:
         table = self._status.table
@@ -463,7 +473,7 @@ class ReplicaKeeper:
         if self._is_committed(group, record):
             self._propose(group, record.without(overdue))
         else:
-            self._propose(group, record.with_primary_only(table.nodes_of(group)))
+            self._fall_back(group)
 
     def _may_write(self, group: Group) -> bool:
         """Return True if the record's primary is still promoted on this node, which has quorum."""

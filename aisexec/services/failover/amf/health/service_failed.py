@@ -254,8 +254,8 @@ def _lacks_data(service: ServiceFacts) -> Verdict | None:
     if not table.is_record_certain(group):
         # An absent node may have a newer record.
         awaited = (record.contenders - table.present) or (table.nodes_of(group) - table.present)
-    elif any(unit.nodeid in record.current for unit in usable):
-        return None
+    elif current := [unit for unit in usable if unit.nodeid in record.current]:
+        return _lacks_disk(service, current)
     else:
         awaited = record.current
     if not awaited:
@@ -265,6 +265,15 @@ def _lacks_data(service: ServiceFacts) -> Verdict | None:
     advice = bring_back | Advice.of(_promote(group, usable[0], given=is_lost))
     reason = f"No replica is promoted, because {view.named(awaited)} may have newer data."
     return Verdict(Health.FAILED, reason, advice, since=service.lost_since(awaited))
+
+
+def _lacks_disk(service: ServiceFacts, current: list[Unit]) -> Verdict | None:
+    """Return a verdict if a bad state disk keeps each current replica from being promoted."""
+    if not all(map(service.table.lacks_disk_for_promotion, current)):
+        return None
+    problems = list_problems(current, {unit.number: NO_DISK for unit in current})
+    advice = Advice.of(act(Act.REPAIR_DISK, *(unit.label for unit in current)))
+    return Verdict(Health.FAILED, f"No replica with current data can be promoted ({problems}).", advice)
 
 
 def _choose_replica(group: Group, units: Iterable[Unit]) -> Advice:

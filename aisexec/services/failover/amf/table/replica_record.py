@@ -78,13 +78,13 @@ class ReplicaRecord(NamedTuple):
         return self._replace(version=self.version + 1, current=self.current - stale)
 
     def with_primary_only(self, nodes: Set[int]) -> ReplicaRecord:
-        """Return the next version, in which only the primary is current, and all `nodes` are contenders.
+        """Return a later version, in which only the primary is current, and all `nodes` are contenders.
 
-        This is the fallback of a primary whose disk may lack some of its versions, and which may therefore
-        use a version's number twice. The result is safe whichever of its versions it replaces.
+        This is the fallback of a primary whose disk may lack some of its versions. An ordinary version is at
+        most one ahead of that disk, so the fallback skips a number to outrank it.
         """
         current = frozenset({self.primary})
-        return ReplicaRecord(self.version + 1, self.primary, current, self.contenders | nodes | current)
+        return ReplicaRecord(self.version + 2, self.primary, current, self.contenders | nodes | current)
 
     def overridden(self, nodeid: int, time: int) -> ReplicaRecord:
         """Return a record in which only `nodeid` is current. `time` is in nanoseconds since 1970.
