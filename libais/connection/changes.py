@@ -138,6 +138,10 @@ def with_callers_locks(method: Callable[P, Coroutine[Any, Any, T]]) -> Callable[
     # Mocks and frameworks must still recognise a coroutine function.
     if sys.version_info >= (3, 12):
         inspect.markcoroutinefunction(record)
+    elif sys.implementation.name == "cpython":
+        # In 3.11, `inspect` reads only this flag.  A call ignores it, since an opcode creates coroutines.
+        code = record.__code__
+        record.__code__ = code.replace(co_flags=code.co_flags | inspect.CO_COROUTINE)
     else:
         vars(record)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
     return record

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import errno
+import inspect
 import threading
 from concurrent.futures import ThreadPoolExecutor, wait
 from types import SimpleNamespace
@@ -143,7 +144,7 @@ def test_task_repeats_no_change_without_its_leadership(opened, change):
     with busy_once(opened, name, is_async=method != "alease") as connection:
         asyncio.run(main())
     assert connection.attempts == 1
-    assert asyncio.iscoroutinefunction(call) or method == "alease"
+    assert inspect.iscoroutinefunction(call) or method == "alease"
 
 
 def fail_a_change(opened, lock):
