@@ -1,4 +1,4 @@
-"""Records the inputs and assignments of AMF's table under release 1.7.0, for `table_replay.py`.
+"""Records the inputs and assignments of AMF's table under release 1.8.0, for `table_replay.py`.
 
     python -m tests.released.table_inputs scenarios     the release's own scenario tests, and simulator seeds
     python -m tests.released.table_inputs placement     random placement rules, reloads and failures
@@ -17,6 +17,7 @@ from random import Random
 import pytest
 
 from aisexec.config.types.canonical import as_json
+from aisexec.services.base.messages import LEVEL_1_8_0
 from aisexec.services.failover.amf import codec, engine
 from aisexec.services.failover.amf.messages import RenewLease
 from aisexec_ipc.layouts.amf import Operation
@@ -73,8 +74,8 @@ class Recorder:
             except Exception:
                 self._ended.add(amf)
                 raise
-            # Beside a member of 1.6.0, the release follows rules that no later release needs.
-            if amf.table.has_previous_release or len(trace) == STEPS_MAX:
+            # Beside a member of 1.7.0, the release follows rules that no later release needs.
+            if amf.table.protocol_level < LEVEL_1_8_0 or len(trace) == STEPS_MAX:
                 self._ended.add(amf)
             if step and amf not in self._ended:
                 before, self._assignments[amf] = self._assignments.get(amf, {}), assignments_of(amf.table)
@@ -193,7 +194,7 @@ PARTS = {"scenarios": run_scenarios, "placement": run_placement}
 
 
 def path_of(part):
-    return Path(__file__).resolve().with_name(f"table-1.7.0-{part}.json.xz")
+    return Path(__file__).resolve().with_name(f"table-1.8.0-{part}.json.xz")
 
 
 def record(part):
@@ -209,6 +210,6 @@ if __name__ == "__main__":
     from tests.harness.node import python_of
     from tests.harness.released import released
 
-    checkout = released("f0524401")
+    checkout = released()
     command = [python_of(checkout), "-P", __file__, sys.argv[1], "--in-release"]
     sys.exit(subprocess.call(command, cwd=checkout))
