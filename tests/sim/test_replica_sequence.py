@@ -5,7 +5,7 @@ from math import inf
 
 import pytest
 
-from aisexec_ipc.status.advice import Act
+from aisexec_ipc.status.advice import Act, act
 from aisexec_tools.sim.cluster.history import Violation
 from tests.sim.pairs import events
 from tests.sim.pairs.durable_sequence import Role
@@ -180,7 +180,7 @@ def test_fallback_outranks_a_version_that_only_an_absent_node_has_stored():
         for node in writer, third:
             cluster.boot(node)
         assert cluster.wait_for_primary() is None
-        assert cluster.service(third).advice.steps[0][:2] == (Act.REPAIR_DISK, (writer.name,))
+        assert cluster.service(third).advice.steps[0] == act(Act.REPAIR_DISK, writer.name)
         cluster.boot(stale)
         assert cluster.wait_for_primary() is writer
         cluster.lose_in_turn(stale, writer)
