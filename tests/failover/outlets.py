@@ -10,6 +10,13 @@ from types import TracebackType
 
 POLL = 0.01
 
+BOARD_OFF = 3.0
+"""The seconds that a management board's agent needs to power a running machine off."""
+POWER_WAIT = 2.0
+"""The seconds for which fence_ipmilan sleeps after its command, by default."""
+BOARD_QUERY = (BOARD_OFF - POWER_WAIT) / 3
+"""The seconds for one call of ipmitool. An `off` makes three: a query, the command, and another query."""
+
 AGENT = """\
 #!/bin/sh
 [ "$*" != "-o metadata" ] || exec cat PLACE/metadata
@@ -18,6 +25,7 @@ while read -r line; do
     case $line in action=*) action=${line#*=} ;; plug=* | nodename=*) plug=${line#*=} ;; esac
 done
 cd PLACE || exit 1
+[ -e query ] && [ "$action" != metadata ] && sleep "$(cat query)"
 case $action in
 metadata) exec cat metadata ;;
 monitor | list) exit 0 ;;
@@ -85,6 +93,11 @@ class Outlets:
     ) -> None:
         self._ends.set()
         self._thread.join()
+
+    def act_as_board(self) -> None:
+        """Take as long as fence_ipmilan, whose `off` ends after its first query if the machine is off."""
+        (self.directory / "query").write_text(f"{BOARD_QUERY:.3f}")
+        self.seconds = BOARD_OFF - BOARD_QUERY
 
     def _serve(self) -> None:
         while not self._ends.wait(POLL):

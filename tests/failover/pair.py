@@ -69,6 +69,7 @@ class Pair(ABC):
         self.cluster = DropInCluster(self.kind * 2, directory / "cluster", settings)
         self._nodes = {node.name: node for node in self.cluster.nodes.values()}
         self.outlets = Outlets(directory / "outlets", self._nodes, self._switch_off)
+        self.outlets.act_as_board()
 
     def __enter__(self) -> Pair:
         with ExitStack() as undo:

@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple
 
+from tests.failover.outlets import BOARD_QUERY
 from tests.failover.pair import Pair
 
 SHORT = 5.0
@@ -33,7 +34,7 @@ def _cable_of(pair: Pair, *, active: bool) -> None:
 
 
 def _fence_is_slow(pair: Pair) -> None:
-    pair.outlets.inject_fault("slow", str(round(LONG)))
+    pair.outlets.inject_fault("slow", f"{LONG - BOARD_QUERY:.3f}")
     pair.lose_power(pair.active)
 
 
