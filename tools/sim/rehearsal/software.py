@@ -18,8 +18,8 @@ from aisexec_tools.sim.guard.processes import KILLED, Process, Program
 
 CHECK_TIME: Final = 0.05
 """Seconds that a check takes."""
-FENCE_TIME: Final = 2.0
-"""Seconds that fencing a node takes."""
+FENCE_TIME: Final = 3.0
+"""Seconds that fencing a node takes. fence_ipmilan sleeps for two of them, and also queries the board."""
 KDUMP_TIME: Final = 60.0
 """Seconds for which fence_kdump waits by default. No rehearsed failure leads to a crash dump."""
 REFUSAL_TIME: Final = 0.5
