@@ -23,7 +23,10 @@ WITH_PACEMAKER = "corosync pacemaker pacemaker-cli-utils pacemaker-resource-agen
 OF_KIND = {
     "corosync": WITH_PACEMAKER,
     "pcs": f"{WITH_PACEMAKER} pcs",
-    "patroni": "postgresql patroni python3-etcd python3-venv libnghttp2-14 openssh-server logrotate curl",
+    "patroni": (
+        "postgresql patroni python3-etcd python3-venv iputils-ping libnghttp2-14 openssh-server logrotate"
+        " curl"
+    ),
     "postgresql": "postgresql resource-agents openssh-server python3 logrotate",
     "redis": "redis-server resource-agents openssh-server python3 logrotate",
     "nginx": "openssh-server nginx curl python3 logrotate",
