@@ -4,6 +4,9 @@ With a fence device in corosync.conf, a lost node's services and locks are freed
 has succeeded, unless `fence_required: no` also accepts an expired lease. The levels are retried until one
 succeeds, the node rejoins, or an operator declares the node gone. A level that cuts no power does not replace
 the wait for the lease.
+
+A device may need longer than the lease. A level that has begun to switch therefore runs to its end after the
+lease has released the node, because its proof still ends the lease of the key-value store's leader key.
 """
 
 from __future__ import annotations
@@ -121,6 +124,8 @@ class Hooks(NamedTuple):
     """Adds to the history what this node has done to another, and the details."""
     misreports: Callable[[int, Device], bool]
     """Says whether a device has reported a node as off while that node was running."""
+    needs_proof: Callable[[int], bool]
+    """Says whether a takeover from a lost node still waits for the fence after the node's lease."""
 
 
 class Fence:
@@ -131,12 +136,21 @@ class Fence:
         self._context = tasks.context
         self._config = FenceConfig(tasks.context)
         self._target = target
-        self._may_run, self._on_fenced, self._on_active, self._record, self._misreports = hooks
+        self._may_run = hooks.may_run
+        self._on_fenced = hooks.on_fenced
+        self._on_active = hooks.on_active
+        self._record = hooks.record
+        self._misreports = hooks.misreports
+        self._needs_proof = hooks.needs_proof
         self.progress = f"fencing of {target.name}"
         """What fencing is waiting for, as a phrase to follow "waiting for". Empty once the node is off."""
         self.has_succeeded = self.has_failed = False
         self.is_requested = False
         """True if the node is fenced on request, and not because the ledger waits for it."""
+        self.is_switching = False
+        """True from the first command of a level that can fence the node, unless that level has failed."""
+        self.is_awaited = True
+        """False while time has released the node. The current level is then the last one."""
         self.on_done: list[Callable[[str], None]] = []
         """The callbacks for the outcome of the current attempt: why it has failed, or an empty string."""
         self._restore = restore
@@ -145,9 +159,9 @@ class Fence:
         self._level: Level = ()
         """The level that has succeeded."""
 
-    def start(self, delay: float) -> None:
-        """Fence a lost node after `delay` seconds, and retry until that succeeds."""
-        self._start(self._fence_lost_node(delay))
+    def start(self, delay: float, give_up: Callable[[], None]) -> None:
+        """Fence a lost node after `delay` seconds. Retry while `is_awaited`, and then call `give_up`."""
+        self._start(self._fence_lost_node(delay, give_up))
 
     def start_requested(self, reason: str, *, must_power_off: bool) -> None:
         """Make one attempt to fence a node, which may be a member."""
@@ -171,6 +185,18 @@ class Fence:
         self._on_active(self, False)
         self._report("" if self.has_succeeded else "the membership has changed meanwhile")
 
+    def finish_level(self) -> None:
+        """Let the current level run to its end, although time has released the node."""
+        if self.is_awaited:
+            name = self._target.name
+            text = f"Fencing {name} continues after its lease has expired; takeover does not wait for it"
+            self._context.log(LOG_NOTICE, text)
+        self.is_awaited = False
+
+    def _takeover_condition(self) -> str:
+        needs_proof = self._needs_proof(self._target.nodeid)
+        return "fencing succeeds" if needs_proof else "fencing succeeds or its lease expires"
+
     def _report(self, problem: str) -> None:
         callbacks, self.on_done = self.on_done, []
         for callback in callbacks:
@@ -179,7 +205,7 @@ class Fence:
     def _add_to_history(self, what: str, detail: str) -> None:
         self._record(self._target.nodeid, what, f" ({self._reason}): {detail}")
 
-    def _fence_lost_node(self, delay: float) -> Steps:
+    def _fence_lost_node(self, delay: float, give_up: Callable[[], None]) -> Steps:
         log, name = self._context.log, self._target.name
         if delay:
             race = f"if {name} is alive, it fences this node first"
@@ -187,16 +213,20 @@ class Fence:
             log(LOG_NOTICE, f"Fencing {name} in {delay:g} s (fence_delay): {race}")
             yield Sleep(delay)
         pause = RETRY_MIN
-        log(LOG_NOTICE, f"Fencing {name} (node lost); takeover follows when fencing succeeds")
+        log(LOG_NOTICE, f"Fencing {name} (node lost); takeover follows when {self._takeover_condition()}")
         self.progress = f"fencing of {name}"
         while problem := (yield from self._try_levels()):
             if pause == RETRY_MIN:  # the retries would push everything else out of the history
                 self._add_to_history("could not be fenced by", problem)
             self.has_failed = True
+            if not self.is_awaited:
+                log(LOG_ERR, f"Fencing {name} failed: {problem}. Not retrying, because its lease has expired")
+                yield Notify(partial(self._report, problem))
+                yield Notify(give_up)
+                return
             self.progress = f"fencing of {name}, which has failed so far: {problem}"
-            until = "fencing succeeds" if self._config.is_required else "its lease expires"
             text = f"Fencing {name} failed: {problem}. Retrying in {pause:g} s; takeover follows when"
-            log(LOG_ERR, f"{text} {until}. {confirm_off(name).text}")
+            log(LOG_ERR, f"{text} {self._takeover_condition()}. {confirm_off(name).text}")
             yield Notify(partial(self._report, problem))
             yield Sleep(pause)
             pause = min(2 * pause, RETRY_MAX)
@@ -257,7 +287,10 @@ class Fence:
             elif not (problem := (yield from self._try_level(level))):
                 self._is_powered_off, self._level = _cuts_power(level), level
                 return ""
+            self.is_switching = False
             problems.append(problem)
+            if not (self.is_awaited or self.on_done):  # a request that has joined gets all levels
+                break
             if number < len(levels):
                 text = f"Fence level {number} of {name} failed: {problem}. Trying the next level"
                 self._context.log(LOG_WARNING, text)
@@ -288,6 +321,7 @@ class Fence:
         # Without a term, the node may be in the ring that is forming.
         while not self._may_run():
             yield Sleep(POLL_INTERVAL)
+        self.is_switching |= not device.is_heuristic
         is_first = device.needs_on_if_interrupted and device.name not in switched_off
         if is_first:
             switched_off[device.name] = device
@@ -365,12 +399,14 @@ class Fencing:
         may_run: Callable[[], bool],
         on_fenced: Callable[[int, bool], None],
         record: Callable[[int, str, str], None],
+        *,
         is_kept_off: Callable[[int], bool],
+        needs_proof: Callable[[int], bool],
     ) -> None:
         self.config = FenceConfig(monitor.context)
         self.tasks = monitor.tasks
         self._monitor = monitor
-        self._hooks = Hooks(may_run, on_fenced, self._on_active, record, monitor.misreports)
+        self._hooks = Hooks(may_run, on_fenced, self._on_active, record, monitor.misreports, needs_proof)
         self._fences: dict[int, Fence] = {}
         self._active: set[Fence] = set()
         self._restores: dict[int, PowerRestore] = {}
@@ -389,14 +425,23 @@ class Fencing:
         fence = self._fences.get(nodeid)
         return fence is not None and fence.has_failed and not fence.has_succeeded
 
-    def set_targets(self, names: Mapping[int, str], delay: Callable[[int], float]) -> None:
-        """Fence the lost nodes in `names`, and cancel the unfinished operations for all other lost nodes."""
+    def set_targets(self, names: Mapping[int, str], delay: Callable[[int], float], expired: Set[int]) -> None:
+        """Fence the lost nodes in `names`, and cancel the unfinished operations for all other lost nodes.
+
+        Only time has released the nodes in `expired`. For them, a level that is switching runs to its end.
+        """
         for nodeid in self._fences.keys() - names.keys():
-            if nodeid in self._fences and not self._fences[nodeid].is_requested:
+            if not self._is_fencing(nodeid) or self._fences[nodeid].is_requested:
+                continue
+            if nodeid in expired and self._fences[nodeid].is_switching:
+                self._fences[nodeid].finish_level()
+            else:
                 self.cancel(nodeid)
         for nodeid, name in names.items() if self.config.is_configured else ():
-            if not self._is_fencing(nodeid):
-                self._new_fence(Target(nodeid, name)).start(delay(nodeid))
+            if self._is_fencing(nodeid):
+                self._fences[nodeid].is_awaited = True
+            else:
+                self._new_fence(Target(nodeid, name)).start(delay(nodeid), partial(self.cancel, nodeid))
 
     def request(
         self,

@@ -58,7 +58,12 @@ class Fences:
         self._update = update
         self.decision = Decision()
         self.fencing = Fencing(
-            monitor, lambda: self.decision.term is not None, self._on_fenced, self._record, self._is_kept_off
+            monitor,
+            lambda: self.decision.term is not None,
+            self._on_fenced,
+            self._record,
+            is_kept_off=self._is_kept_off,
+            needs_proof=self._needs_proof,
         )
         self.unfencing = Unfencing(monitor.tasks, monitor.metadata)
         self.power_status = PowerStatus(context, self.fencing, self._power_status_candidates, update)
@@ -132,6 +137,7 @@ class Fences:
             self._await_restart(nodeid, self._context.ring_ended_at)
         for nodeid in change.joined:
             self._restart_deadlines.pop(nodeid, None)
+            self.fencing.cancel(nodeid)  # this ring may break before it reaches `on_new_ring`
         ring = self._facts.ring
         for nodeid in ring.statuses.keys() & change.left:
             if Use.SERVICES in ring.left.get(nodeid, Use.NONE):
@@ -278,7 +284,8 @@ class Fences:
                 {nodeid: self.name_of(nodeid) for nodeid in starts or () if self.grace(nodeid)}
             )
             due = (nodeid for nodeid, start in (starts or {}).items() if start <= context.now)
-            self.fencing.set_targets({nodeid: self.name_of(nodeid) for nodeid in due}, self._delay)
+            expired = set() if starts is None else self._unproven() - starts.keys()
+            self.fencing.set_targets({nodeid: self.name_of(nodeid) for nodeid in due}, self._delay, expired)
         for nodeid in sorted(to_remove) if starts is not None else ():
             if self.can_power_off(nodeid):
                 self._member_fences.ensure(nodeid, self.name_of(nodeid))
@@ -288,15 +295,26 @@ class Fences:
         """Return True if an unfinished fence must not power a node on again yet.
 
         Another fence's proof is no reason, because the unfinished `off` may have undone that fence's `on`.
+        Nor is a clean departure, because a cloud passes the `off` to its guest as a request to shut down.
         Any other proof may be from an operator, who could be working on the node.
         """
         departure = self.monitor.departures.get(nodeid)
         if nodeid in self._to_fence or nodeid in self.known_off or departure == Departure.CONFIRMED_OFF:
             return True
+        if nodeid in self.confirmed_off:
+            return departure != Departure.FENCED
         # A node that has missed a `ConfirmOff` has its proof from the term, before it gets the departures.
         absence = self.decision.absences.get(nodeid)
         is_proven = absence is not None and Use.SERVICES in absence.wait.proven
-        return (is_proven or nodeid in self.confirmed_off) and departure != Departure.FENCED
+        return is_proven and departure is None
+
+    def _needs_proof(self, nodeid: int) -> bool:
+        """Return True if time alone does not release everything that an absent node may hold."""
+        absence = self.decision.absences.get(nodeid)
+        if absence is None:  # a new ring is forming
+            return self.fencing.config.is_required
+        has_disks = nodeid in self._facts.services.may_have_disks
+        return has_disks or bool(absence.needs_proof & ~absence.wait.released)
 
     def _follow_quorum(self, decision: Decision) -> None:
         """Give the absent nodes one lease to appear when quorum returns, as they get at boot.
@@ -319,23 +337,31 @@ class Fences:
             default=None,
         )
 
-    def _candidates(self) -> Iterator[tuple[int, float]]:
-        """Yield each node that has to be fenced, with the earliest time at which fencing may start."""
+    def _unproven(self) -> set[int]:
+        """Return the absent nodes that may be fenced and lack a proof, even if time has released them."""
         if self.is_leaving and self.is_two_node:
             # A node that is shutting down must not power off the only other server.
-            return
+            return set()
+        found = set()
         for nodeid, absence in self.decision.absences.items():
             wait = absence.wait
-            # AMF learns of a proof only after this decision, so its list still has a node that is proven off.
-            may_have_disks = nodeid in self._facts.services.may_have_disks and Use.SERVICES not in wait.proven
-            if wait.released == Use.ALL and not may_have_disks:
-                continue
             is_fenced = wait.is_cut_off or nodeid in self.known_off or nodeid in self._cut_off
             is_spared = nodeid == UNLISTED or self._facts.is_in_maintenance(nodeid)
+            if wait.proven == Use.ALL or is_fenced or is_spared:
+                continue
             # An attempt to fence a node without a fence device only logs that the device is missing. Make
             # that attempt only if the takeover needs proof, so that the log explains the wait.
-            is_useful = self.fencing.config.has_device(nodeid) or absence.needs_proof & ~wait.released
-            if is_useful and not (is_fenced or is_spared):
+            if self.fencing.config.has_device(nodeid) or absence.needs_proof & ~wait.released:
+                found.add(nodeid)
+        return found
+
+    def _candidates(self) -> Iterator[tuple[int, float]]:
+        """Yield each node that has to be fenced, with the earliest time at which fencing may start."""
+        for nodeid in sorted(self._unproven()):
+            wait = self.decision.absences[nodeid].wait
+            # AMF learns of a proof only after this decision, so its list still has a node that is proven off.
+            may_have_disks = nodeid in self._facts.services.may_have_disks and Use.SERVICES not in wait.proven
+            if wait.released != Use.ALL or may_have_disks:
                 # A node that has not joined yet may just be slow to boot, so it gets one lease to appear.
                 boot_end = max(wait.until, self._return_deadlines.get(nodeid, -inf))
                 start = self._grace_end(nodeid) if self.has_joined(nodeid) else boot_end

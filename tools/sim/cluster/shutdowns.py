@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from typing import Final, NamedTuple
 
 from aisexec.node.executive import Executive
@@ -46,11 +46,11 @@ def watch_fences(ledger: Ledger, record: Callable[[object], None]) -> None:
         record(Announced(nodeid, ledger.decision.lease))
         announce(nodeid)
 
-    def on_targets(names: Mapping[int, str], delay: Callable[[int], float]) -> None:
+    def on_targets(names: Mapping[int, str], delay: Callable[[int], float], expired: Set[int]) -> None:
         for nodeid in sorted(announced.intersection(names)):
             announced.remove(nodeid)
             record(Targeted(nodeid))
-        set_targets(names, delay)
+        set_targets(names, delay, expired)
 
     fences.on_restart_announced = on_announced  # type: ignore[method-assign]
     fences.fencing.set_targets = on_targets  # type: ignore[method-assign]
