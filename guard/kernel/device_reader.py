@@ -2,21 +2,16 @@
 
 from __future__ import annotations
 
-import errno
 import mmap
 import os
 from typing import Final
 
 from aisexec_guard.core.effects import ReadDevice
 from aisexec_guard.core.mount_table import find
+from aisexec_guard.kernel.device_errors import is_device_error
 from aisexec_guard.kernel.mount_copies import mount_table
 from aisexec_guard.kernel.namespaces import closing_fd
 
-DEVICE_ERRORS: Final = (
-    errno.EIO, errno.ENXIO, errno.ENODEV, errno.ENOMEDIUM, errno.ENOLINK, errno.EREMOTEIO, errno.EBADE,
-    errno.ENODATA, errno.EILSEQ, errno.ETIMEDOUT,
-)  # fmt: skip
-"""The errors of a device or its transport. Others, such as a lack of memory, say nothing about the disk."""
 SECOND_OFFSET: Final = 1 << 20
 """The block that is read if the first one fails. A mounted file system can work despite a bad sector."""
 DEVICES: Final = "/sys/dev/block"
@@ -38,7 +33,7 @@ def _read(node: str, number: str, offset: int) -> str:
         is_removed = os.path.isdir(DEVICES) and not os.path.exists(f"{DEVICES}/{number}")
         return "the device was removed" if is_removed and not number.startswith("0:") else ""
     except OSError as error:
-        return str(error.strerror) if error.errno in DEVICE_ERRORS else ""
+        return str(error.strerror) if is_device_error(error) else ""
 
 
 def _is_needed(effect: ReadDevice) -> bool:

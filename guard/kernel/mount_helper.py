@@ -5,7 +5,6 @@ Each function returns the members of the event that answers its effect.
 
 from __future__ import annotations
 
-import errno
 import os
 import signal
 import stat
@@ -17,6 +16,7 @@ from aisexec_guard._linux import MNT_DETACH, MNT_FORCE, UMOUNT_NOFOLLOW, cached_
 from aisexec_guard.core.effects import AbortMount, ReleaseMount, ResolveMount
 from aisexec_guard.core.mount_table import MountIdentity, covering, find, inner, is_remounted, is_root_device
 from aisexec_guard.kernel import mount_copies
+from aisexec_guard.kernel.device_errors import is_device_error
 from aisexec_guard.kernel.mount_copies import mount_table
 from aisexec_guard.kernel.mount_users import Usage, all_mounts
 from aisexec_guard.kernel.processes import describe, signal_if
@@ -162,12 +162,5 @@ def _is_busy(node: str) -> bool:
     try:
         os.close(os.open(node, os.O_RDONLY | os.O_EXCL | os.O_NONBLOCK))
     except OSError as error:
-        return error.errno not in _ABSENT
+        return not is_device_error(error)  # the kernel reports EBUSY before it asks the driver
     return False
-
-
-_ABSENT: Final = (
-    errno.ENOENT, errno.ENXIO, errno.ENODEV, errno.ENOMEDIUM, errno.EMEDIUMTYPE, errno.EAGAIN, errno.EROFS,
-    errno.EIO,
-)  # fmt: skip
-"""The errors of a device that is gone, or whose driver refuses it. The kernel checks for EBUSY first."""
