@@ -15,11 +15,9 @@ from typing import Final, NoReturn
 
 from aisexec_guard._linux import PR_SET_CHILD_SUBREAPER, PR_SET_PDEATHSIG, close_range, memfd_create, prctl
 from aisexec_guard.core.effects import Spawn
+from aisexec_guard.environment import inherited_by
 from aisexec_guard.kernel import cgroups
 from aisexec_guard.kernel.identity import NotPreparedError, apply_identity
-
-INHERITED_VARIABLES: Final = ("PATH", "HOME", "LANG", "AISEXEC_SOCKET_DIR")
-"""Variables that a child inherits from the guard, unless its component sets them."""
 
 LIMITS: Final = {
     resource.RLIMIT_NOFILE: (1024, 524288),
@@ -161,7 +159,7 @@ def _exec_program(effect: Spawn, cgroup: str, output: int, report: int, shim: in
                 os.mkdir(AGENT_DIRECTORY, 0o1755)
         own = apply_identity(identity)
         set_parent_death_signal(shim)  # must follow the change of user, which clears the parent-death signal
-        inherited = {name: os.environ[name] for name in INHERITED_VARIABLES if name in os.environ}
+        inherited = inherited_by(effect.component, effect.env)
         os.execvpe(argv[0], list(argv), {**inherited, **own, **effect.env})
     except NotPreparedError as error:
         os.write(report, str(error).encode("utf-8", "replace"))

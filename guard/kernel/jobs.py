@@ -10,6 +10,7 @@ from typing import Any, Final
 from aisexec_guard.core.effects import Spawn
 from aisexec_guard.core.events import Emptied, Event, Executed, Exited, Observed, ProcessesSeen
 from aisexec_guard.core.processes import KILLED, NOT_EXECUTED
+from aisexec_guard.environment import inherited_by, proxy_secrets
 from aisexec_guard.kernel import cgroups
 from aisexec_guard.kernel.child import STATUS, open_shim, start_child
 from aisexec_guard.kernel.loop import Loop, Timer, now
@@ -131,8 +132,9 @@ class Jobs:
         """Start a program. Its events go to `emit`, if that is given, and otherwise to the core."""
         emit = emit or self._emit
         cgroup = self._cgroup and f"{self._cgroup}/{self._prefix}.{effect.resource}"
+        secrets = secrets_in(effect.env) + proxy_secrets(inherited_by(effect.component, effect.env))
         try:
-            output, writer = Output.open(self._loop, effect.log, secrets_in(effect.env))
+            output, writer = Output.open(self._loop, effect.log, secrets)
             output.limit = output_max
             try:
                 shim, errors, statuses = start_child(

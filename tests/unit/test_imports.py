@@ -75,6 +75,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.services.fencing.fence_agents",
         "aisexec.services.fencing.fence_topology",
         "aisexec.services.base.programs",
+        "aisexec_guard.environment",
     },
     # The importers write configuration, and need the daemon's defaults for it.
     "aisexec_tools.importing": {

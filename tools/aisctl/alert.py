@@ -33,7 +33,7 @@ from aisexec.services.failover.alerts.commands import (
     problem_of,
 )
 from aisexec.services.failover.alerts.messages import Event
-from aisexec_guard.kernel.child import INHERITED_VARIABLES
+from aisexec_guard.environment import inherited
 from aisexec_guard.launch import launch
 from aisexec_guard.protocol import OUTPUT_MAX
 from aisexec_tools.aisctl import output
@@ -97,7 +97,7 @@ def _read(file: str | None) -> tuple[str, tuple[Alert, ...]]:
 
 def _deliver(destination: Destination, event: Event, origin: Origin) -> str:
     """Run the notifier under the conditions that the guard gives it. Return why it has failed, or ""."""
-    env = {name: os.environ[name] for name in INHERITED_VARIABLES if name in os.environ}
+    env = inherited()
     with tempfile.TemporaryFile() as given, tempfile.TemporaryFile() as printed:
         given.write(alert_command(destination, event, origin, 1).input.encode())
         given.seek(0)

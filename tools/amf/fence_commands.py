@@ -19,7 +19,7 @@ from libais.errors import CsException, NotExistError
 
 POLL_INTERVAL: Final = 0.1
 
-TEST_HEAD: Final = ("NODE", "LEVEL", "DEVICE", "RESULT", "DETAIL")
+TEST_HEAD: Final = ("NODE", "LEVEL", "DEVICE", "RESULT", "TIME", "DETAIL")
 
 
 def fence(amf: amf_admin.Handle, node: str, timeout: float) -> str:
@@ -82,7 +82,12 @@ def failure_of(tests: Sequence[DeviceTest], *, needs_device: bool = False) -> st
 
 def device_table(tests: Sequence[DeviceTest]) -> list[tuple[str, ...]]:
     """Return the rows for TEST_HEAD."""
-    return [(one.node, str(one.level or ""), one.device, one.outcome.value, one.detail) for one in tests]
+    return [_row(test) for test in tests]
+
+
+def _row(test: DeviceTest) -> tuple[str, ...]:
+    duration = "" if test.seconds is None else f"{test.seconds:.1f}s"
+    return test.node, str(test.level or ""), test.device, test.outcome.value, duration, test.detail
 
 
 def _listed(values: cmap.Handle) -> list[Target]:

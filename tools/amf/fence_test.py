@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
+import time
 from collections.abc import Collection, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -12,14 +13,12 @@ from enum import Enum
 from typing import Final, NamedTuple
 
 from aisexec.services.base.programs import Ran, describe_exit
-from aisexec.services.fencing.fence_agents import IS_OFF, IS_ON, REPORTS_RUNNING_NODE_OFF
+from aisexec.services.fencing.fence_agents import HIDDEN, IS_OFF, IS_ON, REPORTS_RUNNING_NODE_OFF
 from aisexec.services.fencing.fence_topology import Device, Target, Topology
+from aisexec_guard.environment import AGENT_VARIABLES, inherited, proxy_secrets
 
 PARALLEL_MAX: Final = 8
 """The most devices that are asked at once. Each is asked about one node at a time: many allow one login."""
-
-INHERITED: Final = ("PATH", "HOME", "LANG")
-"""The environment variables that an agent also gets from the daemon."""
 
 
 class Outcome(Enum):
@@ -44,6 +43,8 @@ class DeviceTest(NamedTuple):
     device: str
     outcome: Outcome
     detail: str = ""
+    seconds: float | None = None
+    """How long the agent took to answer or to fail, or None if there is no agent to ask."""
 
     def as_json(self) -> dict[str, object]:
         return self._asdict() | {"outcome": self.outcome.value}
@@ -66,7 +67,7 @@ def check_devices(
                 places.append((target, number, one))
                 by_name.setdefault(one.name, {})[target.name] = one
 
-    def ask_about_all(devices: dict[str, Device]) -> dict[str, tuple[Outcome, str]]:
+    def ask_about_all(devices: dict[str, Device]) -> dict[str, tuple[Outcome, str, float | None]]:
         return {node: _ask(device, is_running=node in running) for node, device in devices.items()}
 
     with ThreadPoolExecutor(PARALLEL_MAX) as pool:
@@ -79,9 +80,15 @@ def check_devices(
     ]
 
 
-def _ask(device: Device, *, is_running: bool) -> tuple[Outcome, str]:
+def _ask(device: Device, *, is_running: bool) -> tuple[Outcome, str, float | None]:
     if not device.test_action:
-        return Outcome.UNTESTED, "a custom command cannot be tested without fencing the node"
+        return Outcome.UNTESTED, "a custom command cannot be tested without fencing the node", None
+    began = time.monotonic()
+    outcome, detail = _ask_agent(device, is_running=is_running)
+    return outcome, detail, round(time.monotonic() - began, 3)
+
+
+def _ask_agent(device: Device, *, is_running: bool) -> tuple[Outcome, str]:
     try:
         result = _run(device, device.test_action)
     except OSError as error:
@@ -101,7 +108,7 @@ def _ask(device: Device, *, is_running: bool) -> tuple[Outcome, str]:
 
 def _run(device: Device, action: str) -> Ran:
     command = device.command(action)
-    environment = {name: os.environ[name] for name in INHERITED if name in os.environ}
+    environment = inherited(AGENT_VARIABLES)
     with subprocess.Popen(
         command.argv,
         stdin=subprocess.PIPE,
@@ -117,4 +124,7 @@ def _run(device: Device, action: str) -> Ran:
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             raise
-    return Ran(0, process.returncode, False, device.clean_output(output.decode("utf-8", "replace")))
+    text = output.decode("utf-8", "replace")
+    for secret in proxy_secrets(environment):
+        text = text.replace(secret, HIDDEN)
+    return Ran(0, process.returncode, False, device.clean_output(text))
