@@ -1,5 +1,8 @@
 """Follows docs/operating/virtual-ip.md from two bare servers to a failover after a crash."""
 
+import platform
+import re
+import subprocess
 from contextlib import ExitStack
 
 import pytest
@@ -49,6 +52,20 @@ def create_cluster(page, servers):
         assert "on" in page.type("aisctl node fence-test", name).split()
     page.type("systemctl enable --now corosync", BOTH)
     page.type("aisctl status --wait", "alpha")
+
+
+def test_packages_have_the_program_that_the_real_fence_agent_calls(tmp_path):
+    """The stand-in needs no program, so this test reads the real agent."""
+    if platform.freedesktop_os_release().get("VERSION_CODENAME") != debian.RELEASES["12"]:
+        pytest.skip("needs the packages of Debian 12")
+    guide = (debian.ROOT / "docs/operating/virtual-ip.md").read_text()
+    packages = re.search(r"apt-get install nginx (.*)", guide)[1].split()
+    subprocess.run(["apt-get", "download", *packages], cwd=tmp_path, check=True)
+    for package in tmp_path.glob("*.deb"):
+        subprocess.run(["dpkg-deb", "--extract", package, tmp_path / "root"], check=True)
+    agent = tmp_path / "root/usr/sbin" / re.search(r"agent: (fence_\w+)", guide)[1]
+    (program,) = re.findall(r'"default" *: *"/(usr/s?bin/\w+)"', agent.read_text())
+    assert (tmp_path / "root" / program).exists()
 
 
 @pytest.mark.timeout(3000)  # This includes building the package.

@@ -93,3 +93,17 @@ def test_tier_test_requires_only_the_build_and_asks_for_no_server(source):
     done = bootstrap("test")
     assert done.returncode == 1
     assert done.stderr.endswith("--no-install-recommends gcc\n")
+
+
+@pytest.mark.parametrize(
+    ("system", "packages"),
+    [("debian", ["resource-agents"]), ("ubuntu", ["resource-agents-base", "resource-agents-extra"])],
+)
+def test_resource_agents_have_the_distributions_name(source, system, packages):
+    write(source / "os-release", f"ID={system}\n")
+    subprocess.run(["mount", "--bind", source / "os-release", "/etc/os-release"], check=True)
+    Path("/usr/lib/ocf/resource.d/heartbeat/Filesystem").unlink(missing_ok=True)
+    advice = bootstrap("ci").stderr.splitlines()[-1]
+    assert [word for word in advice.split() if word.startswith("resource-agents")] == packages
+    for page in ("storage", "gfs2", "postgresql"):
+        assert " ".join(packages) in (ROOT / f"docs/operating/{page}.md").read_text()
