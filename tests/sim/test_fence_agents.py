@@ -199,3 +199,36 @@ def test_agent_that_is_installed_later_is_asked_again(monkeypatch):
     assert cluster.fence_devices.registered == set()
     set_metadata(cluster, AUTOMATIC)
     assert cluster.wait(lambda: cluster.fence_devices.registered == {1, 2, 3}, RETRY_MAX + 10)
+
+
+@pytest.mark.tier("release", after=1)
+@pytest.mark.parametrize(
+    ("options", "levels", "actions"),
+    [
+        ("action=reboot", "cloud", ["reboot"]),
+        ("", "cloud", ["off"]),
+        ("action=reboot method=onoff", "cloud", ["off", "on"]),
+        ("action=reboot earlyexit=1", "cloud", ["off", "on"]),
+        ("action=reboot", "cloud + other", ["off", "off", "on"]),
+    ],
+)
+def test_gce_resets_a_node_that_is_to_be_rebooted(options, levels, actions):
+    cluster = three(device_keys({"cloud": f"fence_gce {options}", "other": "fence_apc"}, levels))
+    cluster.node("alpha").end("lost")
+    assert cluster.runs("web", "beta", within=20)
+    cluster.pass_time(2)
+    assert [action for _, action in cluster.fence_devices.switched] == actions
+
+
+def test_gce_fences_a_stopped_machine_that_refuses_the_reset(monkeypatch):
+    cluster = three(only("fence_gce action=reboot"))
+    assert ledger(cluster, "beta").fences.fencing.ask_is_off(1, "alpha", print) is not None
+    switch = cluster.fence_devices.switch
+
+    def refuse_reset(command, *rest):
+        return fence_devices.FAILED if "action=reboot" in command.input else switch(command, *rest)
+
+    monkeypatch.setattr(cluster.fence_devices, "switch", refuse_reset)
+    cluster.node("alpha").end("lost")
+    assert cluster.runs("web", "beta", within=20)
+    assert cluster.fence_devices.switched[0] == ("alpha", "off")

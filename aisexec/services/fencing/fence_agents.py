@@ -54,6 +54,12 @@ POISON_PILL: Final = frozenset({"fence_sbd"})
 if it finds a message. Their `reboot` with `method=cycle` always does both.
 """
 
+HARD_RESET: Final = frozenset({"fence_gce"})
+"""The agents whose `off` waits for a clean shutdown, and whose `reboot` by default waits for a hard reset."""
+
+EARLY_SUCCESS: Final = frozenset({"earlyexit", "warntimeout"})
+"""The options with which those agents report success although the reset is still pending."""
+
 ALREADY_OFF: Final = "Success: Already OFF"
 """What agents print if `off` has done nothing, because their own status was "off"."""
 
@@ -118,6 +124,16 @@ def agent_input(options: Mapping[str, str], node: str, action: str) -> str:
     """Return an agent's standard input for an action on a node."""
     given = {**options, "action": action, "nodename": options.get("nodename") or node}
     return "".join(f"{name}={value}\n" for name, value in given.items())
+
+
+def cycles(kind: str, options: Mapping[str, str]) -> bool:
+    """Return True if an agent's `reboot` is one command to the device, and not `off` followed by `on`."""
+    return options.get("method", "cycle" if kind in HARD_RESET else "").lower() == "cycle"
+
+
+def has_reliable_reset(kind: str, options: Mapping[str, str]) -> bool:
+    """Return True if an agent's `reboot` is a hard reset that has happened when the agent succeeds."""
+    return kind in HARD_RESET and cycles(kind, options) and EARLY_SUCCESS.isdisjoint(options)
 
 
 def wants_unfencing(metadata: str) -> bool:

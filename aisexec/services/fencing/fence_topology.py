@@ -116,6 +116,11 @@ class Device(NamedTuple):
         """The device's name in messages."""
         return self.program if self.name == DEFAULT_DEVICE else f"{self.name} ({self.program})"
 
+    def tries_reset(self, *, is_alone: bool) -> bool:
+        """Return True if `reboot` comes first, and `fence_action` is needed only if that fails."""
+        can_reset = fence_agents.has_reliable_reset(self.kind, self.options or {})
+        return can_reset and self.reboots and self.has_status and is_alone
+
     def fence_action(self, *, is_alone: bool) -> str:
         """Return the action that fences the node. `is_alone` is False if its level has other devices."""
         # Two power supplies that are rebooted one after the other never leave the node without power.

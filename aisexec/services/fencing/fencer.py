@@ -298,6 +298,11 @@ class Fence:
 
     def _try_level(self, level: Level) -> Steps:
         for device in level:
+            if device.tries_reset(is_alone=len(level) == 1):
+                reset = yield from self._switch(device, "reboot")
+                # The status is "on" after a reset. A stopped machine may refuse one, but accepts `off`.
+                if not problem_of(device, reset):
+                    continue
             action = device.fence_action(is_alone=len(level) == 1)
             result = yield from self._switch(device, action)
             problem = problem_of(device, result)

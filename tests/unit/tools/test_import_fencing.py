@@ -235,3 +235,28 @@ def test_mount_keeps_the_stop_timeout_after_which_it_is_freed_or_fenced():
     result = crm(f"{POWER}{mount} op stop timeout=60s on-fail=fence\n", NODES)
     assert blocks(result) == {"data": "mount = /dev/sdb /srv/data ext4; stop = 60s"}
     assert "fence_failed_stop" not in result.corosync
+
+
+@pytest.mark.parametrize(
+    ("agent", "options", "is_named"),
+    [
+        ("fence_ipmilan", "method=Cycle", True),
+        ("fence_ipmilan", "method=cycle pcmk_reboot_action=off", False),
+        ("fence_ipmilan", "", False),
+        ("fence_gce", "method=cycle", False),
+        ("fence_gce", "earlyexit=1", True),
+        ("fence_sbd", "method=cycle devices=/dev/a", False),
+    ],
+)
+def test_cycle_that_is_not_followed_is_named(agent, options, is_named):
+    result = fenced(f"primitive f stonith:{agent} params pcmk_host_list=alpha {options}")
+    assert ("method=cycle is not followed" in reasons(result)) == is_named
+
+
+@pytest.mark.parametrize("relation", ["group g vip lb", "group g lb vip", "colocation c inf: lb vip"])
+def test_address_beside_azure_lb_is_not_probed(relation):
+    result = crm(f"{VIP}primitive lb azure-lb params port=61000\n{relation}\n")
+    (service,) = (text for text in blocks(result).values() if "address" in text)
+    assert "address_probe = no" in service
+    assert "ARP" in reasons(result)
+    assert "address_probe" not in crm(VIP).amf

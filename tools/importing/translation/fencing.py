@@ -13,7 +13,15 @@ from aisexec.config.fence_plugs import shared_plugs
 from aisexec.config.limits import LINE_LENGTH_MAX
 from aisexec.config.problems import Problems
 from aisexec.config.types.failover_time import RESET_FACTOR
-from aisexec.services.fencing.fence_agents import FABRIC, HEURISTICS, SECRET_OPTION, UNFENCING
+from aisexec.services.fencing.fence_agents import (
+    FABRIC,
+    HEURISTICS,
+    SECRET_OPTION,
+    UNFENCING,
+    WITHOUT_STATUS,
+    cycles,
+    has_reliable_reset,
+)
 from aisexec.services.fencing.fence_topology import DEFAULT_DEVICE
 from aisexec_tools.importing.accounting import Element, Outcome
 from aisexec_tools.importing.assumed import Assumed
@@ -267,6 +275,8 @@ class Fencing:
             agent += f" -t {primitive.type} -T {'reset' if reboots else 'off'}"
         elif reboots and not unfences:
             options["action"] = "reboot"
+            if cycles(agent, options) and not (agent in WITHOUT_STATUS or has_reliable_reset(agent, options)):
+                element.differ("method=cycle is not followed: the node is powered off and then on")
         device = Device(primitive.name, agent, options, targets, timeout if timeout > usual else 0, unfences)
         if not plugin and not re.fullmatch(r"fence_(?!legacy$|watchdog$)\w+", agent, re.ASCII):
             element.refuse("the import knows no replacement; choose an agent of fence-agents")

@@ -23,6 +23,10 @@ from aisexec_tools.importing.translation.steps import OPERATION_KEYS, Primitive,
 _DIFFERENT, _LOST = Outcome.DIFFERENT, Outcome.NOT_CONVERTED
 _UNMANAGED: Final = "aisexec cannot leave one service unmanaged"
 _ONE_COPY: Final = "a node runs at most one copy, and all copies are alike"
+_AZURE_PROBE: Final = (
+    "address_probe = no is set because of azure-lb: Azure may answer every ARP request, so the address would"
+    " seem to be in use"
+)
 
 META: Final[Mapping[str, Option]] = {
     "is-managed": Option(("true",), _LOST, _UNMANAGED),
@@ -108,7 +112,8 @@ class Resources:
             for one in (tag, *tag.all("obj_ref")):
                 claim(one, "id")
             self.collections[tag.get("id")] = [one.get("id") for one in tag.all("obj_ref")]
-        primitives = (primitive for resource in self.all for primitive in resource.primitives)
+        primitives = [primitive for resource in self.all for primitive in resource.primitives]
+        self._is_on_azure = any(one.type == "azure-lb" for one in primitives)
         self._route_sources = {
             one.parameters.peek("ipaddress") for one in primitives if one.type == "IPsrcaddr"
         }
@@ -268,6 +273,10 @@ class Resources:
             meta.ignore(["interleave"], "it matters only for an order between clones")
             if meta.flag("notify", otherwise=False) and step.key == "agent" and resource.clone is not None:
                 block.lines.append(("meta", "notify=true"))
+        addresses = [step for step in steps if step.key == "address"]
+        if addresses and self._is_on_azure:
+            block.lines.append(("address_probe", "no"))
+            addresses[0].primitive.element.differ(_AZURE_PROBE)
         block.lines += failure_lines([one.primitive.meta for one in steps], resource.is_promotable)
         if resource.clone is not None:
             self._add_copies(block, resource, resource.clone)
