@@ -15,6 +15,7 @@ import pytest
 from tests.drop_in import debian
 from tests.drop_in.deb import package_for
 from tests.drop_in.readers import Site
+from tests.drop_in.year.servers import ROUTER
 from tests.harness.pages import PAGES, ROOT, blocks
 from tests.harness.reader import CONFIG, TIMEOUT, Page, commands, init_cluster, with_fencing
 
@@ -328,6 +329,7 @@ def test_patroni(release: str, tmp_path: Path) -> None:
     both, members = "alpha beta", "patronictl -c /etc/patroni/config.yml list"
     site = Site(release, tmp_path, both.split(), package_for(release), "patroni")
     try:
+        site.network.add_host(ROUTER)
         page = Page("patroni", site)
         Page("installation", site).type_at_once("apt-get install ./aisexec", both, keys=YES)
         on(site, both, page.block("apt-get install") + page.block("systemctl disable"))

@@ -16,6 +16,9 @@ PAIR = ("alpha", "beta")
 SPARE = "gamma"
 """The machine for a third vote. In a setup without one, it is on only while an act adds it as a node."""
 
+ROUTER = 254
+"""The number of the host that the manual's node checks ping."""
+
 TIMEOUT = 180.0
 """Seconds after which a command or a wait counts as hung. The limits of pauses are in acts.py."""
 
@@ -39,6 +42,7 @@ class Servers:
         undo.callback(site.close)
         undo.enter_context(self.outlets)
         self.network = site.network
+        self.network.add_host(ROUTER)
         self.machines = site.machines
         for machine in self.machines.values():
             agent = machine.path(f"/usr/sbin/{outlets.NAME}")
