@@ -12,6 +12,10 @@ fence_required = choice('yes', 'no', default='yes', change=reload)
 # other. The node named by kv.leader_key fences first. If that key names no node, the node that runs more
 # services fences first.
 fence_delay = duration(default=5000, unit=ms, change=reload)
+# When the cluster starts or regains quorum, how long an absent node may take to boot before it is fenced. The
+# time counts from the node's shutdown or, if no member has seen the node, from the start of the
+# longest-running member. Services wait meanwhile. With 0, the node gets only one lease.
+boot_time = duration(default=300000, unit=ms, change=reload)
 # How long one run of a fence agent or fence command may take.
 fence_timeout = duration(default=60000, min=1000, unit=ms, change=reload)
 # The fence devices to try, as levels that are separated by commas. For example, 'board, pdu_a + pdu_b' tries

@@ -19,6 +19,9 @@ The device sends a heartbeat after 0.8 timeouts, and the server gives it up afte
 FENCE_DELAY_MS: Final = 5000
 """The default of `amf.fence_delay`."""
 
+BOOT_TIME_MS: Final = 300_000
+"""The default of `amf.boot_time`."""
+
 RESET_FACTOR: Final = 2
 """A takeover waits this many watchdog timeouts, because keepalives take time and some devices fire late."""
 

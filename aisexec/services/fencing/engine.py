@@ -1,7 +1,7 @@
 """The fence monitor: shares the results of device tests and the history of fence actions among the members.
 
-Only status, history and alerts read the reports, so they do not change what the ledger decides. It is a
-service of its own because corosync silently drops the messages of a service that it does not have.
+The reports serve status, history, alerts and `boot_wait`, and do not change what the ledger decides.
+It is a service of its own because corosync silently drops the messages of a service that it does not have.
 It takes no part in synchronisation, which a failover waits for.
 """
 
@@ -19,6 +19,7 @@ from aisexec.services.base.timers import Alarm
 from aisexec.services.base.typed_json import plain, typed
 from aisexec.services.fencing import messages
 from aisexec.services.fencing.agent_metadata import AgentMetadata
+from aisexec.services.fencing.boot_wait import BootWait
 from aisexec.services.fencing.device_tests import DeviceTests
 from aisexec.services.fencing.fence_topology import TEST_REQUEST_KEY, Device, Topology
 from aisexec.services.fencing.history import FenceHistory
@@ -45,6 +46,7 @@ class FenceMonitor(Service):
         self.tasks = Tasks(context)
         self.metadata = AgentMetadata(self.tasks)
         self.history = FenceHistory(context)
+        self.boot_wait = BootWait(context)
         self.departures: dict[int, Departure] = {}
         """What is known about the absent nodes since they were last in a term."""
         self._tests = DeviceTests(self.tasks, self._send_soon)
@@ -112,7 +114,8 @@ class FenceMonitor(Service):
 
     def hand_over(self, *, has_left_others: bool) -> object:
         """Pass on the departures. The ledger drops them unless its next term continues the last."""
-        return plain(tuple(sorted(self.departures.items()))) or None
+        departures = dict.fromkeys(self.boot_wait.shut_down, Departure.LEFT) | self.departures
+        return plain(tuple(sorted(departures.items()))) or None
 
     def take_over(self, part: object) -> None:
         self.departures = dict(typed(tuple[tuple[int, Departure], ...], part))
@@ -120,6 +123,7 @@ class FenceMonitor(Service):
     # Tests.
 
     def start(self) -> None:
+        self.boot_wait.start()
         self.context.map.track(TEST_REQUEST_KEY, self._on_test_requested)
 
     def _on_test_requested(self, change: Change) -> None:
@@ -193,7 +197,10 @@ class FenceMonitor(Service):
             self._send_soon(POLL_INTERVAL)
 
     def messages(self) -> Mapping[int, Message]:
-        return {messages.REPORT: Message(self._on_report, EXEC_HEADER.size)}
+        return {
+            messages.REPORT: Message(self._on_report, EXEC_HEADER.size),
+            messages.BOOT_REPORT: Message(self.boot_wait.on_report, EXEC_HEADER.size),
+        }
 
     def _on_report(self, sender: int, data: bytes) -> None:
         context, report = self.context, messages.decode(data)

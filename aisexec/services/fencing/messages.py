@@ -1,9 +1,9 @@
-"""The message of the fence monitor, and its encoding: a JSON array of the fields of a `Report`."""
+"""The messages of the fence monitor. Each is encoded as a JSON array of its fields."""
 
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.base.service import AnomalyError
@@ -12,7 +12,8 @@ from aisexec.services.base.typed_json import plain, typed
 SERVICE: Final = 26
 
 REPORT: Final = 0
-"""The function number of the only message."""
+BOOT_REPORT: Final = 1
+"""The function numbers. BOOT_REPORT needs LEVEL_1_9_0."""
 
 FENCE_TEXT_MAX: Final = 300
 """The most characters in the text of a failed test or of a fence action. A longer one is truncated."""
@@ -63,27 +64,56 @@ class Report(NamedTuple):
     """True if an operator has asked for a test of all devices."""
 
 
+class BootReport(NamedTuple):
+    """What a member knows about the absent nodes that may be booting."""
+
+    term: int
+    """The time that identifies the sender's term."""
+    running_ms: int
+    """The time since the earliest start of a daemon that the sender knows of."""
+    shut_down: tuple[tuple[int, int], ...] = ()
+    """Pairs of a node id and the milliseconds since its shutdown."""
+    vanished: tuple[tuple[int, int], ...] = ()
+    """Pairs of a node id and the milliseconds since it was lost without a shutdown."""
+    ended: tuple[int, ...] = ()
+    """The nodes whose wait has ended early."""
+
+
 def one_line(text: str) -> str:
     """Return a text in the form that a report may carry."""
     return "".join(one if one.isprintable() else " " for one in text[:FENCE_TEXT_MAX])
 
 
-def encode(report: Report) -> bytes:
+def encode(report: Report | BootReport) -> bytes:
     """Return the executive message."""
     import json  # imported late, because most clusters have no fencing
 
     body = json.dumps(plain(report), separators=(",", ":")).encode()
-    return EXEC_HEADER.pack(ExecHeader(exec_id(SERVICE, REPORT), EXEC_HEADER.size + len(body))) + body
+    function = REPORT if isinstance(report, Report) else BOOT_REPORT
+    return EXEC_HEADER.pack(ExecHeader(exec_id(SERVICE, function), EXEC_HEADER.size + len(body))) + body
+
+
+def _parse(kind: type, data: bytes) -> Any:
+    import json
+
+    try:
+        return typed(kind, json.loads(data[EXEC_HEADER.size :]))
+    except (TypeError, ValueError, OverflowError, RecursionError):
+        raise AnomalyError("malformed fence report") from None
+
+
+def decode_boot_report(data: bytes) -> BootReport:
+    """Return the boot report in a message. Raise AnomalyError if it is malformed."""
+    report: BootReport = _parse(BootReport, data)
+    ages = report.running_ms, *(age for _, age in report.shut_down + report.vanished)
+    if not all(0 <= age < 2**63 for age in ages):
+        raise AnomalyError("fence report with a value that is out of range")
+    return report
 
 
 def decode(data: bytes) -> Report:
     """Return the report in a message. Raise AnomalyError if it is malformed."""
-    import json
-
-    try:
-        report: Report = typed(Report, json.loads(data[EXEC_HEADER.size :]))
-    except (TypeError, ValueError, OverflowError, RecursionError):
-        raise AnomalyError("malformed fence report") from None
+    report: Report = _parse(Report, data)
     texts = [text for one in report.failures for text in (one.device, one.problem)]
     texts += [text for one in report.actions for text in (one.node, one.text)]
     if (

@@ -198,7 +198,7 @@ class Ledger(Service):
         self.facts.is_intact |= not handover.memory.charters.is_doubted
         self._vote_needed_since = -inf  # the device may have voted for others meanwhile
         self.fences.confirmed_off.update(handover.confirmed_off)
-        self.fences.lost_at.update(handover.lost_at)
+        self.fences.restore_losses(dict(handover.lost_at))
         for nodeid in handover.restarting:
             self.fences.on_restart_announced(nodeid)
         self.context.log(LOG_NOTICE, "The previous daemon has handed over what it knew of the other nodes")

@@ -203,6 +203,8 @@ class Explanations:
                 return Obstacle(f"the watchdog to reset {name}, in {seconds:.1f} s")
             what = f"the lease and the stop timeouts of {name} to expire, within {seconds:.1f} s"
             return Obstacle(what, WAIT | confirm_off(name))
+        if boot := self.describe_boot(nodeid):
+            return Obstacle(boot, self.way_out(nodeid))
         may_fence = fences.with_device([nodeid]) and not absence.wait.is_cut_off
         if may_fence and not self._facts.is_in_maintenance(nodeid):
             seconds = fences.grace(nodeid)
@@ -213,6 +215,14 @@ class Explanations:
         cause = ", because its fence has cut no power" if absence.wait.is_cut_off else ""
         what = f"an operator to confirm that the removed node {name} is off"
         return Obstacle(what if self.is_removed(nodeid) else f"{name} to rejoin{cause}", self.way_out(nodeid))
+
+    def describe_boot(self, nodeid: int) -> str:
+        """Return a phrase to follow "waiting for" if a node is given time to boot, and otherwise ""."""
+        fences = self._fences
+        seconds = fences.boot_wait.time_left(nodeid)
+        if seconds <= fences.grace(nodeid) or fences.fencing.progress(nodeid):
+            return ""
+        return f"{fences.name_of(nodeid)} to boot, or else its fencing in {seconds:.1f} s (amf.boot_time)"
 
     def describe_admission(self, nodeid: int) -> Obstacle:
         """Describe what a member waits for that may not yet hold locks or services."""
@@ -294,7 +304,10 @@ class Explanations:
         nodes = [nodeid, *islice(manual, NAMED_MAX - 1)]
         repair = Advice.of(act(Act.REPAIR_FENCE, name)) if fences.is_failing(nodeid) else NO_ADVICE
         confirmation = (power_off if any(map(self.is_removed, nodes)) else confirm_off)(*self._names(nodes))
-        return self.bring_back(nodes) | repair | (confirmation if fences.accepts_confirmation else NO_ADVICE)
+        is_booting = self.describe_boot(nodeid) and fences.with_device([nodeid])
+        fence_now = Advice.of(aisctl("node", "fence", name, purpose="if it is not booting"))
+        fence = repair or (fence_now if is_booting else NO_ADVICE)
+        return self.bring_back(nodes) | fence | (confirmation if fences.accepts_confirmation else NO_ADVICE)
 
     # Maintenance.
 
@@ -431,7 +444,8 @@ class Explanations:
         )
         absence = self._if_lost(nodeid)
         if Use.SERVICES in absence.needs_proof:
-            loss = loss._replace(fence_delay=self._fences.race_delay(target, nodeid))
+            delay = self._fences.boot_wait.time_left(nodeid) + self._fences.race_delay(target, nodeid)
+            loss = loss._replace(fence_delay=delay)
             absence = judge(facts, absence.wait._replace(is_cut_off=True))
             # After a fence that leaves the node running, its lease still has to expire.
             if Use.SERVICES in absence.needs_proof or self._fences.fencing.config.always_powers_off(nodeid):

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from math import inf
 from typing import NamedTuple, Protocol
 
 from aisexec.config.types.lease_length import takeover_time
 from aisexec.services.base.lease import separate_lease
 from aisexec.services.corosync.votequorum.view import quorum_view
+from aisexec.services.fencing.boot_polls import BootPolls
 from aisexec.services.fencing.engine import FenceMonitor
 from aisexec.services.fencing.failed_stops import MemberFences
 from aisexec.services.fencing.fence_topology import Target
@@ -67,6 +68,9 @@ class Fences:
         )
         self.unfencing = Unfencing(monitor.tasks, monitor.metadata)
         self.power_status = PowerStatus(context, self.fencing, self._power_status_candidates, update)
+        self.boot_wait = monitor.boot_wait
+        self.boot_wait.on_change = update
+        self._boot_polls = BootPolls(context, self.fencing, self.boot_wait)
         self._member_fences = MemberFences(context, self.fencing, update)
         self.store_rank: Callable[[int, str], int] = lambda nodeid, name: 0
         """Returns True if the key-value store has the named node as its leader, which wins a fence race."""
@@ -142,6 +146,15 @@ class Fences:
         for nodeid in ring.statuses.keys() & change.left:
             if Use.SERVICES in ring.left.get(nodeid, Use.NONE):
                 self.monitor.note_departure(nodeid, Departure.LEFT)
+        stopping = (ring.statuses.keys() & ring.left.keys()) - self._restart_deadlines.keys()
+        self.boot_wait.on_configuration(change, stopping)
+
+    def restore_losses(self, lost_at: Mapping[int, float]) -> None:
+        """Take over the times at which the previous daemon has last seen the absent nodes."""
+        self.lost_at.update(lost_at)
+        for nodeid, at in lost_at.items():
+            is_shutdown = self.monitor.departures.get(nodeid) is Departure.LEFT
+            self.boot_wait.note_departure(nodeid, at, is_shutdown=is_shutdown)
 
     def on_new_ring(self) -> None:
         """Clear the fencing state of the nodes that are members of the new ring."""
@@ -162,6 +175,7 @@ class Fences:
         facts, members = self._facts, self._facts.ring.members
         if not continues:
             self.known_off.clear()
+            self.boot_wait.on_fresh_term()
             self.monitor.departures = dict.fromkeys(self._confirmed_early, Departure.CONFIRMED_OFF)
             self.fencing.cancel_all()
         only_loses_members = continues and members <= self._term_members
@@ -278,7 +292,9 @@ class Fences:
         candidates = dict(self._candidates())
         self._to_fence = candidates.keys() | to_remove
         self._assign_tests(is_fence_due=bool(self._to_fence))
-        starts = candidates if context.nodeid == self._fencer(without=to_remove) else None
+        is_fencer = context.nodeid == self._fencer(without=to_remove)
+        candidates |= self._await_boots(candidates, is_fencer=is_fencer)
+        starts = candidates if is_fencer else None
         if not decision.is_deciding:
             self.power_status.ask_about(
                 {nodeid: self.name_of(nodeid) for nodeid in starts or () if self.grace(nodeid)}
@@ -316,8 +332,22 @@ class Fences:
         has_disks = nodeid in self._facts.services.may_have_disks
         return has_disks or bool(absence.needs_proof & ~absence.wait.released)
 
+    def _await_boots(self, starts: Mapping[int, float], *, is_fencer: bool) -> dict[int, float]:
+        """Return a later start for each fence that is due, but whose node may be booting."""
+        now = self._context.now
+        boot_wait = self.boot_wait
+        fenceable = filter(self.fencing.config.has_device, starts if self._fencer(without=set()) else ())
+        missing = {nodeid for nodeid in fenceable if not self.decision.absences[nodeid].wait.was_member}
+        boot_wait.follow(self._facts.memory.term.time, missing)
+        for nodeid in filter(self.power_status.is_reported_off, sorted(missing)):
+            boot_wait.end(nodeid)
+        # Asking any earlier would leave time to power a node on between the answer "off" and its fence.
+        booting = [nodeid for nodeid in missing if starts[nodeid] <= now and boot_wait.time_left(nodeid)]
+        self._boot_polls.follow({nodeid: self.name_of(nodeid) for nodeid in booting if is_fencer})
+        return {nodeid: now + boot_wait.time_left(nodeid) for nodeid in booting}
+
     def _follow_quorum(self, decision: Decision) -> None:
-        """Give the absent nodes one lease to appear when quorum returns, as they get at boot.
+        """Give the absent nodes one lease to appear when quorum returns, however they have left.
 
         The fault that took the quorum away has probably cut them off too, and the ports of a switch do not
         return together. This only delays their fences, and releases nothing.
@@ -362,7 +392,7 @@ class Fences:
             # AMF learns of a proof only after this decision, so its list still has a node that is proven off.
             may_have_disks = nodeid in self._facts.services.may_have_disks and Use.SERVICES not in wait.proven
             if wait.released != Use.ALL or may_have_disks:
-                # A node that has not joined yet may just be slow to boot, so it gets one lease to appear.
+                # A node that has not joined yet gets at least one lease to appear.
                 boot_end = max(wait.until, self._return_deadlines.get(nodeid, -inf))
                 start = self._grace_end(nodeid) if self.has_joined(nodeid) else boot_end
                 yield nodeid, max(start, self._restart_deadlines.get(nodeid, -inf))

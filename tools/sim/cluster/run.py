@@ -17,6 +17,7 @@ from aisexec.config.types.quorum import DeviceOptions, QuorumOptions
 from aisexec.icmap import Value, text, u8, u32
 from aisexec.node.executive import ExecutiveOptions
 from aisexec.services.corosync.watchdog.engine import SELF_FENCE_KEY, TIMEOUT
+from aisexec.services.fencing.boot_wait import BOOT_TIME_KEY
 from aisexec.totem.settings import Settings
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.votes import TieBreaker
@@ -190,6 +191,7 @@ class Simulation:
         settings = settings_of(plan)
         votes = plan.votes or Votes(wait_for_all=plan.seed % 2)
         keys = {key: value for each in SERVICES.values() for key, value in each.keys(plan.seed).items()}
+        keys[BOOT_TIME_KEY] = u32(0)  # machines boot at once, unless a plan has late boots and sets the key
         keys |= {key: u32(int(word)) if word.isdecimal() else text(word) for key, word in plan.keys.items()}
         keys |= {f"nodelist.node.{place}.nodeid": u32(nodeid) for place, nodeid in enumerate(plan.nodes)}
         for name in ("token", "consensus", "hold", "early_token", "lease"):

@@ -127,6 +127,7 @@ class DlmFencing:
         fences = ledger.fences
         if not fences.with_device([nodeid]):
             return f"an operator, because {name} has no fence device; {confirm}"
+        fences.boot_wait.end(nodeid)
         powers_off = fences.fencing.config.always_powers_off(nodeid)
         absence = ledger.decision.absences.get(nodeid)
         has_cut_no_power = not powers_off and absence is not None and absence.wait.is_cut_off

@@ -112,6 +112,8 @@ def _of_absent_node(view: View, nodeid: int, absence: Absence) -> NodeHealth:
         advice = advice | absence.advice
     elif absence.disks:
         reason = f"{silence}, and may still have the disk of {abbreviate(absence.disks)} mounted."
+        if absence.boot:
+            reason += f" A takeover waits for {absence.boot}."
         advice = view.way_out(nodeid)
     elif absence.is_removed:
         reason = f"{silence}, and may still hold locks or durable state."

@@ -199,6 +199,7 @@ class Observer:
         return self._wait_for(nodeid)._replace(
             departure=departure,
             has_joined=has_joined,
+            boot=self._ledger.explain.describe_boot(nodeid),
             disks=disks,
             is_removed=self._ledger.explain.is_removed(nodeid),
             later_release=self._later_release(nodeid),

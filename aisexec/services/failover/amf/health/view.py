@@ -44,6 +44,8 @@ class Absence(NamedTuple):
     """What services wait for again if the members lose their majority or restart."""
     endpoints: str = ""
     """The node's UDP ports and addresses, as a phrase. It is empty if they are unknown."""
+    boot: str = ""
+    """A phrase that follows "waiting for", if the node is given time to boot."""
 
 
 class Here(NamedTuple):
