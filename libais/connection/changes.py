@@ -7,7 +7,8 @@ import functools
 import inspect
 import sys
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, ParamSpec, TypeVar
+from types import FunctionType
+from typing import Any, ParamSpec, TypeVar, cast
 
 from aisexec_ipc._cleanup import Finally, Override
 from aisexec_ipc.waiting import default_waiter
@@ -140,8 +141,9 @@ def with_callers_locks(method: Callable[P, Coroutine[Any, Any, T]]) -> Callable[
         inspect.markcoroutinefunction(record)
     elif sys.implementation.name == "cpython":
         # In 3.11, `inspect` reads only this flag.  A call ignores it, since an opcode creates coroutines.
-        code = record.__code__
-        record.__code__ = code.replace(co_flags=code.co_flags | inspect.CO_COROUTINE)
+        function = cast("FunctionType", record)
+        code = function.__code__
+        function.__code__ = code.replace(co_flags=code.co_flags | inspect.CO_COROUTINE)
     else:
         vars(record)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
     return record
