@@ -6,6 +6,7 @@ from aisexec_tools.sim.checkers.registry import ALL
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.faults import make_plan
 from aisexec_tools.sim.plans.mutations import MUTATIONS
+from aisexec_tools.sim.plans.slow_fences import with_ideal_fence
 from tests.conftest import variant
 from tests.sim.mutation_plans import property_of
 
@@ -44,7 +45,7 @@ def test_generated_plan_detects_the_mutation(name, profile, last):
     # A run reports only its first violation, so another checker could hide the expected one.
     checkers = [check for check in ALL if property_of(check) in MUTATIONS[name].caught_by]
     for seed in (last, *range(SEEDS)):
-        plan = make_plan(seed, profile=profile)
+        plan = with_ideal_fence(make_plan(seed, profile=profile))
         violation = run(plan, mutation=name, checkers=checkers).violation
         if violation is not None and violation.property in MUTATIONS[name].caught_by:
             assert not run(plan).failed

@@ -12,7 +12,7 @@ from aisexec.services.ledger.fences import Fences
 from aisexec_ipc.status.health import DurableHealth, Health
 from tests.sim.pairs.cluster import Cluster
 from tests.sim.pairs.play import play, play_row
-from tests.sim.pairs.table import Defect, Event, Layout, Pair, all_pairs
+from tests.sim.pairs.table import SLOW_FENCE_SEEDS, Defect, Event, Layout, Pair, all_pairs
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -20,6 +20,9 @@ SEED = int(os.environ.get("AISEXEC_PAIRS_SEED", "4"))
 """With the default, the other node has the primary, and the bad node the replica with the next best score."""
 
 ROWS = {name: list(row) for name, row in groupby(all_pairs(SEED), lambda pair: pair.row)}
+
+SLOW_PAIRS = [pair for pair in all_pairs(SEED + SLOW_FENCE_SEEDS) if pair.may_need_fence]
+ROWS |= {f"{name}-slow_fence": list(row) for name, row in groupby(SLOW_PAIRS, lambda pair: pair.row)}
 
 SAMPLE = (
     "three_fenced-hung_disk-restart-other-4",

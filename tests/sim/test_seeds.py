@@ -9,6 +9,7 @@ import pytest
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.faults import PROFILES, make_plan
 from aisexec_tools.sim.plans.plan import parse
+from aisexec_tools.sim.plans.slow_fences import with_ideal_fence
 from aisexec_tools.sim.services.registry import SERVICES
 from tests.conftest import variant
 
@@ -71,7 +72,8 @@ def test_further_seeds_of_profiles(profile: str) -> None:
     ],
 )
 def test_seeds_that_once_failed(seed: int, profile: str) -> None:
-    check(seed, profile)
+    result = run(with_ideal_fence(make_plan(seed, profile=profile)))
+    assert not result.failed, f"{result.what}\n{result.crash}"
 
 
 @pytest.mark.tier("release")

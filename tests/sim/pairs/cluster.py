@@ -1,8 +1,10 @@
 """The cluster of a pair: the files of `aisctl init`, four services, and a writer on each node."""
 
 import json
+from dataclasses import replace
 from itertools import count
 from math import inf
+from random import Random
 from typing import NamedTuple
 
 from aisexec.config.types.options import AMF_CONF
@@ -10,10 +12,12 @@ from aisexec_ipc.status.health import ClusterHealth
 from aisexec_tools.sim.edits.kernels import WatchedKernel
 from aisexec_tools.sim.edits.resources import lines_of
 from aisexec_tools.sim.operations.files import name_of
+from aisexec_tools.sim.operations.logbook import Fenced
 from aisexec_tools.sim.operations.probes import Probes
 from aisexec_tools.sim.operations.run import OperatedSimulation
 from aisexec_tools.sim.plans.plan import parse
-from tests.sim.pairs.table import ADDED, APP, LOCKS, NEIGHBOUR, REMOTE, REPLICATED, STORE
+from aisexec_tools.sim.plans.slow_fences import draw_hardware
+from tests.sim.pairs.table import ADDED, APP, LOCKS, NEIGHBOUR, REMOTE, REPLICATED, STORE, Defect
 
 STEPS = {APP: "vm1", NEIGHBOUR: "program1", REMOTE: "unit2", REPLICATED: "data1", ADDED: "program3"}
 
@@ -53,6 +57,10 @@ class Cluster:
         self.pair = pair
         nodeids = " ".join(map(str, sorted(pair.nodes)))
         self.plan = parse(f"seed {pair.seed}\nnodes {nodeids}\ninit fence={pair.is_fenced:d}\nheal 0\n")
+        if pair.has_slow_fence:
+            self.plan = replace(self.plan, fence=_slow_fence(pair))
+        self.fence_time = self.plan.fence.delay + self.plan.fence.seconds
+        """The seconds that a slow fence device adds to a takeover."""
         simulation = OperatedSimulation(self.plan, trace=trace)
         self.site = site = simulation.site
         site.services = ()  # the checkers need no snapshots of the daemon, which are expensive
@@ -104,6 +112,10 @@ class Cluster:
         """Record the status of each node, and then try out what it serves."""
         at = self.site.now
         booted = [node for node in self.nodes if node.powered and (node.up or not node.disk.is_hung)]
+        if len(booted) == len(self.nodes) == 2 and any(node.is_isolated for node in booted):
+            # The loser of a fence race has rebooted, and waits for its peer.
+            fenced = {entry.nodeid for entry in self.site.history.logbook if isinstance(entry, Fenced)}
+            booted = [node for node in booted if node.nodeid not in fenced]
         # Where only one node is left, it needs no network.
         present = {node.nodeid for node in booted if not node.is_isolated or len(booted) == 1}
         readings = {node.nodeid: self._read(node) for node in self.site.running}
@@ -120,6 +132,12 @@ class Cluster:
         if self.site.traced:
             print(f"{self.site.now:.1f} s, {node.name}:\n{self.aisctl(node, 'status').output}")
         return Reading(health, self.aisctl(node, "state", "status").output, set())
+
+
+def _slow_fence(pair):
+    hardware = draw_hardware(Random(f"{pair.row} {pair.seed}"), has_race=len(pair.nodes) == 2)
+    # An `on` starts the simulated daemon, but a real one does not start while its disk hangs.
+    return replace(hardware, reboot=0.0) if pair.defect is Defect.HUNG_DISK else hardware
 
 
 def service_text(name, nodeids, *more):

@@ -66,7 +66,7 @@ def short_cut(cluster, node):
 
 def long_cut(cluster, node):
     node.is_isolated = True
-    cluster.site.wait(SERVE_TIME)
+    cluster.site.wait(SERVE_TIME + cluster.fence_time)
     cluster.observe()
     node.is_isolated = False
 

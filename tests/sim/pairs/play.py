@@ -83,7 +83,7 @@ def _play_event(cluster):
     site, pair = cluster.site, cluster.pair
     site.mark(None, "fault", f"event: {pair.event} on node {pair.target}")
     getattr(events, pair.event)(cluster, site.machines[pair.target])
-    site.wait(events.SERVE_TIME)
+    site.wait(events.SERVE_TIME + cluster.fence_time)
     cluster.observe()
     return [f"{check.__name__}: {text}" for check in CHECKERS for text in check(cluster)]
 

@@ -58,6 +58,9 @@ ADDED = "new"
 STORE = "the store"
 LOCKS = "locks"
 
+SLOW_FENCE_SEEDS = 100
+"""Every second block of this many seeds has slow fence devices: 100 to 199, 300 to 399, and so on."""
+
 
 class Pair(NamedTuple):
     layout: Layout
@@ -101,6 +104,18 @@ class Pair(NamedTuple):
     @property
     def is_fenced(self):
         return self.layout is not Layout.THREE_UNFENCED
+
+    @property
+    def has_slow_fence(self):
+        return self.is_fenced and self.seed // SLOW_FENCE_SEEDS % 2 == 1
+
+    @property
+    def may_need_fence(self):
+        """True if a node is lost, cannot stop a service, or cannot start its daemon again."""
+        if self.event in (Event.LONG_CUT, Event.SWITCH_REBOOT, Event.POWER_LOSS):
+            return self.is_fenced
+        hits_bad_node = self.place is Place.SAME or self.event is Event.ROLLING_RESTART
+        return self.is_fenced and hits_bad_node and self.defect in (Defect.FAILING_STOP, Defect.HUNG_DISK)
 
 
 def all_pairs(seed):

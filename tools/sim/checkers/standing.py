@@ -195,7 +195,8 @@ def _has_had_maintenance(history: History, nodes: Collection[int] | None = None)
 
 def takeover_wait(history: History) -> float:
     """Return the seconds for which a new ring that may take over can have to wait for absent nodes."""
-    return history.takeover_time + TERM_TIME + FENCING_TIME * history.requires_fence
+    fencing_time = FENCING_TIME + history.fence.extra_time
+    return history.takeover_time + TERM_TIME + fencing_time * history.requires_fence
 
 
 def must_have_taken_over(history: History, at: float) -> bool:

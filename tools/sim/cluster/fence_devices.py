@@ -14,6 +14,7 @@ from aisexec.services.base.programs import Command
 from aisexec.services.fencing.device_tests import TEST_COMPONENT
 from aisexec.services.fencing.fence_agents import ALREADY_OFF, IS_OFF, IS_ON, UNFENCING, read_agent
 from aisexec.services.fencing.fencer import QUERY_COMPONENT
+from aisexec_tools.sim.cluster.fence_hardware import FenceHardware, SlowOff
 from aisexec_tools.sim.cluster.machine import host_name
 
 HANGS: Final = float("inf")
@@ -33,6 +34,7 @@ class Node(Protocol):
 
     def power_off(self) -> None: ...
     def power_on(self) -> None: ...
+    def leave(self) -> None: ...
 
 
 class Action(NamedTuple):
@@ -62,6 +64,10 @@ class FenceDevices:
         self._names |= {name: nodeid for nodeid, name in names.items()}
         self.delay = 0.2
         """The seconds that a fence command takes."""
+        self.hardware = FenceHardware()
+        self.stopping: dict[tuple[int, str], float] = {}
+        """The time at which each outlet loses power whose slow `off` is under way. It refuses an `on`."""
+        self.slow_offs: list[SlowOff] = []
         self.fails = self.lies = False
         """With `fails`, commands fail. With `lies`, they report success and leave the node powered on."""
         self.unreachable: set[str] = set()
@@ -84,9 +90,29 @@ class FenceDevices:
         """Return the id of the named node, or 0."""
         return self._names.get(name, 0)
 
+    def outlet_of(self, asked: Action) -> tuple[int, str]:
+        """Return the node that a command is for, and its power supply or ""."""
+        return self.nodeid_of(asked.node), asked.options.get("supply", "")
+
+    def _is_slow(self, asked: Action) -> bool:
+        is_switch = asked.agent not in (*UNFENCING, "fence_kdump") and "msgwait" not in asked.options
+        is_broken = self.fails or self.lies or asked.options.get("ip") in self.unreachable | self.missing
+        return bool(self.hardware.seconds) and asked.action == "off" and is_switch and not is_broken
+
+    def accepts_slow_off(self, command: Command) -> bool:
+        """Return True if a command makes a slow device stop a machine that has power."""
+        asked = Action.of(command)
+        node = self._nodes.get(self.nodeid_of(asked.node))
+        return self._is_slow(asked) and node is not None and node.powered
+
+    def ask_to_shut_down(self, nodeid: int) -> None:
+        self._nodes[nodeid].leave()
+
     def begin(self, command: Command) -> tuple[float, str]:
         """Return the seconds that a command takes, and its output if it succeeds without doing anything."""
         _, name, action, options = Action.of(command)
+        if self._is_slow(Action.of(command)):
+            return self.hardware.seconds, ""
         if "msgwait" not in options or action not in ("off", "reboot"):
             return self.delay, ""
         if self.nodeid_of(name) in self.messages and (action, options.get("method")) != ("reboot", "cycle"):
@@ -112,7 +138,15 @@ class FenceDevices:
             return 0 if action == "off" and nodeid in self.dumping else FAILED
         if agent in UNFENCING:
             return self.reserve(caller, nodeid, action)
-        node, supply = self._nodes[nodeid], options.get("supply", "")
+        return self.switch_power(Action.of(command), caller)
+
+    def switch_power(self, asked: Action, caller: int) -> int:
+        """Perform a command that has reached a power switch, and return its exit status."""
+        _, name, action, _ = asked
+        nodeid, supply = self.outlet_of(asked)
+        if action == "on" and (nodeid, supply) in self.stopping:
+            return FAILED
+        node = self._nodes[nodeid]
         off = self._supplies_off.setdefault(nodeid, set())
         if node.powered and len(off) == SUPPLIES:  # an operator has switched the node on
             off.clear()

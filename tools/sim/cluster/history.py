@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from aisexec.icmap import Value, text
 from aisexec.totem.types import RingId
+from aisexec_tools.sim.cluster.fence_hardware import FenceHardware, SlowOff
 from aisexec_tools.sim.durable.samples import DiskSample
 from aisexec_tools.sim.edits.observations import Observations
 from aisexec_tools.sim.operations.logbook import Entry
@@ -442,6 +443,8 @@ class History:
     """The seconds after a ring has formed by which the longest lease of any absent node has expired."""
     separate_lease: float = 0.0
     """The lease in seconds if `totem.lease` sets it, or else 0."""
+    fence: FenceHardware = field(default_factory=FenceHardware)
+    slow_offs: list[SlowOff] = field(default_factory=list)
     fences_broken: bool = False
     """True if the plan made fence devices fail or lie."""
     alive: tuple[int, ...] = ()

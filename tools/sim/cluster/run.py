@@ -7,6 +7,7 @@ import traceback
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, fields, replace
+from functools import partial
 from itertools import takewhile
 from math import inf
 from typing import Any
@@ -18,6 +19,7 @@ from aisexec.icmap import Value, text, u8, u32
 from aisexec.node.executive import ExecutiveOptions
 from aisexec.services.corosync.watchdog.engine import SELF_FENCE_KEY, TIMEOUT
 from aisexec.services.fencing.boot_wait import BOOT_TIME_KEY
+from aisexec.services.fencing.power_restore import RETRY_INTERVAL, SETTLE_TIME
 from aisexec.totem.settings import Settings
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.votes import TieBreaker
@@ -60,6 +62,9 @@ REST_MAX = 60.0
 
 LEASED = frozenset({"lck", "amf", "ckpt", "msg"})
 """The services that may have to wait for the lease of an absent node."""
+
+LATE_SWITCHES_MAX = 10
+"""How often slow fence devices may switch after the faults have ended, for each node."""
 
 SAMPLES = 6
 """The number of size samples in each of the two phases."""
@@ -118,6 +123,10 @@ def _device(votes: Votes) -> DeviceOptions | None:
     timeout = round((votes.device_timeout or Arbiter.TRUST) * 1000)
     sync_timeout = round(Arbiter.SILENCE * 2000)
     return DeviceOptions(votes=1, timeout=timeout, sync_timeout=sync_timeout) if votes.device else None
+
+
+def _value(word: str) -> Value:
+    return u32(int(word)) if word.isdecimal() else text(word)
 
 
 def _keys(votes: Votes, expected: int) -> dict[str, Value]:
@@ -192,7 +201,10 @@ class Simulation:
         votes = plan.votes or Votes(wait_for_all=plan.seed % 2)
         keys = {key: value for each in SERVICES.values() for key, value in each.keys(plan.seed).items()}
         keys[BOOT_TIME_KEY] = u32(0)  # machines boot at once, unless a plan has late boots and sets the key
-        keys |= {key: u32(int(word)) if word.isdecimal() else text(word) for key, word in plan.keys.items()}
+        keys |= {key: _value(word) for key, word in plan.keys.items()}
+        if "amf.fence" in keys:
+            fence_settings = plan.fence.settings(keys["amf.fence"].text)
+            keys |= {f"amf.{key}": _value(word) for key, word in fence_settings.items()}
         keys |= {f"nodelist.node.{place}.nodeid": u32(nodeid) for place, nodeid in enumerate(plan.nodes)}
         for name in ("token", "consensus", "hold", "early_token", "lease"):
             keys[f"runtime.config.totem.{name}"] = u32(round(getattr(settings, name) * 1000))
@@ -273,7 +285,8 @@ class Simulation:
         self._run_sampling(self.plan.heal)
         self.conductor.heal()
         round_time = self.settings.token + self.settings.consensus
-        history.must_settle_by = self._last_step() + SETTLE_ROUNDS * round_time
+        self._await_fence_devices(round_time)
+        history.must_settle_by = max(self._last_step(), network.now) + SETTLE_ROUNDS * round_time
         if self._settle(history.must_settle_by) or self._drain_work(round_time):
             history.settled_at = network.now
             # The cluster must settle despite background packet loss. Stability is checked without loss,
@@ -286,6 +299,25 @@ class Simulation:
             if not self._settle(network.now + round_time):
                 history.settled_at = None
         network.sample()
+
+    def _await_fence_devices(self, round_time: float) -> None:
+        """Wait until slow devices have stopped switching. They can cut the power long after a fault."""
+        network = self.network
+        devices = network.fence_devices
+        hardware = self.plan.fence
+        if not hardware.seconds:
+            return
+        history = network.history
+        next_fence = round_time + history.takeover_time + 2 * hardware.delay + hardware.seconds
+        quiet_time = max(next_fence, RETRY_INTERVAL) + SETTLE_TIME
+        for _ in range(LATE_SWITCHES_MAX * len(network.nodes)):
+            count = len(devices.switched)
+            has_switched = partial(lambda before: len(devices.switched) > before, count)
+            if network.run(network.now + quiet_time, self.events_max, has_switched):
+                history.healed_at = network.now
+            elif not devices.stopping:
+                return
+        raise TooManyEventsError("the fence devices keep switching after all faults have ended")
 
     def _await_takeover(self, round_time: float) -> None:
         """Wait until the leases of absent nodes have expired, and the clients that this held up are done."""

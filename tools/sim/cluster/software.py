@@ -15,7 +15,7 @@ from aisexec.config.types.wrappers import UNLESS_MISSING
 from aisexec.services.base.programs import DECLARED_TIMEOUT, STOP_SETTINGS, STOPPER, Command
 from aisexec.services.failover.amf.drivers.process import NO_OPERATION
 from aisexec.services.fencing.fence_agents import UNFENCING
-from aisexec_tools.sim.cluster import components, notifier
+from aisexec_tools.sim.cluster import components, notifier, slow_switches
 from aisexec_tools.sim.cluster.agents import ACTED, SimulatedAgents, is_agent_action
 from aisexec_tools.sim.cluster.fence_devices import FENCE_COMPONENTS, Action
 from aisexec_tools.sim.guard.kernel import FakeKernel
@@ -191,6 +191,9 @@ class Software:
     def _fence(self, process: Process) -> None:
         devices, command = self._node.world.fence_devices, fence_command(process)
         seconds, output = devices.begin(command)
+        if devices.accepts_slow_off(command):
+            slow_switches.begin_off(self._node.world, self._node.incarnation, process, command)
+            return
 
         def switch() -> None:
             boot = self.kernel.boot

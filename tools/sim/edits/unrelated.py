@@ -28,7 +28,7 @@ def check(history: History) -> None:
     for sample in history.edits.samples:
         since = {name: since.get(name, sample.at) for name in overdue(history, sample)}
         for name, at in since.items():
-            if sample.at - at >= WAIT_MAX:
+            if sample.at - at >= WAIT_MAX + history.fence.extra_time:
                 held = ", ".join(map(str, history.edits.held_at(sample.at))) or "nothing"
                 text = f"{name} is down from {at:.1f} to {sample.at:.1f} for no reason; running: {held}"
                 raise Violation(PROPERTY, text)

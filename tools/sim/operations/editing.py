@@ -101,7 +101,7 @@ class EditedSimulation(OperatedSimulation):
         """Wait until nothing changes and no service is overdue, or for long enough to tell that one is."""
         site, seen = self.site, self._seen
         self._await_ring()
-        deadline = site.now + WAIT_MAX + RING_TIMEOUT
+        deadline = site.now + WAIT_MAX + RING_TIMEOUT + self.plan.fence.extra_time
         while site.now < deadline:
             before = seen.held_at(site.now)
             site.wait(QUIET)

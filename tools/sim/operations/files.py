@@ -19,7 +19,7 @@ from aisexec.config.types.options import AMF_CONF, COROSYNC_CONF, ConfigResult, 
 from aisexec.loop.compared import compared_settings
 from aisexec_tools.aisctl.init import configuration
 from aisexec_tools.aisctl.new_nodes import NewNode
-from aisexec_tools.sim.plans.plan import Setup
+from aisexec_tools.sim.plans.plan import Plan, Setup
 from aisexec_tools.sim.rehearsal.files import File
 from aisexec_tools.sim.rehearsal.model import load_texts, machine_with
 from aisexec_tools.sim.services.amf.cluster import FILES, ON_ONE, VIRTUAL_IP
@@ -46,13 +46,16 @@ def board_of(nodeid: int) -> str:
 
 
 def initial_texts(
-    setup: Setup, members: Sequence[int], voters: Mapping[int, str], nodeid: int
+    plan: Plan, members: Sequence[int], voters: Mapping[int, str], nodeid: int
 ) -> dict[str, str]:
     """Return the files with which a member first starts. `voters` has the kind of each voter's files."""
+    setup = plan.setup
+    assert setup is not None
     nodes = [NewNode(name_of(nodeid), (address_of(nodeid),)) for nodeid in members]
     text = configuration("sim", nodes, takeover=False, device=QNETD if setup.device else None)
     kind = voters.get(nodeid, "same")
-    keys = [f"    fence: {FENCE}"] if setup.fence and kind != "no-fence" else []
+    settings = plan.fence.settings(FENCE) if setup.fence and kind != "no-fence" else {}
+    keys = [f"    {key}: {value}" for key, value in settings.items()]
     if keys:
         text = with_fence_devices(text)
     keys += ["    mode: disabled"] * (kind == "disabled")

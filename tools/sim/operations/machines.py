@@ -7,8 +7,7 @@ from math import inf
 from typing import Any, cast
 
 from aisexec.config.types.options import FileTask
-from aisexec.services.base.programs import Command
-from aisexec_tools.sim.cluster.fence_devices import FenceDevices
+from aisexec_tools.sim.cluster.fence_devices import Action, FenceDevices
 from aisexec_tools.sim.cluster.network import Network
 from aisexec_tools.sim.cluster.node import Node
 from aisexec_tools.sim.operations import files
@@ -85,10 +84,10 @@ class _LoggedFenceDevices(FenceDevices):
         super().__init__(site.machines, {})
         self._site = site
 
-    def switch(self, command: Command, caller: int = 0) -> int:
+    def switch_power(self, asked: Action, caller: int) -> int:
         site = self._site
         before = {nodeid: machine.incarnation for nodeid, machine in site.machines.items() if machine.powered}
-        status = super().switch(command, caller)
+        status = super().switch_power(asked, caller)
         for nodeid, incarnation in before.items():
             if not site.machines[nodeid].powered or site.machines[nodeid].incarnation != incarnation:
                 site.history.logbook.append(Fenced(site.now, nodeid, caller))
@@ -112,7 +111,7 @@ class Site(Network):
         servers = [nodeid for nodeid in members if nodeid not in self.voters]
         if members != tuple(range(1, len(members) + 1)) or not servers:
             raise PlanError("init needs nodes that are numbered from 1, with the spares last, and a server")
-        texts = {nodeid: files.initial_texts(plan.setup, members, self.voters, nodeid) for nodeid in members}
+        texts = {nodeid: files.initial_texts(plan, members, self.voters, nodeid) for nodeid in members}
         result = files.read(texts[servers[0]], servers[0])
         if result.reconfiguration is None:
             raise PlanError(f"init gives invalid files: {'; '.join(map(str, result.errors))}")

@@ -93,9 +93,9 @@ class Operator:
         return first
 
     def watch(self, seconds: float) -> Iterator[tuple[Reading | None, bool]]:
-        """Yield the status for `seconds`, with whether it has stopped changing."""
+        """Yield the status for `seconds` and a slow fence, with whether it has stopped changing."""
         site, last, polls = self._site, None, 0
-        until = site.now + seconds
+        until = site.now + seconds + self._plan.fence.extra_time
         while site.now < until:
             reading = self.read()
             seen = reading and (reading.node, reading.health.summary, list(advice_in(reading.health)))

@@ -29,6 +29,7 @@ def put_to_the_test(site: Site, plan: Plan, operator: Operator, terminal: Termin
     """Destroy the node of a service, unless a degraded cluster predicts no failover. Return True if so."""
     if site.fence_devices.unreachable:  # the cluster cannot know of a broken device before its next test
         site.wait(max(0.0, site.fence_broken_at + TEST_INTERVAL + TEST_DELAY - site.now))
+    site.wait(plan.fence.seconds, lambda: not site.fence_devices.stopping)  # nor of a cancelled `off`
     reading = _steady_status(site, operator)
     if reading is not None and reading.health.state is Health.HEALTHY:
         _disconnect(site, probes.host_of(probes.services[0]))

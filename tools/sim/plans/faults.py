@@ -26,6 +26,7 @@ from aisexec_tools.sim.plans.silences import (
     with_drawn_early_token,
     with_early_consensus,
 )
+from aisexec_tools.sim.plans.slow_fences import with_drawn_fence
 from aisexec_tools.sim.plans.snapshots import with_snapshot
 from aisexec_tools.sim.plans.staged_heals import draw_staged_heal
 from aisexec_tools.sim.plans.step import Step, Times
@@ -155,6 +156,10 @@ class PlanContext:
 
 def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") -> Plan:
     """Generate the plan of a seed. Without `nodes`, the seed chooses 1 to 8 nodes."""
+    return with_drawn_fence(_draw_with_variations(seed, nodes, profile), profile)
+
+
+def _draw_with_variations(seed: int, nodes: int | None, profile: str) -> Plan:
     if profile == "edits":
         return draw_edits(seed, nodes)
     if profile == "operator":

@@ -19,13 +19,19 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, fields, replace
 from random import Random
 
+from aisexec_tools.sim.cluster.fence_hardware import FenceHardware
 from aisexec_tools.sim.edits.editions import FILE_VERBS
 from aisexec_tools.sim.plans.step import Step as Step
 from aisexec_tools.sim.services.amf.cluster import EDITIONS
 from aisexec_tools.sim.services.registry import SERVICES
 
+HEADER_LINES = ("seed", "nodes", "network", "timeouts", "quorum", "keys", "init", "fence", "heal")
+
 PLAN_STEPS_MAX = 100_000
 """The limit of steps in one plan."""
+
+FENCE_SECONDS_MAX = 50
+"""The limit of the times in the line `fence`. A slower device would need a longer `fence_timeout`."""
 
 NODES_MAX = 128
 """The limit of simulated nodes."""
@@ -243,6 +249,7 @@ class Plan:
     """The steps, sorted by time."""
     setup: Setup | None = None
     """With a setup, configuration files replace `timeouts`, `votes` and `keys`, and an operator is there."""
+    fence: FenceHardware = field(default_factory=FenceHardware)
 
     @property
     def aisexec_nodes(self) -> tuple[int, ...]:
@@ -281,6 +288,8 @@ class Plan:
             lines.append("keys " + " ".join(f"{k}={v}" for k, v in self.keys.items()))
         if self.setup is not None:
             lines.append(" ".join(("init", *(f"{k}={v:g}" for k, v in vars(self.setup).items() if v))))
+        if self.fence != FenceHardware():
+            lines.append(" ".join(("fence", *(f"{k}={v:g}" for k, v in vars(self.fence).items() if v))))
         lines.append(f"heal {self.heal!r}")
         lines.extend(map(str, self.steps))
         return "\n".join(lines) + "\n"
@@ -295,7 +304,7 @@ def parse(text: str) -> Plan:
         if not words or words[0].startswith("#"):
             continue
         try:
-            if words[0] in ("seed", "nodes", "network", "timeouts", "quorum", "keys", "init", "heal"):
+            if words[0] in HEADER_LINES:
                 head[words[0]] = words[1:]
             else:
                 steps.append(_step(words))
@@ -327,6 +336,11 @@ def _from_head(head: dict[str, list[str]], steps: list[Step]) -> Plan:
         raise ValueError(f"unknown init setting; choose from {', '.join(vars(Setup()))}")
     if "init" in head and head.keys() & {"timeouts", "quorum", "keys"}:
         raise ValueError("init replaces the lines timeouts, quorum and keys")
+    fence = _pairs(head.get("fence", []))
+    if set(fence) - vars(FenceHardware()).keys():
+        raise ValueError(f"unknown fence setting; choose from {', '.join(vars(FenceHardware()))}")
+    if not all(0 <= value <= FENCE_SECONDS_MAX for value in fence.values()):
+        raise ValueError(f"fence settings must be from 0 to {FENCE_SECONDS_MAX}")
     return Plan(
         seed=int(head["seed"][0]),
         nodes=nodes,
@@ -337,6 +351,7 @@ def _from_head(head: dict[str, list[str]], steps: list[Step]) -> Plan:
         heal=float(head["heal"][0]),
         steps=tuple(sorted(steps, key=lambda step: step.at)),
         setup=Setup(**setup) if "init" in head else None,
+        fence=FenceHardware(**fence),
     )
 
 

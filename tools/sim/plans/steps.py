@@ -60,6 +60,8 @@ class StepRunner:
         history, profile = network.history, self.plan.network
         history.early_consensus = bool(self.plan.timeouts.get("early_consensus"))
         history.drift = profile.drift
+        history.fence = network.fence_devices.hardware = self.plan.fence
+        history.slow_offs = network.fence_devices.slow_offs
         if profile.loss or profile.corrupt:
             history.network_faults.append(NetworkFault(0.0, inf))
 

@@ -11,6 +11,7 @@ from aisexec.services.failover.amf.admin import what_if
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.totem.ticks import drop_time
 from aisexec_ipc.status.health import Release
+from aisexec_tools.sim.cluster.fence_devices import SUPPLIES
 from aisexec_tools.sim.cluster.history import Forecast
 from aisexec_tools.sim.cluster.network import Network
 from aisexec_tools.sim.plans.plan import Plan, Step, parameters
@@ -79,4 +80,5 @@ def slowness(network: Network, plan: Plan, *, is_fenced: bool) -> float:
     if is_fenced:
         commands = 3 * (1 + sum(key.endswith(".agent") for key in network.history.keys))
         seconds += commands * network.fence_devices.delay
+        seconds += plan.fence.seconds * (SUPPLIES if "amf.fence_levels" in network.history.keys else 1)
     return seconds

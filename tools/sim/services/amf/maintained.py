@@ -34,9 +34,10 @@ def _check_fences(history: History) -> None:
     ends = [one.at for one in commands if one.argv[2] == "off"]
     ends += [at for at, verb, _ in history.steps if verb in ("restore", "reinstall")]
     for fence in (one for one in history.logbook if isinstance(one, Fenced)):
-        since = max((at for at in ends if at <= fence.at), default=0.0)
+        asked_at = fence.at - history.fence.seconds  # nothing takes an `off` back from a slow device
+        since = max((at for at in ends if at <= asked_at), default=0.0)
         begins = (one for one in commands if one.argv[2] == "on" and not one.status)
-        if any(since < one.at and one.until + MAINTENANCE_GRACE_TIME < fence.at for one in begins):
+        if any(since < one.at and one.until + MAINTENANCE_GRACE_TIME < asked_at for one in begins):
             text = f"node {fence.caller} has fenced node {fence.nodeid} at {fence.at:.3f}, during maintenance"
             raise Violation(PROPERTY, text)
 

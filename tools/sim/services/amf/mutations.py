@@ -50,8 +50,10 @@ from aisexec.services.failover.amf.table import (
 )
 from aisexec.services.failover.amf.table.replica_record import ReplicaRecord
 from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.fencing import power_restore
 from aisexec.services.fencing.fence_topology import Topology
-from aisexec.services.fencing.fencer import FenceConfig
+from aisexec.services.fencing.fencer import FenceConfig, Fencing
+from aisexec.services.fencing.messages import Departure
 from aisexec.services.fencing.unfencing import Unfencing
 from aisexec.services.history.engine import History
 from aisexec.services.ledger.decision import Claim
@@ -72,6 +74,38 @@ def _amf_no_lease() -> Patches:
 @mutation("amf-fenced-in-lease", "a node is fenced within its lease", "short outages", profile="leases")
 def _amf_fenced_in_lease() -> Patches:
     return [(Fences, "waits_for_lease", lambda self, nodeid: False)]
+
+
+@mutation("fence-ends-with-lease", "the lease's end cancels a running fence", "slow fences", profile="world")
+def _fence_ends_with_lease() -> Patches:
+    set_targets = Fencing.set_targets
+    return [(Fencing, "set_targets", lambda self, names, delay, _: set_targets(self, names, delay, set()))]
+
+
+@mutation("fence-outlasts-return", "nothing cancels a fence after the lease", "slow fences", profile="world")
+def _fence_outlasts_return() -> Patches:
+    cancel = Fencing.cancel
+
+    def cancel_if_awaited(self: Fencing, nodeid: int) -> None:
+        if nodeid in self._fences and self._fences[nodeid].is_awaited:
+            cancel(self, nodeid)
+
+    return [(Fencing, "cancel", cancel_if_awaited)]
+
+
+@mutation("fence-one-on", "a failed `on` is not repeated", "slow fences", profile="world")
+def _fence_one_on() -> Patches:
+    return [(power_restore, "RETRY_INTERVAL", power_restore.RESTORE_TIMEOUT)]
+
+
+@mutation("fence-leaver-stays-off", "a node that `off` shut down stays off", "slow fences", profile="world")
+def _fence_leaver_stays_off() -> Patches:
+    is_kept_off = Fences._is_kept_off
+
+    def also_after_leaving(self: Fences, nodeid: int) -> bool:
+        return is_kept_off(self, nodeid) or self.monitor.departures.get(nodeid) == Departure.LEFT
+
+    return [(Fences, "_is_kept_off", also_after_leaving)]
 
 
 @mutation("amf-lease-ends-early", "a node uses only half of its lease", "short outages", profile="leases")
