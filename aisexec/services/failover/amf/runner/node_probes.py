@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final
@@ -50,8 +51,10 @@ class Probe:
         """The latest failed result. `problem` keeps the first one of a series."""
         self._streak = 0
         """The number of consecutive results that contradict `problem`."""
-        self._is_due = False
-        """True if `check_again` has requested a new result that has not arrived yet."""
+        self._results_due = 0
+        """The number of results that `check_again` has requested and that have not arrived yet."""
+        self._recent: deque[bool] = deque(maxlen=2 * check.fall)
+        """For each of the latest results since the verdict has changed, True if it was a failure."""
         self._request = 0
         """The request number of the pending timer or of the running command."""
         self._watch = 0
@@ -69,7 +72,7 @@ class Probe:
     @property
     def is_settled(self) -> bool:
         """True if the latest result agrees with the verdict, and no result of `check_again` is pending."""
-        return self.problem is not None and not self._streak and not self._is_due
+        return self.problem is not None and not self._streak and not self._results_due
 
     def start(self) -> None:
         """Start checking. This is called again whenever the guard has dropped all requests."""
@@ -100,10 +103,23 @@ class Probe:
 
         A link check is not repeated, because the kernel reports every change.
         """
-        if self._check.argv and self._request and self.is_settled:
-            self._is_due = True
+        if not (self._check.argv and self._request):
+            return
+        was_settled = self.is_settled
+        self._results_due = max(self._results_due, self._results_to_confirm())
+        if was_settled:
             self._host.dispatcher.cancel(self._request)
             self._run()
+
+    def _results_to_confirm(self) -> int:
+        """Return how many results confirm the verdict.
+
+        A shared fault can end when another node has counted `fall` failures, and this node one fewer. This
+        node is no fitter then, so it waits for longer than the other node needs to recover.
+        """
+        check = self._check
+        has_nearly_failed = not self.problem and sum(self._recent) >= max(1, check.fall - 1)
+        return check.rise + 2 * check.fall if has_nearly_failed else 1
 
     def _run(self, timer: object = None) -> None:
         check = self._check
@@ -140,7 +156,8 @@ class Probe:
 
     def _count(self, problem: str) -> None:
         check = self._check
-        self._is_due = False
+        self._results_due = max(0, self._results_due - 1)
+        self._recent.append(bool(problem))
         self.last_failure = problem or self.last_failure
         # Waiting for `fall` failures in a row protects a running service from a spurious failure. If no
         # service that uses the check runs here, the wait would only let one start on a failing node. In that
@@ -154,6 +171,8 @@ class Probe:
         if is_urgent or is_update or self._streak >= (check.fall if problem else check.rise):
             self.problem = problem
             self._streak = 0
+            self._results_due = 0
+            self._recent.clear()
         needs_timer = check.argv or self._streak
         self._request = self._host.dispatcher.call_later(self._run, check.period) if needs_timer else 0
         self._on_result()
