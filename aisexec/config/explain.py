@@ -10,7 +10,7 @@ from aisexec.config.load import Loaded, file_paths
 from aisexec.config.machine import harmless_mount_units
 from aisexec.config.model import Derived, Effective, Quorum
 from aisexec.config.paths import key_path
-from aisexec.config.store_pause import longest_pause, patroni_timeouts
+from aisexec.config.store_pause import longest_pause
 from aisexec.config.types.disks import DISK_REMEDY
 from aisexec.config.types.failover_time import failover_times
 from aisexec.config.types.mount_units import mount_units
@@ -101,7 +101,7 @@ def protection_report(loaded: Loaded, config: Effective, harmless: Set[str] = fr
 
 
 def store_report(loaded: Loaded, config: Effective) -> str:
-    """Return the lines about the pause of the key-value store, if that is configured."""
+    """Return the line about the pause of the key-value store, if that is configured."""
     section, quorum = loaded.values.one("kv"), config.quorum
     is_configured = section.value("listen") or section.value("leader_key")
     if not is_configured or not quorum.provider or len(config.nodes) < 2:
@@ -111,11 +111,7 @@ def store_report(loaded: Loaded, config: Effective) -> str:
     if pause is None:
         advice = "use fencing or a third vote" if len(config.nodes) == 2 else "use fencing"
         return f"{head} until that node returns or an operator steps in; {advice}\n"
-    ttl, loop_wait, retry_timeout = patroni_timeouts(pause.of_leader)
-    return (
-        f"{head} for up to {pause.seconds:.1f} s ({pause.terms})\n"
-        f"Patroni timeouts that fit: ttl {ttl}, loop_wait {loop_wait}, retry_timeout {retry_timeout}\n"
-    )
+    return f"{head} for up to {pause.seconds:.1f} s ({pause.terms})\n"
 
 
 def explain(config: Effective, takeover: Sequence[str] = ()) -> str:

@@ -1,4 +1,4 @@
-"""Estimate how long the key-value store pauses when a node is lost, and the Patroni timeouts that fit."""
+"""Estimate how long the key-value store pauses when a node is lost."""
 
 from __future__ import annotations
 
@@ -20,12 +20,6 @@ FENCE_TIME: Final = 5.0
 VOTE_TIME: Final = 1.0
 """Seconds allowed for corosync-qnetd to move its vote."""
 
-LOOP_WAIT: Final = 5
-RETRY_SPARE: Final = 3.0
-"""Seconds added to the pause, because Patroni sleeps between attempts and makes none in its last second."""
-RETRY_TIMEOUT_MIN: Final = 10
-"""Patroni's default, which also applies to its calls to PostgreSQL."""
-
 
 class Pause(NamedTuple):
     """The longest pause after the loss of one node, and the terms of that sum."""
@@ -34,14 +28,6 @@ class Pause(NamedTuple):
     terms: str
     of_leader: float
     """The pause on a surviving node that holds `kv.leader_key`, which does not wait for `fence_delay`."""
-
-
-class PatroniTimeouts(NamedTuple):
-    """Patroni's settings of these names, in seconds."""
-
-    ttl: int
-    loop_wait: int
-    retry_timeout: int
 
 
 def longest_pause(root: Values, config: Effective) -> Pause | None:
@@ -73,9 +59,3 @@ def pause_key(root: Values, config: Effective) -> dict[str, Value]:
     """Return the cmap key from which clients learn the pause. It is 0 unless the pause has a bound."""
     pause = longest_pause(root, config) if config.quorum.provider else None
     return {STORE_PAUSE_KEY: u32(0 if pause is None else min(ceil(1000 * pause.seconds), 2**32 - 1))}
-
-
-def patroni_timeouts(pause: float) -> PatroniTimeouts:
-    """Return timeouts with which a primary outlasts the pause. `ttl` is the least that Patroni accepts."""
-    retry_timeout = max(RETRY_TIMEOUT_MIN, ceil(pause + RETRY_SPARE))
-    return PatroniTimeouts(LOOP_WAIT + 2 * retry_timeout, LOOP_WAIT, retry_timeout)

@@ -115,9 +115,6 @@ def test_replica_is_promoted_when_the_primary_resumes_too_late(pair, primary):
 
 
 def test_primary_stays_while_the_daemons_restart(pair, primary):
-    node = pair.cluster[primary]
-    timeouts = ", ".join(f"{name} {seconds}" for name, seconds in page_timeouts().items())
-    assert timeouts in node.machine.run([sys.executable, "-m", "aisexec.main", "-t"])
     with ends_with_primary(pair, primary, primary):
         for node in pair.cluster.nodes.values():
             node.stop()

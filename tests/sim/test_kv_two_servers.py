@@ -224,10 +224,8 @@ def test_two_servers_without_a_fence_wait():
 
 
 @pytest.mark.tier("test")
-def test_check_names_the_pause_and_the_timeouts_only_if_the_store_is_configured():
+def test_check_names_the_pause_only_if_the_store_is_configured():
     report = Servers(token=3000).report
     assert "pauses for up to 17.6 s" in report
-    assert report.endswith("ttl 37, loop_wait 5, retry_timeout 16\n")
-    without_leader_key = FENCE + section("kv", {"listen": "http://127.0.0.1:2379"})
-    assert Servers(rest=without_leader_key, token=3000).report.endswith("retry_timeout 21\n")
+    assert "Patroni" not in report
     assert not Servers(rest=FENCE).report
