@@ -19,9 +19,11 @@ from tests.drop_in.year.cluster import EVIDENCE, other, running_cluster
 from tests.drop_in.year.database_administration import switch_over
 from tests.drop_in.year.fence_devices import repair_board, silence_board
 from tests.drop_in.year.forecast import single_fault
+from tests.drop_in.year.network_faults import dead_port, pulled_cable
 from tests.drop_in.year.patroni_setups import QuorumDevice, ThirdNode, TwoServers
 from tests.drop_in.year.recipe import ask
 from tests.drop_in.year.servers import PAIR, SPARE
+from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.timeout(1200)
 
@@ -30,6 +32,8 @@ BEFORE_EXPIRY = TTL - page_timeouts()["loop_wait"]
 """A shorter pause of writes has not waited for the leader key to expire."""
 AFTER_EXPIRY = TTL + 25
 """This adds the new membership, the election and the promotion."""
+AFTER_FENCE = 15
+"""The longest pause of writes after a crash, with a third node and a board that needs 3 s."""
 
 FIRST_NUMBERS = itertools.count(10**6, 10**6)
 WAITING_COMMITS = "select count(*) from pg_stat_activity where wait_event = 'SyncRep'"
@@ -248,14 +252,22 @@ class TestThirdNodeWithoutFence:
 class TestThirdNodeLosses:
     recipe = ThirdNode
 
+    def test_primary_dies_and_its_board_answers(self, cluster):
+        name = cluster.primary
+        with survived(cluster, name, AFTER_FENCE):
+            cluster.servers.cut_power(name)
+        assert cluster.servers.is_outlet_off(name)
+
+    def test_primary_loses_its_only_link(self, cluster):
+        name = cluster.primary
+        with ExitStack() as undo, survived(cluster, name, BEFORE_EXPIRY):
+            undo.enter_context(pulled_cable(cluster, name))
+            wait_until(lambda: cluster.servers.is_outlet_off(name), BEFORE_EXPIRY, f"{name} is fenced")
+            cluster.servers.fenced.remove(name)
+
     @pytest.mark.parametrize(("role", "limit"), [("replica", BEFORE_EXPIRY), ("primary", AFTER_EXPIRY)])
     def test_server_dies_with_its_board(self, cluster, role, limit):
         pull_power_cord(cluster, getattr(cluster, role), limit)
-
-    def test_primary_dies_and_its_board_answers(self, cluster):
-        name = cluster.primary
-        with survived(cluster, name, BEFORE_EXPIRY):
-            cluster.servers.cut_power(name)
 
     def test_third_node_dies(self, cluster):
         with survived(cluster, SPARE, NO_PAUSE):
@@ -264,6 +276,11 @@ class TestThirdNodeLosses:
 
 class TestTwoServers:
     recipe = TwoServers
+
+    def test_port_of_the_primary_forwards_nothing(self, cluster):
+        name = cluster.primary
+        with ExitStack() as undo, survived(cluster, name, BEFORE_EXPIRY):
+            undo.enter_context(dead_port(cluster, name))
 
     @pytest.mark.parametrize("role", ["replica", "primary"])
     def test_server_dies_with_its_board(self, cluster, role):
@@ -276,6 +293,12 @@ class TestTwoServers:
         name = cluster.primary
         with survived(cluster, name, BEFORE_EXPIRY):
             cluster.servers.cut_power(name)
+
+    def test_primary_loses_power_and_its_board_reports_that(self, cluster):
+        name = cluster.primary
+        with survived(cluster, name, BEFORE_EXPIRY):
+            cluster.servers.cut_power(name)
+            cluster.servers.outlets.report_off(name)
 
 
 class TestQuorumDevice:

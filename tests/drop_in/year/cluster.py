@@ -39,6 +39,8 @@ class Cluster:
         """The times in which the operator wanted no writes, or no server had power."""
         self.backups: list[Path] = []
         self._diary = undo.enter_context((directory / "commands").open("w", buffering=1))
+        if recipe.has_slow_fence:
+            servers.outlets.act_as_board()
         if not recipe.has_third_vote:
             servers.cut_power(SPARE)
         for name in PAIR:

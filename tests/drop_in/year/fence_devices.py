@@ -34,8 +34,7 @@ printf 'action=%s\\nplug=%s\\n' "$action" "$name" | /usr/sbin/{outlets.NAME}
 BEHAVIOURS = {
     # A dead board refuses nothing. It is silent until the agent gives up.
     "fence_ipmilan": f'[ ! -e "{OUTLETS}/$name.silent" ] || {{ sleep 20; exit 1; }}',
-    # With the board's timeout and the status call, fencing takes almost the 5 s that patroni.md allows.
-    "fence_apc": '[ "$action" != off ] || sleep 1.5',
+    "fence_apc": "",
 }
 
 

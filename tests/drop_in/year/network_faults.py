@@ -44,6 +44,17 @@ def pulled_cable(cluster: Cluster, name: str) -> Iterator[None]:
 
 
 @contextmanager
+def dead_port(cluster: Cluster, name: str) -> Iterator[None]:
+    """Let a node's public port keep its carrier, but forward nothing. The direct cable stays."""
+    number = int(cluster.servers[name].host.address.rpartition(".")[2])
+    cluster.servers.network.unplug(number)
+    try:
+        yield
+    finally:
+        cluster.servers.network.plug_in(number)
+
+
+@contextmanager
 def bulk_load(cluster: Cluster) -> Iterator[None]:
     """Throttle replication and load rows. The block begins once Patroni knows of the standby's lag."""
     primary, replica = cluster.servers[cluster.primary], cluster.servers[cluster.replica]

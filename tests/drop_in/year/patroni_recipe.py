@@ -22,6 +22,7 @@ class PatroniRecipe(Recipe):
     service = "patroni"
     units = "corosync aisexec-gateway"
     timeouts = (" stop = ", "check_timeout = ", " timeout = ")
+    has_slow_fence = True
     password = "CHANGE-ME"
     """The current password of PostgreSQL's users."""
 

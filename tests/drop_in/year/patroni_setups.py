@@ -6,7 +6,7 @@ import re
 
 from tests.drop_in.debian import DebianMachine
 from tests.drop_in.year import fence_devices
-from tests.drop_in.year.patroni_recipe import PatroniRecipe
+from tests.drop_in.year.patroni_recipe import CONFIG, PatroniRecipe
 from tests.drop_in.year.servers import PAIR, SPARE, TIMEOUT, Servers
 from tests.harness.reader import Page, init_cluster
 
@@ -27,6 +27,11 @@ class TwoServers(PatroniRecipe):
     def prepare(self, machine: DebianMachine) -> None:
         super().prepare(machine)
         fence_devices.install(machine)
+
+    def write_config(self, machine: DebianMachine) -> None:
+        super().write_config(machine)
+        file = machine.path(CONFIG)
+        file.write_text(re.sub(r"\d+ +# with two fence levels: ", "", file.read_text()))
 
     def configure_cluster(self, servers: Servers) -> None:
         command = self.block("aisctl init --name shop alpha=192.0.2.1,").strip()

@@ -47,6 +47,8 @@ class Recipe(ABC):
     links = 1
     """With 2, the servers also have a direct cable."""
     has_third_vote = False
+    has_slow_fence = False
+    """True if each fence device takes as long as a real management board."""
 
     def __init__(self, directory: Path, commit: str = "") -> None:
         self.commit = commit
