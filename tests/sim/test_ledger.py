@@ -9,7 +9,7 @@ import pytest
 
 from aisexec.config.types.lease_length import takeover_time
 from aisexec.config.types.quorum import QuorumOptions
-from aisexec.icmap import text, u8
+from aisexec.icmap import text, u32, u8
 from aisexec.services.corosync.votequorum.config import TWO_NODE_KEY
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.codec import decode_file
@@ -133,8 +133,8 @@ def test_cron_job_runs_on_the_survivor_of_two_nodes_after_fencing():
     assert [job.content[0] for job in jobs] == [1, 3]
 
 
-def test_node_that_is_absent_at_the_start_is_fenced_after_one_lease():
-    cluster = Failover(WEB, 3, {"amf.fence": text("/usr/local/sbin/power-off")})
+def test_node_that_is_absent_at_the_start_is_fenced_after_one_lease_without_a_boot_time():
+    cluster = Failover(WEB, 3, {"amf.fence": text("/usr/local/sbin/power-off"), "amf.boot_time": u32(0)})
     for name in ("alpha", "beta"):
         cluster.node(name).start()
     alpha = ledger(cluster, "alpha")

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from aisexec_tools.sim.checkers import (
     agreed_order,
     answers,
+    boot_time,
     boundedness,
     causal_order,
     configuration_agreement,
@@ -75,6 +76,7 @@ ALL: tuple[Checker, ...] = (
     group_agreement.check,
     group_delivery.check,
     *guard_rules.CHECKERS,
+    boot_time.check,
     go_on.check,
     *(check for service in SERVICES.values() for check in service.checkers),
     complete_state.check,
@@ -122,6 +124,7 @@ WITH_OPERATOR: tuple[Checker, ...] = (
     one_active.check,
     one_mount.check,
     fenced.check,
+    boot_time.check,
     maintained.check,
     invariants.check,
     go_on.check,

@@ -10,7 +10,9 @@ from collections.abc import Collection, Mapping
 from math import inf
 from typing import Final
 
+from aisexec.config.types.failover_time import BOOT_TIME_MS
 from aisexec.config.types.lease_length import STOPPING
+from aisexec.icmap import u32
 from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.sim.checkers.calls import programs
 from aisexec_tools.sim.checkers.index import Tenure, index
@@ -191,6 +193,11 @@ def _has_had_maintenance(history: History, nodes: Collection[int] | None = None)
     if nodes is None:
         return bool(asked)
     return any(asked & {"cluster", f"node{nodeid}", host_name(nodeid)} for nodeid in nodes)
+
+
+def boot_time(history: History) -> float:
+    """Return the configured `amf.boot_time` in seconds."""
+    return history.keys.get("amf.boot_time", u32(BOOT_TIME_MS)).number / 1000
 
 
 def takeover_wait(history: History) -> float:

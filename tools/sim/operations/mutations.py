@@ -8,6 +8,7 @@ from typing import Any
 
 from aisexec.services.failover.amf.admin import what_if
 from aisexec.services.failover.amf.health import observer
+from aisexec.services.fencing.boot_wait import BootWait
 from aisexec.services.ledger import changes, decision, terms
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.explanations import Explanations
@@ -47,6 +48,17 @@ def _voter_fences_in_maintenance() -> Patches:
         return not self.services.in_maintenance.isdisjoint((0, nodeid))
 
     return [(Facts, "is_in_maintenance", by_own_table)]
+
+
+@mutation("one-lease-to-boot", "a booting node is fenced after one lease, as in 1.8.0", "time to boot")
+def _one_lease_to_boot() -> Patches:
+    return [(BootWait, "time_left", lambda self, nodeid: 0.0)]
+
+
+@mutation("shutdown-counts-as-loss", "a node that was seen to shut down gets no time to boot", "time to boot")
+def _shutdown_counts_as_loss() -> Patches:
+    on_configuration = BootWait.on_configuration
+    return [(BootWait, "on_configuration", lambda self, change, stopping: on_configuration(self, change, ()))]
 
 
 @mutation("removed-majority-awaited", "the cluster waits for removed nodes that no command knows", NEXT_STEPS)

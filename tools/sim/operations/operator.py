@@ -16,6 +16,7 @@ from aisexec.config.types.options import AMF_CONF
 from aisexec.journal.recovery import recover
 from aisexec_ipc.status.advice import Act, Advice, Condition, Fact, Step
 from aisexec_ipc.status.health import ClusterHealth, Health
+from aisexec_tools.sim.checkers.standing import boot_time
 from aisexec_tools.sim.operations.chores import Chores
 from aisexec_tools.sim.operations.logbook import STEPS_MAX, Recovery, Refusal, Risk
 from aisexec_tools.sim.operations.machines import ConfiguredNode, Site
@@ -38,6 +39,7 @@ FORMED_BY: Final = 3.0
 INFORMATIVE: Final = (("aisctl", "status"), ("aisctl", "service", "why"), ("aisctl", "state", "status"))
 """The commands that change nothing, and so are no way out."""
 
+FENCE: Final = ("aisctl", "node", "fence")
 FENCE_TEST: Final = ("aisctl", "node", "fence-test")
 RESTART: Final = ("systemctl", "restart", "corosync")
 
@@ -140,13 +142,20 @@ class Operator:
     def _serve_or_act(self, *, may_act: bool) -> tuple[Reading | None, str, str]:
         """Wait until the cluster serves or a step is taken. Return the status, the lack and that step."""
         reading, lack = None, ""
-        for reading, is_steady in self.watch(WATCH_TIMEOUT):
+        for reading, is_steady in self.watch(WATCH_TIMEOUT + (0.0 if may_act else self._boot_wait())):
             lack = self._probes.lack(reading.node) if reading else "no daemon runs"
             if not lack:
                 break
             if is_steady and may_act and (step := self._act(reading)):
                 return reading, lack, step
         return reading, lack, ""
+
+    def _boot_wait(self) -> float:
+        """Return the seconds for which the cluster may take an absent machine that has power for booting."""
+        site = self._site
+        absent = (machine for machine in site.machines.values() if machine.is_isolated or not machine.up)
+        may_wait = self._setup.fence and any(machine.powered for machine in absent)
+        return boot_time(site.history) if may_wait else 0.0
 
     def tidy_up(self) -> None:
         """Take the steps that are left in the status of a cluster that serves."""
@@ -190,6 +199,10 @@ class Operator:
         if step.may_lose_data and {required.fact for required in step.requires} != {Fact.OFF}:
             found.append(lambda: site.history.logbook.append(Risk(site.now, Advice.of(step).text)))
         match step.act:
+            case Act.RUN if step.argv[:-1] == FENCE and any(
+                site.is_fence_broken(machine.nodeid) for machine in self._named(step.argv[-1:], reading)
+            ):
+                return None
             case Act.RUN:
                 command = self._command(
                     step, next((machine for machine in nodes if step.nodes and machine.up), here)

@@ -6,6 +6,7 @@ import random
 from collections.abc import Callable
 from typing import Final
 
+from aisexec_tools.sim.plans.late_boots import draw_late_boots
 from aisexec_tools.sim.plans.plan import VOTER_FILES, NetworkProfile, Plan, Setup
 from aisexec_tools.sim.plans.step import Step
 
@@ -168,6 +169,8 @@ def draw_operations(seed: int, count: int | None = None) -> Plan:
     story = _Story(draw, members, Setup(*map(float, flags)))
     if layout == "voter":
         story.steps.append(Step(0.0, "voter", (draw.choice("133"), draw.choice(VOTER_FILES))))
+    reboot, story.at = draw_late_boots(seed, members, story.at)
+    story.steps += reboot
     for episode in draw.choices(tuple(EPISODES), tuple(EPISODES.values()), k=draw.randint(1, 4)):
         story.work()
         episode(story)

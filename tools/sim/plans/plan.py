@@ -83,6 +83,7 @@ VERBS: dict[str, tuple[int, str]] = {
     # faults
     "crash": (1, "NODE: kill the daemon; its disk is kept"),
     "lose": (1, "NODE: kill the daemon and delete its state directory"),
+    "boot": (2, "NODE SECONDS: power the machine on, and start its daemon after SECONDS"),
     "unplug": (1, "NODE: cut the power; unsynced writes are kept, torn or lost"),
     "rewind": (2, "NODE COUNT: cut the power, which also takes back the last COUNT writes of the ring id"),
     "stall": (2, "NODE SECONDS: block all disk syncs"),

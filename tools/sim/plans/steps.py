@@ -9,6 +9,7 @@ from typing import Any
 
 from aisexec.services.base.machine import Pace
 from aisexec_ipc.votes import TieBreaker
+from aisexec_tools.sim.cluster.boots import boot
 from aisexec_tools.sim.cluster.history import NetworkFault
 from aisexec_tools.sim.cluster.knet import KnetNetwork
 from aisexec_tools.sim.cluster.network import Fault, Network
@@ -115,6 +116,11 @@ class StepRunner:
         node = self.network.nodes[self._node(step.arguments[0])]
         how = {"crash": "crash", "lose": "lost"}[step.verb]
         return lambda: node.end(how)
+
+    def _boot(self, step: Step) -> Callable[[], None]:
+        node = self.network.nodes[self._node(step.arguments[0])]
+        check_argument("SECONDS", step.arguments[1])
+        return lambda: boot(node, float(step.arguments[1]))
 
     def _unplug(self, step: Step) -> Callable[[], None]:
         return self.network.nodes[self._node(step.arguments[0])].power_off
@@ -383,6 +389,7 @@ _WORK = {"connect", "use", "join", "quit", "exit", "send", "flood", "mix", "piec
 _ACTIONS: dict[str, Callable[[StepRunner, Step], Callable[[], None]]] = {
     "crash": StepRunner._end,
     "lose": StepRunner._end,
+    "boot": StepRunner._boot,
     "unplug": StepRunner._unplug,
     "rewind": StepRunner._rewind,
     "stall": StepRunner._disk,

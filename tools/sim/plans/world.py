@@ -12,7 +12,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final
 
+from aisexec.config.types.failover_time import BOOT_TIME_MS
 from aisexec.config.types.lease_length import STOPPING, lease_length
+from aisexec_tools.sim.plans.late_boots import draw_late_boots
 from aisexec_tools.sim.plans.plan import NetworkProfile, Plan, Votes
 from aisexec_tools.sim.plans.step import Step
 
@@ -64,6 +66,8 @@ def draw_world(seed: int, count: int | None = None) -> Plan:
     keys = {f"{service}.durable": "*" for service in ("ckpt", "msg") if service in story.workload}
     if draw.random() < 0.2 and not votes.two_node:
         keys["amf.fence_required"] = "no"
+    if story.reboot:
+        keys["amf.boot_time"] = str(BOOT_TIME_MS)
     if "amf" in story.workload:
         keys |= _draw_stops(random.Random(f"stops {seed}"), votes, story)
     steps = sorted((*setup, *story.steps), key=lambda step: step.at)
@@ -132,6 +136,7 @@ class _Story:
         self.ordered: set[tuple[str, str]] = set()
         """The administrative commands that have not been reversed, as operation and entity."""
         self._visitor = FIRST_VISITOR
+        self.reboot, self._rebooted_at = draw_late_boots(plan.seed, plan.nodes, WARM_UP)
 
     def tell(self) -> None:
         """Draw all episodes."""
@@ -140,6 +145,11 @@ class _Story:
             self.add("start", node, after=draw.uniform(0.0, 0.1))
         if "amf" in self.workload:
             self.add("amf.watch", self.servers[0], OPERATOR, 3, after=1.0)
+        if self.reboot:
+            self._work()
+            self.steps += self.reboot
+            self.now = self._rebooted_at
+            self.kinds.discard("stay down")  # the run would end while the others still wait for a boot
         events = [event for kind, event in _EVENTS if kind in self.kinds] or [_Story.isolate]
         for _ in range(draw.randint(*EPISODES)):
             self._next_episode(0.5, SHORT, LONG, LONG, LONG + NEW_RING)

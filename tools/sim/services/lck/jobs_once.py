@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from aisexec_tools.sim.checkers.calls import ClientHistory, programs
 from aisexec_tools.sim.checkers.index import index, name
-from aisexec_tools.sim.checkers.standing import is_majority, may_take_over, takeover_wait
+from aisexec_tools.sim.checkers.standing import boot_time, is_majority, may_take_over, takeover_wait
 from aisexec_tools.sim.cluster.history import History, Notified, Violation
 from aisexec_tools.sim.services.lck.grants import grants
 
@@ -40,7 +40,7 @@ def _had_to_run(history: History, program: ClientHistory, skipped: Notified) -> 
         return False
     if history.votes is not None and history.votes.device and not is_majority(history, tenure.members):
         return False  # the device may have withdrawn its vote
-    wait = takeover_wait(history)
+    wait = takeover_wait(history) + boot_time(history) * history.requires_fence
     if began < tenure.verdict.at + wait or tenure.left_at < skipped.at + history.takeover_time:
         return False
     resources = {call.about[1] for call in program.calls.values()}
