@@ -10,9 +10,11 @@ from aisexec.services.failover.amf.health import observer
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.ledger.fences import Fences
 from aisexec_ipc.status.health import DurableHealth, Health
+from aisexec_tools.sim.cluster.history import Violation
+from aisexec_tools.sim.plans.mutations import MUTATIONS
 from tests.sim.pairs.cluster import Cluster
 from tests.sim.pairs.play import play, play_row
-from tests.sim.pairs.table import SLOW_FENCE_SEEDS, Defect, Event, Layout, Pair, all_pairs
+from tests.sim.pairs.table import LATE_BOOT_SEEDS, SLOW_FENCE_SEEDS, Defect, Event, Layout, Pair, all_pairs
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -23,6 +25,9 @@ ROWS = {name: list(row) for name, row in groupby(all_pairs(SEED), lambda pair: p
 
 SLOW_PAIRS = [pair for pair in all_pairs(SEED + SLOW_FENCE_SEEDS) if pair.may_need_fence]
 ROWS |= {f"{name}-slow_fence": list(row) for name, row in groupby(SLOW_PAIRS, lambda pair: pair.row)}
+
+LATE_PAIRS = [pair for pair in all_pairs(SEED + LATE_BOOT_SEEDS) if pair.event is Event.REBOOT]
+ROWS |= {f"{name}-late_boots": list(row) for name, row in groupby(LATE_PAIRS, lambda pair: pair.row)}
 
 SAMPLE = (
     "three_fenced-hung_disk-restart-other-4",
@@ -92,3 +97,9 @@ def test_planted_fault_is_found(fault, monkeypatch):
     monkeypatch.setattr(*patch)
     violations = list(play_row([Pair.named(name)]))
     assert any(checker in text and verdict in text for text in violations), violations
+
+
+@pytest.mark.tier("release")
+def test_fence_of_a_booting_node_is_found():
+    with MUTATIONS["one-lease-to-boot"].apply(), pytest.raises(Violation, match="left to boot"):
+        play(Cluster(Pair.named("three_fenced-standby-reboot-same-204")))

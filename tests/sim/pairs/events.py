@@ -1,6 +1,10 @@
 """Has a function for each `Event`, which plays it on a node and returns when it is over."""
 
+from random import Random
+
 from aisexec.config.types.options import AMF_CONF
+from aisexec_tools.sim.cluster.boots import boot
+from aisexec_tools.sim.plans.late_boots import OFF_TIME, draw_boot_times
 from tests.sim.pairs.cluster import service_text
 from tests.sim.pairs.table import ADDED
 
@@ -38,8 +42,28 @@ def rolling_restart(cluster, first):
 def reboot(cluster, node):
     _stop_daemon(cluster, node)
     power_loss(cluster, node)
-    cluster.site.wait(BOOT_TIME)
+    if cluster.pair.has_late_boots and not node.disk.is_hung:
+        _boot_slowly(cluster, [node])
+    else:
+        cluster.site.wait(BOOT_TIME)
     _start_daemon(cluster, node)
+
+
+def cold_start(cluster):
+    """Cut the power of all nodes, and let each take its own time to boot. This precedes a defect."""
+    for node in cluster.nodes:
+        power_loss(cluster, node)
+    _boot_slowly(cluster, cluster.nodes)
+    cluster.site.wait(SERVE_TIME)
+
+
+def _boot_slowly(cluster, nodes):
+    pair = cluster.pair
+    times = draw_boot_times(Random(f"boots {pair.row} {pair.seed}"), pair.nodes)
+    cluster.site.wait(OFF_TIME)
+    for node in nodes:
+        boot(node, times[node.nodeid])
+    cluster.site.wait(max(times[node.nodeid] for node in nodes))
 
 
 def apply(cluster, node):

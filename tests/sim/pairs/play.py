@@ -3,6 +3,7 @@
 import os
 import traceback
 
+from aisexec_tools.sim.checkers import boot_time
 from aisexec_tools.sim.checkers.registry import WITH_OPERATOR
 from aisexec_tools.sim.cluster.history import Violation
 from aisexec_tools.sim.durable import two_disks
@@ -70,6 +71,10 @@ def _begin_defect(cluster):
     site = cluster.site
     site.do(cluster.keep_writing)
     site.wait(HEALTHY_TIME)
+    # Without fencing, the first nodes would take the services of the last one.
+    if cluster.pair.has_late_boots and cluster.pair.is_fenced:
+        events.cold_start(cluster)
+        boot_time.check(site.history)
     bad, other, *_ = cluster.pair.nodes
     hosts = cluster.hosts()
     assert [hosts[APP], hosts[NEIGHBOUR], hosts[REMOTE]] == [{bad}, {bad}, {other}], hosts

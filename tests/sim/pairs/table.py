@@ -61,6 +61,9 @@ LOCKS = "locks"
 SLOW_FENCE_SEEDS = 100
 """Every second block of this many seeds has slow fence devices: 100 to 199, 300 to 399, and so on."""
 
+LATE_BOOT_SEEDS = 200
+"""Every second block of this many seeds has machines that boot up to two minutes apart."""
+
 
 class Pair(NamedTuple):
     layout: Layout
@@ -108,6 +111,10 @@ class Pair(NamedTuple):
     @property
     def has_slow_fence(self):
         return self.is_fenced and self.seed // SLOW_FENCE_SEEDS % 2 == 1
+
+    @property
+    def has_late_boots(self):
+        return self.seed // LATE_BOOT_SEEDS % 2 == 1
 
     @property
     def may_need_fence(self):
