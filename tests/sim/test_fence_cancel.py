@@ -49,6 +49,7 @@ def test_node_whose_fence_is_cancelled_before_the_status_is_powered_on():
     cluster.pass_time(0.1)  # the guard starts the agent
     cluster.fence_devices.delay = 30.0  # only the status is slow, so the lease expires first
     assert cluster.runs("web", "beta")
+    assert cluster.order(Operation.MAINTENANCE_ON, "cluster", at="beta") == "OK"
     assert (actions(cluster), fencing_of(cluster).progress(1)) == (["off"], "")
     cluster.fence_devices.delay = 0.2
     assert cluster.wait(lambda: cluster.node("alpha").powered, SETTLE_TIME + 1)

@@ -1,10 +1,15 @@
 """The lease of `kv.leader_key` ends early only if its holder is proven to be powered off."""
 
+from contextlib import nullcontext
+
 import pytest
 
 from aisexec_ipc import kv
 from aisexec_tools.sim.cluster.clients import PROGRAMS
-from tests.sim.test_kv_two_servers import FENCE, LEADER, NAMES, SETUPS, Servers, StoreClient
+from aisexec_tools.sim.plans.mutations import MUTATIONS
+from aisexec_tools.sim.rehearsal import software
+from tests.harness.config_file import section
+from tests.sim.test_kv_two_servers import FENCE, KEY, LEADER, NAMES, SETUPS, Servers, StoreClient
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -62,6 +67,17 @@ def test_last_renewal_and_the_name_decide(calls, lasts):
     cluster.pass_time(0.5)
     cluster.nodes[1].power_off()
     assert has_lease(cluster) == lasts
+
+
+@pytest.mark.parametrize("is_planted", [False, True])
+def test_fence_that_outlasts_the_nodes_lease_deletes_the_key(monkeypatch, is_planted):
+    monkeypatch.setattr(software, "FENCE_TIME", 3.0)
+    optional = section("amf", {"fence": "/usr/local/sbin/power-off", "fence_required": "no"})
+    with MUTATIONS["fence-ends-with-lease"].apply() if is_planted else nullcontext():
+        cluster = lead(Servers(3, "", optional + KEY))
+        cluster.pause(1)
+        cluster.pass_time(7)
+        assert bool(cluster.clients[2].ask(kv.Range(LEADER)).entries) == is_planted
 
 
 def test_lease_lasts_without_the_option():

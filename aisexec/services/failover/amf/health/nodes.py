@@ -135,6 +135,8 @@ def _of_released_node(view: View, nodeid: int, absence: Absence, silence: str) -
         reason = f"{silence}. If it is only cut off, it runs the services too (split brain)."
     else:
         reason = f"{silence}, and holds no services."
+    if absence.is_being_fenced:
+        reason += " It is being fenced."
     tests = view.fence_tests(nodeid)
     later = "If the other nodes lose quorum or restart, services wait until"
     lacks_fence = tests is not None and tests.is_fatal and absence.later_release is Release.FENCE

@@ -200,6 +200,7 @@ class Observer:
             departure=departure,
             has_joined=has_joined,
             boot=self._ledger.explain.describe_boot(nodeid),
+            is_being_fenced=bool(fences.fencing.progress(nodeid)),
             disks=disks,
             is_removed=self._ledger.explain.is_removed(nodeid),
             later_release=self._later_release(nodeid),

@@ -46,6 +46,8 @@ class Absence(NamedTuple):
     """The node's UDP ports and addresses, as a phrase. It is empty if they are unknown."""
     boot: str = ""
     """A phrase that follows "waiting for", if the node is given time to boot."""
+    is_being_fenced: bool = False
+    """True if this node is fencing the node, even if no takeover waits for that."""
 
 
 class Here(NamedTuple):
