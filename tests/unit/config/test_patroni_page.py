@@ -28,7 +28,8 @@ def load_setup(directory, count):
     names = enumerate(("alpha", "beta", "gamma")[:count], start=1)
     text = nodelist(*(f"nodeid:{n} name:{name} ring0_addr:192.0.2.{n}" for n, name in names))
     text += f"quorum {{\nprovider: corosync_votequorum\ntwo_node: {int(count == 2)}\n}}\n"
-    text += block("fence_levels:" if count == 2 else "fence_required:") + block("kv {")
+    text += block("fence_levels:" if count == 2 else "fence_required:")
+    text += block("kv {").partition("rights")[0]  # This machine need not have those users.
     timing = "".join(f"{key}: {value}\n" for key, value in TIMING.items())
     return configure(directory, f"cluster_name: shop\n{timing}", text)
 
