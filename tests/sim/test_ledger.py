@@ -9,7 +9,7 @@ import pytest
 
 from aisexec.config.types.lease_length import takeover_time
 from aisexec.config.types.quorum import QuorumOptions
-from aisexec.icmap import text, u32, u8
+from aisexec.icmap import text, u8, u32
 from aisexec.services.corosync.votequorum.config import TWO_NODE_KEY
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.codec import decode_file

@@ -401,3 +401,11 @@ def test_a_unit_that_hangs_needs_a_check():
     (finding,) = results.findings
     assert lines(finding) == ["check = COMMAND"]
     assert "it has no health check" in report(results, files)
+
+
+def test_wait_for_a_boot_is_downtime_and_no_permanent_outage():
+    files = cluster("alpha beta gamma", rest="amf {\nfence: /bin/true\nboot_time: 150000\n}\n")
+    scenario = Scenario((Failure("cable", (3,)), Failure("blackout", (1, 2, 3))))
+    (effect,) = perform(Setting(files), scenario).effects
+    assert not effect.dead
+    assert effect.downtime > 150

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import random
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, cast
 
 from aisexec.config.types.stop_time import Timeouts, node_stop_stages, systemd_units
 from aisexec.config.types.unit_properties import is_service
 from aisexec.services.failover.amf.drivers.ocf import STOP_TIMEOUT
+from aisexec.services.ledger.engine import Ledger
 from aisexec_tools.sim.cluster.run import Result
 from aisexec_tools.sim.plans.plan import Plan
 from aisexec_tools.sim.rehearsal.failures import KINDS, Failure, step_of
@@ -132,12 +133,21 @@ class Run:
             if last or not (self.scenario.gap or KINDS[failure.kind].is_latent):
                 self._pass(KINDS[failure.kind].seconds(failure))
                 self._wait(self.model.lease + CALM, self._recovery_timeout)
+                if not stage.all_reached and (left := self._boot_time_left()):
+                    self._wait(self.model.lease + CALM, left + self._recovery_timeout)
         return Outcome(
             self.scenario,
             tuple(self._effect(label, tuple(sorted(nodes))) for label, nodes in before.items()),
             tuple(sorted(stage.resets)),
             stage.now,
         )
+
+    def _boot_time_left(self) -> float:
+        """Return the seconds for which the cluster still waits for a node that may be booting."""
+        nodes = self.stage.nodes
+        ledgers = (cast("Ledger", node.executive.services[Ledger.id]) for node in nodes.values() if node.up)
+        times = (ledger.fences.boot_wait.time_left(nodeid) for ledger in ledgers for nodeid in nodes)
+        return max(times, default=0.0)
 
     def _pass(self, seconds: float) -> None:
         self.stage.run(self.stage.now + seconds, EVENTS_MAX)
