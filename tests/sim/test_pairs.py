@@ -102,4 +102,4 @@ def test_planted_fault_is_found(fault, monkeypatch):
 @pytest.mark.tier("release")
 def test_fence_of_a_booting_node_is_found():
     with MUTATIONS["one-lease-to-boot"].apply(), pytest.raises(Violation, match="left to boot"):
-        play(Cluster(Pair.named("three_fenced-standby-reboot-same-204")))
+        play(Cluster(Pair.named("three_fenced-full_disk-reboot-same-204")))

@@ -6,7 +6,7 @@ from aisexec.config.types.options import AMF_CONF
 from aisexec_tools.sim.cluster.boots import boot
 from aisexec_tools.sim.plans.late_boots import OFF_TIME, draw_boot_times
 from tests.sim.pairs.cluster import service_text
-from tests.sim.pairs.table import ADDED
+from tests.sim.pairs.table import ADDED, REPLICATED
 
 SERVE_TIME = 25.0
 """The seconds after an event by which everything that can serve must do so."""
@@ -55,6 +55,10 @@ def cold_start(cluster):
         power_loss(cluster, node)
     _boot_slowly(cluster, cluster.nodes)
     cluster.site.wait(SERVE_TIME)
+    primary = cluster.site.machines[cluster.pair.primary]
+    if cluster.hosts()[REPLICATED] != {primary.nodeid} and primary.up:
+        cluster.aisctl(primary, "service", "move", REPLICATED, primary.name)
+        cluster.site.wait(SERVE_TIME)
 
 
 def _boot_slowly(cluster, nodes):

@@ -1,6 +1,7 @@
 """Checks that no node is fenced while it boots, within `amf.boot_time` of its shutdown or of a cold start.
 
-A node is not judged if a member may have seen it vanish, or if its device may have reported it as off.
+A node is not judged if a member may have seen it vanish, or if its device may have reported it as off. Nor is
+it if the others may keep quorum: they fence it at once unless it has stopped its services.
 """
 
 from __future__ import annotations
@@ -43,11 +44,16 @@ def check(history: History) -> None:
         elif isinstance(record, Notified) and not record.pid:
             nodeid = record.incarnation[0]
             if record.event == BOOTS:
-                since = entitled_since.pop(nodeid, -inf) if record.at < disturbed_at else -inf
-                deadlines[nodeid] = since + boot_time(history)
+                since = entitled_since.pop(nodeid, -inf)
+                is_judged = record.at < disturbed_at and _is_minority(history, running)
+                deadlines[nodeid] = since + boot_time(history) if is_judged else -inf
             elif record.event == "off":
                 last_off[nodeid] = record
             elif record.event == FENCED_IN_BOOT and last_off[nodeid].at < deadlines[nodeid]:
                 early = deadlines[nodeid] - last_off[nodeid].at
                 text = f"node {nodeid} was fenced although it had {early:.0f} s left to boot"
                 raise Violation(PROPERTY, text, (last_off[nodeid],))
+
+
+def _is_minority(history: History, nodes: set[int]) -> bool:
+    return 2 * sum(history.weights.get(nodeid, 1) for nodeid in nodes) < sum(history.weights.values())
