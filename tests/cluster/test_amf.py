@@ -186,10 +186,9 @@ class TestFencing:
     @pytest.mark.tier("ci")
     @pytest.mark.alone
     def test_failover_does_not_wait_for_the_lease(self, env: WebCluster, fence: Fence) -> None:
-        started_late = fence.off  # the others fence a node that takes longer to start than the lease lasts
         env.lose_power(1)
         env.wait_for(lambda answer: answer.node == "node2")
-        assert fence.off == [*started_late, "node1"]
+        assert fence.off == ["node1"]
         # This covers the token timeout, consensus and the start of the program.
         assert env.outage() < bound(3.5)
 

@@ -65,9 +65,8 @@ def running(directory: Path, extra: str, options: str, others: str = "") -> Iter
 def test_node_whose_stop_hangs_is_fenced_while_it_is_a_member(tmp_path: Path) -> None:
     fence = Fence(tmp_path)
     with running(tmp_path, fence.section, "stop = 2s\n every = 200ms") as cluster:
-        started_late = fence.off  # the others fence a node that takes longer to start than the lease lasts
         (tmp_path / "node1.stuck").touch()
-        wait_until(lambda: fence.off == [*started_late, "node1"], TIMEOUT, lambda: cluster[2].log.text(0))
+        wait_until(lambda: fence.off == ["node1"], TIMEOUT, lambda: cluster[2].log.text(0))
         assert not (tmp_path / "node2.running").exists()
         lose_power(cluster, cluster[1])
         cluster[2].log.wait_for("db on node2: active", TIMEOUT)

@@ -39,7 +39,7 @@ def test_service_and_lock_outlast_a_short_outage_and_fail_over_after_a_long_one(
     with closing(WebCluster(tmp_path, fence.section * is_fenced, token=TIMING["token"])) as env:
         cluster, holder = env.cluster, env.nodes[1]
         start_with_timeouts_of_init(env)
-        first, started_late = env.wait_for(), fence.off
+        first = env.wait_for()
         job = run(holder, "run", "k", "--", "sh", "-c", "echo; exec sleep 600")
         job.stdout.readline()
 
@@ -54,13 +54,13 @@ def test_service_and_lock_outlast_a_short_outage_and_fail_over_after_a_long_one(
         cluster.wait_formed()
         back = time.monotonic() - began
         assert env.wait_for(lambda answer: answer.asked > began + LEASE + 2).pid == first.pid, env.logs()
-        assert (job.poll(), fence.off) == (None, started_late), env.logs()
+        assert (job.poll(), fence.off) == (None, []), env.logs()
         longest = env.outage()
 
         began = interrupt()
         failover = env.wait_for(lambda answer: answer.node == "node2").asked - began
         assert failover > LEASE - 0.5
-        assert fence.off == started_late + ["node1"] * is_fenced
+        assert fence.off == ["node1"] * is_fenced
         assert job.wait(TIMEOUT) == 1
         job.communicate()
         print(f"{how}: back after {back:.2f} s, longest gap {longest:.2f} s; failover after {failover:.2f} s")
@@ -76,7 +76,7 @@ def test_node_whose_port_returns_last_after_a_reboot_of_the_switch_is_not_fenced
     with closing(WebCluster(tmp_path, fence.section, token=TIMING["token"])) as env:
         cluster = env.cluster
         start_with_timeouts_of_init(env)
-        first, started_late = env.wait_for(), fence.off
+        first = env.wait_for()
         for nodeid in env.nodes:
             cluster.network.unplug(nodeid)
         time.sleep(SWITCH_REBOOT)
@@ -88,4 +88,4 @@ def test_node_whose_port_returns_last_after_a_reboot_of_the_switch_is_not_fenced
         cluster.wait_formed()
         returned = time.monotonic()
         assert env.wait_for(lambda answer: answer.asked > returned + LEASE).pid != first.pid
-        assert fence.off == started_late, env.logs()
+        assert fence.off == [], env.logs()
