@@ -11,6 +11,7 @@ from aisexec.services.fencing.power_restore import RESTORE_TIMEOUT, RETRY_INTERV
 from aisexec.services.ledger.engine import Ledger
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.fence_hardware import FenceHardware
+from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.faults import make_plan
 from aisexec_tools.sim.plans.plan import PlanError, parse
 from aisexec_tools.sim.plans.slow_fences import FIRST_SEED
@@ -122,8 +123,8 @@ def test_fresh_term_cancels_and_needs_a_new_off():
     cluster.node("gamma").start()
     assert gets_proof(cluster)
     assert fences(cluster).decision.lineage > lineage
-    _, second = cluster.fence_devices.slow_offs
-    assert first.agent_ended_at < first.acts_at <= second.agent_ended_at
+    last = cluster.fence_devices.slow_offs[-1]
+    assert first.agent_ended_at < first.acts_at <= last.agent_ended_at
 
 
 def confirm_off(cluster):
@@ -250,6 +251,15 @@ def test_share_of_the_plans_has_a_slow_device_and_a_delay_that_fits(profile):
         assert 1 <= plan.fence.seconds <= 30
         assert len(plan.nodes) > 2 or (plan.fence.delay or FENCE_DELAY_MS / 1000) > plan.fence.seconds
         assert parse(plan.text()).fence == plan.fence
+
+
+@pytest.mark.tier("all")
+@pytest.mark.parametrize(
+    ("fault", "seed"),
+    [("fence-ends-with-lease", 297), ("fence-leaver-stays-off", 3159), ("fence-one-on", 3159)],
+)
+def test_generated_plan_finds_the_planted_fault(fault, seed):
+    assert run(make_plan(seed, profile="world"), mutation=fault).violation.property == "slow fences"
 
 
 @pytest.mark.parametrize("setting", ["speed=1", "seconds=-1", "seconds=nan", "delay=inf", "seconds"])
