@@ -289,8 +289,9 @@ class TestTwoServers:
         fences = [one["text"] for one in cluster.history(other(name)) if "powered off with" in one["text"]]
         assert "outlet" in fences[-1]
 
-    def test_primary_dies_and_its_board_answers(self, cluster):
-        name = cluster.primary
+    @pytest.mark.parametrize("role", ["replica", "primary"])
+    def test_server_dies_and_its_board_answers(self, cluster, role):
+        name = getattr(cluster, role)
         with survived(cluster, name, BEFORE_EXPIRY):
             cluster.servers.cut_power(name)
 
