@@ -10,6 +10,7 @@ import re
 from typing import Final
 
 from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.amf import NO_OP
 from aisexec_tools.sim.checkers.calls import Call, programs, snapshots_of
 from aisexec_tools.sim.checkers.index import Tenure, index, name
 from aisexec_tools.sim.checkers.standing import has_rival, is_majority, may_have_quorum, must_have_quorum
@@ -43,7 +44,7 @@ def check(history: History) -> None:
     calls = [call for program in programs(history, "amf") for call in program.calls.values()]
     _check_commanded(history, [call for call in calls if call.request == "amf.order"])
     orders = [call for call in calls if call.request == "amf.order" and call.about[0] in EFFECTS]
-    orders = [call for call in orders if call.done or call.answer is None or _is_pending(call)]
+    orders = [call for call in orders if _may_take_effect(call)]
     if not must_have_quorum(history) or not all(ENTITY.fullmatch(call.about[1]) for call in orders):
         return  # another name may denote the same entity
     for call in orders:
@@ -76,9 +77,9 @@ def _check_commanded(history: History, orders: list[Call]) -> None:
                 raise Violation(PROPERTY, text, (record,))
 
 
-def _is_pending(call: Call) -> bool:
-    """Return True if the response leaves open whether the command takes effect."""
-    return call.answer is not None and call.answer.error == CsError.TIMEOUT
+def _may_take_effect(call: Call) -> bool:
+    """Return False if a command was refused. One that confirms a setting still overrules an earlier one."""
+    return call.done or call.answer is None or call.answer.error in (CsError.TIMEOUT, NO_OP)
 
 
 def _tenures(history: History, call: Call) -> list[Tenure]:
