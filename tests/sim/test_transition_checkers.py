@@ -7,15 +7,17 @@ import pytest
 
 from aisexec.icmap import text
 from aisexec.services.durable.view_change import EPOCH_RINGS
-from aisexec_tools.sim.checkers import rolling_restart
-from aisexec_tools.sim.cluster.history import History, Notified, Snapshot, Violation
+from aisexec_tools.sim.checkers import boot_time, rolling_restart, slow_fences
+from aisexec_tools.sim.cluster.boots import BOOTS, FENCED_IN_BOOT
+from aisexec_tools.sim.cluster.fence_hardware import SlowOff
+from aisexec_tools.sim.cluster.history import Ended, History, Notified, Regular, Snapshot, Violation
 from aisexec_tools.sim.cluster.shutdowns import SHUTDOWNS, Exited
 from aisexec_tools.sim.durable import acknowledged, complete_state, go_on, two_disks
 from aisexec_tools.sim.durable.samples import Contents, DiskImage, DiskSample, State
 from aisexec_tools.sim.edits import newest_data, one_holder, undisturbed, unrelated
 from aisexec_tools.sim.edits.editions import Service
 from aisexec_tools.sim.edits.observations import CLUSTER, Holding, Maintenance, Observations, Restart, Sample
-from aisexec_tools.sim.services.amf import restarted
+from aisexec_tools.sim.services.amf import foreign_mounts, restarted
 
 NODES = 1, 2, 3
 JOB = 7
@@ -80,7 +82,33 @@ def starts(*services):
     return three_nodes(records=records)
 
 
+def ring(at, members, joined=()):
+    return Regular(at=at, incarnation=(1, 0), ring=None, members=members, left=(), joined=joined)
+
+
+def foreign_mount(ending):
+    """Return a history in which an operator mounts a disk in a calm cluster, until the event `ending`."""
+    events = [Notified(50, (1, 0), 0, foreign_mounts.MOUNTED, ()), Notified(60, (1, 0), 0, ending, ())]
+    return three_nodes(records=[ring(1, NODES), *events])
+
+
+def late_boot(fenced_at):
+    """Return a history in which node 3 shuts down at the time 10, and is fenced while it boots."""
+    events = {BOOTS: 20, "off": fenced_at, FENCED_IN_BOOT: fenced_at}
+    records = [Notified(at, (3, 0), 0, event, ()) for event, at in events.items()]
+    return three_nodes(records=[Ended(10, (3, 0), "leave"), *records])
+
+
+def slow_off(returns_at):
+    """Return a history in which a device needs from the time 20 until 40 to power node 3 off."""
+    off = SlowOff(at=20, caller=(1, 0), nodeid=3, acts_at=40, reboots=False)
+    return three_nodes(records=[ring(10, (1, 2)), ring(returns_at, NODES, joined=(3,))], slow_offs=[off])
+
+
 PAIRS = {
+    "unmounted by a probe": (foreign_mounts, foreign_mount("off"), foreign_mount(foreign_mounts.UNMOUNTED)),
+    "fenced while it boots": (boot_time, late_boot(fenced_at=320), late_boot(fenced_at=30)),
+    "an off outlasts the return": (slow_fences, slow_off(returns_at=50), slow_off(returns_at=30)),
     "no state during a copy": (complete_state, next_view({JOB}), next_view(None)),
     "a new state lacks a job": (complete_state, next_view({JOB}), next_view(set())),
     "go-on drops a job": (go_on, forced_view({JOB}), forced_view(set())),

@@ -9,7 +9,9 @@ from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.checkers.calls import snapshots_of
 from aisexec_tools.sim.cluster.history import History, Notified, Regular, Violation
 from aisexec_tools.sim.services.amf.cluster import FILES
-from aisexec_tools.sim.services.amf.copies import CALM_TIME, PROPERTY
+from aisexec_tools.sim.services.amf.copies import CALM_TIME
+
+PROPERTY = "foreign mounts"
 
 MOUNTED: Final = "mounted by hand"
 UNMOUNTED: Final = "foreign mount ended"

@@ -426,22 +426,22 @@ def _amf_probe_stops() -> Patches:
     return [(Sweeper, "_on_periodic_result", Sweeper._on_stray_in_the_way)]
 
 
-@mutation("amf-disk-unprobed", "a node does not look for foreign mounts", "copies")
+@mutation("amf-disk-unprobed", "a node does not look for foreign mounts", "foreign mounts")
 def _amf_disk_unprobed() -> Patches:
     return [(Sweeper, "_on_lookup_round", lambda self, timer: None)]
 
 
-@mutation("amf-probe-unmounts", "a periodic probe unmounts the disk that it finds", "copies")
+@mutation("amf-probe-unmounts", "a periodic probe unmounts the disk that it finds", "foreign mounts")
 def _amf_probe_unmounts() -> Patches:
     return [(Sweeper, "_may_unmount", lambda self, record: True)]
 
 
-@mutation("amf-fstab-mount-stays", "a starting daemon leaves a foreign mount", "copies")
+@mutation("amf-fstab-mount-stays", "a starting daemon leaves a foreign mount", "foreign mounts")
 def _amf_fstab_mount_stays() -> Patches:
     return [(Sweeper, "_may_unmount", lambda self, record: False)]
 
 
-@mutation("amf-start-beside-mount", "a start ignores another node's foreign mount", "copies")
+@mutation("amf-start-beside-mount", "a start ignores another node's foreign mount", "foreign mounts")
 def _amf_start_beside_mount() -> Patches:
     return [(Outlook, "node_with_disk_of", lambda self, service: 0)]
 
