@@ -259,7 +259,9 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
     ),
     ErrorCleared: lambda m: _Fields(Function.ERROR, unit=m.unit, instance=m.component),
     FailbackDue: lambda m: _Fields(Function.CONTINUE, detail=_FAILBACK_DUE, unit=m.unit),
-    FailuresCounted: lambda m: _Fields(Function.CONTINUE, m.failures, _FAILURES, m.unit),
+    FailuresCounted: lambda m: _Fields(
+        Function.CONTINUE, m.failures, _FAILURES, m.unit, payload=_pack_text(m.start_failure)
+    ),
     AdminCommand: lambda m: _Fields(
         Function.ADMIN, m.destination, m.operation, m.target.number, m.target.entity
     ),
@@ -312,7 +314,7 @@ def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
         reason = _unpack_text(payload)
         return TroubleReport(op.unit, reason, bool(op.number), bool(op.instance), decode_trouble(reason))
     if op.detail == _FAILURES:
-        return FailuresCounted(op.unit, op.number)
+        return FailuresCounted(op.unit, op.number, _unpack_text(payload))
     if op.detail == _KEEP:
         return Keep(op.number, _unpack_numbers(payload))
     if op.detail == _DISK_CLAIMS:

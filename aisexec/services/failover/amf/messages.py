@@ -443,6 +443,8 @@ class FailuresCounted(NamedTuple):
 
     unit: int
     failures: int
+    start_failure: str = ""
+    """How the unit's last start has failed or its disk has died, or "". Needs LEVEL_1_9_0."""
 
 
 # Replicas.

@@ -13,12 +13,12 @@ from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.observer import Observer
 from aisexec.services.failover.amf.health.replicas import UNSCORED
 from aisexec.services.failover.amf.health.role_checks import NO_ROOM_TO_ELECT
-from aisexec.services.failover.amf.health.targets import reachable, takeover_problem
+from aisexec.services.failover.amf.health.targets import expected_failure, reachable, takeover_problem
 from aisexec.services.failover.amf.health.view import View
 from aisexec.services.failover.amf.table.forecast import plan_without
 from aisexec.services.failover.amf.table.records import ACTIVE, Plan
-from aisexec.services.failover.amf.table.role_checks import takeover_doubt, with_needed
-from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.failover.amf.table.role_checks import with_needed
+from aisexec.services.failover.amf.table.state import Table, has_single_active
 from aisexec.services.ledger.charter import Use
 from aisexec_ipc.layouts.amf import Entity, HaState, Row
 from aisexec_ipc.status.health import Release
@@ -61,6 +61,7 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
     awaited = sorted({*lost, *takeover.ledger.decision.awaited(Use.SERVICES)})
     releases = {nodeid: health.release_of(nodeid) for nodeid in awaited}
     seconds = _seconds(table, takeover, moves, lost, awaited)
+    doubted = [move.target for move in moves if move.target and expected_failure(table, move.target)]
     for row, source, target in moves:
         # The slowest wait decides. Among equal ones, the note names a node that has the service or its disk.
         waits = [(release, nodeid == source.nodeid, nodeid) for nodeid, release in releases.items()]
@@ -81,7 +82,7 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
             yield row._replace(note=f"nobody: {target.label} has not yet been added")
         elif needs_election and view.is_leader_key_blocked:
             yield row._replace(note=f"nobody: {NO_ROOM_TO_ELECT}")
-        elif doubt := _doubt(table, cluster.groups[source.group], moves):
+        elif doubt := _doubt(table, target, doubted):
             yield row._replace(note=doubt)
         elif release is Release.OPERATOR:
             note = f"nobody until {takeover.ledger.fences.name_of(nodeid)} is confirmed off"
@@ -95,11 +96,13 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
             yield row._replace(note=target.label, nodeid=target.nodeid, presence=release, after=after)
 
 
-def _doubt(table: Table, own: Group, moves: list[Move]) -> str:
-    """Return the note for a service that depends on a move to a node whose takeover check fails."""
-    for target in (move.target for move in moves if move.target is not None):
+def _doubt(table: Table, own: Unit, doubted: list[Unit]) -> str:
+    """Return the note for a move to `own`, if it depends on a move to one of the `doubted` units."""
+    needed = {group.number for group in with_needed(table, table.cluster.groups[own.group])}
+    for target in doubted:
         group = table.cluster.groups[target.group]
-        if (doubt := takeover_doubt(table, target)) and group in with_needed(table, own):
+        if group.number in needed and (target.nodeid == own.nodeid or has_single_active(group)):
+            doubt = expected_failure(table, target)
             attempt = "" if group.leader_check else "; the cluster would still try"
             return f"nobody: {target.label} cannot take {group.label} over ({doubt}){attempt}"
     return ""

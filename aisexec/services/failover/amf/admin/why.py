@@ -13,6 +13,7 @@ from aisexec.services.failover.amf.admin.why_placed import why_placed
 from aisexec.services.failover.amf.admin.why_replicas import data_note, why_not_promoted
 from aisexec.services.failover.amf.admin.why_unfit import why_unfit
 from aisexec.services.failover.amf.names import EntityRef, in_words, units_of
+from aisexec.services.failover.amf.table.failures import start_failure
 from aisexec.services.failover.amf.table.fitness import shortfalls
 from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.failover.amf.table.role_checks import leader_problem, takeover_doubt
@@ -101,6 +102,9 @@ def _why_failures(table: Table, group: Group) -> Iterator[str]:
         moves = f"It moves at {threshold} if a node is below that" if threshold else "They do not move it"
         ends = f"expires {timeout:g} s after the last failure" if timeout else "stays until it is cleared"
         yield f"Failures: {', '.join(counts)}. {moves}. A count {ends}."
+    for unit in (table.cluster.units[number] for number in group.units):
+        if unit.nodeid in table.present and (reason := start_failure(table, unit.number)):
+            yield f"{unit.label} is not a working standby ({reason}), so it is tried last."
 
 
 def _why_held_back(table: Table, instance: Instance) -> Iterator[str]:

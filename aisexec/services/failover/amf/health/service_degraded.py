@@ -12,7 +12,7 @@ from aisexec.services.failover.amf.health.service_facts import ServiceFacts, lis
 from aisexec.services.failover.amf.health.targets import NO_VOTE, clear_unit, remedy, repair_shortfall
 from aisexec.services.failover.amf.health.view import Verdict
 from aisexec.services.failover.amf.messages import FIT, TroubleCause
-from aisexec.services.failover.amf.table.failures import is_exhausted
+from aisexec.services.failover.amf.table.failures import is_exhausted, start_failure
 from aisexec.services.failover.amf.table.records import MAKE_IT_A_STEP
 from aisexec.services.failover.amf.table.state import has_single_active
 from aisexec_ipc.layouts.amf import Entity
@@ -170,7 +170,7 @@ def _may_be_split(service: ServiceFacts) -> Verdict | None:
 def _faulty_unit(service: ServiceFacts) -> Verdict | None:
     table = service.table
     for unit in service.present:
-        if fault := table.units[unit.number].fault:
+        if fault := table.units[unit.number].fault or start_failure(table, unit.number):
             reason = f"It has failed on {unit.label}: {fault}."
             return Verdict(Health.DEGRADED, reason, clear_unit(table, unit))
         if trouble := table.troubles.get(unit.number):

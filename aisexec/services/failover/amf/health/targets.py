@@ -10,6 +10,7 @@ from aisexec.services.failover.amf.health.nodes import SAME_DEFINITIONS, clear_n
 from aisexec.services.failover.amf.health.replicas import repair_replica, replica_problem
 from aisexec.services.failover.amf.health.view import View
 from aisexec.services.failover.amf.messages import FIT, Shortfall
+from aisexec.services.failover.amf.table.failures import start_failure
 from aisexec.services.failover.amf.table.role_checks import takeover_doubt
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Entity
@@ -68,7 +69,12 @@ def _own_problem(table: Table, unit: Unit) -> str:
         return problem
     if table.is_in_maintenance(unit.nodeid):
         return "the node is in maintenance"
-    if problem := table.fitness.get(unit.number, FIT).reason:
+    return expected_failure(table, unit) or ("" if unit.replica is None else replica_problem(table, unit))
+
+
+def expected_failure(table: Table, unit: Unit) -> str:
+    """Return why a takeover by a unit should fail although the scheduler may try it, or ""."""
+    if problem := table.fitness.get(unit.number, FIT).reason or start_failure(table, unit.number):
         return problem
     trouble = table.troubles.get(unit.number)
     # Replicas and SA-aware units run even as standbys, so any trouble is an obstacle to their takeover. Other
@@ -76,7 +82,7 @@ def _own_problem(table: Table, unit: Unit) -> str:
     # otherwise it is a past restart loop, which does not prevent a start.
     if trouble and (trouble.has_failed or trouble.is_unknown or unit.replica or unit.is_sa_aware):
         return trouble.reason
-    return takeover_doubt(table, unit) or ("" if unit.replica is None else replica_problem(table, unit))
+    return takeover_doubt(table, unit)
 
 
 def repair_shortfall(shortfall: Shortfall, *names: str) -> Advice:
@@ -128,6 +134,8 @@ def _remedy(view: View, unit: Unit) -> tuple[int, Advice]:
     fitness = table.fitness.get(unit.number, FIT)
     if fitness.reason:
         return 2, repair_shortfall(fitness.shortfall, unit.label)
+    if start_failure(table, unit.number):
+        return 2, clear_unit(table, unit)
     if takeover_doubt(table, unit):
         return 2, repair_replica(table, unit) or repair_shortfall(Shortfall.CHECK, unit.label)
     return 2, repair_replica(table, unit)

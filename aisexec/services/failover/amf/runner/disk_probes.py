@@ -52,6 +52,11 @@ class DiskProbes:
         """Describe each disk whose latest read hangs or has failed."""
         return (f"{short_name(name)} {one.problem}" for name, one in self._probes.items() if one.problem)
 
+    def is_dead(self, component: Component) -> bool:
+        """Return True if so many reads of a step's disk have failed that the service leaves the node."""
+        probe = self._probes.get(component.name)
+        return probe is not None and probe.errors >= ERRORS_MAX
+
     def start(self, component: Component) -> None:
         """Begin probing a running step, if it mounts a disk."""
         self.stop(component)
@@ -102,7 +107,7 @@ class DiskProbes:
         probe.errors = probe.errors + 1 if result.error else 0
         self._set_problem(probe, result.error and f"cannot read {device}: {result.error}")
         # Without quorum no node would take over, and this one could not start the service again.
-        if probe.errors >= ERRORS_MAX and self._env.host.mode is Mode.RUN:
+        if self.is_dead(probe.component) and self._env.host.mode is Mode.RUN:
             return Fault(probe.component, probe.problem, Recovery.COMPONENT_FAILOVER)
         if probe.errors:
             self._schedule(probe, RETRY_DELAY)

@@ -96,11 +96,18 @@ class FailureCount:
         self._failed_at = -inf
         self._steps: set[str] = set()
         """The steps that the latest failure has affected."""
+        self.broken_steps: dict[str, str] = {}
+        """The reason for each step whose last start has failed or whose disk has died.
+
+        The entries expire with the count.
+        """
 
     def add(self, step: str, group: Group, now: float) -> None:
         """Count the failure of a step, unless it is part of the latest failure."""
-        if step in self._steps or now >= self._failed_at + SETTLING_TIME or not self.value(group, now):
-            self._count = self.value(group, now) + 1
+        if not self.value(group, now):
+            self.clear()
+        if step in self._steps or now >= self._failed_at + SETTLING_TIME:
+            self._count += 1
             self._failed_at = now
             self._steps = set()
         self._steps.add(step)

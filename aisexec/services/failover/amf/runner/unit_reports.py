@@ -7,6 +7,7 @@ from math import inf
 from typing import Final
 
 from aisexec.config.types.cluster import Component
+from aisexec.services.base.messages import LEVEL_1_9_0
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.limits import TEXT_MAX, TROUBLE_DELAY
@@ -125,13 +126,27 @@ class UnitReporter:
         unit = self._unit
         host = self._env.host
         failures = unit.failures
-        is_known = failures == host.table.failures.get(unit.config.number, 0)
+        number = unit.config.number
+        report = FailuresCounted(number, failures, self._start_failure() if failures else "")
+        table = host.table
+        is_known = report == (number, table.failures.get(number, 0), table.start_failures.get(number, ""))
         if not is_known and self._failures_expiry is not None:
             self._failures_expiry.cancel()  # a reload may have shortened `failure_timeout`
         left = unit.escalation.failures.expires_at(unit.group) - host.context.now if failures else inf
         if left < inf and (self._failures_expiry is None or not self._failures_expiry.pending):
             self._failures_expiry = host.context.call_later(left + TROUBLE_DELAY, self.report_failures)
-        return None if is_known else FailuresCounted(unit.config.number, failures)
+        return None if is_known else report
+
+    def _start_failure(self) -> str:
+        reasons = self._unit.escalation.failures.broken_steps.values()
+        if not reasons or self._env.host.table.protocol_level < LEVEL_1_9_0:
+            return ""
+        return self._as_delivered(next(reversed(reasons)))
+
+    def _as_delivered(self, reason: str) -> str:
+        """Return a reason without secrets, and cut so that the table will have exactly this text."""
+        reason = without_secrets(self._unit, reason)
+        return reason.encode("utf-8", "backslashreplace")[:TEXT_MAX].decode("utf-8", "ignore")
 
     def report_trouble(self) -> None:
         """Send a `TroubleReport` if the unit's current problem differs from the one in the table.
@@ -146,8 +161,7 @@ class UnitReporter:
         report = trouble_of(self._unit)
         known = host.table.troubles.get(config.number)
         if reason := report.reason:
-            reason = without_secrets(self._unit, reason)
-            reason = reason.encode("utf-8", "backslashreplace")[:TEXT_MAX].decode("utf-8", "ignore")
+            reason = self._as_delivered(reason)
             report = report._replace(reason=reason)
         loop_left = self._unit.escalation.loop.seconds_left(host.context.now)
         if loop_left and (self._loop_end is None or not self._loop_end.pending):

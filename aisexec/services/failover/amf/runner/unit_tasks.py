@@ -168,6 +168,8 @@ class UnitTasks:
         for step in batch:
             if problems.get(step.name) == "":
                 unit.escalation.started_at[step.name] = self._now
+                if unit.escalation.failures.broken_steps.pop(step.name, ""):
+                    self._reporter.report_failures()
                 self.keep_across_restart(step)
                 unit.checks.start(step)
             else:
@@ -195,7 +197,10 @@ class UnitTasks:
         failed = [step for step in stopped if step.name in problems]
         for step in failed:
             if failures[step.name] >= step.attempts + step.late_attempts:
-                yield from self._fail(f"{short_name(step.name)} failed to start: {problems[step.name]}")
+                reason = f"{short_name(step.name)} failed to start: {problems[step.name]}"
+                if not unit.lacks_device:
+                    self._remember_as_broken(step, reason)
+                yield from self._fail(reason)
                 return
             if failures[step.name] >= step.attempts:
                 unit.start_delay = max(unit.start_delay, step.pause)
@@ -308,6 +313,8 @@ class UnitTasks:
         reason = f"{short_name(component.name)} {fault.reason}"
         recovery = unit.escalation.choose(fault, self._now, by_windows=not unit.counts_failures)
         self._count_failure(component)
+        if unit.checks.disks.is_dead(component):
+            self._remember_as_broken(component, reason)
         is_exhausted = 0 < unit.group.migration_threshold <= unit.failures
         if is_exhausted and recovery in RESTARTS:
             if unit.mode is Mode.RUN and has_better_node(self._env.host.table, unit.config):  # needs a term
@@ -332,6 +339,10 @@ class UnitTasks:
         if self._unit.counts_failures:
             self._unit.escalation.failures.add(component.name, self._unit.group, self._now)
             self._reporter.report_failures()
+
+    def _remember_as_broken(self, component: Component, reason: str) -> None:
+        self._unit.escalation.failures.broken_steps[component.name] = reason
+        self._reporter.report_failures()
 
     def drop_external(self, component: Component) -> None:
         """Forget an externally started component that is no longer registered, and report that."""

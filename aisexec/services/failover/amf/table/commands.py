@@ -9,6 +9,7 @@ from aisexec.config.types.cluster import Group
 from aisexec.services.failover.amf.messages import AdminCommand
 from aisexec.services.failover.amf.names import EntityRef, units_of
 from aisexec.services.failover.amf.table import data_updates, updates
+from aisexec.services.failover.amf.table.failures import set_failures, start_failure
 from aisexec.services.failover.amf.table.preferences import note_operator_move
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
 from aisexec.services.failover.amf.table.stamps import Setting, Stamps
@@ -48,7 +49,7 @@ def units_to_swap(table: Table, command: AdminCommand) -> tuple[int | None, int 
     if standby is not None:
         return active, standby
     free = (unit for unit in units if unit not in plan and table.is_in_service(cluster.units[unit]))
-    return active, next(free, None)
+    return active, min(free, key=lambda unit: bool(start_failure(table, unit)), default=None)
 
 
 def is_setting(command: AdminCommand) -> bool:
@@ -94,7 +95,7 @@ def carry_out(table: Table, command: AdminCommand, time: int) -> None:
     elif operation is Operation.REPAIRED:
         for unit in units_of(table.cluster, target):
             table.units[unit].has_failed = False
-            table.failures.pop(unit, None)
+            set_failures(table, unit, 0)
             updates.repair_unit(table, unit)
         if target.entity is Entity.NODE:
             updates.set_node_fault(table, target.number, "")

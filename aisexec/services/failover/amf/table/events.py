@@ -168,6 +168,7 @@ def on_merge(table: Table) -> None:
     require_confirmations_again(table)
     forget_fitness(table)
     table.failures.clear()
+    table.start_failures.clear()
     table.troubles.clear()
 
 

@@ -2,16 +2,34 @@
 
 A unit is exhausted while its count is at or above the service's `migration_threshold`. Pacemaker bans such a
 node. Here it only becomes the last choice, so that a service with no better node keeps running.
+Among otherwise equal units, one whose last start has failed or whose disk has died comes last.
 """
 
 from __future__ import annotations
 
 from aisexec.config.types.cluster import Unit
+from aisexec.services.base.messages import LEVEL_1_9_0
 from aisexec.services.failover.amf.table.fitness import Choice, assess
 from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec.services.failover.amf.table.role_checks import leader_problem
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import HaState
+
+
+def set_failures(table: Table, unit: int, count: int, reason: str = "") -> None:
+    """Replace a unit's failure count and its `start_failure`."""
+    table.failures.pop(unit, None)
+    table.start_failures.pop(unit, None)
+    if count:
+        table.failures[unit] = count
+        if reason:
+            table.start_failures[unit] = reason
+
+
+def start_failure(table: Table, unit: int) -> str:
+    """Return how a unit's last start has failed or its disk has died, or ""."""
+    # A report that is in flight when an older member joins is delivered in the new ring.
+    return table.start_failures.get(unit, "") if table.protocol_level >= LEVEL_1_9_0 else ""
 
 
 def is_exhausted(table: Table, unit: int) -> bool:
@@ -21,16 +39,22 @@ def is_exhausted(table: Table, unit: int) -> bool:
 
 
 def by_failures(table: Table, choice: Choice) -> Choice:
-    """Reorder the inputs of placement so that exhausted units come last. Active units and replicas stay."""
+    """Reorder the inputs of placement so that failing units come last. Active units and replicas stay."""
+    if not table.failures:
+        return choice
     units, before, scores = choice
-    exhausted = {unit for unit in units if is_exhausted(table, unit)} if table.failures else set()
+    exhausted = {unit for unit in units if is_exhausted(table, unit)}
+    failed = {unit for unit in units if start_failure(table, unit)}
+    working = set(units) - exhausted - failed
 
-    def without_exhausted_standbys(roles: dict[int, HaState]) -> dict[int, HaState]:
-        return {unit: role for unit, role in roles.items() if role is ACTIVE or unit not in exhausted}
+    def without_failing_standbys(roles: dict[int, HaState]) -> dict[int, HaState]:
+        # A standby that no working unit can replace stays ahead of a unit that has only just failed.
+        dropped = exhausted | failed if working - roles.keys() else exhausted
+        return {unit: role for unit, role in roles.items() if role is ACTIVE or unit not in dropped}
 
-    if exhausted and scores is None:
-        before = {instance: without_exhausted_standbys(roles) for instance, roles in before.items()}
-    return Choice(sorted(units, key=exhausted.__contains__), before, scores)
+    if scores is None:
+        before = {instance: without_failing_standbys(roles) for instance, roles in before.items()}
+    return Choice(sorted(units, key=lambda unit: (unit in exhausted, unit in failed)), before, scores)
 
 
 def has_better_node(table: Table, unit: Unit) -> bool:

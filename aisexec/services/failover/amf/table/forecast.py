@@ -8,6 +8,7 @@ from typing import Final
 
 from aisexec.config.types.cluster import Group
 from aisexec.services.failover.amf.messages import FIT
+from aisexec.services.failover.amf.table.failures import start_failure
 from aisexec.services.failover.amf.table.preferences import decide
 from aisexec.services.failover.amf.table.records import NodeState, Plan
 from aisexec.services.failover.amf.table.role_checks import leaders, takeover_doubt
@@ -36,8 +37,7 @@ def plan_without(table: Table, groups: list[Group], lost: Set[int]) -> Plan:
         for group in groups:
             units = candidates(trial, group) if trial.present else []
             if units and leaders(table, group) and not leaders(trial, group):
-                # Assume that the election is won by a node whose takeover check passes.
-                elected = min(units, key=lambda unit: bool(takeover_doubt(table, table.cluster.units[unit])))
+                elected = min(units, key=lambda unit: _rank_in_election(table, unit))
                 trial.fitness[elected] = trial.fitness.get(elected, FIT)._replace(not_leading="")
             before = {instance: trial.plan[instance] for instance in group.instances}
             plan = decide(trial, group, units, before).plan
@@ -45,3 +45,9 @@ def plan_without(table: Table, groups: list[Group], lost: Set[int]) -> Plan:
         if trial.plan == earlier:
             break
     return trial.plan
+
+
+def _rank_in_election(table: Table, unit: int) -> tuple[bool, bool]:
+    """Assume that an election is won by a node that could take over, as the status does."""
+    problem = start_failure(table, unit) or table.fitness.get(unit, FIT).reason
+    return bool(takeover_doubt(table, table.cluster.units[unit])), bool(problem)

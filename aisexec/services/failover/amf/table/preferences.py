@@ -23,7 +23,7 @@ from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
-from aisexec.services.failover.amf.table.failures import by_failures, is_exhausted
+from aisexec.services.failover.amf.table.failures import by_failures, is_exhausted, start_failure
 from aisexec.services.failover.amf.table.fitness import Choice, by_fitness, by_leader, by_state_disk
 from aisexec.services.failover.amf.table.last_primary import by_last_primary
 from aisexec.services.failover.amf.table.placement import place
@@ -138,7 +138,8 @@ def _decide_among(table: Table, group: Group, units: Sequence[int], before: Plan
         is_spare = group.failback is None and roles.get(unit) is not STANDBY
         is_last = is_exhausted(table, unit)
         has_failed = table.units[unit].has_failed
-        return is_last, -len(followers), len(obstructs), len(displaces), has_failed, is_spare
+        cannot_start = bool(start_failure(table, unit))
+        return is_last, -len(followers), len(obstructs), len(displaces), cannot_start, has_failed, is_spare
 
     ranked = sorted(units, key=rank)
     sources = [unit for unit in reversed(units) if roles.get(unit) is ACTIVE] if instances else []
@@ -197,7 +198,8 @@ def _is_due(table: Table, group: Group, move: Move) -> bool:
     if group.number in with_dependencies(table.cluster, table.maintained):
         return False
     # A move for a follower that cannot run where it is counts as a failover.
-    if move.reason is not Reason.FOLLOWER and doubt_about_move(table, table.cluster.units[move.target]):
+    doubt = start_failure(table, move.target) or doubt_about_move(table, table.cluster.units[move.target])
+    if doubt and move.reason is not Reason.FOLLOWER:
         return False
     has_delay = move.reason is Reason.FAILBACK and group.failback
     if has_delay and table.units[move.target].failback is not Failback.DUE:

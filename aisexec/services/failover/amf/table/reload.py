@@ -123,6 +123,8 @@ def _copy_states(
             state.has_failed = False
         elif before in old.failures:  # the scheduler may run before the unit's node has repeated its count
             new.failures[after] = old.failures[before]
+            if before in old.start_failures:
+                new.start_failures[after] = old.start_failures[before]
         new.units[after] = state
         # A result from before a new leader check would count as a claim to be the leader.
         leader_check = new.cluster.groups[now.group].leader_check

@@ -133,6 +133,8 @@ class Table:
     """
     failures: dict[int, int] = field(default_factory=dict)
     """The failure count of each unit that has one. Snapshots omit it, and the nodes report it again."""
+    start_failures: dict[int, str] = field(default_factory=dict)
+    """The `FailuresCounted.start_failure` of each unit in `failures` that has one."""
     dirty_groups: dict[int, None] = field(default_factory=dict)
     """The groups that need scheduling, as an ordered set."""
     dirty_units: set[int] = field(default_factory=set)
@@ -169,6 +171,7 @@ class Table:
         self.rechecking = set()
         self.troubles = {}
         self.failures = {}
+        self.start_failures = {}
         self.dirty_units = set(range(len(self.units)))
         self._related = related_groups(self.cluster)
         self.mark_all_groups()

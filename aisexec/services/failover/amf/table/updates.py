@@ -23,6 +23,7 @@ from aisexec.services.failover.amf.messages import (
 from aisexec.services.failover.amf.names import EntityRef
 from aisexec.services.failover.amf.table.assignments import complete_if_confirmed, confirm, issue, release
 from aisexec.services.failover.amf.table.attributes import SCORE_PREFIX, AttributeKey
+from aisexec.services.failover.amf.table.failures import set_failures
 from aisexec.services.failover.amf.table.preferences import note_failure
 from aisexec.services.failover.amf.table.records import (
     ACTIVE,
@@ -254,11 +255,9 @@ def apply_report(table: Table, report: UnitReport, sender: int, time: int) -> No
             if reason:
                 trouble = Trouble(reason, report.has_failed, report.is_unknown, time, report.cause)
                 table.troubles[unit] = trouble
-        case FailuresCounted(unit, failures):
+        case FailuresCounted(unit, failures, start_failure):
             table.mark_group(table.cluster.units[unit].group)
-            table.failures.pop(unit, None)
-            if failures:
-                table.failures[unit] = failures
+            set_failures(table, unit, failures, start_failure)
         case FailbackDue(unit) if table.units[unit].failback is Failback.WAITING:
             table.units[unit].failback = Failback.DUE
             table.mark_group(table.cluster.units[unit].group)
