@@ -1,4 +1,4 @@
-"""Checks that a service moves at its `migration_threshold`, and that its failure counts expire."""
+"""Checks that a service moves at its `migration_threshold`, shows its failed starts, and lets counts expire."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import Final
 
+from aisexec.services.base.messages import LEVEL_1_9_0
+from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.checkers.index import name
 from aisexec_tools.sim.cluster.history import (
     Ended,
@@ -27,6 +29,9 @@ RESTART_TIME: Final = 1.5
 MARGIN: Final = 1.0
 """Seconds by which a sample or a daemon's count may lag behind a crash."""
 
+ATTEMPTS: Final = 2
+"""The failed starts in a row at which a service gives up on a node."""
+
 
 @dataclass(slots=True)
 class _Node:
@@ -40,6 +45,8 @@ class _Node:
     restarted_at: float = inf
     counted_at: float = inf
     """When the node's reported count last changed, or a step of the service last started or ended."""
+    idle: Snapshot | None = None
+    """The latest sample with a settled count, unless a step has started or ended since."""
 
 
 def check(history: History) -> None:
@@ -58,10 +65,12 @@ def check(history: History) -> None:
             if node is None or node.sample is None or _rules(node.sample) != _rules(record):
                 node = nodes[record.incarnation[0]] = _Node(record, counted_at=record.at)
             _on_sample(history, node, record)
+            _check_failed_starts(history, node, record)
         elif isinstance(record, Notified) and not record.pid and record.event in ("runs", "ended"):
             component, node = record.content[0], nodes.get(record.incarnation[0])
             if node and component.endswith(f"={COUNTED}"):
                 node.counted_at = record.at
+                node.idle = None
                 if component.startswith("safComp=program,"):
                     _on_program_event(node, record)
 
@@ -87,7 +96,7 @@ def _on_sample(history: History, node: _Node, record: Snapshot) -> None:
     before, node.sample = _count(node.sample), record
     threshold, timeout = record.content.migration_threshold, record.content.failure_timeout
     node.spares &= _spares(record)
-    if _count(record) != before or not before:
+    if _count(record) != before:
         node.counted_at = record.at
     if _count(record) < before:  # an operator may have cleared it
         node.crashes = []
@@ -95,10 +104,32 @@ def _on_sample(history: History, node: _Node, record: Snapshot) -> None:
         what = f"restarts {COUNTED!r} after {len(node.crashes)} crashes, although {min(node.spares)} is ready"
         raise Violation(PROPERTY, f"{name(record.incarnation)} {what}", tuple(node.crashes))
     # A failure just after the expiry leaves a count of 1 unchanged, and its step may be slow to stop.
-    is_overdue = timeout and record.at > node.counted_at + 2 * (timeout + MARGIN)
+    is_overdue = before and timeout and record.at > node.counted_at + 2 * (timeout + MARGIN)
     if is_overdue and not _is_delayed(history, node.counted_at, record.at):
         what = f"still counts failures of {COUNTED!r} after its failure_timeout"
         raise Violation(PROPERTY, f"{name(record.incarnation)} {what}", (record,))
+
+
+def _check_failed_starts(history: History, node: _Node, record: Snapshot) -> None:
+    """Check the status after a count has risen although no step has run, which only failed starts explain."""
+    if any(one.state is Health.UNKNOWN for one in record.content.health if one.name == COUNTED):
+        node.idle = None  # such a status may omit the counts
+        return
+    if record.at < node.counted_at + MARGIN:
+        return
+    if node.idle is None or _count(record) < _count(node.idle) + ATTEMPTS:
+        node.idle = record
+        return
+    if record.content.protocol_level < LEVEL_1_9_0 or _is_delayed(history, node.idle.at - MARGIN, record.at):
+        return
+    for service in (one for one in record.content.health if one.name == COUNTED):
+        if service.state is Health.HEALTHY or _own_names(record) & set(service.standby):
+            what = f"has failed to start {COUNTED!r}, but calls it healthy or lists itself as a standby"
+            raise Violation(PROPERTY, f"{name(record.incarnation)} {what}", (node.idle, record))
+
+
+def _own_names(record: Snapshot) -> set[str]:
+    return {f"{word}{record.incarnation[0]}" for word in ("node", "host")}
 
 
 def _is_delayed(history: History, begin: float, end: float) -> bool:
@@ -119,6 +150,6 @@ def _count(record: Snapshot) -> int:
 
 def _spares(record: Snapshot) -> set[str]:
     """Return the standbys that have no failure, if the service is active on the node of the sample."""
-    own = {f"{word}{record.incarnation[0]}" for word in ("node", "host")}
+    own = _own_names(record)
     health = (one for one in record.content.health if one.name == COUNTED and own & set(one.active))
     return {spare for one in health for spare in one.standby if spare not in one.failures}

@@ -242,6 +242,11 @@ def _amf_failures_add_up() -> Patches:
     return [(FailureCount, "expires_at", lambda self, group: float("inf"))]
 
 
+@mutation("amf-forgets-failed-start", "a node is a working standby after a failed start", "failure counts")
+def _amf_forgets_failed_start() -> Patches:
+    return [(UnitTasks, "_remember_as_broken", lambda *_: None)]
+
+
 @mutation("amf-failed-step-alone", "a failed step is restarted without the steps after it", "steps")
 def _amf_failed_step_alone() -> Patches:
     return [(UnitTasks, "stop_from", UnitTasks.stop)]
