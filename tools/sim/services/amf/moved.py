@@ -1,4 +1,4 @@
-"""Checks that a service moves at its `migration_threshold`, shows its failed starts, and lets counts expire."""
+"""Checks that a service moves at its `migration_threshold`, that failed starts show and counts expire."""
 
 from __future__ import annotations
 
