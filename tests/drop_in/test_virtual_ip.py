@@ -54,6 +54,22 @@ def create_cluster(page, servers):
     page.type("aisctl status --wait", "alpha")
 
 
+def add_takeover_check(page, servers):
+    """The check restarts nothing, finds a typo on the standby, and has the limit that the page states."""
+    alpha = servers["alpha"]
+    process = alpha.run("cat /run/nginx.pid")
+    page.write("node_check nginx {", "/root/amf.conf", "alpha")
+    page.type_with("aisctl config apply", "alpha", {"apply": "apply --yes"})
+    site = servers["beta"].path("/etc/nginx/sites-available/default")
+    for line in ("lisen 80", page.command("listen 192.0.2.10")):
+        site.write_text(f"server {{ {line}; }}")
+        assert "web      degraded" in page.type("aisctl status", "alpha", see="nginx.conf test failed")
+        assert alpha.call("aisctl service move web beta")[0] != 0
+        site.write_text(f"server {{ {page.command('listen 80')}; }}")
+        page.type("aisctl status", "alpha", see="web      healthy  alpha   beta")
+    assert alpha.run("cat /run/nginx.pid") == process
+
+
 def test_packages_have_the_program_that_the_real_fence_agent_calls(tmp_path):
     """The stand-in needs no program, so this test reads the real agent."""
     if platform.freedesktop_os_release().get("VERSION_CODENAME") != debian.RELEASES["12"]:
@@ -101,5 +117,7 @@ def test_virtual_ip_survives_a_crash(tmp_path):
         servers.switch_on("beta")
         page.type("aisctl status", "alpha", see="web      healthy  alpha   beta")
         wait_for_nginx_on(servers, "alpha")
+
+        add_takeover_check(page, servers)
         assert servers.fenced == [], "no running server was powered off"
         page.end()
