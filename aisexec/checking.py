@@ -17,6 +17,7 @@ from aisexec.config.machine import (
     harmless_mount_units,
     services_without_processes,
     this_machine,
+    validate_resource,
 )
 from aisexec.config.model import Effective
 from aisexec.config.objections import searching_files, strictly_effective
@@ -72,7 +73,7 @@ def read_configuration(
         machine = replace(machine, require_rdma_device=lambda: None, rdma_port=lambda address, index: None)
     if thoroughly:
         machine = replace(machine, describe_agent=describe_agent, describe_resource=cache(describe_resource))
-        machine = searching_files(machine)
+        machine = searching_files(replace(machine, validate_resource=validate_resource))
     return loaded, machine, strictly_effective(loaded, machine, strict, like_corosync=like_corosync)
 
 

@@ -8,7 +8,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-START: Final = "import sys; sys.path[:0] = {path!r}; from aisexec_guard.{module} import main; main()"
+START: Final = "import sys; sys.path[:0] = {path!r}; from {package}.{module} import main; main()"
 
 LIBRARY: Final = "jeepney"
 """The optional library that the guard imports on demand for D-Bus."""
@@ -17,13 +17,13 @@ AGENTS_COMMANDS: Final = Path(__file__).parents[1] / "libais" / "ocf" / "bin"
 """The directory of the commands that OCF agents call, under Pacemaker's names (see libais.ocf)."""
 
 
-def launch(module: str, *arguments: object) -> list[str]:
-    """Return the command that runs `main()` of a module of this package."""
+def launch(module: str, *arguments: object, package: str = "aisexec_guard") -> list[str]:
+    """Return the command that runs `main()` of a module of this package, or of one beside it."""
     path = [str(Path(__file__).parents[1])]
     library = find_spec(LIBRARY)
     if library is not None and library.origin is not None:
         path.append(str(Path(library.origin).parents[1]))
-    start = START.format(path=path, module=module)
+    start = START.format(path=path, package=package, module=module)
     return [sys.executable, "-I", "-S", "-c", start, *map(str, arguments)]
 
 

@@ -18,9 +18,10 @@ from aisexec.config.fstab import Fstab
 from aisexec.config.keyfile import KeyFileError, exposure, read_key
 from aisexec.config.limits import KEY_SIZE_MIN
 from aisexec.config.resolver import IPAddress, Resolver
-from aisexec.config.types.cluster import OCF_ROOT
+from aisexec.config.types.cluster import OCF_ROOT, Component
 from aisexec.config.types.expiry import Expiry
 from aisexec.config.types.mount_units import SHOW_MOUNT, MountKind, parse_mount_kinds
+from aisexec.config.types.prerequisites import VALIDATE, VALIDATION_FAILURES, Prerequisite, Unmet
 from aisexec.config.types.unit_properties import SHOW_UNIT_TYPE, is_service, parse_unit_types
 from aisexec.config.unit_directories import UnitDirectories
 from aisexec.net import _libcrypto
@@ -187,6 +188,10 @@ class Machine:
     """Returns when the gateway's certificates and those of its clients expire."""
     show_units_soon: Callable[[Sequence[str]], None] = _no_prefetch
     """Announces the systemd units that will be asked about, so that one command can show many."""
+    unmet: Callable[[Prerequisite], Unmet | None] | None = None
+    """Returns why a service's prerequisite is not met. It is None if the machine is not searched."""
+    validate_resource: Callable[[Component], str] = lambda step: ""
+    """Returns why an OCF agent's validate-all fails, or "" if it passes or agents are not queried."""
 
 
 def is_public(path: str) -> bool:
@@ -383,6 +388,28 @@ def describe_resource(program: str) -> str:
     """Return the output of an OCF resource agent's meta-data action."""
     environ = {**os.environ, "OCF_ROOT": OCF_ROOT, "OCF_RESOURCE_INSTANCE": "aisexec"}
     return _describe([program, "meta-data"], environ)
+
+
+def validate_resource(step: Component) -> str:
+    """Return why an OCF agent's validate-all action fails, or "". Agents assume that they run as root."""
+    import subprocess  # imported late because only agent checks need it
+
+    if os.geteuid():
+        return ""
+    environ = {**os.environ, "OCF_ROOT": OCF_ROOT, "OCF_RESOURCE_INSTANCE": "aisexec", **dict(step.env)}
+    command = [step.instantiate[0], VALIDATE]
+    try:
+        answer = subprocess.run(
+            command, stdin=subprocess.DEVNULL, capture_output=True, timeout=AGENT_TIMEOUT, env=environ
+        )
+    except subprocess.TimeoutExpired:
+        return "timed out"
+    except (OSError, ValueError):
+        return ""  # another check reports a missing agent
+    if answer.returncode not in VALIDATION_FAILURES:
+        return ""
+    last_line = answer.stderr.decode("utf-8", "replace").strip().rpartition("\n")[2]
+    return last_line.removeprefix("ocf-exit-reason:") or f"exit status {answer.returncode}"
 
 
 def services_without_processes(units: Sequence[str]) -> set[str]:

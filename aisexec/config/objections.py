@@ -23,6 +23,8 @@ from aisexec.config.unit_queries import UnitQueries
 
 def searching_files(machine: Machine) -> Machine:
     """Add the slow checks, such as in the files of systemd and DRBD. A start and a reload leave them out."""
+    from aisexec.config.inspection import Inspection  # imported late, because a start does not need it
+
     files = UnitFiles()
     queries = UnitQueries(files.may_be_group)
     return replace(
@@ -36,6 +38,7 @@ def searching_files(machine: Machine) -> Machine:
         login_command=files.login_command,
         ordered_after_daemon=files.ordered_after_daemon,
         own_unit=files.own_unit,
+        unmet=Inspection().unmet,
     )
 
 

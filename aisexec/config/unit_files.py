@@ -26,6 +26,13 @@ _NO_DEFAULTS: Final = re.compile(r"^\s*DefaultDependencies\s*=\s*(?:n|f|0|off)",
 _EXEC_START: Final = re.compile(r"^\s*ExecStart\s*=\s*[-+!:]*(.*)", re.MULTILINE)
 _LOGIN: Final = re.compile(r"""(?:^|bin/|exec |[;&|"'] *)(su|runuser)\s""")
 _ONESHOT: Final = re.compile(r"^\s*Type\s*=\s*oneshot", re.MULTILINE)
+_START_LINE: Final = re.compile(r"^[ \t]*ExecStart[ \t]*=(.*)", re.MULTILINE)
+_PLAIN_PROGRAM: Final = re.compile(r"[@+!:]*(/[\w/.+@-]+)(?:\s|$)")
+"""Matches an absolute path without quotes and specifiers. With the prefix "-", a program may be missing."""
+_OWN_FILES: Final = re.compile(
+    r"^\s*(?:Root(?:Directory|Image)|Bind\w*Paths|MountImages|Extension\w+)\s*=", re.MULTILINE
+)
+_EARLIER_WORK: Final = re.compile(r"^\s*(?:ExecStartPre|\w+MountsFor)\s*=", re.MULTILINE)
 _PATH: Final = re.compile(r"(?:^|=)(/\S+)")
 
 
@@ -81,6 +88,25 @@ class UnitFiles:
         """Return "su" or "runuser" if a unit's last `ExecStart=` runs that command, and otherwise ""."""
         commands = _EXEC_START.findall(self._directories.text(full_name(unit)))
         return match[1] if commands and (match := _LOGIN.search(commands[-1])) else ""
+
+    def is_masked(self, unit: str) -> bool:
+        """Return True if the file of the unit with this full name is a link to /dev/null."""
+        return any(realpath(path) == "/dev/null" for path in self._directories.files(unit)[:1])
+
+    def required_program(self, unit: str) -> str:
+        """Return the path of the program in a unit's first `ExecStart=`, or "" if that is uncertain."""
+        text = self._directories.text(unit)
+        first = ""
+        for line in map(str.strip, _START_LINE.findall(text)):
+            first = (first or line) if line else ""  # an empty line removes the earlier ones
+        match = _PLAIN_PROGRAM.match(first)
+        return match[1] if match and not _OWN_FILES.search(text) else ""
+
+    def starts_others_first(self, unit: str) -> bool:
+        """Return True if a command, a mount or another unit may provide a unit's program."""
+        text = self._directories.text(unit)
+        wanted = " ".join(_WANTS.findall(text)).split()
+        return bool(_EARLIER_WORK.search(text)) or any(not name.startswith("network") for name in wanted)
 
     def own_unit(self, command: Sequence[str]) -> OwnUnit | None:
         """Return the service unit that starts the program of a command at boot, or None.

@@ -32,7 +32,7 @@ from aisexec_guard._linux import (
     WDIOF_SETTIMEOUT,
     WDIOS_ENABLECARD,
 )
-from aisexec_guard.launch import AGENTS_COMMANDS
+from aisexec_guard.launch import AGENTS_COMMANDS, launch
 
 if TYPE_CHECKING:
     from aisexec.config.types.cluster import Component
@@ -134,6 +134,7 @@ class LocalMachine:
             "HA_SBIN_DIR": str(AGENTS_COMMANDS),
             "AISEXEC_PYTHON": sys.executable,
         }
+        self.inspector: tuple[str, ...] = tuple(launch("inspection", package="aisexec.config"))
         self.is_restarting = self.has_new_disk = self.is_first_start = self.has_earlier_guard = False
         self.handed_over = ""
 

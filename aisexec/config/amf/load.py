@@ -84,6 +84,7 @@ def build_cluster(
     from aisexec.config.amf.building import Builder
     from aisexec.config.amf.classes import add_cluster
     from aisexec.config.amf.groups import add_group
+    from aisexec.config.amf.local_checks import check_prerequisites
     from aisexec.config.amf.node_checks import add_node_check, warn_of_unused
     from aisexec.config.amf.relations import relate
     from aisexec.config.amf.route_sources import check_route_sources
@@ -119,6 +120,7 @@ def build_cluster(
         problems.warning(root.where, "alerts are sent only if the file defines a service", "add one")
     cluster = NOTHING if problems.errors else builder.cluster(**rest)
     _warn_of_disk_conflicts(root, cluster, problems)
+    check_prerequisites(root, cluster, builder)
     _warn_of_size(root, cluster, problems)
     return cluster
 

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from aisexec.config.amf.building import Builder, suggest
-from aisexec.config.amf.grammar import Item
+from aisexec.config.amf.grammar import Block, Item
 from aisexec.config.amf.pacemaker_only import check_agent, check_drbd
 from aisexec.config.amf.parameters import can_be_promoted, read_parameters
 from aisexec.config.amf.steps import Step
 from aisexec.config.fstab import FSTAB
-from aisexec.config.types.cluster import META, NODE_LIST, SHIPPED_SCRIPTS, Component, Kind, Node
+from aisexec.config.types.cluster import META, NODE_LIST, SHIPPED_SCRIPTS, Cluster, Component, Kind, Node
 from aisexec.config.types.disks import mount_unit_of, source_of
+from aisexec.config.types.prerequisites import VALIDATE, Need, first_agent, prerequisites
 
 
 def check_on_this_node(step: Step, component: Component, builder: Builder, *, follows_agent: bool) -> None:
@@ -49,6 +50,28 @@ def check_on_this_node(step: Step, component: Component, builder: Builder, *, fo
     if "directory" in step.lines:
         problem = machine.directory_problem(component.directory)
         _warn(step.lines["directory"], problem and f"{component.directory}: {problem}", "create it", builder)
+
+
+def check_prerequisites(root: Block, cluster: Cluster, builder: Builder) -> None:
+    """Warn of what only the whole file can decide, because another service may provide it."""
+    machine = builder.machine
+    if machine.unmet is None:
+        return
+    places = {block.name: block.where for block in root.named("service")}
+    for number, all_wanted in prerequisites(cluster, builder.here).items():
+        unit = cluster.units[number]
+        group = cluster.groups[unit.group]
+        where = places.get(group.label, root.where)
+        for wanted in all_wanted:
+            if wanted.need in (Need.USABLE_UNIT, Need.MOUNT_POINT) and (unmet := machine.unmet(wanted)):
+                builder.problems.warning(where, f"service {group.label}: {unmet.problem}", unmet.remedy)
+            agent = first_agent(unit.components) if wanted.need is Need.VALID_AGENT else None
+            # The agent of a copy or a replica needs variables that only the daemon has.
+            if agent is None or agent.standby or not group.is_single_copy:
+                continue
+            if problem := machine.validate_resource(agent):
+                what = f"service {group.label}: its agent's {VALIDATE} fails: {problem}"
+                builder.problems.warning(where, what, "provide what the agent needs")
 
 
 def check_fstab(item: Item, component: Component, builder: Builder, *, moves: bool) -> None:

@@ -131,6 +131,10 @@ class Machine(Protocol):
         """Environment variables that let OCF resource agents find the commands that talk to this daemon."""
 
     @property
+    def inspector(self) -> tuple[str, ...]:
+        """The command that checks the prerequisites of services. It is empty if the machine has no files."""
+
+    @property
     def is_restarting(self) -> bool:
         """True if the daemon is stopping in order to be restarted at once."""
 
@@ -228,6 +232,7 @@ class NoMachine:
     def __init__(self) -> None:
         self.programs: Programs = NoPrograms()
         self.agent_environment: Mapping[str, str] = {}
+        self.inspector: tuple[str, ...] = ()
         self.is_restarting = self.has_new_disk = self.is_first_start = self.has_earlier_guard = False
         self.handed_over = ""
         self.state_dir = "/var/lib/corosync"

@@ -27,6 +27,7 @@ from aisexec.config.types.options import (
     FileTask,
     Reconfiguration,
 )
+from aisexec.services.base.accepted import key_of_all, load_accepted, store_accepted
 from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Request, Service
@@ -329,7 +330,15 @@ class Distribution(Service):
         self.catalogue.adopt([Revision(n, message.generation, text, previous.get(n)) for n, text in files])
         if self._round is not None:
             self._round.on_commit(sender, message)
+        if proposal.message.allows_missing and AMF_CONF in dict(files):
+            self._accept_missing(proposal.checked)
         self._load(proposal.checked)
+
+    def _accept_missing(self, new: Reconfiguration) -> None:
+        """Tell the start checks of `--allow-missing`. The removal of a node sets that flag by itself."""
+        if self.context.options.addresses.keys() <= new.options.addresses.keys():
+            machine = self.context.machine
+            store_accepted(machine, load_accepted(machine) | {key_of_all(new.options.amf.digest)})
 
     def _load(self, new: Reconfiguration) -> None:
         revision = self.catalogue.revisions.get(AMF_CONF)

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from aisexec.services.failover.amf.limits import TEXT_MAX
 from aisexec.services.failover.amf.messages import TroubleCause
 
 _WHOLE_REASONS: Final[Mapping[TroubleCause, str]] = {
@@ -29,6 +30,14 @@ _PHRASES: Final[Mapping[TroubleCause, str]] = {
 }
 """The causes whose reason has a subject before the phrase, or details after it."""
 
+_FINDINGS: Final[Mapping[TroubleCause, str]] = {
+    TroubleCause.MAY_NOT_START: "its start may fail: ",
+    TroubleCause.STARTS_AT_BOOT: "a boot would start it outside cluster control: ",
+    TroubleCause.UNCHECKED: "its start checks have no result: ",
+}
+"""The causes whose reason begins with the phrase, and ends with a remedy."""
+_BEFORE_REMEDY: Final = "; "
+
 _PLANNED_RESTART: Final = "restarting "
 
 STUCK_NODE_FAULT: Final = "it cannot stop a service"
@@ -42,10 +51,26 @@ def encode_trouble(cause: TroubleCause, subject: str = "", details: str = "") ->
     return subject + _PHRASES[cause] + details
 
 
+def encode_finding(cause: TroubleCause, problem: str, remedy: str) -> str:
+    """Return the reason for a finding of the start checks. A long problem is cut, to keep the remedy."""
+    end = (_BEFORE_REMEDY + remedy).encode("utf-8", "backslashreplace")[: TEXT_MAX // 2]
+    start = (_FINDINGS[cause] + problem).encode("utf-8", "backslashreplace")[: TEXT_MAX - len(end)]
+    return (start + end).decode("utf-8", "ignore")
+
+
+def decode_finding(reason: str) -> tuple[str, str]:
+    """Return the description and the remedy of a finding."""
+    description, _, remedy = reason.rpartition(_BEFORE_REMEDY)
+    return description, remedy
+
+
 def decode_trouble(reason: str) -> TroubleCause:
     """Return the cause of a `TroubleReport`. The first phrase counts, because details can quote any text."""
     for cause, text in _WHOLE_REASONS.items():
         if reason == text:
+            return cause
+    for cause, text in _FINDINGS.items():
+        if reason.startswith(text):
             return cause
     positions = {cause: reason.find(phrase) for cause, phrase in _PHRASES.items() if phrase in reason}
     return min(positions, key=positions.__getitem__, default=TroubleCause.OTHER)

@@ -63,6 +63,7 @@ from aisexec.services.failover.amf.reports import Reports
 from aisexec.services.failover.amf.routing import Router
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.node_fitness import NodeFitness
+from aisexec.services.failover.amf.runner.start_checks import StartChecks
 from aisexec.services.failover.amf.table import events
 from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.failover.amf.table.reload import migrate
@@ -146,6 +147,7 @@ class Amf(Service):
             context, status.table, self._reports, self.settle, lambda: status.is_guard_ready, history
         )
         self._fitness = NodeFitness(local, lambda: status.synchronised and status.participates)
+        self._start_checks = StartChecks(local)
 
         # The coordination with the other nodes.
         self.sync = sync = TableSync(context, status)
@@ -328,6 +330,7 @@ class Amf(Service):
             # These queries run through the guard, which accepts requests from now on.
             self._takeover.stop_times.read()
             self._takeover.disks.mount_units.read()
+            self._start_checks.on_guard_ready()
         self._self_fencing.after_guard_event(event)
         self._supervisor.after_guard_event(event)
 
@@ -473,6 +476,8 @@ class Amf(Service):
         with self._handling():
             if new.amf != self.table.cluster:
                 self._reload(new.amf)
+            else:
+                self._start_checks.load()
 
     def on_definitions_changed(self) -> None:
         with self._handling():
@@ -526,6 +531,7 @@ class Amf(Service):
         self._old_guards.on_new_table()
         self._takeover.stop_times.read()
         self._fitness.load()
+        self._start_checks.load()
         self._replicas.on_reload()
         self._reports.send_due()
         self._outages.clear()
@@ -639,6 +645,7 @@ class Amf(Service):
         self._outbox.closed = False
         # The reports must precede the hello, because the hello lets the coordinator assign work.
         self._reports.on_new_ring()
+        self._start_checks.on_new_ring()
         self._fitness.report_all()
         self._supervisor.update_lease()
         if self.table.cluster.units:

@@ -420,6 +420,17 @@ class TroubleCause(Enum):
     """A systemd unit only groups others, which the cluster does not supervise."""
     CHECK_STARTS_PROCESSES = auto()
     """A node check keeps leaving processes running."""
+    MAY_NOT_START = auto()
+    """The node lacks something that the unit's start needs."""
+    STARTS_AT_BOOT = auto()
+    """The node's next boot would start one of the unit's steps."""
+    UNCHECKED = auto()
+    """A start check has hung or crashed."""
+
+    @property
+    def is_finding(self) -> bool:
+        """True if the start checks report this cause. It needs LEVEL_1_9_0."""
+        return self in (TroubleCause.MAY_NOT_START, TroubleCause.STARTS_AT_BOOT, TroubleCause.UNCHECKED)
 
 
 class TroubleReport(NamedTuple):

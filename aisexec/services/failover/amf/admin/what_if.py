@@ -10,6 +10,7 @@ from aisexec.config.types.cluster import Group, Instance, Unit
 from aisexec.config.types.failover_time import failover_times
 from aisexec.config.types.stop_time import with_awaited
 from aisexec.services.failover.amf.cluster.takeover import Takeover
+from aisexec.services.failover.amf.health.findings import start_doubt
 from aisexec.services.failover.amf.health.observer import Observer
 from aisexec.services.failover.amf.health.replicas import UNSCORED
 from aisexec.services.failover.amf.health.role_checks import NO_ROOM_TO_ELECT
@@ -61,7 +62,7 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
     awaited = sorted({*lost, *takeover.ledger.decision.awaited(Use.SERVICES)})
     releases = {nodeid: health.release_of(nodeid) for nodeid in awaited}
     seconds = _seconds(table, takeover, moves, lost, awaited)
-    doubted = [move.target for move in moves if move.target and expected_failure(table, move.target)]
+    doubted = [move.target for move in moves if move.target and _why_doubted(table, move.target)]
     for row, source, target in moves:
         # The slowest wait decides. Among equal ones, the note names a node that has the service or its disk.
         waits = [(release, nodeid == source.nodeid, nodeid) for nodeid, release in releases.items()]
@@ -96,13 +97,17 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
             yield row._replace(note=target.label, nodeid=target.nodeid, presence=release, after=after)
 
 
+def _why_doubted(table: Table, target: Unit) -> str:
+    return expected_failure(table, target) or start_doubt(table, target)
+
+
 def _doubt(table: Table, own: Unit, doubted: list[Unit]) -> str:
     """Return the note for a move to `own`, if it depends on a move to one of the `doubted` units."""
     needed = {group.number for group in with_needed(table, table.cluster.groups[own.group])}
     for target in doubted:
         group = table.cluster.groups[target.group]
         if group.number in needed and (target.nodeid == own.nodeid or has_single_active(group)):
-            doubt = expected_failure(table, target)
+            doubt = _why_doubted(table, target)
             attempt = "" if group.leader_check else "; the cluster would still try"
             return f"nobody: {target.label} cannot take {group.label} over ({doubt}){attempt}"
     return ""

@@ -35,6 +35,12 @@ class SerialActions:
         """The requests of each OCF resource, by component name. The guard is executing the first."""
         self._executing: dict[int, deque[_Request]] = {}
         """Maps the number of each request that the guard is executing to the queue that the request heads."""
+        self.on_action: Callable[[str], None] = lambda resource: None
+        """Gets the component's name before an agent's action is sent or queued."""
+
+    def is_acting(self, resource: str) -> bool:
+        """Return True if the guard is executing an action of the OCF resource with this component name."""
+        return bool(self._queues.get(resource))
 
     def __getattr__(self, name: str) -> Any:
         """Pass the requests that never run an agent straight to the guard."""
@@ -47,6 +53,7 @@ class SerialActions:
         if not resource:
             send()
             return
+        self.on_action(resource)
         queue = self._queues.setdefault(resource, deque())
         action = command.argv[-1]
         if action == "notify" and len(queue) >= AGENT_ACTIONS_MAX:  # only notifications can pile up

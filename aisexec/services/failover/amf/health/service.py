@@ -14,6 +14,7 @@ from aisexec.services.failover.amf.health import service_degraded as degraded
 from aisexec.services.failover.amf.health import service_failed as failed
 from aisexec.services.failover.amf.health import service_stopped as stopped
 from aisexec.services.failover.amf.health import service_unknown as unknown
+from aisexec.services.failover.amf.health.findings import first_finding
 from aisexec.services.failover.amf.health.progress import with_progress
 from aisexec.services.failover.amf.health.service_facts import ServiceFacts, latest_time
 from aisexec.services.failover.amf.health.targets import takeover_problem
@@ -60,6 +61,7 @@ def _judge(service: ServiceFacts, problems: dict[int, str]) -> Verdict:
         or degraded.unfenceable(service)
         or role_checks.doubted_successor(view, service.group, service.spares)
         or degraded.impaired(service)
+        or first_finding(service)
         or Verdict(Health.HEALTHY)
     )
 

@@ -5,11 +5,18 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import replace
 from functools import partial
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Component, Kind, Unit
 from aisexec.config.types.step_changes import Steps, restarts_for_node_names, with_running_names
-from aisexec.services.base.programs import GuardLost, Held, KilledForDisk, ProgramEvent, Ran
+from aisexec.services.base.programs import (
+    NODE_CHECK_PREFIX,
+    GuardLost,
+    Held,
+    KilledForDisk,
+    ProgramEvent,
+    Ran,
+)
 from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.agent_notifier import AgentNotifier
@@ -49,6 +56,9 @@ from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.history.engine import History
 from aisexec.totem.types import LOG_WARNING
 
+START_CHECKS: Final = f"{NODE_CHECK_PREFIX}start checks"
+"""The component under which the guard runs the start checks. No node check can have this name."""
+
 
 class Located(NamedTuple):
     """A component together with the unit that contains it."""
@@ -78,11 +88,11 @@ class LocalUnits:
         self._on_changed = on_changed
         dispatcher = Dispatcher(context, self._on_progress)
         self._recorder = ActionRecorder(context, history, self._find)
-        self._actions = SerialActions(self._recorder, dispatcher.dispatch)
+        self.actions = SerialActions(self._recorder, dispatcher.dispatch)
         notifier = AgentNotifier(dispatcher, reports, table)
         registry = Registry(context)
         slots = Slots(context, self._on_progress)
-        self.host = Host(context, table, self._actions, dispatcher, registry, reports, notifier, slots)
+        self.host = Host(context, table, self.actions, dispatcher, registry, reports, notifier, slots)
         self._prober = Prober(self.host, self.report_troubles)
         self.inventory = Inventory(context)
         self.neighbours = Neighbours(self.inventory)
@@ -371,7 +381,7 @@ class LocalUnits:
         if isinstance(event, Ran) and event.number not in self._prober.unanswered:
             self.commands_failed += bool(event.status or event.timed_out)
         self._recorder.on_event(event, self.neighbours.units.values())
-        self._actions.on_event(event)
+        self.actions.on_event(event)
 
     def on_guard_resumed(self, held: Collection[Held]) -> None:
         """Adopt the components that the guard kept running during a daemon restart.
@@ -417,7 +427,7 @@ class LocalUnits:
                     self.sweeper.on_boot_stray_remembered(records.configured[resource.component])
                 else:
                     by_unit.setdefault(located.unit.number, {})[resource.component] = resource
-            else:
+            elif resource.component != START_CHECKS:  # nothing may wait for a check that hangs
                 owner = by_service.get(service_of(resource.component))
                 self.inventory.inherit_orphan(resource.component, owner)
         for unit, components in by_unit.items():
@@ -445,7 +455,7 @@ class LocalUnits:
     def on_guard_stopped_all(self) -> None:
         """Reset all units after the guard has stopped everything."""
         self.host.has_guard_report = True
-        self._actions.clear()
+        self.actions.clear()
         self._recorder.on_guard_stopped_all(self.neighbours.units.values())
         self.host.dispatcher.cancel_unit_requests()
         self._prober.on_guard_stopped_all()

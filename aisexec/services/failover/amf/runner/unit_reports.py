@@ -170,7 +170,8 @@ class UnitReporter:
             self._has_trouble_lasted = False
             if self._trouble_delay is not None:
                 self._trouble_delay.cancel()
-        is_current = not reason
+            return self._finding()
+        is_current = False
         if known is not None:
             has_same_flags = report.has_failed == known.has_failed and report.is_unknown == known.is_unknown
             is_current = has_same_flags and reason == known.reason
@@ -181,6 +182,14 @@ class UnitReporter:
         if self._trouble_delay is None or not self._trouble_delay.pending:
             self._trouble_delay = host.context.call_later(TROUBLE_DELAY, self._on_trouble_lasted)
         return None
+
+    def _finding(self) -> TroubleReport | None:
+        """Return the report of a unit without trouble. An older member would take a finding for one."""
+        host = self._env.host
+        number = self._unit.config.number
+        finding = self._unit.finding if host.context.protocol_level >= LEVEL_1_9_0 else ""
+        known = host.table.troubles.get(number) or host.table.findings.get(number)
+        return None if finding == (known.reason if known else "") else TroubleReport(number, finding)
 
     def _on_trouble_lasted(self) -> None:
         self._has_trouble_lasted = True

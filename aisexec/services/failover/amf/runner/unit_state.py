@@ -105,6 +105,8 @@ class LocalUnit:
         """Seconds until the unit is tried again after it has failed too often."""
         self.lacks_device = False
         """True if the latest start has failed for lack of a network device, and no link has come up since."""
+        self.finding = ""
+        """What the start checks have found, as the reason of a `TroubleReport`."""
         self.check_warning = ""
         """The first `Probe.warning` of the unit's node checks."""
         self.follow_timer: Alarm | None = None

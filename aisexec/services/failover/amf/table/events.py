@@ -170,6 +170,7 @@ def on_merge(table: Table) -> None:
     table.failures.clear()
     table.start_failures.clear()
     table.troubles.clear()
+    table.findings.clear()
 
 
 def on_protocol_level(table: Table, level: int) -> None:

@@ -131,6 +131,8 @@ class Table:
 
     Placement ignores these problems, and snapshots omit them.
     """
+    findings: dict[int, Trouble] = field(default_factory=dict)
+    """Like `troubles`, for the start checks. They can be wrong, so only the status and what-if read this."""
     failures: dict[int, int] = field(default_factory=dict)
     """The failure count of each unit that has one. Snapshots omit it, and the nodes report it again."""
     start_failures: dict[int, str] = field(default_factory=dict)
@@ -170,6 +172,7 @@ class Table:
         self.fitness = {}
         self.rechecking = set()
         self.troubles = {}
+        self.findings = {}
         self.failures = {}
         self.start_failures = {}
         self.dirty_units = set(range(len(self.units)))

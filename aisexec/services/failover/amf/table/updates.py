@@ -252,9 +252,11 @@ def apply_report(table: Table, report: UnitReport, sender: int, time: int) -> No
             _apply_error(table, report, time)
         case TroubleReport(unit, reason) if table.cluster.units[unit].nodeid == sender:
             table.troubles.pop(unit, None)
+            table.findings.pop(unit, None)
             if reason:
                 trouble = Trouble(reason, report.has_failed, report.is_unknown, time, report.cause)
-                table.troubles[unit] = trouble
+                reported = table.findings if report.cause.is_finding else table.troubles
+                reported[unit] = trouble
         case FailuresCounted(unit, failures, start_failure):
             table.mark_group(table.cluster.units[unit].group)
             set_failures(table, unit, failures, start_failure)

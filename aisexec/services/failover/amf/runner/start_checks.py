@@ -1,0 +1,270 @@
+"""Keeps checking that this node could start its services. The findings reach only the status and `what-if`.
+
+A round has the guard run one command at a time: the inspector (aisexec.config.inspection), and then the
+agents' `validate-all`. The commands take no slot and belong to no service, so no action waits for them.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import deque
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import Final
+
+from aisexec.config.types.prerequisites import (
+    BOOT_NEEDS,
+    VALIDATE,
+    VALIDATION_FAILURES,
+    Need,
+    Prerequisite,
+    Unmet,
+    first_agent,
+    prerequisites,
+)
+from aisexec.services.base.accepted import key_of, key_of_all, load_accepted, store_accepted
+from aisexec.services.base.programs import Command, Ran, Stopped, describe_failure
+from aisexec.services.failover.amf.cause_codec import encode_finding
+from aisexec.services.failover.amf.drivers import ocf
+from aisexec.services.failover.amf.drivers.environment import Mode
+from aisexec.services.failover.amf.messages import TroubleCause
+from aisexec.services.failover.amf.runner.action_results import without_secrets
+from aisexec.services.failover.amf.runner.local_units import START_CHECKS, LocalUnits
+from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
+
+FIRST_DELAY: Final = 10.0
+"""Seconds from the daemon's start or a reload to the next round. The services start in that time."""
+PERIOD: Final = 55.0
+"""Seconds between the beginnings of two rounds, so that a finding ends within a minute of the repair."""
+TIMEOUT: Final = 30.0
+REQUEST_MAX: Final = 30_000
+"""The most bytes of input for the inspector. With every byte escaped, they still fit into a guard request."""
+LOW_PRIORITY: Final = ("nice", "-n", "10")
+
+_LOOK_FOR_HANG: Final = "look for a hung file system or an overload"
+
+
+class StartChecks:
+    """Runs the rounds, and keeps `LocalUnit.finding` up to date."""
+
+    def __init__(self, local: LocalUnits) -> None:
+        self._local = local
+        self._host = local.host
+        self._machine = local.host.context.machine
+        self._of_unit: dict[int, list[Prerequisite]] | None = None
+        """The prerequisites of each local unit. A reload leaves their calculation to the next round."""
+        self._unmet: dict[Prerequisite, tuple[TroubleCause, Unmet]] = {}
+        self._accepted = load_accepted(self._machine)
+        self._accepts_all = False
+        """True in the first round after a change with `--allow-missing`."""
+        self._to_inspect: deque[Prerequisite] = deque()
+        self._to_validate: deque[tuple[int, Prerequisite]] = deque()
+        self._validated = ""
+        """The name of the step whose `validate-all` is running."""
+        self._may_run = False
+        """True from the request for a command until its process is known to be gone."""
+        self._request = 0
+        """The number of the pending timer, command or stop. It is 0 until the guard is ready."""
+        self._began = 0.0
+        local.actions.on_action = self._on_action
+
+    def on_guard_ready(self) -> None:
+        """Begin again, because the guard has dropped all requests. It may still have an earlier command."""
+        if self._machine.inspector:
+            self._may_run = True
+            self._wait(FIRST_DELAY)
+
+    def load(self) -> None:
+        """Switch to the host's current table. Prerequisites that have not changed keep their findings."""
+        self._of_unit = None
+        if self._unmet:
+            self._publish(self._local.runners)
+        if self._validated:
+            self._kill(partial(self._wait, FIRST_DELAY))
+        elif self._request:
+            self._wait(FIRST_DELAY)
+
+    def on_new_ring(self) -> None:
+        """Report or withdraw the findings, because a member of an older release may have left or joined."""
+        if self._unmet:
+            self._local.report_troubles()
+
+    @property
+    def _prerequisites(self) -> dict[int, list[Prerequisite]]:
+        if self._of_unit is None:
+            self._of_unit = prerequisites(self._host.table.cluster, self._host.context.nodeid)
+        return self._of_unit
+
+    # A round.
+
+    def _wait(self, seconds: float) -> None:
+        self._to_inspect.clear()
+        self._to_validate.clear()
+        self._accepts_all = False
+        self._host.dispatcher.cancel(self._request)
+        self._request = self._host.dispatcher.call_later(self._begin, seconds)
+
+    def _begin(self, timer: object) -> None:
+        self._began = self._host.context.now
+        self._accepts_all = key_of_all(self._host.table.cluster.digest) in load_accepted(self._machine)
+        units = {wanted: number for number, some in self._prerequisites.items() for wanted in some}
+        self._unmet = {wanted: found for wanted, found in self._unmet.items() if wanted in units}
+        for wanted, number in units.items():
+            if wanted.need is Need.VALID_AGENT:
+                self._to_validate.append((number, wanted))
+            else:
+                self._to_inspect.append(wanted)
+        self._continue()
+
+    def _continue(self) -> None:
+        if self._may_run:
+            self._kill(self._continue)
+            return
+        if self._to_inspect:
+            self._inspect()
+            return
+        while self._to_validate:
+            if self._validate(*self._to_validate.popleft()):
+                return
+        self._store_accepted()
+        self._wait(max(FIRST_DELAY, self._began + PERIOD - self._host.context.now))
+
+    def _run(self, command: Command, on_result: Callable[[Ran], None]) -> None:
+        def on_ran(result: Ran) -> None:
+            self._may_run = result.timed_out
+            self._validated = ""
+            on_result(result)
+            self._continue()
+
+        self._may_run = True
+        self._request = self._host.dispatcher.register(on_ran)
+        command = command._replace(argv=(*LOW_PRIORITY, *command.argv), keeps=False, leased=False)
+        # `Host.programs` would make the agent's real actions wait for this one.
+        self._machine.programs.run(self._request, START_CHECKS, command, TIMEOUT)
+
+    def _kill(self, proceed: Callable[[], None]) -> None:
+        """Kill the last command, and proceed when it is gone. One that survives ends the round."""
+
+        def on_stopped(event: object) -> None:
+            if not isinstance(event, Stopped):
+                return
+            if not event.problem:
+                self._may_run = False
+                proceed()
+                return
+            self._give_up(self._to_inspect, "an earlier check still hangs")
+            self._publish(self._prerequisites)
+            self._wait(PERIOD)
+
+        self._validated = ""
+        self._host.dispatcher.cancel(self._request)
+        self._request = self._host.dispatcher.register(on_stopped)
+        self._machine.programs.stop(self._request, START_CHECKS, 0.0)
+
+    # The inspector.
+
+    def _inspect(self) -> None:
+        batch: dict[Prerequisite, str] = {}
+        size = 0
+        while self._to_inspect:
+            text = json.dumps(self._to_inspect[0], separators=(",", ":"))
+            if len(text) >= REQUEST_MAX:  # it fits into no request, and stays unchecked
+                self._to_inspect.popleft()
+                continue
+            size += len(text) + 1
+            if size > REQUEST_MAX:
+                break
+            batch[self._to_inspect.popleft()] = text
+        request = f"[{','.join(batch.values())}]"
+        command = Command(self._machine.inspector, self._machine.agent_environment, input=request)
+        self._run(command, partial(self._on_inspected, list(batch)))
+
+    def _on_inspected(self, batch: list[Prerequisite], result: Ran) -> None:
+        answers = _parse_answers(result)
+        for wanted, unmet in zip(batch, answers, strict=False):
+            self._record(wanted, unmet)
+        self._to_inspect.extendleft(reversed(batch[len(answers) :]))
+        if not answers:
+            self._give_up(self._to_inspect, describe_failure(result))
+            self._to_inspect.clear()
+        if not self._to_inspect:
+            self._publish(self._prerequisites)
+
+    # The agents.
+
+    def _validate(self, number: int, wanted: Prerequisite) -> bool:
+        """Start an agent's `validate-all` and return True, unless the agent may be at work."""
+        unit = self._local.runners[number].unit
+        step = first_agent(unit.config.components)
+        if step is None or unit.is_busy or unit.may_be_run_by_hand:
+            self._record(wanted, None)
+            self._publish([number])
+            return False
+        if self._host.mode is not Mode.RUN or self._local.actions.is_acting(step.name):
+            return False
+        self._validated = step.name
+        command = unit.agent.action_command(step, ocf.Action(VALIDATE, TIMEOUT))
+        agent = step.instantiate[0].rpartition("/")[2]
+        self._run(command, partial(self._on_validated, number, wanted, agent))
+        return True
+
+    def _on_validated(self, number: int, wanted: Prerequisite, agent: str, result: Ran) -> None:
+        problem = f"{agent} {VALIDATE}: {ocf.describe_result(result)}"
+        if result.timed_out:
+            self._record(wanted, Unmet(problem, _LOOK_FOR_HANG), TroubleCause.UNCHECKED)
+        elif result.status in VALIDATION_FAILURES:
+            self._record(wanted, Unmet(problem, "provide what the agent needs"))
+        else:
+            self._record(wanted, None)
+        self._publish([number])
+
+    def _on_action(self, step: str) -> None:
+        if step == self._validated:
+            self._kill(self._continue)
+
+    # The findings.
+
+    def _record(
+        self, wanted: Prerequisite, unmet: Unmet | None, cause: TroubleCause = TroubleCause.MAY_NOT_START
+    ) -> None:
+        if unmet is not None and self._accepts_all:
+            self._accepted.add(key_of(wanted))
+        if unmet is None or key_of(wanted) in self._accepted:
+            self._unmet.pop(wanted, None)
+        else:
+            self._unmet[wanted] = (TroubleCause.STARTS_AT_BOOT if wanted.need in BOOT_NEEDS else cause, unmet)
+
+    def _give_up(self, unchecked: Iterable[Prerequisite], problem: str) -> None:
+        self._accepts_all = False  # the next complete round does that
+        for wanted in unchecked:
+            self._unmet.setdefault(wanted, (TroubleCause.UNCHECKED, Unmet(problem, _LOOK_FOR_HANG)))
+
+    def _store_accepted(self) -> None:
+        """Store what this round has accepted, and forget what the definitions no longer need."""
+        if self._accepts_all:
+            self._accepted &= {key_of(wanted) for some in self._prerequisites.values() for wanted in some}
+            store_accepted(self._machine, self._accepted)
+
+    def _publish(self, numbers: Iterable[int]) -> None:
+        for number in numbers:
+            runner = self._local.runners[number]
+            unit = runner.unit
+            finding = ""
+            if first := next(filter(None, map(self._unmet.get, self._prerequisites.get(number, ()))), None):
+                cause, unmet = first
+                finding = encode_finding(cause, without_secrets(unit, unmet.problem), unmet.remedy)
+            if finding == unit.finding:
+                continue
+            text = f"Start checks of {unit.group.label}: {finding or 'the finding has ended'}"
+            self._host.context.log(LOG_WARNING if finding else LOG_NOTICE, text)
+            unit.finding = finding
+            runner.report_trouble()
+
+
+def _parse_answers(result: Ran) -> list[Unmet | None]:
+    """Return the inspector's answers to the first prerequisites of its request, or [] if it has failed."""
+    try:
+        answers = json.loads(result.output.rpartition("\n")[2])
+        return [Unmet(*answer) if answer else None for answer in answers]
+    except (ValueError, TypeError):
+        return []
