@@ -558,6 +558,11 @@ STATISTICS: Final = (
         "amf_healthchecks_late_total",
     ),
     Statistic(
+        "stats.amf.start_check_rounds",
+        "* finished rounds in which this node has checked that it could start its services",
+        "amf_start_check_rounds_total",
+    ),
+    Statistic(
         "stats.amf.takeover_ms_last",
         "* duration of the last takeover: the milliseconds for which the affected service was not active"
         " on any node",

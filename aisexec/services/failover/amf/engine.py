@@ -234,6 +234,7 @@ class Amf(Service):
             "switchovers": table.switchovers,
             "commands_failed": self.local.commands_failed,
             "healthchecks_late": self._requests.healthchecks_late,
+            "start_check_rounds": self._start_checks.finished_rounds,
             "takeover_ms_last": round(1000 * self._outages.last),
             "takeover_ms_max": round(1000 * self._outages.longest),
             "lease_ms_left": round(1000 * self._service_lease.lease.seconds_left),

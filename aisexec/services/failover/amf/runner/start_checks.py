@@ -66,6 +66,7 @@ class StartChecks:
         self._request = 0
         """The number of the pending timer, command or stop. It is 0 until the guard is ready."""
         self._began = 0.0
+        self.finished_rounds = 0
         local.actions.on_action = self._on_action
 
     def on_guard_ready(self) -> None:
@@ -127,6 +128,7 @@ class StartChecks:
             if self._validate(*self._to_validate.popleft()):
                 return
         self._store_accepted()
+        self.finished_rounds += 1
         self._wait(max(FIRST_DELAY, self._began + PERIOD - self._host.context.now))
 
     def _run(self, command: Command, on_result: Callable[[Ran], None]) -> None:
