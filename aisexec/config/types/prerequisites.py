@@ -157,7 +157,8 @@ def _for_step(step: Component, earlier: _Earlier) -> Iterator[Prerequisite]:
         yield Prerequisite(Need.DEVICE, (source.device,))
     if step.kind is Kind.MOUNT and "x-mount.mkdir" not in source.options.lower():
         yield earlier.path(Need.MOUNT_POINT, source.directory)
-    if step.kind is Kind.AGENT and not (earlier.has_step or step.is_dlm):
+    # A replica already runs on a standby, and its validation can change its score or its settings.
+    if step.kind is Kind.AGENT and not (earlier.has_step or step.is_dlm or step.promotes):
         yield Prerequisite(Need.VALID_AGENT, (step.name,))
 
 
