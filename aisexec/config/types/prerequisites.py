@@ -163,9 +163,7 @@ def _for_step(step: Component, earlier: _Earlier) -> Iterator[Prerequisite]:
 
 
 def _program(step: Component, command: Sequence[str], earlier: _Earlier) -> Iterator[Prerequisite]:
-    if command and "/" in command[0]:
-        yield earlier.path(Need.PROGRAM, posixpath.join(step.directory, command[0]))
-    elif command and "PATH" not in dict(step.env):
+    if command and (command[0].startswith("/") or "PATH" not in dict(step.env)):
         yield earlier.path(Need.PROGRAM, command[0])
 
 

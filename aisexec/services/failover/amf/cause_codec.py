@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from aisexec.services.failover.amf.limits import TEXT_MAX
 from aisexec.services.failover.amf.messages import TroubleCause
 
 _WHOLE_REASONS: Final[Mapping[TroubleCause, str]] = {
@@ -51,10 +50,10 @@ def encode_trouble(cause: TroubleCause, subject: str = "", details: str = "") ->
     return subject + _PHRASES[cause] + details
 
 
-def encode_finding(cause: TroubleCause, problem: str, remedy: str) -> str:
-    """Return the reason for a finding of the start checks. A long problem is cut, to keep the remedy."""
-    end = (_BEFORE_REMEDY + remedy).encode("utf-8", "backslashreplace")[: TEXT_MAX // 2]
-    start = (_FINDINGS[cause] + problem).encode("utf-8", "backslashreplace")[: TEXT_MAX - len(end)]
+def encode_finding(cause: TroubleCause, problem: str, remedy: str, size: int) -> str:
+    """Return a finding's reason in at most `size` bytes. A long problem is cut, to keep the remedy."""
+    end = (_BEFORE_REMEDY + remedy).encode("utf-8", "backslashreplace")[: size // 2]
+    start = (_FINDINGS[cause] + problem).encode("utf-8", "backslashreplace")[: size - len(end)]
     return (start + end).decode("utf-8", "ignore")
 
 

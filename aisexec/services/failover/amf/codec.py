@@ -16,7 +16,7 @@ from aisexec.config.types.mount_units import MountKind
 from aisexec.config.types.resources import KEY_SIZE, unpack_key
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.base.service import AnomalyError
-from aisexec.services.failover.amf.cause_codec import decode_trouble, is_planned_restart
+from aisexec.services.failover.amf.cause_codec import decode_finding, decode_trouble, is_planned_restart
 from aisexec.services.failover.amf.limits import ATTRIBUTE_BYTES_MAX, TEXT_MAX
 from aisexec.services.failover.amf.messages import (
     AGENT_OPERATIONS,
@@ -312,7 +312,9 @@ def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
         return FitnessReport(op.unit, Fitness(Shortfall(op.instance), op.number, *reasons))
     if op.detail == _TROUBLE:
         reason = _unpack_text(payload)
-        return TroubleReport(op.unit, reason, bool(op.number), bool(op.instance), decode_trouble(reason))
+        cause = decode_trouble(reason)
+        parts = decode_finding(reason) if cause.is_finding else ("", "")
+        return TroubleReport(op.unit, reason, bool(op.number), bool(op.instance), cause, *parts)
     if op.detail == _FAILURES:
         return FailuresCounted(op.unit, op.number, _unpack_text(payload))
     if op.detail == _KEEP:

@@ -447,6 +447,9 @@ class TroubleReport(NamedTuple):
     """True if the sender's guard has not reported what runs."""
     cause: TroubleCause = TroubleCause.OTHER
     """The decoder derives this from `reason` (see cause_codec.py)."""
+    description: str = ""
+    remedy: str = ""
+    """The decoder splits the `reason` of a finding into these two."""
 
 
 class FailuresCounted(NamedTuple):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from aisexec.config.types.cluster import Unit
-from aisexec.services.failover.amf.cause_codec import decode_finding
 from aisexec.services.failover.amf.health.service_facts import ServiceFacts
 from aisexec.services.failover.amf.health.view import Verdict
 from aisexec.services.failover.amf.messages import TroubleCause
@@ -16,9 +15,8 @@ def first_finding(service: ServiceFacts) -> Verdict | None:
     """Return a verdict if the start checks of a member have found something."""
     for unit in service.present:
         if finding := service.table.findings.get(unit.number):
-            problem, remedy = decode_finding(finding.reason)
-            advice = Advice.of(act(Act.REMOVE_CAUSE, unit.label, subject=remedy))
-            return Verdict(Health.DEGRADED, f"On {unit.label}, {problem}.", advice)
+            advice = Advice.of(act(Act.REMOVE_CAUSE, unit.label, subject=finding.remedy))
+            return Verdict(Health.DEGRADED, f"On {unit.label}, {finding.description}.", advice)
     return None
 
 
@@ -27,4 +25,4 @@ def start_doubt(table: Table, unit: Unit) -> str:
     finding = table.findings.get(unit.number)
     if finding is None or finding.cause is not TroubleCause.MAY_NOT_START:
         return ""
-    return decode_finding(finding.reason)[0]
+    return finding.description

@@ -27,6 +27,7 @@ from aisexec.services.base.programs import Command, Ran, Stopped, describe_failu
 from aisexec.services.failover.amf.cause_codec import encode_finding
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.environment import Mode
+from aisexec.services.failover.amf.limits import TEXT_MAX
 from aisexec.services.failover.amf.messages import TroubleCause
 from aisexec.services.failover.amf.runner.action_results import without_secrets
 from aisexec.services.failover.amf.runner.local_units import START_CHECKS, LocalUnits
@@ -254,7 +255,7 @@ class StartChecks:
             finding = ""
             if first := next(filter(None, map(self._unmet.get, self._prerequisites.get(number, ()))), None):
                 cause, unmet = first
-                finding = encode_finding(cause, without_secrets(unit, unmet.problem), unmet.remedy)
+                finding = encode_finding(cause, without_secrets(unit, unmet.problem), unmet.remedy, TEXT_MAX)
             if finding == unit.finding:
                 continue
             text = f"Start checks of {unit.group.label}: {finding or 'the finding has ended'}"

@@ -12,7 +12,7 @@ from typing import Final
 
 from aisexec.config.types.cluster import Cluster, Group, Redundancy, Unit
 from aisexec.services.base.messages import PROTOCOL_LEVEL
-from aisexec.services.failover.amf.messages import FIT, Fitness, RecordStatus, ReplicaReport
+from aisexec.services.failover.amf.messages import FIT, Fitness, RecordStatus, ReplicaReport, TroubleReport
 from aisexec.services.failover.amf.names import in_words, resource_name
 from aisexec.services.failover.amf.table.attributes import AttributeKey, Attributes
 from aisexec.services.failover.amf.table.data_sets import DataSet, Match, describe, match_records
@@ -131,7 +131,7 @@ class Table:
 
     Placement ignores these problems, and snapshots omit them.
     """
-    findings: dict[int, Trouble] = field(default_factory=dict)
+    findings: dict[int, TroubleReport] = field(default_factory=dict)
     """Like `troubles`, for the start checks. They can be wrong, so only the status and what-if read this."""
     failures: dict[int, int] = field(default_factory=dict)
     """The failure count of each unit that has one. Snapshots omit it, and the nodes report it again."""

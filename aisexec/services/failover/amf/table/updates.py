@@ -253,10 +253,11 @@ def apply_report(table: Table, report: UnitReport, sender: int, time: int) -> No
         case TroubleReport(unit, reason) if table.cluster.units[unit].nodeid == sender:
             table.troubles.pop(unit, None)
             table.findings.pop(unit, None)
-            if reason:
+            if report.cause.is_finding:
+                table.findings[unit] = report
+            elif reason:
                 trouble = Trouble(reason, report.has_failed, report.is_unknown, time, report.cause)
-                reported = table.findings if report.cause.is_finding else table.troubles
-                reported[unit] = trouble
+                table.troubles[unit] = trouble
         case FailuresCounted(unit, failures, start_failure):
             table.mark_group(table.cluster.units[unit].group)
             set_failures(table, unit, failures, start_failure)

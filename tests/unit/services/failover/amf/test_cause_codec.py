@@ -2,7 +2,13 @@
 
 import pytest
 
-from aisexec.services.failover.amf.cause_codec import encode_planned_restart, encode_trouble
+from aisexec.services.failover.amf.cause_codec import (
+    decode_finding,
+    decode_trouble,
+    encode_finding,
+    encode_planned_restart,
+    encode_trouble,
+)
 from aisexec.services.failover.amf.codec import AMF_OP, Function, decode, encode
 from aisexec.services.failover.amf.messages import (
     EntryKind,
@@ -43,7 +49,23 @@ def received(function, message):
     return decode(function, encode(message, 0, 0))
 
 
-@pytest.mark.parametrize("cause", [cause for cause in TroubleCause if cause is not TroubleCause.OTHER])
+FINDINGS = {
+    TroubleCause.MAY_NOT_START: "its start may fail: ",
+    TroubleCause.STARTS_AT_BOOT: "a boot would start it outside cluster control: ",
+    TroubleCause.UNCHECKED: "its start checks have no result: ",
+}
+
+
+@pytest.mark.parametrize("cause", FINDINGS)
+def test_long_finding_keeps_its_cause_and_remedy(cause):
+    reason = encode_finding(cause, "a; b is still busy: " + "ä" * 200, "install it", 200)
+    assert len(reason.encode()) <= 200
+    assert reason.startswith(FINDINGS[cause])
+    assert decode_trouble(reason) is cause
+    assert decode_finding(reason)[1] == "install it"
+
+
+@pytest.mark.parametrize("cause", [c for c in TroubleCause if c not in (TroubleCause.OTHER, *FINDINGS)])
 def test_cause_travels_as_its_released_text(cause):
     subject, details, text = TROUBLES[cause]
     data = encode(TroubleReport(3, encode_trouble(cause, subject, details)), 0, 0)

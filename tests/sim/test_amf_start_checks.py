@@ -1,0 +1,220 @@
+"""Each node keeps checking that it could start its services, and a finding changes only what is shown."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from aisexec.config.types.prerequisites import VALIDATE, Need
+from aisexec.services.base.messages import LEVEL_1_8_0
+from aisexec.services.configuration.distribution.engine import Distribution
+from aisexec.services.configuration.distribution.messages import Change, File, Result
+from aisexec.services.failover.amf.admin.restart_plan import restart_plan
+from aisexec.services.failover.amf.runner import start_checks
+from aisexec.services.failover.amf.runner.local_units import START_CHECKS
+from aisexec_ipc.layouts.amf import Operation
+from aisexec_ipc.status.health import Health
+from aisexec_tools.sim.cluster.software import Software
+from tests.harness.failover import NAMES, Failover, described
+
+pytestmark = pytest.mark.tier("ci")
+
+WEB = "service web {\n run = /bin/web\n}\n"
+AGENT = "service web {\n agent = ocf:heartbeat:Dummy\n}\n"
+COPIES = "service pool {\n run = /bin/pool\n copies = all\n}\n"
+ROUND = 2.0
+
+
+def passes(process):
+    process.exit(0, json.dumps([0 for _ in json.loads(process.input or "[]")]))
+
+
+def fails(process):
+    if process.argv[-1] == VALIDATE:
+        process.exit(5, "ocf-exit-reason:no binary")
+        return
+    need, words, *_ = json.loads(process.input)[0]  # the daemon must ask again for the others
+    process.exit(0, json.dumps([[f"no {words[0]}", "install it"] if need == Need.PROGRAM else 0]))
+
+
+def crashes(process):
+    process.exit(1, "MemoryError")
+
+
+def hangs(process):
+    """Survive even SIGKILL."""
+    process.waits += 1
+
+
+def agent_hangs(process):
+    (hangs if process.argv[-1] == VALIDATE else passes)(process)
+
+
+def agent_fails(process):
+    (fails if process.argv[-1] == VALIDATE else passes)(process)
+
+
+def interpret(options, texts):
+    return replace(options, amf=described(texts["amf.conf"], 3))
+
+
+class Checked(Failover):
+    """Three nodes whose start checks behave as `checks` says."""
+
+    def __init__(self, monkeypatch, text, timeout=1.0, **checks):
+        find = Software._find
+        self.checks = checks
+        self.processes = {name: [] for name in NAMES}
+
+        def find_check(software, process):
+            if process.component != START_CHECKS:
+                return find(software, process)
+            name = NAMES[software._node.nodeid - 1]
+            assert not any(earlier.is_alive for earlier in self.processes[name]), "two checks at once"
+            self.processes[name].append(process)
+            return self.checks.get(name, passes)
+
+        monkeypatch.setattr(Software, "_find", find_check)
+        monkeypatch.setattr(start_checks, "FIRST_DELAY", ROUND / 2)
+        monkeypatch.setattr(start_checks, "PERIOD", ROUND)
+        monkeypatch.setattr(start_checks, "TIMEOUT", timeout)
+        super().__init__(text)
+        for node in self.nodes.values():
+            node.machine.inspector = ("inspector",)
+            node.config_files.texts = files = {"amf.conf": text}
+            node.config_files.interpret = interpret
+            node.options = replace(node.options, authenticated=True, encrypted=True, files=files)
+        self.start()
+        assert self.wait(lambda: self.is_active_on("alpha"), 20)
+
+    def is_active_on(self, name):
+        assignment = self.engine("gamma").table.assignments[0].get(NAMES.index(name))
+        return assignment is not None and assignment.done and assignment.may_be_active
+
+    def apply(self, text, **flags):
+        answers = []
+        node = self.node("alpha")
+        change = Change((File("amf.conf", text),), **flags)
+        node.executive.services[Distribution.id].change(change, answers.append)
+        node.carry_out()
+        assert self.wait(lambda: answers, 20)
+        assert answers[0].result is Result.APPLIED
+
+    def finds(self):
+        return self.wait(lambda: self.engine().table.findings, 3 * ROUND)
+
+    def recovers(self):
+        return self.wait(lambda: not self.engine().table.findings, 2 * ROUND)
+
+    def restart(self, name, *, is_previous_release=False):
+        node = self.node(name)
+        node.leave()
+        assert self.wait(lambda: not node.up, 10)
+        node.is_previous_release = is_previous_release
+        node.start()
+        self.settle(self.nodes, 20)
+
+    @property
+    def web(self):
+        return self.health().services[0]
+
+
+@pytest.mark.parametrize(
+    ("text", "check", "cause"),
+    [(WEB, fails, "no /bin/web"), (AGENT, agent_fails, "Dummy validate-all: not installed: no binary")],
+    ids=["program", "agent"],
+)
+def test_finding_is_shown_until_the_repair(monkeypatch, text, check, cause):
+    cluster = Checked(monkeypatch, text, beta=check)
+    assert cluster.finds()
+    assert cluster.web.state is Health.DEGRADED
+    assert cluster.web.reason == f"On beta, its start may fail: {cause}."
+    assert cluster.web.advice.steps[0].nodes == ("beta",)
+    assert cluster.what_if("alpha")[0].note.endswith(f"{cause}); the cluster would still try")
+    cluster.apply(text + COPIES)
+    assert cluster.wait(lambda: cluster.engine().table.findings, 0.3)
+    cluster.checks.clear()
+    assert cluster.recovers()
+    assert cluster.web.state is Health.HEALTHY
+    assert cluster.what_if("alpha")[0].note == "beta"
+
+
+@pytest.mark.parametrize("check", [hangs, agent_hangs, crashes])
+def test_check_without_a_result_warns_and_gets_no_second_one(monkeypatch, check):
+    cluster = Checked(monkeypatch, AGENT, beta=check)
+    assert cluster.finds()
+    assert not cluster.wait(lambda: not cluster.engine().table.findings, 15)
+    assert cluster.web.reason.startswith("On beta, its start checks have no result: ")
+    assert cluster.what_if("alpha")[0].note == "beta"
+    cluster.checks.clear()
+    if check is not crashes:
+        cluster.processes["beta"][-1].end_wait()
+    assert cluster.recovers()
+
+
+def durations(check):
+    """Return the seconds of a rolling restart's steps, of a move and of a failover."""
+    with pytest.MonkeyPatch.context() as monkeypatch:
+        cluster = Checked(monkeypatch, AGENT + COPIES, 30.0, alpha=check, beta=check, gamma=check)
+        cluster.pass_time(2 * ROUND)
+        engine = cluster.engine("gamma")
+        seconds = []
+
+        def measure(condition):
+            began = engine.context.now
+            assert cluster.wait(condition, 30)
+            seconds.append(engine.context.now - began)
+
+        def copies():
+            pool = engine.table.cluster.groups[1]
+            return restart_plan(engine.table, pool, engine.local.with_defaults).units
+
+        for place, old in enumerate(copies()):
+            assert cluster.order(Operation.RESTART, old.name) == "OK"
+            measure(lambda n=place, old=old: copies()[n].since > old.since and not copies()[n].is_changing)
+            assert not any(copy.trouble or copy.has_failed for copy in copies())
+        assert cluster.order(Operation.SI_SWAP, "web", "beta") == "OK"
+        measure(lambda: cluster.is_active_on("beta"))
+        if check is agent_hangs:
+            assert cluster.processes["beta"][-1].is_killed
+        cluster.pass_time(ROUND)
+        cluster.node("beta").power_off()
+        measure(lambda: cluster.is_active_on("alpha"))
+        return seconds
+
+
+def test_check_that_fails_or_hangs_delays_nothing():
+    usual = durations(passes)
+    for check in (fails, hangs, agent_hangs):
+        assert durations(check) == pytest.approx(usual, abs=0.2), check
+
+
+def test_agent_is_not_validated_where_it_runs_or_in_maintenance(monkeypatch):
+    cluster = Checked(monkeypatch, AGENT)
+    cluster.checks["alpha"] = agent_fails
+    assert not cluster.finds()
+    assert cluster.order(Operation.MAINTENANCE_ON, "beta") == "OK"
+    cluster.checks["beta"] = agent_fails
+    assert not cluster.finds()
+
+
+def test_nothing_is_sent_beside_the_previous_release(monkeypatch):
+    cluster = Checked(monkeypatch, WEB, beta=fails)
+    assert cluster.finds()
+    cluster.restart("gamma", is_previous_release=True)
+    assert cluster.wait(lambda: cluster.engine().table.protocol_level == LEVEL_1_8_0, 10)
+    assert not cluster.finds()
+    cluster.node("gamma").leave()
+    assert cluster.finds()
+
+
+def test_accepted_finding_stays_accepted_but_a_new_one_is_shown(monkeypatch):
+    cluster = Checked(monkeypatch, WEB, beta=fails)
+    assert cluster.finds()
+    cluster.apply(WEB, allows_missing=True)
+    assert cluster.recovers()
+    cluster.restart("beta")
+    assert not cluster.finds()
+    cluster.apply(WEB + COPIES)
+    assert cluster.finds()
+    assert cluster.web.state is Health.HEALTHY
