@@ -332,7 +332,8 @@ def test_takeover_verdict_during_a_shared_fault_moves_nothing():
     software(cluster, "beta").failing_checks.add("ready")
     cluster.pass_time(5)
     assert starts(cluster) == ["alpha"]
-    assert "node check ready fails" in successors(cluster, "alpha")["web"]
+    assert "node check ready fails" in cluster.engine().table.fitness[1].not_ready
+    assert "node check gateway fails" in successors(cluster, "alpha")["web"]
 
 
 def test_failback_waits_for_the_takeover_check():
