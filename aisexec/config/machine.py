@@ -21,7 +21,7 @@ from aisexec.config.resolver import IPAddress, Resolver
 from aisexec.config.types.cluster import OCF_ROOT, Component
 from aisexec.config.types.expiry import Expiry
 from aisexec.config.types.mount_units import SHOW_MOUNT, MountKind, parse_mount_kinds
-from aisexec.config.types.prerequisites import VALIDATE, VALIDATION_FAILURES, Prerequisite, Unmet
+from aisexec.config.types.prerequisites import VALIDATE, Prerequisite, Unmet, fails_validation
 from aisexec.config.types.unit_properties import SHOW_UNIT_TYPE, is_service, parse_unit_types
 from aisexec.config.unit_directories import UnitDirectories
 from aisexec.net import _libcrypto
@@ -406,7 +406,11 @@ def validate_resource(step: Component) -> str:
         return "timed out"
     except (OSError, ValueError):
         return ""  # another check reports a missing agent
-    if answer.returncode not in VALIDATION_FAILURES:
+    metadata = ""
+    if answer.returncode:
+        with suppress(ValueError):
+            metadata = describe_resource(command[0])
+    if not fails_validation(answer.returncode, metadata):
         return ""
     last_line = answer.stderr.decode("utf-8", "replace").strip().rpartition("\n")[2]
     return last_line.removeprefix("ocf-exit-reason:") or f"exit status {answer.returncode}"

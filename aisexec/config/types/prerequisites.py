@@ -15,8 +15,10 @@ from aisexec.config.types.cluster import Cluster, Component, Kind, Unit, is_serv
 from aisexec.config.types.disks import may_be_disk, mount_unit_of, pool_of, source_of
 
 VALIDATE: Final = "validate-all"
-VALIDATION_FAILURES: Final = (1, 2, 4, 5, 6)
-"""The exit statuses with which an agent rejects a node. The action is optional, so 3 is not among them."""
+_REJECTIONS: Final = (4, 5, 6)
+"""The OCF exit statuses for "insufficient permissions", "not installed" and "not configured"."""
+_GENERAL_ERRORS: Final = (1, 2)
+"""Some agents also answer an unknown action with these exit statuses."""
 
 
 class Need(StrEnum):
@@ -181,3 +183,8 @@ def _for_boot(unit: Unit, *, moves: bool) -> Iterator[Prerequisite]:
 def first_agent(steps: Sequence[Component]) -> Component | None:
     """Return the step that a unit's `Need.VALID_AGENT` stands for."""
     return next((step for step in steps if step.kind is Kind.AGENT), None)
+
+
+def fails_validation(status: int, metadata: str) -> bool:
+    """Return True if this exit status of the optional action validate-all shows a problem."""
+    return status in _REJECTIONS or (status in _GENERAL_ERRORS and VALIDATE in metadata)

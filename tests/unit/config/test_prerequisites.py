@@ -13,7 +13,7 @@ from aisexec.config.machine import Machine, validate_resource
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
 from aisexec.config.types.cluster import Component, Kind
-from aisexec.config.types.prerequisites import Need, Prerequisite, prerequisites
+from aisexec.config.types.prerequisites import Need, Prerequisite, fails_validation, prerequisites
 from aisexec.host.machine import LocalMachine
 from aisexec_guard.protocol import OUTPUT_MAX
 from tests.harness.failover import described
@@ -117,7 +117,7 @@ def test_config_check_only_warns(inspection):
     assert all(found.warning and not found.is_objection for found in problems.found)
 
 
-@pytest.mark.parametrize(("status", "expected"), [(0, ""), (3, ""), (5, "validate-all x")])
+@pytest.mark.parametrize(("status", "expected"), [(0, ""), (2, ""), (3, ""), (5, "validate-all x")])
 def test_validation_is_optional_for_an_agent(tmp_path, monkeypatch, status, expected):
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     agent = tmp_path / "agent"
@@ -125,6 +125,10 @@ def test_validation_is_optional_for_an_agent(tmp_path, monkeypatch, status, expe
     agent.chmod(0o755)
     step = Component("", Kind.AGENT, instantiate=(str(agent), "start"), env=(("OCF_RESKEY_a", "x"),))
     assert validate_resource(step) == expected
+
+
+def test_general_error_counts_if_the_agent_lists_the_action():
+    assert fails_validation(1, '<action name="validate-all" timeout="20s"/>')
 
 
 def test_answer_fits_into_the_output_that_the_guard_keeps(inspection):

@@ -8,17 +8,17 @@ from __future__ import annotations
 
 import json
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Final
 
 from aisexec.config.types.prerequisites import (
     BOOT_NEEDS,
     VALIDATE,
-    VALIDATION_FAILURES,
     Need,
     Prerequisite,
     Unmet,
+    fails_validation,
     first_agent,
     prerequisites,
 )
@@ -48,7 +48,9 @@ _LOOK_FOR_HANG: Final = "look for a hung file system or an overload"
 class StartChecks:
     """Runs the rounds, and keeps `LocalUnit.finding` up to date."""
 
-    def __init__(self, local: LocalUnits) -> None:
+    def __init__(self, local: LocalUnits, metadata: Callable[[], Mapping[str, str]]) -> None:
+        """`metadata` returns the metadata of the agents, by path."""
+        self._metadata = metadata
         self._local = local
         self._host = local.host
         self._machine = local.host.context.machine
@@ -207,15 +209,14 @@ class StartChecks:
             return False
         self._validated = step.name
         command = unit.agent.action_command(step, ocf.Action(VALIDATE, TIMEOUT))
-        agent = step.instantiate[0].rpartition("/")[2]
-        self._run(command, partial(self._on_validated, number, wanted, agent))
+        self._run(command, partial(self._on_validated, number, wanted, step.instantiate[0]))
         return True
 
     def _on_validated(self, number: int, wanted: Prerequisite, agent: str, result: Ran) -> None:
-        problem = f"{agent} {VALIDATE}: {ocf.describe_result(result)}"
+        problem = f"{agent.rpartition('/')[2]} {VALIDATE}: {ocf.describe_result(result)}"
         if result.timed_out:
             self._record(wanted, Unmet(problem, _LOOK_FOR_HANG), TroubleCause.UNCHECKED)
-        elif result.status in VALIDATION_FAILURES:
+        elif fails_validation(result.status, self._metadata().get(agent, "")):
             self._record(wanted, Unmet(problem, "provide what the agent needs"))
         else:
             self._record(wanted, None)
