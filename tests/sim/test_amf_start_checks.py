@@ -189,6 +189,21 @@ def test_check_that_fails_or_hangs_delays_nothing():
         assert durations(check) == pytest.approx(usual, abs=0.2), check
 
 
+@pytest.mark.parametrize("check", [lambda process: None, hangs], ids=["sleeps", "unkillable"])
+@pytest.mark.parametrize("how", ["restart", "leave"])
+def test_daemon_exits_beside_a_hung_check(monkeypatch, check, how):
+    cluster = Checked(monkeypatch, WEB, 30.0, alpha=check)
+    assert cluster.wait(lambda: cluster.processes["alpha"], ROUND)
+    if how == "restart":
+        cluster.node("alpha").restart(0.1)
+        assert not cluster.wait(lambda: cluster.running("web") != ["alpha"], 2 * ROUND)
+        assert cluster.order(Operation.SI_SWAP, "web", "beta") == "OK"
+    else:
+        cluster.node("alpha").leave()
+    assert cluster.runs("web", "beta", within=1)
+    assert how == "restart" or cluster.wait(lambda: not cluster.node("alpha").up, 1)
+
+
 def test_agent_is_not_validated_where_it_runs_or_in_maintenance(monkeypatch):
     cluster = Checked(monkeypatch, AGENT)
     cluster.checks["alpha"] = agent_fails

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from hashlib import sha256
+import zlib
 from typing import Final
 
 from aisexec.config.types.prerequisites import Prerequisite
@@ -14,7 +14,7 @@ STATE_FILE: Final = "accepted_missing"
 
 def key_of(wanted: Prerequisite) -> str:
     """Return the key that accepts one unmet prerequisite. It is a hash, because a command can be secret."""
-    return sha256(ascii([wanted.need.value, *wanted.words]).encode()).hexdigest()[:16]
+    return f"{zlib.crc32(ascii([wanted.need.value, *wanted.words]).encode()):08x}"
 
 
 def key_of_all(digest: int) -> str:
