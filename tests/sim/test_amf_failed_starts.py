@@ -187,3 +187,10 @@ def test_failure_only_breaks_a_tie_between_replicas(monkeypatch, scores, promote
     set_failures(table, 1, 2, "address failed to start")
     plan = decide(table, table.cluster.groups[0], [1, 2], {0: {1: STANDBY, 2: STANDBY}}).plan
     assert plan[0] == {1: STANDBY, 2: STANDBY} | {promoted: ACTIVE}
+
+
+def test_why_does_not_say_that_the_node_could_take_over():
+    site = Site().fail_move()
+    site.await_status(Health.DEGRADED, "gamma")
+    (line,) = (line for line in site.why("web") if line.startswith(("beta:", "beta (")))
+    assert ": has failed" in line

@@ -133,6 +133,8 @@ def _describe_unit(table: Table, unit: Unit, now: int, instance: Instance | None
         trouble = table.troubles.get(unit.number)
         if roles[0].done and trouble is not None and (trouble.has_failed or trouble.is_unknown):
             text = "unknown" if trouble.is_unknown else f"should be {words}"
+    elif not obstacles and start_failure(table, unit.number):
+        text = "has failed"
     else:
         text = "; ".join(obstacles) or "could take over"
     if not any(assignment.may_be_active for assignment in roles):
