@@ -256,7 +256,9 @@ class StartChecks:
             finding = ""
             if first := next(filter(None, map(self._unmet.get, self._prerequisites.get(number, ()))), None):
                 cause, unmet = first
-                finding = encode_finding(cause, without_secrets(unit, unmet.problem), unmet.remedy, TEXT_MAX)
+                # The status names the node, and is also read on the others.
+                problem = without_secrets(unit, unmet.problem).removesuffix(" on this node")
+                finding = encode_finding(cause, problem, unmet.remedy, TEXT_MAX)
             if finding == unit.finding:
                 continue
             text = f"Start checks of {unit.group.label}: {finding or 'the finding has ended'}"
