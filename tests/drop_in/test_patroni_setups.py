@@ -12,6 +12,7 @@ import pytest
 
 from aisexec_tools.lab import command
 from tests.drop_in.patroni import page_timeouts
+from tests.drop_in.start_checks import assert_stays_healthy
 from tests.drop_in.year import checks
 from tests.drop_in.year.acts import NO_PAUSE
 from tests.drop_in.year.client import Client
@@ -164,6 +165,18 @@ def stop_supervisors(cluster, name, undo):
     return patroni
 
 
+def stay_healthy_after_a_switchover_and_a_reboot(cluster):
+    members = [cluster.servers[name] for name in cluster.recipe.nodes]
+    assert_stays_healthy(*members)
+    switch_over(cluster, Random(0))
+    assert_stays_healthy(*members)
+    name = cluster.primary
+    cluster.servers.shut_down(name)
+    cluster.servers.switch_on(name)
+    cluster.wait_until_healthy()
+    assert_stays_healthy(*members)
+
+
 class TestThirdNodeWithoutFence:
     """No board answers, so `fence_required: no` takes over from a server that is still running."""
 
@@ -252,6 +265,9 @@ class TestThirdNodeWithoutFence:
 class TestThirdNodeLosses:
     recipe = ThirdNode
 
+    def test_start_checks_raise_no_false_alarm(self, cluster):
+        stay_healthy_after_a_switchover_and_a_reboot(cluster)
+
     def test_primary_dies_and_its_board_answers(self, cluster):
         name = cluster.primary
         with survived(cluster, name, AFTER_FENCE):
@@ -276,6 +292,9 @@ class TestThirdNodeLosses:
 
 class TestTwoServers:
     recipe = TwoServers
+
+    def test_start_checks_raise_no_false_alarm(self, cluster):
+        stay_healthy_after_a_switchover_and_a_reboot(cluster)
 
     def test_port_of_the_primary_forwards_nothing(self, cluster):
         name = cluster.primary

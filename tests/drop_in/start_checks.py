@@ -1,0 +1,73 @@
+"""Asserts that the start checks raise no false alarm on a cluster that follows the manual."""
+
+from __future__ import annotations
+
+import json
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+from tests.drop_in.debian import DebianMachine
+from tests.harness.node import Node
+from tests.harness.wait import wait_until
+
+ROUNDS = 3
+COUNTER = "stats.amf.start_check_rounds"
+FINDING = re.compile(r"Start checks of .*")
+TIMEOUT = 120.0
+POLL = 3.5
+"""A round begins ten seconds after a reload, and each poll starts a Python program."""
+
+Member = DebianMachine | Node
+
+
+def assert_stays_healthy(*members: Member) -> None:
+    """Wait until the cluster is healthy, and assert that it is so after each of three rounds on all members.
+
+    The members' logs must have no finding either, which covers the rounds during an earlier move or boot.
+    """
+    for member in members:
+        _wait_until_healthy(member)
+    counts = [_rounds(member) for member in members]
+    for _ in range(ROUNDS):
+        _output(members[0], "corosync-cfgtool -R")  # Without a reload, the next round takes a minute.
+        counts = [_wait_for_round(member, count) for member, count in zip(members, counts, strict=True)]
+        assert _is_healthy(members[0]), _output(members[0], "aisctl status")
+    for member in members:
+        findings = FINDING.findall(_log(member))
+        assert not findings, f"{member} has logged {findings}"
+
+
+def _wait_until_healthy(member: Member) -> None:
+    wait_until(lambda: _is_healthy(member), TIMEOUT, lambda: _output(member, "aisctl status"), POLL)
+
+
+def _is_healthy(member: Member) -> bool:
+    status = json.loads(_output(member, "aisctl status --json") or "{}")
+    states = {service["state"] for service in status.get("services", ())}
+    return states == {"healthy"} and status["state"] == "healthy"
+
+
+def _wait_for_round(member: Member, count: int) -> int:
+    """Wait until a member has finished more rounds than `count`, and return their number."""
+    more = wait_until(lambda: _rounds(member) - count, TIMEOUT, f"{member} finishes a round", POLL)
+    assert more > 0, f"the daemon of {member} has restarted"
+    return count + more
+
+
+def _rounds(member: Member) -> int:
+    return int(_output(member, f"corosync-cmapctl -m stats -g {COUNTER}").rpartition("=")[2])
+
+
+def _log(member: Member) -> str:
+    return member.log.text(0) if isinstance(member, Node) else member.run("journalctl --no-pager -u corosync")
+
+
+def _output(member: Member, line: str) -> str:
+    """Return the standard output of one of aisexec's commands, whatever its exit status is."""
+    if isinstance(member, DebianMachine):
+        return member.call(f"{line} 2>/dev/null", TIMEOUT)[1]
+    program, *arguments = line.split()
+    process = member.popen([Path(sys.executable).with_name(program), *arguments], stderr=subprocess.DEVNULL)
+    return process.communicate(timeout=TIMEOUT)[0]
