@@ -11,10 +11,17 @@ from aisexec.config.load import Loaded
 from aisexec.config.model import Effective
 from aisexec.config.schema import Values, keys
 from aisexec.config.types.options import Reconfiguration, Setting
+from aisexec.net.knet.settings import KnetSettings
+from aisexec.services.configuration.definitions import connectivity
 from aisexec.services.configuration.definitions.comparison import AMF_LINE, HIDDEN, summarise
 
 DEVICE_KEYS = ("quorum.device.model", "quorum.device.net.algorithm", "quorum.device.net.tie_breaker")
 """The keys of the quorum device that decide its vote, other than those that votequorum reads."""
+
+FINGERPRINT_PREFIX = b"aisexec key comparison\0"
+"""Precedes the key in its fingerprint. HMAC uses the plain hash of a long key, so that hash is a secret."""
+
+FINGERPRINT_DIGITS = 16
 
 
 def compared_settings(loaded: Loaded, config: Effective, new: Reconfiguration) -> dict[str, Setting]:
@@ -31,6 +38,8 @@ def compared_settings(loaded: Loaded, config: Effective, new: Reconfiguration) -
         where = sections[node.nodeid].where_of("quorum_votes") if node.nodeid in sections else ""
         found[f"quorum_votes of node {node.nodeid}"] = Setting(str(node.votes), str(where))
     found |= _fence_policy(root)
+    if config.network.knet is not None:  # the other transports keep these settings until a restart
+        found |= {name: Setting(value, "") for name, value in _link_settings(config.network.knet)}
     if loaded.amf is not None:
         seen: Counter[str] = Counter()
         for name, setting in _lines(loaded.amf, ""):
@@ -46,6 +55,23 @@ def _written(loaded: Loaded) -> Iterator[tuple[str, Setting]]:
         sections += section.sections
         for item in section.items:
             yield f"{section.path}.{item.key}", Setting(item.text, str(item.where))
+
+
+def _link_settings(knet: KnetSettings) -> Iterator[tuple[str, str]]:
+    crypto = knet.crypto
+    yield connectivity.PORTS, " ".join(f"{link.number}:{link.port}" for link in knet.links)
+    yield connectivity.CIPHER, crypto.cipher if crypto and crypto.cipher else "none"
+    yield connectivity.HASH, crypto.hash if crypto else "none"
+    if crypto is not None:
+        yield connectivity.KEY, _fingerprint(crypto.key)
+
+
+def _fingerprint(key: bytes | bytearray) -> str:
+    from hashlib import sha256
+
+    digest = sha256(FINGERPRINT_PREFIX)
+    digest.update(key)  # a concatenation would leave a copy of the key that is never wiped
+    return HIDDEN + digest.hexdigest()[:FINGERPRINT_DIGITS]
 
 
 def _fence_policy(root: Values) -> Iterator[tuple[str, Setting]]:

@@ -41,6 +41,7 @@ from aisexec.services.base.messages import (
 )
 from aisexec.services.base.service import AnomalyError, Context, Message, Service
 from aisexec.services.base.timers import Alarm
+from aisexec.services.configuration.definitions import connectivity
 from aisexec.services.configuration.definitions.comparison import (
     Summary,
     differences,
@@ -75,6 +76,11 @@ WARNINGS_SIZE_MAX = 8000
 NOT_IN_USE = (
     "corosync.conf was reloaded, but the new amf.conf is not in use, because this node has no quorum or the"
     " membership has just changed. Reload again when the cluster has quorum."
+)
+
+KEY_NOT_COMPARED = (
+    "warning: the key was not compared, because the node is down, or runs corosync or an older release;"
+    " it is cut off unless it has the new key, cipher and hash"
 )
 
 Answer = Callable[[CsError], None]
@@ -207,12 +213,24 @@ class Reload(Service):
     def _send_reload(self, ours: Round) -> None:
         """Multicast the reload itself, now that all files have been found valid."""
         ours.ordered = True
+        self._warn_of_unchecked_keys(ours)
         header = ExecHeader(exec_id(CFG_ID, RELOAD_CONFIG), CFG_RELOAD_CONFIG.size)
         order = CfgReloadConfig(header, Source(self.context.nodeid, ours.number))
         self._send(OURS, CFG_RELOAD_CONFIG.pack(order))
         if ours.alarm is not None:
             ours.alarm.cancel()
         ours.alarm = self.context.call_later(RELOAD_CHECK_TIMEOUT, lambda: self._on_timeout(ours))
+
+    def _warn_of_unchecked_keys(self, ours: Round) -> None:
+        """Name the nodes that are down or cannot report their key, if the encryption settings change."""
+        context = self.context
+        good = ours.result.reconfiguration if ours.result is not None else None
+        assert good is not None
+        if good.options.crypto == context.options.crypto:
+            return
+        for nodeid in good.options.addresses.keys() - {context.nodeid}:
+            if connectivity.CIPHER not in ours.summaries.get(nodeid, {}):
+                ours.warnings.setdefault(nodeid, []).append(KEY_NOT_COMPARED)
 
     def _on_verdict(self, nodeid: int, message: bytes) -> None:
         verdict = RELOAD_VERDICT.unpack(message)
@@ -250,12 +268,13 @@ class Reload(Service):
         assert good is not None
         summaries = {context.nodeid: summarise(good)}
         summaries |= sorted(ours.summaries.items())
-        found = differences(summaries, context.options.names) if self._compares else []
+        cut_off = connectivity.disconnections(summaries, context.options.names)
+        found = cut_off + differences(summaries, context.options.names) if self._compares else []
         if not found:
             self._send_reload(ours)
             return
         refusal = "The nodes' configuration files differ, so nothing has changed on any node."
-        advice = "Make the files equal, and reload again."
+        advice = connectivity.ADVICE if cut_off else "Make the files equal, and reload again."
         for line in found[:RELOAD_ERRORS_LOGGED_MAX]:
             context.log(LOG_ERR, line)
         context.log(LOG_ERR, f"Configuration not reloaded. {refusal} {advice}")

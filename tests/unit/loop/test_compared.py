@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from hashlib import sha256
 from pathlib import Path
 
 import pytest
@@ -19,6 +20,7 @@ from aisexec.services.configuration.definitions.comparison import (
     summarise,
     unpack_summary,
 )
+from aisexec.services.configuration.definitions.connectivity import CIPHER, HASH, KEY, PORTS, disconnections
 from aisexec.services.configuration.definitions.limits import DIFFERENCES_MAX, SUMMARY_BYTES_MAX
 from tests.unit.config.support import address, machine, nodelist
 
@@ -121,3 +123,42 @@ def test_oversized_summary_loses_only_the_lines_of_amf_conf() -> None:
 
 def test_malformed_summary_yields_only_printable_text() -> None:
     assert unpack_summary(b"\xff\n\t\na\t\x1b[2J\0\tb\n") == {"a": Setting("?[2J?", "b")}
+
+
+SECRET = "secret" * 30
+ENCRYPTED = MAIN.replace("token: 1000", f"transport: knet\nsecauth: on\nkey: {SECRET}")
+
+
+@pytest.mark.parametrize(
+    ("change", "expected"),
+    [
+        (("key: s", "key: S"), "The key on node 1 differs from the key on node 2, node 3."),
+        (("secauth: on", "secauth: on\ncrypto_cipher: aes128"), "cipher differs: aes128 on node 1 and"),
+        (("secauth: on", "secauth: on\ncrypto_hash: sha1"), "hash differs: sha1 on node 1 and sha256"),
+        (("secauth: on", "secauth: off"), "cipher differs: none on node 1 and aes256 on node 2, node 3."),
+        (("secauth: on", "secauth: on\ninterface {\nlinknumber: 0\nmcastport: 6000\n}"), "No link has"),
+    ],
+)
+def test_difference_that_would_cut_a_member_off_names_it(
+    tmp_path: Path, change: tuple[str, str], expected: str
+) -> None:
+    files = {1: ENCRYPTED.replace(*change), 2: ENCRYPTED, 3: ENCRYPTED}
+    summaries = {n: summary(tmp_path / str(n), n, main, AMF) for n, main in files.items()}
+    assert expected in disconnections(summaries, {})[0]
+
+
+def test_one_common_link_is_enough() -> None:
+    summaries = {1: {PORTS: Setting("0:5405 1:5406", "")}, 2: {PORTS: Setting("1:5406", "")}}
+    assert disconnections(summaries, {}) == []
+
+
+def test_member_of_1_8_0_makes_no_difference(tmp_path: Path) -> None:
+    new = summary(tmp_path / "a", 1, ENCRYPTED, AMF)
+    old = {name: setting for name, setting in new.items() if name not in (CIPHER, HASH, KEY, PORTS)}
+    assert differences({1: old, 2: new}, {}) == []
+    assert disconnections({1: old, 2: new}, {}) == []
+
+
+def test_fingerprint_is_not_the_hash_that_hmac_uses_as_its_key(tmp_path: Path) -> None:
+    fingerprint = summary(tmp_path / "a", 1, ENCRYPTED, AMF)[KEY].value
+    assert fingerprint[1:] not in sha256(SECRET.encode()).hexdigest()

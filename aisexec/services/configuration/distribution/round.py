@@ -8,6 +8,7 @@ from typing import Final
 
 from aisexec.config.types.options import FILE_NAMES, ExecutiveOptions, Reconfiguration
 from aisexec.services.base.service import Context
+from aisexec.services.configuration.definitions import connectivity
 from aisexec.services.configuration.definitions.comparison import differences, unpack_summary
 from aisexec.services.configuration.definitions.engine import Definitions
 from aisexec.services.configuration.distribution import preview
@@ -114,7 +115,9 @@ class Round:
             nodeid: unpack_summary(verdict.summary.encode("utf-8", "replace"))
             for nodeid, verdict in verdicts.items()
         }
-        if found := differences(summaries, context.options.names):
+        if found := connectivity.disconnections(summaries, context.options.names):
+            self._end(Result.REFUSED, *found, connectivity.ADVICE)
+        elif found := differences(summaries, context.options.names):
             advice = "The other configuration file differs between the nodes. Apply both files together."
             self._end(Result.REFUSED, *found, advice)
         elif found := [
