@@ -130,6 +130,7 @@ def test_content(package: Path) -> None:
         "/lib/systemd/system/aisexec-gateway.service",
         "/usr/lib/sysusers.d/aisexec.conf",
         "/usr/share/aisexec/aisexec.rules.yml",
+        "/usr/share/aisexec/ansible/cluster.yml",
         "/usr/share/aisexec/logrotate",
         "/usr/include/ais/openais/saCkpt.h",
         "/usr/lib/aisexec/libraries.txt",

@@ -24,6 +24,7 @@ UPGRADE = ("test_upgrades.py::test_rolling_upgrade_causes_no_outage",)
 INTEGRATIONS = (
     "test_agents.py::test_server_is_started_restarted_and_stopped_by_its_agent[mysql]",
     "test_alertmanager.py::test_problem_fires_until_its_recovery",
+    "test_ansible.py::test_setup_is_healthy_and_repeatable",
     "test_crmsh.py::test_crmsh_manages_the_cluster_life_cycle[aaa]",
     "test_drbd.py::test_drbd_is_promoted_before_it_is_mounted[True]",
     "test_keepalived.py::test_import_places_the_address_as_keepalived_does[haproxy]",

@@ -15,6 +15,7 @@ def images():
     for kind in ("postgresql", "patroni", "nginx", "redis"):
         print(debian.installed("12", kind))
     print(debian.installed(this_release(), "pcs"))
+    print(debian.downloaded("12", "nginx", "python3-apt"))
     print(released_package(PREVIOUS))
     kubernetes.install()
 

@@ -1,0 +1,202 @@
+"""The playbooks of etc/ansible run a cluster, with the real ansible-playbook and under clients."""
+
+import json
+import shutil
+from contextlib import ExitStack, contextmanager
+from itertools import groupby
+
+import pytest
+
+from tests.drop_in import debian
+from tests.drop_in.playbooks.alerts import Recording
+from tests.drop_in.playbooks.controller import SERVERS, Controller
+from tests.drop_in.playbooks.visitor import FAILED
+from tests.drop_in.year.servers import PAIR, SPARE, TIMEOUT
+from tests.harness.wait import wait_until
+
+pytestmark = pytest.mark.timeout(3600)
+"""The timeout includes building the package."""
+
+NODES = (*PAIR, SPARE)
+NEW_NODE = 'gamma nodeid=3 cluster_address=192.0.2.3 fence_options="ip=192.0.2.103"\n'
+NEW_OPTION = "--bind 0.0.0.0"
+
+REBOOT_SECONDS = 360
+"""How long a reboot lasts for the alerting rules. A container boots too quickly to raise any alert."""
+
+
+@pytest.fixture
+def controller(tmp_path):
+    if reason := debian.missing():
+        pytest.skip(reason)
+    if shutil.which("ansible-playbook") is None:
+        pytest.skip("needs packages: ansible-core")
+    with ExitStack() as undo:
+        yield Controller(tmp_path, undo)
+
+
+def test_setup_is_healthy_and_repeatable(controller):
+    set_up(controller)
+    repeat(controller)
+
+
+@pytest.mark.skipif(not all(map(shutil.which, ("promtool", "curl"))), reason="needs promtool and curl")
+def test_playbooks_run_the_cluster(controller):
+    set_up(controller)
+    repeat(controller)
+    preview_changed_service(controller)
+    apply_changed_service(controller)
+    add_node(controller)
+    rebuild_node(controller)
+    change_key(controller)
+    change_key_without_one_host(controller)
+    patch(controller)
+
+
+def set_up(controller):
+    controller.run("cluster.yml")
+    check_healthy(controller, PAIR)
+    controller.servers["alpha"].run("aisctl node fence-test")
+
+
+def repeat(controller):
+    with no_outage(controller):
+        run = controller.run("cluster.yml")
+    assert run.changes == 0, run.output
+
+
+def preview_changed_service(controller):
+    controller.edit("amf.conf.j2", "8080", f"8080 {NEW_OPTION}")
+    show_files = "find /etc/corosync -type f | sort | xargs sha256sum"
+    before = on_each(controller, PAIR, show_files)
+    with no_outage(controller):
+        run = controller.run("cluster.yml", "--check", "--diff")
+    (added,) = (line for line in run.output.splitlines() if line.startswith("+ "))
+    assert NEW_OPTION in added
+    assert run.changes == 1, run.output
+    assert on_each(controller, PAIR, show_files) == before
+
+
+def apply_changed_service(controller):
+    with no_outage(controller, ["web"]) as answers:
+        controller.run("cluster.yml")
+    node = answers["files"][0]
+    assert answers["files"] in ([node], [node, FAILED, node])
+    assert NEW_OPTION in controller.servers[node].run("ps -ww -o args -C python3")
+    check_healthy(controller, PAIR)
+
+
+def add_node(controller):
+    controller.edit("inventory.ini", "\n[cluster:vars]", f"{NEW_NODE}\n[cluster:vars]")
+    with no_outage(controller):
+        controller.run("cluster.yml")
+    check_healthy(controller, NODES)
+
+
+def rebuild_node(controller):
+    """The first node is the hardest case, because the playbook applies the configuration there."""
+    controller.rebuild("alpha")
+    assert not controller.servers["alpha"].path("/etc/corosync/authkey").exists()
+    with no_outage(controller):
+        controller.run("cluster.yml")
+    check_healthy(controller, NODES)
+
+
+def change_key(controller):
+    key = controller.write_key()
+    with no_outage(controller), same_ring(controller):
+        controller.run("cluster.yml")
+        on_each(controller, NODES, "journalctl -u corosync | grep -i 'switched to the new key'")
+    assert keys(controller) == {key}
+
+
+def change_key_without_one_host(controller):
+    """No key file may change, because the next restart of a daemon would load it."""
+    before = keys(controller)
+    controller.write_key()
+    controller.edit("inventory.ini", "beta ", "beta ansible_port=1 ")
+    with no_outage(controller), same_ring(controller):
+        run = controller.call("cluster.yml")
+        assert run.status != 0 and "[beta]: UNREACHABLE" in run.output, run.output
+        run = controller.call("cluster.yml", "--limit", "!beta")
+        assert run.status != 0 and "Assertion failed" in run.output, run.output
+    assert keys(controller) == before
+    controller.edit("inventory.ini", "ansible_port=1 ", "")
+
+
+def patch(controller):
+    servers = controller.servers
+    recording = Recording(servers)
+    rebooted = []
+
+    def wait_for_exporters():
+        wait_until(lambda: all(map(recording.samples_of, NODES)), TIMEOUT, "all exporters answer")
+
+    def scrape_and_boot():
+        recording.scrape_if_due()
+        for name in NODES:
+            if servers[name].has_halted():
+                servers.cut_power(name)
+                recording.scrape(lasting=REBOOT_SECONDS)
+                servers.switch_on(name)
+                rebooted.append(name)
+
+    on_each(controller, NODES, "systemctl enable --now aisexec-exporter")
+    wait_for_exporters()
+    controller.answers()
+    controller.run("patch.yml", meanwhile=scrape_and_boot)
+    assert rebooted == list(NODES)
+    assert set(on_each(controller, NODES, "dpkg-query --show patched")) == {"patched\t2\n"}
+    for answers in controller.answers().values():
+        check_one_move_for_each_node(answers)
+    check_healthy(controller, NODES)
+    wait_for_exporters()
+    recording.scrape(lasting=REBOOT_SECONDS)
+    assert recording.alerts(controller.directory) == set()
+
+    # The same replay must notice a node that shuts down without standby.
+    servers.shut_down(SPARE)
+    recording.scrape(lasting=REBOOT_SECONDS)
+    assert {"AisexecNodeMissing", "AisexecExporterGone"} <= recording.alerts(controller.directory)
+
+
+def check_one_move_for_each_node(answers):
+    places = [answer for answer in answers if answer != FAILED]
+    assert places == [place for place, _ in groupby(places)], f"an outage without a move: {answers}"
+    left = places[:-1]
+    assert left and left == [name for name in NODES if name in left], answers
+
+
+def check_healthy(controller, nodes):
+    for output in on_each(controller, nodes, "aisctl status --json"):
+        status = json.loads(output)
+        assert {one["name"]: one["state"] for one in status["nodes"]} == dict.fromkeys(nodes, "online")
+        assert {one["name"]: one["state"] for one in status["services"]} == dict.fromkeys(SERVERS, "healthy")
+    assert not controller.servers.fenced
+
+
+@contextmanager
+def no_outage(controller, services=SERVERS):
+    """Check that one node answers every request for each service. The result has the answers afterwards."""
+    controller.answers()
+    answers = {}
+    yield answers
+    answers |= controller.answers()
+    assert all(len(answers[service]) == 1 for service in services), answers
+
+
+@contextmanager
+def same_ring(controller):
+    show_ring = "corosync-quorumtool -s | grep 'Ring ID'"
+    before = on_each(controller, NODES, show_ring)
+    yield
+    check_healthy(controller, NODES)
+    assert on_each(controller, NODES, show_ring) == before
+
+
+def on_each(controller, nodes, script):
+    return [controller.servers[name].run(script) for name in nodes]
+
+
+def keys(controller):
+    return {controller.servers[name].path("/etc/corosync/authkey").read_bytes() for name in NODES}
