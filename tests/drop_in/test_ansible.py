@@ -117,9 +117,11 @@ def change_key_without_one_host(controller):
     controller.edit("inventory.ini", "beta ", "beta ansible_port=1 ")
     with no_outage(controller), same_ring(controller):
         run = controller.call("cluster.yml")
-        assert run.status != 0 and "[beta]: UNREACHABLE" in run.output, run.output
+        assert run.status != 0
+        assert "[beta]: UNREACHABLE" in run.output, run.output
         run = controller.call("cluster.yml", "--limit", "!beta")
-        assert run.status != 0 and "Assertion failed" in run.output, run.output
+        assert run.status != 0
+        assert "Assertion failed" in run.output, run.output
     assert keys(controller) == before
     controller.edit("inventory.ini", "ansible_port=1 ", "")
 
@@ -164,7 +166,8 @@ def check_one_move_for_each_node(answers):
     places = [answer for answer in answers if answer != FAILED]
     assert places == [place for place, _ in groupby(places)], f"an outage without a move: {answers}"
     left = places[:-1]
-    assert left and left == [name for name in NODES if name in left], answers
+    assert left, answers
+    assert left == [name for name in NODES if name in left], answers
 
 
 def check_healthy(controller, nodes):

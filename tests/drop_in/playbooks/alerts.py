@@ -36,7 +36,8 @@ class Recording:
             if metric in self._metrics:
                 # The clock of promtool begins at 0.
                 offset = self._start if metric.endswith("_timestamp_seconds") else 0
-                samples[f'{metric}{{job="aisexec",instance="{name}",{labels}}}'] = f"{float(value) - offset:f}"
+                series = f'{metric}{{job="aisexec",instance="{name}",{labels}}}'
+                samples[series] = f"{float(value) - offset:f}"
         return samples
 
     def scrape(self, lasting: int = INTERVAL) -> None:
@@ -63,7 +64,8 @@ class Recording:
         document = {"rule_files": [str(RULES)], "evaluation_interval": f"{INTERVAL}s", "tests": [test]}
         file = directory / "replay.yml"
         file.write_text(json.dumps(document))
-        done = subprocess.run(["promtool", "test", "rules", file], capture_output=True, text=True, check=False)
+        command = ["promtool", "test", "rules", str(file)]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
         # The query expects no samples, so promtool prints those that it finds.
         names = set(re.findall(r'alertname="(\w+)"', done.stdout + done.stderr))
         assert names or done.returncode == 0, done.stdout + done.stderr

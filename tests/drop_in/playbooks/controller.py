@@ -69,7 +69,8 @@ cp /etc/hostname /var/www/html/index.html
 mkdir -p /srv/updates/patched/DEBIAN
 cd /srv/updates
 for version in 1 2; do
-    printf 'Package: patched\nVersion: %s\nArchitecture: all\n' $version | tee Packages >patched/DEBIAN/control
+    printf 'Package: patched\nVersion: %s\nArchitecture: all\n' $version >Packages
+    cp Packages patched/DEBIAN/control
     dpkg-deb --build patched $version.deb
 done
 printf 'Filename: 2.deb\nSize: %s\nSHA256: %.64s\n' "$(stat -c %s 2.deb)" "$(sha256sum 2.deb)" >>Packages
@@ -113,7 +114,8 @@ class Controller:
     def _configure_ssh(self, undo: ExitStack) -> None:
         # The test's own directory is too long for the path of a socket.
         sockets = undo.enter_context(tempfile.TemporaryDirectory())
-        (self.playbooks / "ansible.cfg").write_text(SETTINGS.format(directory=self.directory, sockets=sockets))
+        settings = SETTINGS.format(directory=self.directory, sockets=sockets)
+        (self.playbooks / "ansible.cfg").write_text(settings)
         hosts = (f"Host {name}\nHostName {one.host.address}\n" for name, one in self.servers.machines.items())
         (self.directory / "ssh_config").write_text("".join(hosts))
 
@@ -177,7 +179,7 @@ class Controller:
         return run
 
     def answers(self) -> dict[str, list[str]]:
-        """Wait until each service answers, and return its answers since the last call, without repetitions."""
+        """Wait until each service answers, and return its answers since the last call, without repeats."""
         return {service: self._answers_of(service) for service in SERVERS}
 
     def _answers_of(self, service: str) -> list[str]:
