@@ -107,6 +107,10 @@ def test_only_an_agent_that_comes_first_is_validated(steps):
     assert Need.VALID_AGENT not in [wanted.need for wanted in wanted_for(steps)]
 
 
+def test_agent_of_a_replica_is_not_validated():
+    assert Need.VALID_AGENT not in [wanted.need for wanted in wanted_for(f"{AGENT}; standby = all")]
+
+
 def test_config_check_only_warns(inspection):
     text = services(f"unit = masked | unit = gone | mount = /dev/null /gone | {AGENT}")
     problems = Problems()
