@@ -3,6 +3,18 @@
 groups:
   - name: aisexec
     rules:
+      # A node in standby that has shut down cleanly raises no alert for 15 minutes, if nothing else fails.
+      # This series exists for each instance that sees such an absence.
+      - record: aisexec:sees_planned_absence
+        expr: max by (instance, job) (aisexec_node_planned_absence_seconds) < 15 * 60
+
+      # This series exists for the instance of the absent node.
+      - record: aisexec:absent_as_planned
+        expr: >-
+          last_over_time(aisexec_local_node_info[1d]) and on (job, cluster, node, name)
+          ((aisexec_node_planned_absence_seconds and on (instance, job) aisexec:sees_planned_absence)
+          * on (instance, job) group_left (cluster) aisexec_cluster_info)
+
       - alert: AisexecNotQuorate
         expr: aisexec_quorate == 0
         for: 30s
@@ -28,7 +40,8 @@ groups:
       - alert: AisexecServiceDegraded
         expr: >-
           max by (job, cluster, service)
-          (aisexec_service_health{state="degraded"} * on (instance, job) group_left (cluster) aisexec_cluster_info) == 1
+          (aisexec_service_health{state="degraded"} * on (instance, job) group_left (cluster) aisexec_cluster_info
+          unless on (instance, job) aisexec:sees_planned_absence) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -51,7 +64,8 @@ groups:
         expr: >-
           max by (job, cluster)
           (sum without (state) (aisexec_cluster_health{state=~"degraded|failed|unknown"})
-          * on (instance, job) group_left (cluster) aisexec_cluster_info) == 1
+          * on (instance, job) group_left (cluster) aisexec_cluster_info
+          unless on (instance, job) aisexec:sees_planned_absence) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -151,7 +165,7 @@ groups:
           description: "Renew it before etcd clients fail. `aisctl status` names the file, and says how to renew it."
 
       - alert: AisexecDown
-        expr: aisexec_up == 0
+        expr: aisexec_up == 0 unless on (instance, job) aisexec:absent_as_planned
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -161,7 +175,7 @@ groups:
             Run `systemctl status corosync` to see why.
 
       - alert: AisexecExporterGone
-        expr: last_over_time(aisexec_up[1d]) unless aisexec_up
+        expr: last_over_time(aisexec_up[1d]) unless aisexec_up unless on (instance, job) aisexec:absent_as_planned
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -175,7 +189,8 @@ groups:
         expr: >-
           max by (job, cluster, node, name)
           (sum without (state) (aisexec_node_state{state=~"lost|off"})
-          * on (instance, job) group_left (cluster) aisexec_cluster_info) == 1
+          * on (instance, job) group_left (cluster) aisexec_cluster_info
+          unless on (instance, job) aisexec:sees_planned_absence) == 1
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -184,7 +199,9 @@ groups:
             It was shut down, has crashed or is unreachable. Run `aisctl node list` for the reason and the next step.
 
       - alert: AisexecNoSpareVote
-        expr: aisexec_quorate == 1 and aisexec_votes == aisexec_votes_needed and aisexec_votes < aisexec_votes_expected
+        expr: >-
+          aisexec_quorate == 1 and aisexec_votes == aisexec_votes_needed and aisexec_votes < aisexec_votes_expected
+          unless on (instance, job) aisexec:sees_planned_absence
         for: 1m
         labels: {severity: warning}
         annotations:

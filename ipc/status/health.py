@@ -180,6 +180,8 @@ class ServiceHealth(_Advised):
     """The action that has failed in the last attempt to bring it up, while the cluster tries again."""
     attributes: dict[str, dict[str, str]] = field(default_factory=dict, kw_only=True, hash=False)
     """The node attributes that the agents of its replicas have set, by node name and attribute name."""
+    degraded_as_planned: bool = field(default=False, kw_only=True)
+    """True if it is degraded only because it lacks the nodes that are `off_as_planned`."""
 
     @classmethod
     def from_json(cls, data: Mapping[str, Any]) -> Self:
@@ -207,6 +209,8 @@ class NodeHealth(_Advised):
     """True if the node is a member, but has failed or uses other definitions."""
     lacks_fence: bool = False
     """True if a takeover can depend on fencing this node, and its devices fail their test."""
+    off_as_planned: bool = field(default=False, kw_only=True)
+    """True if the node is in standby and has left cleanly."""
 
     @property
     def is_member(self) -> bool:

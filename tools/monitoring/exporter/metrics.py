@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import replace
 from enum import Enum
 from functools import lru_cache
 from typing import Final, NamedTuple
@@ -99,6 +100,30 @@ def _node_states(reading: Reading) -> Iterator[tuple[tuple[str, ...], float]]:
         yield from _one_of((str(node.nodeid), plain(node.name)), node.state)
 
 
+def _local_node(reading: Reading) -> Iterator[tuple[tuple[str, ...], float]]:
+    for node in reading.health.nodes:
+        if node.name == reading.health.here:
+            yield (plain(reading.cluster), str(node.nodeid), plain(node.name)), 1
+
+
+def _planned_absences(reading: Reading) -> Iterator[tuple[tuple[str, ...], float]]:
+    """Yield the duration of each planned absence, unless the cluster has any other problem."""
+    health = reading.health
+    left_at = {
+        node: node.since
+        for node in health.nodes
+        if node.off_as_planned and node.since is not None and not node.lacks_fence
+    }
+    rest = replace(
+        health,
+        nodes=tuple(node for node in health.nodes if node not in left_at),
+        services=tuple(service for service in health.services if not service.degraded_as_planned),
+    )
+    if rest.state is Health.HEALTHY:
+        for node, since in left_at.items():
+            yield (str(node.nodeid), plain(node.name)), max(0.0, reading.clock - since)
+
+
 def _notices(reading: Reading) -> Iterator[tuple[tuple[str, ...], float]]:
     raised = {(notice.kind, notice.node) for notice in reading.health.notices}
     for kind in NoticeKind:
@@ -135,6 +160,12 @@ FACTS: Final = (
         ("version",),
         "Always 1; the label is the daemon's version",
         lambda reading: [((plain(reading.version),), 1)] if reading.version else [],
+    ),
+    Fact(
+        "local_node_info",
+        ("cluster", "node", "name"),
+        "Always 1; the labels name the node on which the exporter runs",
+        _local_node,
     ),
     Fact("quorate", (), "1 while this node's partition has quorum", lambda r: [((), r.quorate)]),
     Fact("votes", (), "Votes in this node's partition", _votes("total_votes")),
@@ -213,6 +244,13 @@ FACTS: Final = (
         "1 if the node is in the state that the `state` label names: online, standby, maintenance, lost,"
         " off or unknown",
         _node_states,
+    ),
+    Fact(
+        "node_planned_absence_seconds",
+        ("node", "name"),
+        "Seconds since a node in standby has left cleanly; the metric exists only while nothing else degrades"
+        " the cluster",
+        _planned_absences,
     ),
     Fact(
         "service_health",

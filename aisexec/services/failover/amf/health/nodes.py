@@ -146,5 +146,12 @@ def _of_released_node(view: View, nodeid: int, absence: Absence, silence: str) -
     elif absence.later_release is Release.OPERATOR:
         reason += f" {later} it returns or is confirmed off."
     return NodeHealth(
-        name, nodeid, state, reason, since=absence.since, lacks_fence=lacks_fence, advice=advice
+        name,
+        nodeid,
+        state,
+        reason,
+        since=absence.since,
+        lacks_fence=lacks_fence,
+        off_as_planned=view.is_off_as_planned(nodeid),
+        advice=advice,
     )

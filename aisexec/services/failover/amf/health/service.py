@@ -7,6 +7,7 @@ order of severity, and the first verdict decides. The rules themselves are in th
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 
 from aisexec.config.types.cluster import Instance, Unit
 from aisexec.services.failover.amf.health import role_checks
@@ -16,8 +17,9 @@ from aisexec.services.failover.amf.health import service_stopped as stopped
 from aisexec.services.failover.amf.health import service_unknown as unknown
 from aisexec.services.failover.amf.health.findings import first_finding
 from aisexec.services.failover.amf.health.progress import with_progress
+from aisexec.services.failover.amf.health.replicas import replica_problem
 from aisexec.services.failover.amf.health.service_facts import ServiceFacts, latest_time
-from aisexec.services.failover.amf.health.targets import takeover_problem
+from aisexec.services.failover.amf.health.targets import expected_failure, takeover_problem
 from aisexec.services.failover.amf.health.view import Verdict, View
 from aisexec.services.failover.amf.table.records import STANDBY
 from aisexec_ipc.status.health import Health, ServiceHealth
@@ -100,7 +102,29 @@ def _health_by_table(service: ServiceFacts) -> ServiceHealth:
         in_transition=verdict.in_transition,
         advice=verdict.advice,
         failures={unit.label: counts[unit.number] for unit in service.present if unit.number in counts},
+        degraded_as_planned=verdict.state is Health.DEGRADED and _is_degraded_as_planned(service, problems),
     )
+
+
+def _is_degraded_as_planned(service: ServiceFacts, problems: dict[int, str]) -> bool:
+    """Return True if a service lacks only the units and votes of the nodes that are off as planned.
+
+    The service is judged again, because the verdict on its redundancy hides those of the later rules.
+    """
+    view = service.view
+    if not view.absences or not all(map(view.is_off_as_planned, view.absences)) or view.votes.without_device:
+        return False
+    remaining = [unit for unit in service.spares if unit.nodeid not in view.absences]
+    if all(problems.values()) and any(_is_faulty(service, unit) for unit in remaining):
+        return False
+    returned = {unit.number: "" for unit in service.spares if unit.nodeid in view.absences}
+    with_votes = ServiceFacts(replace(view, survives=lambda _: True), service.instance)
+    return _judge(with_votes, problems | returned).state is Health.HEALTHY
+
+
+def _is_faulty(service: ServiceFacts, unit: Unit) -> bool:
+    table = service.table
+    return bool(expected_failure(table, unit) or (unit.replica and replica_problem(table, unit)))
 
 
 def _is_standby(service: ServiceFacts, unit: Unit) -> bool:

@@ -13,6 +13,7 @@ from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.fencing.messages import Departure
 from aisexec.services.history.engine import History
 from aisexec.services.ledger.fences import FailedTests
+from aisexec_ipc.layouts.amf import Entity
 from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Act, Advice, Obstacle, act, bring_back
 from aisexec_ipc.status.health import Health, Release, abbreviate
 
@@ -119,6 +120,12 @@ class View:
     def accepts_commands(self) -> bool:
         """True if this node would accept an administrative command."""
         return self.quorate and self.participates
+
+    def is_off_as_planned(self, nodeid: int) -> bool:
+        """Return True if a node is in standby and has left cleanly."""
+        absence = self.absences.get(nodeid)
+        has_left = absence is not None and absence.is_off and absence.departure is Departure.LEFT
+        return has_left and (Entity.NODE, nodeid) in self.table.admin
 
     def bring_back(self, nodes: Iterable[int]) -> Advice:
         """Return the advice to bring back those of these nodes that are absent and have not been removed."""
