@@ -178,6 +178,7 @@ def _serve(
 
     machine = LocalMachine(files=files)
     machine.state_dir = state_dir
+    machine.other_keys = transport.other_keys
     machine.writers += ring_id_file.file.writer, expected_votes_file.file.writer
     machine.has_new_disk, machine.is_first_start = has_new_disk, ring_id_file.is_first_start
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import os
+import zlib
 from dataclasses import replace
 from ipaddress import ip_address
 
 from aisexec.config.model import Effective
-from aisexec.config.types.options import ExecutiveOptions
+from aisexec.config.types.options import ExecutiveOptions, KeyFile
 from aisexec.net.knet.settings import KnetSettings
 
 
@@ -24,11 +26,18 @@ def executive_options(config: Effective, tracked_votes: int = 0) -> ExecutiveOpt
         learned={} if config.nodes else {config.network.nodeid: config.network.local_address},
         links=link_addresses(config.network.knet),
         crypto=None if config.network.knet is None else config.network.knet.crypto,
+        key_file=_key_file(config.network.knet),
         authenticated=is_authenticated(config),
         encrypted=is_encrypted(config),
         names={node.nodeid: node.name for node in config.nodes if node.name},
         amf=config.amf,
     )
+
+
+def _key_file(knet: KnetSettings | None) -> KeyFile | None:
+    if knet is None or knet.crypto is None or not os.path.isabs(knet.crypto.source):
+        return None
+    return KeyFile(knet.crypto.source, zlib.crc32(knet.crypto.key))
 
 
 def is_authenticated(config: Effective) -> bool:

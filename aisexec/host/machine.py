@@ -10,12 +10,14 @@ import struct
 import sys
 import threading
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Container, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from aisexec.config.types.expiry import Expiry
+from aisexec.config.types.options import ExecutiveOptions
 from aisexec.host.certificate_reader import CertificateReader
+from aisexec.host.edit_reader import EditReader
 from aisexec.host.stored_files import StoredFiles
 from aisexec.journal.steps import EMPTY, Files
 from aisexec.services.base.machine import DiskProbe, Memory, MountEntry, Pace, Watchdog, Writes
@@ -121,6 +123,7 @@ class LocalMachine:
     def __init__(self, proc: str = "/proc", files: StoredFiles | None = None) -> None:
         self._proc = proc
         self._certificates = CertificateReader()
+        self._edits = EditReader()
         self._files = files or StoredFiles()
         self._watchdog: WatchdogDevice | None = None
         self.pace = Pace()
@@ -137,6 +140,7 @@ class LocalMachine:
         self.inspector: tuple[str, ...] = tuple(launch("inspection", package="aisexec.config"))
         self.is_restarting = self.has_new_disk = self.is_first_start = self.has_earlier_guard = False
         self.handed_over = ""
+        self.other_keys: Container[str] = ()
 
     def load(self, name: str) -> bytes:
         """Return the content of a file in the state directory."""
@@ -167,6 +171,10 @@ class LocalMachine:
     def expiries(self, certificate: str, client_ca: str) -> Sequence[Expiry] | None:
         """Return when the gateway's certificates expire, as last read."""
         return self._certificates.expiries(certificate, client_ca)
+
+    def edited_files(self, options: ExecutiveOptions) -> Sequence[str]:
+        """Return the configuration files that differ from `options`, as last read."""
+        return self._edits.edited_files(options)
 
     def disk_probe(self) -> DiskProbe | None:
         """Return the result of the last test write."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import TYPE_CHECKING
@@ -74,6 +74,8 @@ class Transport(FrameTransport, ABC):
     stats: NetStats
     links: KnetLinks | None = None
     """The link status for services and tools, or None if the transport has no links."""
+    other_keys: Container[str] = ()
+    """The addresses that have recently sent packets with another key, cipher or hash."""
 
     @abstractmethod
     def start(self, on_ready: Callable[[], None]) -> None:

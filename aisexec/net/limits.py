@@ -47,6 +47,9 @@ PATH_PROBE_TIME: Final = 6.0
 REPORT_INTERVAL: Final = 10.0
 """The minimum seconds between log lines about the same kind of error with the same peer."""
 
+OTHER_KEY_MEMORY: Final = 15.0
+"""The seconds after its last such packet for which the status says that a node uses another key."""
+
 REPORT_SUBJECTS_MAX: Final = 1024
 """The (error kind, peer) pairs that the log's rate limiter tracks. Further peers share one entry per kind."""
 

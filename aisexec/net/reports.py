@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from aisexec.net.base import Log
 from aisexec.net.limits import REPORT_INTERVAL, REPORT_SUBJECTS_MAX
+from aisexec.net.other_keys import OtherKeys
 from aisexec_ipc.ratelimit import RateLimit, with_suppressed
 
 
@@ -16,6 +17,7 @@ class Reports:
         self._log = log
         self._clock = clock
         self._limit = RateLimit(REPORT_INTERVAL, REPORT_SUBJECTS_MAX)
+        self.other_keys = OtherKeys(clock)
 
     def report(self, kind: str, subject: str, priority: int, text: str) -> None:
         """Log `text`, unless a line of this kind about this subject was logged within the interval."""

@@ -85,6 +85,8 @@ class Sealing:
 
     def _refused(self, verdict: Verdict, datagram: bytes, sender: str) -> None:
         self._stats.refused[verdict.value] += 1
+        if verdict in (Verdict.INVALID, Verdict.ALGORITHM):
+            self._reports.other_keys.add(sender)
         text = refusal(verdict, datagram, sender, self._settings, self._security, self._sealer.session)
         if text is not None:
             self._reports.report(verdict.value, sender, LOG_WARNING, text)

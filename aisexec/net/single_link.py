@@ -50,6 +50,7 @@ class SingleLinkTransport(Transport):
         self._log = log
         self._clock = clock
         self._reports = Reports(log, clock)
+        self.other_keys = self._reports.other_keys
         self.test_loss = loss.TestLoss.from_environment(os.environ)
         self._security: Sealing | None = None
         if settings.security is not None:

@@ -83,6 +83,7 @@ class NoticeKind(StrEnum):
     DISK_SLOW = "disk_slow"
     LINK_DOWN = "link_down"
     CERTIFICATE_EXPIRING = "certificate_expiring"
+    FILES_EDITED = "files_edited"
 
     @property
     def is_of_node(self) -> bool:

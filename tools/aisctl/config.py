@@ -10,6 +10,7 @@ from typing import Final
 import click
 
 from aisexec.checking import read_configuration
+from aisexec.config.edits import edited_files
 from aisexec.config.explain import failure_report
 from aisexec.config.limits import FILE_SIZE_MAX
 from aisexec.config.load import as_text, file_paths
@@ -71,6 +72,23 @@ def _propose(state: State, paths: Sequence[str], allow_missing: bool) -> Proposa
     return Proposal(state, *read_files(paths or installed), allow_missing)
 
 
+def _check_in_use() -> int:
+    """Fail if the installed files differ from those in use. `systemctl reload corosync` runs this."""
+    with Files() as files:
+        state = files.state()
+        in_use = files.in_use()
+    differing = set(edited_files(state.path, dict(state.files), in_use.key_file))
+    if not in_use.uses_amf_conf:
+        differing.add(file_paths(state.path)[AMF_CONF])
+    if differing:
+        raise CommandError(
+            f"these files differ from those in use: {', '.join(sorted(differing))}\n"
+            "Give all nodes the same files, and run `corosync-cfgtool -R` on one of them."
+        )
+    output.result({"in_use": True}, "The installed files are in use.")
+    return output.OK
+
+
 def _report_valid(
     document: Mapping[str, object], text: str, main_file: str, texts: Mapping[str, str | None]
 ) -> None:
@@ -84,8 +102,9 @@ def _report_valid(
 @click.argument("paths", metavar="[FILE]...", nargs=-1, type=FILE)
 @allow_missing_option
 @click.option("--local", is_flag=True, help="Check on this node only.")
+@click.option("--in-use", is_flag=True, help="Only check that this node's daemon uses the installed files.")
 @output.json_option
-def check(paths: tuple[str, ...], allow_missing: bool, local: bool) -> int:
+def check(paths: tuple[str, ...], allow_missing: bool, local: bool, in_use: bool) -> int:
     """Check an amf.conf, a corosync.conf or both on every running node. Nothing is changed.
 
     Without FILE, this checks the installed files of this node. If the other nodes cannot be asked, for
@@ -94,6 +113,10 @@ def check(paths: tuple[str, ...], allow_missing: bool, local: bool) -> int:
     `config diff` and `config apply` run the same checks. This command also names the services that no fence
     device or watchdog protects, and the settings that restrict a takeover.
     """
+    if in_use and paths:
+        raise click.UsageError("Use either FILE or --in-use.", click.get_current_context())
+    if in_use:
+        return _check_in_use()
     main_file, obstacle = config_path(), ""
     try:
         with Files(retry_for=0.0) as files:

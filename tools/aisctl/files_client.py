@@ -6,7 +6,15 @@ from typing import Final, Never, TypeVar
 
 from aisexec.services.configuration.distribution import codec
 from aisexec.services.configuration.distribution.limits import PACKED_FILES_BYTES_MAX
-from aisexec.services.configuration.distribution.messages import SOCKET, Change, Outcome, Query, State
+from aisexec.services.configuration.distribution.messages import (
+    SOCKET,
+    Change,
+    InUse,
+    Outcome,
+    Query,
+    State,
+    UseQuery,
+)
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
 from aisexec_tools.aisctl.output import CommandError
 from libais._common.handle import ServiceHandle
@@ -29,11 +37,15 @@ class Files(ServiceHandle[Never]):
         """Return the files that this node's daemon has loaded, and their previous versions."""
         return self._ask(Query(), State)
 
+    def in_use(self) -> InUse:
+        """Return which key this node's daemon has loaded, and whether it uses its amf.conf."""
+        return self._ask(UseQuery(), InUse)
+
     def change(self, change: Change) -> Outcome:
         """Have all running nodes check files and, unless `is_check` is set, install them."""
         return self._ask(change, Outcome)
 
-    def _ask(self, request: Query | Change, kind: type[T]) -> T:
+    def _ask(self, request: Query | UseQuery | Change, kind: type[T]) -> T:
         body = codec.pack(request)
         if len(body) > PACKED_FILES_BYTES_MAX:
             size = f"the files compress to {len(body)} bytes, and the limit is {PACKED_FILES_BYTES_MAX}"

@@ -39,6 +39,14 @@ class Principals(NamedTuple):
     gids: frozenset[int] = frozenset()
 
 
+class KeyFile(NamedTuple):
+    """The file from which the key was loaded."""
+
+    path: str
+    checksum: int
+    """The key's CRC-32, which only root on this node may see."""
+
+
 @dataclass(frozen=True, slots=True)
 class ExecutiveOptions:
     """The configuration values that the services use."""
@@ -61,6 +69,8 @@ class ExecutiveOptions:
     """The addresses of redundant links, by node id and then link number."""
     crypto: object = None
     """The link encryption settings, if they can change at run time. Services only compare them."""
+    key_file: KeyFile | None = field(default=None, repr=False)
+    """The file of the key in `crypto`, if it has an absolute path."""
     authenticated: bool = False
     """True if packets are authenticated, so that only a holder of the key can send messages to the ring."""
     encrypted: bool = False

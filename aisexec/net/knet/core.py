@@ -38,6 +38,9 @@ _SHORTEST: Final = HEADER.size + 1
 _OPENED: Final = (Seal(None, None, b"", bytes),)
 """A seal that does nothing, for packets that are already decrypted."""
 
+UNDECRYPTABLE: Final = "decrypt"
+"""The kind of the note about a packet that no key opens. Its subject is the sender."""
+
 UNREAD_FOR: Final = 1.0
 """A packet that no key opens is kept for this many seconds, in case its key is about to be loaded."""
 
@@ -340,7 +343,7 @@ class Core:
                 f"rx: Unable to decrypt packet from {sender} (size {len(datagram)})! That node has a"
                 " different key, crypto_cipher or crypto_hash: use the same on all nodes"
             )
-            self.notes.append(Note(LOG_ERR, text, "decrypt", sender))
+            self.notes.append(Note(LOG_ERR, text, UNDECRYPTABLE, sender))
 
     def _read_again(self, now: float) -> list[Received]:
         unread = list(self._unread)

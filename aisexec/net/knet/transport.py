@@ -20,7 +20,7 @@ from aisexec.net.addresses import raw, sockaddr
 from aisexec.net.base import LinkChange, Log, NetError, NetStats, Received, Transport
 from aisexec.net.hints import QUEUE_FULL_ERRORS
 from aisexec.net.knet import icmp
-from aisexec.net.knet.core import Burst, Core, split
+from aisexec.net.knet.core import UNDECRYPTABLE, Burst, Core, split
 from aisexec.net.knet.link import Link
 from aisexec.net.knet.link_sockets import LinkSocket, LinkSockets
 from aisexec.net.knet.settings import KnetSettings, LinkSettings
@@ -72,6 +72,7 @@ class KnetTransport(Transport):
         self._knet_log = knet_log
         self._clock = clock
         self._reports = Reports(knet_log, clock)
+        self.other_keys = self._reports.other_keys
         self._gso_fallback = GsoFallback()
         self._path_probes = PathProbes("knet_mtu", log, clock)
         self._loss = loss.TestLoss.from_environment(os.environ)
@@ -260,6 +261,8 @@ class KnetTransport(Transport):
                 self._send(burst)
         if core.notes:
             for note in core.notes:
+                if note.kind == UNDECRYPTABLE:
+                    self._reports.other_keys.add(note.subject)
                 if note.kind:
                     self._reports.report(note.kind, note.subject, note.priority, note.text)
                 else:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from aisexec.config.types.expiry import Expiry
+from aisexec.config.types.options import ExecutiveOptions
 from aisexec.journal.steps import EMPTY, Files
 from aisexec.services.base.programs import NoPrograms, Programs
 
@@ -173,6 +174,13 @@ class Machine(Protocol):
     def expiries(self, certificate: str, client_ca: str) -> Sequence[Expiry] | None:
         """Return what `read_expiries` has found a few seconds ago, or None at first. This never blocks."""
 
+    def edited_files(self, options: ExecutiveOptions) -> Sequence[str]:
+        """Return the paths of the files that differed from `options` a few seconds ago. This never blocks."""
+
+    @property
+    def other_keys(self) -> Container[str]:
+        """The addresses that have recently sent packets with another key, cipher or hash."""
+
     @property
     def has_earlier_guard(self) -> bool:
         """True if the guard of an earlier daemon may have kept something running until this one started."""
@@ -235,6 +243,7 @@ class NoMachine:
         self.inspector: tuple[str, ...] = ()
         self.is_restarting = self.has_new_disk = self.is_first_start = self.has_earlier_guard = False
         self.handed_over = ""
+        self.other_keys: Container[str] = ()
         self.state_dir = "/var/lib/corosync"
         self.stored: dict[str, bytes] = {}
         self.pace = Pace()
@@ -262,6 +271,9 @@ class NoMachine:
         return None
 
     def expiries(self, certificate: str, client_ca: str) -> Sequence[Expiry] | None:
+        return ()
+
+    def edited_files(self, options: ExecutiveOptions) -> Sequence[str]:
         return ()
 
     def journal(self) -> Files:

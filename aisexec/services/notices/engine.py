@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from itertools import chain
 from typing import ClassVar, cast
 
+from aisexec.config.types.options import ExecutiveOptions
 from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.data.kv.engine import KeyValueSocket
@@ -82,7 +83,9 @@ class Notices(Service):
     def _own(self) -> tuple[Finding, ...]:
         phase = self.context.map.text(CATCHING_UP_KEY)
         catching_up = (Finding(NoticeKind.CATCHING_UP, printable(phase)),) if phase else ()
-        return *catching_up, *self.latches.raised.values()
+        paths = ", ".join(self.context.machine.edited_files(self.context.options))
+        edited = (Finding(NoticeKind.FILES_EDITED, printable(paths)),) if paths else ()
+        return *catching_up, *edited, *self.latches.raised.values()
 
     # Measuring.
 
@@ -151,6 +154,10 @@ class Notices(Service):
             self._reports.pop(nodeid, None)
         if self._sent:
             self._sent = None
+
+    def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
+        if self._sent:  # a reload ends the notice of edited files
+            self._send_soon()
 
     def on_synchronised(self) -> None:
         self._is_synchronised = True

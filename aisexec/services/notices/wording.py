@@ -8,7 +8,7 @@ from typing import Final
 from aisexec.config.types.expiry import renewal
 from aisexec.services.notices.latches import Finding
 from aisexec_ipc.state_keys import LOADING, WAITING_TO_WRITE
-from aisexec_ipc.status.advice import Act, Advice, Step, abbreviate, act, aisctl
+from aisexec_ipc.status.advice import Act, Advice, Step, abbreviate, act, aisctl, configure
 from aisexec_ipc.status.health import Notice, NoticeKind
 
 CLEARED: Final = {
@@ -52,6 +52,9 @@ def describe(finding: Finding, node: str = "", bad_disks: Sequence[str] = ()) ->
         case NoticeKind.CERTIFICATE_EXPIRED | NoticeKind.CERTIFICATE_EXPIRING:
             reason = f"The certificate {place} {detail}."
             advice = Advice.of(act(Act.REMOVE_CAUSE, subject=renewal(subject)))
+        case NoticeKind.FILES_EDITED:
+            reason = f"{node or 'This node'} has not loaded the changes to {subject}."
+            advice = configure("give all nodes the same files, and run `corosync-cfgtool -R` on one of them")
         case NoticeKind.LINK_DOWN:
             reason = f"A redundant link of {node or 'this node'} is down: {subject}."
             advice = Advice.of(act(Act.REPAIR_LINK, *nodes))

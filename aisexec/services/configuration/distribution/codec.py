@@ -15,6 +15,7 @@ from aisexec.services.configuration.distribution.messages import (
     Offer,
     Propose,
     Query,
+    UseQuery,
     Verdict,
     Want,
 )
@@ -24,7 +25,7 @@ T = TypeVar("T")
 FUNCTIONS: Final[tuple[type, ...]] = (Propose, Verdict, Commit, Installed, Offer, Want, Copy)
 """The messages between nodes, by function number."""
 
-REQUESTS: Final[tuple[type, ...]] = (Query, Change)
+REQUESTS: Final[tuple[type, ...]] = (Query, Change, UseQuery)
 """The client requests, by request id."""
 
 

@@ -51,13 +51,14 @@ from aisexec.services.configuration.distribution.messages import (
     File,
     Held,
     Installed,
+    InUse,
     Offer,
     Outcome,
     Propose,
-    Query,
     Result,
     Revision,
     State,
+    UseQuery,
     Verdict,
     Want,
 )
@@ -133,7 +134,7 @@ class Distribution(Service):
         }
 
     def _on_request(self, number: int, client: Client, data: bytes) -> None:
-        def answer(message: State | Outcome) -> None:
+        def answer(message: State | InUse | Outcome) -> None:
             body = codec.pack(message)
             header = ResponseHeader(number, RESPONSE_HEADER.size + len(body), CsError.OK)
             if len(body) > ANSWER_BYTES_MAX:
@@ -145,12 +146,14 @@ class Distribution(Service):
             self.context.respond(client.id, pack_response(number, CsError.ACCESS))
             return
         try:
-            request: Query | Change = codec.unpack(codec.REQUESTS[number], bytes(data[REQUEST_HEADER.size :]))
+            request: object = codec.unpack(codec.REQUESTS[number], bytes(data[REQUEST_HEADER.size :]))
         except ValueError as error:
             self.context.close(client.id, f"bad request: {error}")
             return
         if isinstance(request, Change):
             self.change(request, answer)
+        elif isinstance(request, UseQuery):
+            answer(InUse(self.context.options.key_file, self._definitions.is_file_in_use))
         else:
             answer(self.state())
 

@@ -6,6 +6,7 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 
 from aisexec.config.types.findings import Findings
+from aisexec.config.types.options import KeyFile
 
 SERVICE: Final = 12
 SOCKET: Final = "files"
@@ -138,6 +139,18 @@ class State(NamedTuple):
     members: tuple[int, ...]
     obstacle: str
     """Why this cluster cannot distribute files, or an empty string."""
+
+
+class UseQuery(NamedTuple):
+    """Asks for `InUse`."""
+
+
+class InUse(NamedTuple):
+    """What a client needs besides `State` to tell whether a node uses its installed files."""
+
+    key_file: KeyFile | None
+    uses_amf_conf: bool
+    """False if the node has loaded its amf.conf, but uses the cluster's service definitions instead."""
 
 
 class Action(StrEnum):

@@ -24,7 +24,11 @@ from aisexec_ipc.status.health import NodeHealth, NodeState, Release, abbreviate
 
 NOT_JOINED: Final = "It has not joined since this node's daemon started"
 REMOVED: Final = "It has been removed from the nodelist"
+OTHER_KEY: Final = "Its packets arrive, but it uses another key, cipher or hash than this node."
 
+SAME_KEY: Final = configure(
+    "give all nodes the same authkey, crypto_cipher and crypto_hash, and restart the daemon that had others"
+)
 SAME_DEFINITIONS: Final = configure("give all nodes the same amf.conf with `aisctl config apply`")
 
 _DEPARTURES: Final = {
@@ -39,7 +43,7 @@ def node_health(view: View, nodeid: int) -> NodeHealth:
     """Return the health of a node."""
     if nodeid in view.absences:
         absence = view.absences[nodeid]
-        return _with_endpoints(_of_absent_node(view, nodeid, absence), absence.endpoints)
+        return _with_likely_cause(_of_absent_node(view, nodeid, absence), absence)
     table = view.table
     name = view.names[nodeid]
     state = NodeState.ONLINE
@@ -87,12 +91,14 @@ def end_maintenance(view: View, nodeid: int) -> Advice:
     return Advice.of(aisctl("maintenance", "off", *scope, given=Condition(Fact.WORK_DONE, scope)))
 
 
-def _with_endpoints(health: NodeHealth, endpoints: str) -> NodeHealth:
-    """Add where an absent node must be reachable, because one behind a firewall seems to be down."""
+def _with_likely_cause(health: NodeHealth, absence: Absence) -> NodeHealth:
+    """Add what may keep an absent node out: with another key or behind a firewall, it seems to be down."""
+    if absence.has_other_key:
+        return replace(health, reason=f"{health.reason} {OTHER_KEY}", advice=SAME_KEY)
 
     def completed(step: Step) -> Step:
         is_return = step.act in (Act.START, Act.BRING_BACK) and step.nodes == (health.name,)
-        return replace(step, subject=endpoints) if is_return else step
+        return replace(step, subject=absence.endpoints) if is_return else step
 
     alternatives = tuple(tuple(map(completed, steps)) for steps in health.advice.alternatives)
     return replace(health, advice=replace(health.advice, alternatives=alternatives))

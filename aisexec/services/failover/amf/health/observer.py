@@ -195,6 +195,7 @@ class Observer:
         fences = self._ledger.fences
         departure = fences.monitor.departures.get(nodeid)
         has_joined = fences.has_joined(nodeid)
+        addresses = self._context.options.addresses_of(nodeid).values()
         disks = tuple(group.label for suspect, group in self._takeover.disks.suspected() if suspect == nodeid)
         return self._wait_for(nodeid)._replace(
             departure=departure,
@@ -205,6 +206,7 @@ class Observer:
             is_removed=self._ledger.explain.is_removed(nodeid),
             later_release=self._later_release(nodeid),
             endpoints=" or ".join(self._endpoints(nodeid)),
+            has_other_key=any(address in self._context.machine.other_keys for address in addresses),
         )
 
     def _endpoints(self, nodeid: int) -> Iterator[str]:

@@ -45,6 +45,8 @@ class Absence(NamedTuple):
     """What services wait for again if the members lose their majority or restart."""
     endpoints: str = ""
     """The node's UDP ports and addresses, as a phrase. It is empty if they are unknown."""
+    has_other_key: bool = False
+    """True if packets arrive from the node's address that this node cannot authenticate."""
     boot: str = ""
     """A phrase that follows "waiting for", if the node is given time to boot."""
     is_being_fenced: bool = False
