@@ -61,6 +61,22 @@ class UnitProgress:
 
 
 @dataclass(frozen=True)
+class Follower:
+    """A service that runs `with` a copy, and should leave it before its restart."""
+
+    name: str
+    label: str
+    node: str
+    """The node on which it is, or is about to be, active."""
+    is_working: bool
+    """True if it has started there, as have the services that run `with` it."""
+    returns: bool
+    """True if a move overrules its preferences, so that it should end where it began."""
+    move_refusals: dict[str, str]
+    """For each of its other nodes, why it cannot move there now, or an empty string."""
+
+
+@dataclass(frozen=True)
 class RestartPlan:
     """The verdict on a service's rolling restart, and the state of its units."""
 
@@ -77,12 +93,15 @@ class RestartPlan:
     """The number of working active units of the services that run `with` or `after` this one."""
     awaited_dependent: str = ""
     """One of those services that is starting, stopping or restarting."""
+    followers: tuple[Follower, ...] = ()
+    """Empty if the service itself moves, and in the answer of a 1.8.0 daemon."""
 
     @classmethod
     def unpack(cls, document: bytes) -> Self:
         """Decode the result of `pack_plan`."""
         data = _known(cls, json.loads(document))
         data["units"] = tuple(UnitProgress(**_known(UnitProgress, unit)) for unit in data["units"])
+        data["followers"] = tuple(Follower(**_known(Follower, item)) for item in data.get("followers", ()))
         return cls(**data)
 
 
@@ -93,4 +112,4 @@ def pack_plan(plan: StandbyPlan | RestartPlan) -> bytes:
 
 def _known(record: Any, data: dict[str, Any]) -> dict[str, Any]:
     """Drop the members that a later release may have added."""
-    return {field.name: data[field.name] for field in fields(record)}
+    return {field.name: data[field.name] for field in fields(record) if field.name in data}

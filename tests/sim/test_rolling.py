@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 from itertools import count, product
 from types import SimpleNamespace
@@ -11,9 +12,13 @@ import pytest
 
 from aisexec.services.failover.amf.admin import standby_plan
 from aisexec.services.failover.amf.admin.commands import Commands
+from aisexec.services.failover.amf.runner import start_checks
+from aisexec.services.failover.amf.runner.local_units import START_CHECKS
 from aisexec_ipc.layouts.amf import AmfRequest, Operation
+from aisexec_ipc.status.rolling import RestartPlan, pack_plan
 from aisexec_tools.aisctl import output
 from aisexec_tools.sim.cluster.history import Notified
+from aisexec_tools.sim.cluster.software import Software
 from aisexec_tools.sim.operations.terminal import Hung, Terminal
 from aisexec_tools.sim.services.amf import program
 from libais.amf_admin import Handle
@@ -59,11 +64,12 @@ def small_batches_and_prompt_exits(monkeypatch):
 class Operated(Failover):
     """A running cluster with a terminal. Two nodes have fence devices."""
 
-    def __init__(self, text, nodes=2, previous=()):
+    def __init__(self, text, nodes=2, previous=(), inspector=()):
         super().__init__(text, nodes, **({"keys": FENCE, "quorum": TWO} if nodes == 2 else {}))
         for nodeid, node in self.nodes.items():
             node.name = NAMES[nodeid - 1]
             node.is_previous_release = node.name in previous
+            node.machine.inspector = inspector
             node.options = replace(node.options, names=dict(enumerate(NAMES[:nodes], start=1)))
         self._terminal = Terminal(Site(self))
         self.start()
@@ -369,3 +375,169 @@ def test_interruption_at_any_step_leaves_nothing_stopped_and_the_command_can_be_
             assert set(cluster.stopped()) == set(NAMES[:nodes])
             assert cluster.health().services[0].state.value == "healthy"
     assert step >= 6
+
+
+def follower(*lines, name="vip"):
+    """Return a service beside a copy. It has a program, so that `changes` shows it."""
+    return plain(name, "with = shop", *lines)
+
+
+def restarts_beside(cluster, name, node):
+    """Return the nodes on which a copy has stopped beside a follower that began on `node`."""
+    found = []
+    for label, where, event in cluster.changes():
+        if (label, event) == (name, "runs"):
+            node = where
+        elif (label, where, event) == ("shop", node, "ended"):
+            found.append(node)
+    return found
+
+
+@pytest.mark.tier("release", after=1)
+@pytest.mark.parametrize(
+    ("nodes", "line", "left"),
+    [
+        (3, "address = 192.0.2.60/24", ["alpha"]),
+        (2, "after = shop", ["alpha"]),
+        (2, "optional = yes", ["alpha"]),
+        (2, "failback = yes", ["alpha", "beta"]),
+    ],
+)
+def test_follower_moves_to_a_restarted_copy_first(nodes, line, left):
+    cluster = Operated(SHOPS["copies"] + follower(line) + plain("log", "with = vip shop"), nodes)
+    assert "warning" not in cluster.aisctl(RESTART).errors.lower()
+    assert cluster.stopped() == [*NAMES[1:nodes], "alpha"]
+    for name in ("vip", "log"):
+        assert cluster.stopped(name) == left
+        assert not restarts_beside(cluster, name, "alpha")
+
+
+@pytest.mark.tier("release")
+@pytest.mark.parametrize("line", ["nodes = beta alpha\nfailback = yes", "prefer_apart = vip"])
+def test_followers_on_every_copy_end_where_they_began(line):
+    cluster = Operated(SHOPS["copies"] + follower("failback = yes") + follower(line, name="other"))
+    cluster.aisctl(RESTART)
+    for name, home in (("vip", "alpha"), ("other", "beta")):
+        assert not restarts_beside(cluster, name, home)
+        assert cluster.active(name) == (home,)
+
+
+@pytest.mark.tier("release")
+def test_follower_prefers_a_restarted_copy_to_a_less_busy_one():
+    others = follower("nodes = beta gamma alpha", name="two") + follower("nodes = gamma alpha", name="three")
+    cluster = Operated(SHOPS["copies"] + follower() + others + follower(name="four"), 3)
+    cluster.aisctl(RESTART)
+    assert cluster.stopped("two") == ["beta"]
+    assert cluster.active("two") == ("alpha",)
+
+
+@pytest.mark.tier("release")
+@pytest.mark.parametrize(
+    "text",
+    [
+        SHOPS["copies"] + follower("nodes = alpha"),
+        SHOPS["copies"] + follower() + plain("other", "apart = vip"),
+        SHOPS["copies"] + follower() + plain("other", "with = vip", "optional = yes", "nodes = alpha"),
+        plain("shop", *CHECK, "copies = all", "after = vip") + follower(),
+    ],
+    ids=["bound", "apart", "optional", "needed"],
+)
+def test_follower_stays_with_a_warning_if_its_move_is_impossible_or_would_stop_a_service(text):
+    cluster = Operated(text)
+    assert "vip stays on alpha" in cluster.aisctl(RESTART).errors
+    assert cluster.stopped() == ["beta", "alpha"]
+    assert not cluster.stopped("vip")
+
+
+@pytest.mark.tier("release")
+def test_copy_keeps_running_if_its_follower_fails_to_move():
+    cluster = Operated(SHOPS["copies"] + follower(*CHECK))
+    inject(cluster, "fail", 100, "beta", name="vip")
+    assert "the move of vip to beta has failed" in cluster.aisctl(RESTART, 1).errors
+    assert cluster.runs("vip", "alpha")
+    assert cluster.stopped() == ["beta"]
+
+
+@pytest.mark.tier("release")
+def test_timeout_names_the_failing_check_and_leaves_the_follower_on_old_code():
+    cluster = Operated(SHOPS["copies"].replace("every", "start = 90s\nevery") + follower())
+    with on_progress("Restarting", lambda: inject(cluster, "ill", 100, "beta")):
+        for _ in range(2):
+            errors = cluster.aisctl(f"{RESTART} --timeout 4", 1).errors
+            assert "on beta (program has not passed its check yet: /bin/check exited with status 1" in errors
+            assert all(node == "beta" for _, node, _ in cluster.changes())
+    assert cluster.active("vip") == ("alpha",)
+    assert cluster.health().services[0].in_transition
+    inject(cluster, "ill", 0)
+    cluster.aisctl(RESTART)
+
+
+@pytest.mark.tier("release")
+def test_timeout_of_a_retry_names_the_failing_check():
+    cluster = Operated(SHOPS["copies"].replace("every", "start = 4s\nevery"))
+    with on_progress("Restarting", lambda: inject(cluster, "ill", 100, "alpha")):
+        for timeout in (10, 2, 2, 2, 2):
+            assert "/bin/check exited" in cluster.aisctl(f"{RESTART} --timeout {timeout}", 1).errors
+
+
+@pytest.mark.tier("release")
+@pytest.mark.parametrize("lost", [None, pytest.param("alpha", marks=pytest.mark.tier("all"))])
+def test_interruption_at_any_step_leaves_the_follower_running(lost):
+    for step in count():
+        cluster = Operated(SHOPS["copies"] + follower("failback = yes"))
+        if not interrupt(cluster, RESTART, step, lost):
+            break
+        cluster.recover("beta")
+        if lost:
+            cluster.node(lost).power_on()
+            cluster.settle(cluster.nodes)
+            cluster.recover("beta")
+        (node,) = cluster.active("vip")
+        cluster.aisctl(RESTART)
+        assert sorted(cluster.stopped()) == ["alpha", "beta"]
+        assert not restarts_beside(cluster, "vip", node)
+    assert step >= 10
+
+
+@pytest.mark.tier("release")
+def test_interrupted_command_says_how_to_return_a_follower():
+    def press_ctrl_c():
+        raise KeyboardInterrupt
+
+    cluster = Operated(SHOPS["copies"] + follower("failback = yes"))
+    with on_progress("Restarting the copy of shop on alpha", press_ctrl_c):
+        assert "`aisctl service move vip alpha`" in cluster.aisctl(RESTART, output.INTERRUPTED).errors
+
+
+@pytest.mark.tier("release")
+def test_hanging_start_check_does_not_delay_a_rolling_restart(monkeypatch):
+    find = Software._find
+
+    def hang(process):
+        """Survive even SIGKILL."""
+        process.waits += 1
+
+    def find_check(software, process):
+        return hang if process.component == START_CHECKS else find(software, process)
+
+    def duration(cluster):
+        began = cluster.now
+        cluster.aisctl(RESTART)
+        assert cluster.stopped() == ["beta", "alpha"]
+        assert not restarts_beside(cluster, "vip", "alpha")
+        return cluster.now - began
+
+    text = SHOPS["copies"] + follower()
+    usual = duration(Operated(text))
+    monkeypatch.setattr(Software, "_find", find_check)
+    monkeypatch.setattr(start_checks, "FIRST_DELAY", 1.0)
+    monkeypatch.setattr(start_checks, "TIMEOUT", 1.0)
+    cluster = Operated(text, inspector=("inspector",))
+    assert cluster.wait(lambda: cluster.engine().table.findings, 10)
+    assert duration(cluster) == pytest.approx(usual, abs=0.5)
+
+
+def test_plan_of_the_previous_release_has_no_followers():
+    document = json.loads(pack_plan(RestartPlan()))
+    del document["followers"]
+    assert RestartPlan.unpack(json.dumps(document).encode()) == RestartPlan()

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 
-from aisexec_ipc.status.rolling import RestartPlan, UnitProgress
+from aisexec_ipc.status.rolling import Follower, RestartPlan, UnitProgress
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.amf.admin_commands import POLL_INTERVAL
@@ -32,6 +32,10 @@ class RollingRestart:
         self._dependents = 0
         self._home: UnitProgress | None = None
         """The unit to which the service has yet to return."""
+        self._origins: dict[str, Follower] = {}
+        """The followers that should end where they began, as they were then, by name."""
+        self._displaced: dict[str, Follower] = {}
+        """Those of `_origins` that this command has moved, and that have yet to return."""
         self._changed = False
 
     def run(self) -> list[str]:
@@ -44,12 +48,14 @@ class RollingRestart:
                 else:
                     self._restart(unit)
             self._return_home()
+            self._return_followers()
         except StepFailed as failure:
             raise self._as_error(failure) from None
         finally:
             if self._home is not None:
-                command = f"aisctl service move {self._label} {self._home.node}"
-                output.warn(f"a move overrules failback and prefer_apart. To undo it, run `{command}`")
+                _warn_of_move(self._label, self._home.node)
+            for origin in self._displaced.values():
+                _warn_of_move(origin.label, origin.node)
         return [unit.node for unit in self._restarted.values()]
 
     def _as_error(self, failure: StepFailed) -> CommandError:
@@ -82,19 +88,29 @@ class RollingRestart:
 
         self._wait(awaited)
         self._dependents = self._plan.dependents
+        self._origins = {follower.name: follower for follower in self._plan.followers if follower.returns}
         if self._plan.moves and not any(unit.is_standby and not unit.active_for for unit in self._plan.units):
             raise StepFailed(f"no standby could take over; see `aisctl service why {self._label}`")
 
     def _next(self) -> UnitProgress | None:
         self._wait(lambda: self._awaited_change() or self._awaited_recovery())
         left = (unit for unit in self._plan.units if unit.should_run and unit.name not in self._restarted)
-        return min(
-            left, key=lambda unit: (bool(unit.active_for), not unit.trouble, unit.is_standby), default=None
-        )
+        return min(left, key=self._rank, default=None)
+
+    def _rank(self, unit: UnitProgress) -> tuple[bool, ...]:
+        """Sort the units so that new code is first tried where its failure costs clients the least."""
+        followers = self._followers_on(unit)
+        keeps_follower = not all(map(self._target_for, followers))
+        return bool(unit.active_for), not unit.trouble, unit.is_standby, keeps_follower, bool(followers)
 
     def _restart(self, unit: UnitProgress) -> None:
+        self._move_followers_off(unit)
         if unit.active_for and all(other.name == unit.name for other in self._serving()):
             raise StepFailed(f"only the copy on {unit.node} works; see `aisctl service why {self._label}`")
+        for follower in self._followers_on(unit):
+            reasons = "; ".join(f"{node}: {why}" for node, why in follower.move_refusals.items() if why)
+            reasons = reasons or "none of its other nodes has a working copy"
+            output.warn(f"{follower.label} stays on {unit.node} during the restart ({reasons})")
         role = "copy" if unit.active_for else "standby" if unit.is_standby else "spare"
         output.note(f"Restarting the {role} of {self._label} on {unit.node}")
         successors = len(self._successors())
@@ -104,7 +120,7 @@ class RollingRestart:
             self._check_for_failure(unit)
             now = self._current(unit)
             is_ready = now.since != unit.since and not (now.is_changing or now.trouble)
-            return "" if is_ready else f"the restart on {unit.node}"
+            return "" if is_ready else f"the restart on {unit.node}{_last_result(now)}"
 
         self._wait(awaited)
         self._restarted[unit.name] = self._current(unit)
@@ -114,6 +130,43 @@ class RollingRestart:
         if self._plan.moves:
             # Only their number counts, because an agent may now prefer another replica to this one.
             self._wait(lambda: self._awaited_successors(successors))
+
+    def _move_followers_off(self, unit: UnitProgress) -> None:
+        # With `prefer_apart`, one follower's move can bring another one here.
+        for _ in range(len(self._plan.followers)):
+            follower = next(filter(self._target_for, self._followers_on(unit)), None)
+            if follower is None:
+                return
+            if follower.name in self._origins:
+                self._displaced[follower.name] = self._origins[follower.name]
+            self._move_follower(follower, self._target_for(follower))
+
+    def _return_followers(self) -> None:
+        for origin in list(self._displaced.values()):
+            now = self._followers().get(origin.name)
+            if now is not None and now.node != origin.node:
+                if now.move_refusals.get(origin.node):
+                    continue  # the restart is complete, so a warning is enough
+                self._move_follower(now, origin.node)
+            del self._displaced[origin.name]
+
+    def _move_follower(self, follower: Follower, node: str) -> None:
+        """Move a follower, and wait until all followers that worked before do so again."""
+        working = [other for other in self._plan.followers if other.is_working]
+
+        def awaited() -> str:
+            now = self._followers()
+            if follower.name not in now or now[follower.name].node != node:
+                history = f"aisctl service history {follower.label}"
+                raise StepFailed(f"the move of {follower.label} to {node} has failed; see `{history}`")
+            for other in working:
+                if other.name not in now or not now[other.name].is_working:
+                    return f"the move of {other.label}"
+            return self._awaited_change() or self._awaited_recovery()
+
+        output.note(f"Moving {follower.label} from {follower.node} to {node}")
+        self._order(Operation.SI_SWAP, follower.name, node)
+        self._wait(awaited)
 
     def _hand_over(self, source: UnitProgress) -> None:
         self._wait(lambda: self._awaited_successors(1))
@@ -139,7 +192,7 @@ class RollingRestart:
         def awaited() -> str:
             self._check_active(target)
             now = self._current(target)
-            return f"the move to {target.node}" if now.is_changing or now.trouble else ""
+            return f"the move to {target.node}{_last_result(now)}" if now.is_changing or now.trouble else ""
 
         output.note(f"Moving {self._label} from {source.node} to {target.node}")
         self._order(Operation.SI_SWAP, source.active_for, target.node)
@@ -190,6 +243,19 @@ class RollingRestart:
     def _serving(self) -> list[UnitProgress]:
         return [unit for unit in self._plan.units if unit.active_for and not unit.is_changing]
 
+    def _followers(self) -> dict[str, Follower]:
+        return {follower.name: follower for follower in self._plan.followers}
+
+    def _followers_on(self, unit: UnitProgress) -> list[Follower]:
+        return [follower for follower in self._plan.followers if follower.node == unit.node]
+
+    def _target_for(self, follower: Follower) -> str:
+        """Return the node of the best working copy to which a follower can move, or an empty string."""
+        allowed = (unit for unit in self._serving() if follower.move_refusals.get(unit.node) == "")
+        working = [unit for unit in allowed if not unit.trouble]
+        working.sort(key=lambda unit: (unit.name not in self._restarted, len(self._followers_on(unit))))
+        return working[0].node if working else ""
+
     def _successors(self) -> list[UnitProgress]:
         idle = (unit for unit in self._plan.units if unit.should_run and not unit.active_for)
         return [unit for unit in idle if not _awaited_takeover(unit)]
@@ -203,7 +269,7 @@ class RollingRestart:
     def _awaited_change(self) -> str:
         plan = self._plan
         for unit in (unit for unit in plan.units if unit.is_changing):
-            return f"the start or stop on {unit.node}"
+            return f"the start or stop on {unit.node}{_last_result(unit)}"
         if plan.awaited_dependent:
             return f"{plan.awaited_dependent}, which depends on it"
         return "the services that depend on it" if plan.dependents < self._dependents else ""
@@ -254,6 +320,17 @@ class RollingRestart:
             if time.monotonic() >= until:
                 raise StepFailed(f"timed out after {self._timeout:g} s (--timeout) while waiting for {what}")
             time.sleep(POLL_INTERVAL)
+
+
+def _warn_of_move(label: str, home: str) -> None:
+    command = f"aisctl service move {label} {home}"
+    output.warn(f"a move overrules failback and prefer_apart. To undo it, run `{command}`")
+
+
+def _last_result(unit: UnitProgress) -> str:
+    if unit.trouble:
+        return f" ({unit.trouble})"
+    return unit.last_failure and f" (last failure: {unit.last_failure})"
 
 
 def _awaited_takeover(unit: UnitProgress) -> str:

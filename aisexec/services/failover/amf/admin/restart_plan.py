@@ -8,6 +8,7 @@ from typing import Final
 from aisexec.config.types.cluster import Check, Component, Group, Kind, Unit
 from aisexec.services.failover.amf.admin.operations import validate_request
 from aisexec.services.failover.amf.admin.planned_moves import tie_to_leader
+from aisexec.services.failover.amf.admin.restart_followers import followers, is_working
 from aisexec.services.failover.amf.health.targets import reachable
 from aisexec.services.failover.amf.limits import TROUBLE_DELAY
 from aisexec.services.failover.amf.messages import AdminCommand, TroubleCause
@@ -39,16 +40,18 @@ def restart_plan(table: Table, group: Group, with_defaults: WithDefaults) -> Res
     units = [table.cluster.units[number] for number in group.units]
     if refusal := _refusal(table, group, units):
         return RestartPlan(refusal)
-    dependents = {unit: _is_working(table, unit) for unit in _dependent_units(table, group)}
-    awaited = (table.cluster.units[unit].group for unit, is_working in dependents.items() if not is_working)
+    dependents = {unit: is_working(table, unit) for unit in _dependent_units(table, group)}
+    awaited = (table.cluster.units[unit].group for unit, works in dependents.items() if not works)
+    moves = has_single_active(group) and any(map(_is_warm, units))
     return RestartPlan(
         units=tuple(_progress(table, group, unit) for unit in units if unit.nodeid in table.present),
-        moves=has_single_active(group) and any(map(_is_warm, units)),
+        moves=moves,
         returns=is_pinned_by_move(table, group),
         has_replicas=any(unit.replica for unit in units),
         check_time=_check_time(units, with_defaults),
         dependents=sum(dependents.values()),
         awaited_dependent=next((table.cluster.groups[number].label for number in awaited), ""),
+        followers=() if moves else tuple(followers(table, group)),
     )
 
 
@@ -108,12 +111,6 @@ def _dependent_units(table: Table, group: Group) -> list[int]:
     )
     assigned = (table.assignments[number] for other in others for number in other.instances)
     return [unit for assignments in assigned for unit, has in assignments.items() if has.may_be_active]
-
-
-def _is_working(table: Table, unit: int) -> bool:
-    is_interrupted = unit in table.troubles and table.troubles[unit].has_failed
-    is_confirmed = all(has.done for has in table.unit_assignments[unit].values())
-    return is_confirmed and not is_interrupted and table.units[unit].presence is Presence.INSTANTIATED
 
 
 def _check_time(units: list[Unit], with_defaults: WithDefaults) -> float:

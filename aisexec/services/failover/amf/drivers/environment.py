@@ -117,6 +117,8 @@ class UnitEnvironment:
     """The request number under which the guard reports that a component has exited, by component name."""
     stop_plans: dict[str, StopPlan] = field(default_factory=dict)
     """The plan that the guard has got for each running component, by component name."""
+    first_check_problem: str = ""
+    """The latest result of the starting component's check, while that check fails."""
 
     @property
     def is_service_block(self) -> bool:

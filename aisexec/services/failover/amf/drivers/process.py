@@ -69,7 +69,10 @@ class ProcessDriver:
             problem = yield from self._await_registration(component)
         # A systemd unit that is not active after its start has died, and more time only delays a failover.
         timeout = (component if is_systemd_check(component) else timed).times.instantiate
-        return problem or (yield from self._await_first_check(component, timeout))
+        try:
+            return problem or (yield from self._await_first_check(component, timeout))
+        finally:
+            self._env.first_check_problem = ""
 
     def take_over(self, component: Component) -> Task:
         """Give the guard the stop command of a component that might already be running.
@@ -206,6 +209,7 @@ class ProcessDriver:
         passes = 0
         while not (fault := self._env.fault_of(component)):
             problem = yield from self.check_now(component)
+            self._env.first_check_problem = problem
             passes = 0 if problem else passes + 1
             is_spared = self._env.is_in_maintenance and self._env.host.mode is not Mode.STOP
             if is_spared is not is_kept and not component.aware:

@@ -102,6 +102,8 @@ def interruption_of(unit: LocalUnit) -> str:
         name = short_name(component.name)
         if unit.is_stopping(component):
             return f"{name} is stopping"
+        if unit.starting is component and unit.env.first_check_problem:
+            return f"{name} has not passed its check yet: {unit.env.first_check_problem}"
         if component.name not in unit.running or unit.starting is component:
             return f"{name} is not running"
         if component.promotes and component.name not in (unit.agent.promoted, unit.inherited_primary):
