@@ -197,6 +197,21 @@ fi""",
             Step(do("move", "site", 3), "| | ip db web"),
         ],
     ),
+    "addresses-optionally-before-a-clone": Form(
+        UnderPacemaker,
+        IP
+        + primitive("ip2", "IPaddr2", f"ip={ADDRESSES['ip2']} cidr_netmask=24")
+        + server("web")
+        + "clone proxies web\n"
+        + "colocation beside inf: ip proxies\norder ip-first Optional: ip proxies\n"
+        + "colocation beside2 inf: ip2 proxies\norder ip2-first Optional: ip2 proxies\n"
+        + prefers("ip", 1, 2, 3)
+        + prefers("ip2", 3, 2, 1),
+        steps=[
+            Step(None, "ip web | web | ip2 web"),
+            Step(do("move", "ip", 2), "web | ip web | ip2 web"),
+        ],
+    ),
     "address-beside-a-clone": Form(
         UnderPacemaker,
         IP

@@ -11,7 +11,9 @@ from aisexec_tools.importing.command import convert
 from tests.conftest import variant
 from tests.crm_simulate.compare import differences
 from tests.crm_simulate.generate import NODES, Cib, generate
-from tests.crm_simulate.pacemaker import PROGRAM
+from tests.crm_simulate.ours import Ours, load
+from tests.crm_simulate.outcome import Situation
+from tests.crm_simulate.pacemaker import PROGRAM, Pacemaker
 
 pytestmark = [
     pytest.mark.tier("test"),
@@ -98,6 +100,33 @@ def test_planted_misread_is_noticed(known, misread):
 def test_known_disagreement_is_reported(tmp_path, seed, warning):
     (tmp_path / "cib.xml").write_text(generate(seed))
     assert any(warning in one.reason for one in convert(str(tmp_path / "cib.xml")).remarks)
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize(("kind", "started"), [("Optional", {"one"}), ("Mandatory", {"one", "weba"})])
+def test_move_of_an_address_restarts_a_clone_only_if_their_order_is_mandatory(tmp_path, kind, started):
+    cib = Cib(NODES, {}, {})
+    cib.resource("web", "clone")
+    for address, node in (("one", "alpha"), ("two", "beta")):
+        cib.resource(address)
+        cib.constraint("location", rsc=address, node=node, score="100")
+        if kind == "Optional":
+            cib.constraint("colocation", rsc=address, with_rsc="web", score="INFINITY")
+        cib.constraint("order", first=address, then="web", kind=kind)
+    path = tmp_path / "cib.xml"
+    path.write_text(cib.text())
+    result = convert(str(path))
+    assert any("order is left out" in remark.reason for remark in result.remarks) is (kind == "Optional")
+
+    steps = {(service, 0): name for name, service in result.services.items()}
+    ours = Ours(load(result.amf, NODES), NODES, steps)
+    pacemaker = Pacemaker(path, tmp_path)
+    healthy = Situation(frozenset(NODES))
+    before = pacemaker.run(pacemaker.status(healthy, None))
+    assert ours.change(healthy).placement == before.outcome.placement
+    lost = Situation(healthy.online - {"alpha"})
+    for outcome in (pacemaker.run(pacemaker.status(lost, before.status)).outcome, ours.change(lost)):
+        assert {action.resource for action in outcome.done} == started
 
 
 def test_new_name_of_a_property_overrides_the_old_one(tmp_path):

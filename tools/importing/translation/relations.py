@@ -18,6 +18,10 @@ NO_RESTART: Final = (
     "the later service keeps running when the earlier one fails and restarts in place; to restart both,"
     " make them steps of one service, as a group does"
 )
+NO_ORDER: Final = (
+    "the optional order is left out, because 'after' would restart all copies whenever the earlier service"
+    " moves; the copies must be able to start without it"
+)
 
 
 class Relations:
@@ -229,6 +233,9 @@ class Relations:
             if not _is_in_order(first, then):
                 element.refuse("it contradicts the order of the group")
             return
+        if order.kind == "optional" and _would_stop_all_copies(first, then):
+            element.differ(NO_ORDER)
+            return
         if is_stop and not order.is_symmetrical:
             if needed not in service.related["after"]:
                 element.refuse("aisexec cannot order stops without ordering the starts")
@@ -238,6 +245,12 @@ class Relations:
             service.relate("restart_with", needed)
         for reason in _order_differences(order, first, then):
             element.differ(reason)
+
+
+def _would_stop_all_copies(first: End, then: End) -> bool:
+    """Return True if `after` would make all copies of a clone depend on what runs on one node."""
+    needed = first.reference.resource
+    return then.reference.resource.clone is not None and (needed.clone is None or needed.is_promotable)
 
 
 def _passes_restart_on(order: Order) -> bool:
@@ -251,7 +264,8 @@ def _order_differences(order: Order, first: End, then: End) -> list[str]:
     found = (
         (
             order.kind == "optional",
-            "the order is mandatory: the later service does not run without the earlier",
+            "the order is mandatory: the later service does not run without the earlier, and restarts when"
+            " that moves",
         ),
         (
             order.first.state in INVERSE,
