@@ -256,3 +256,16 @@ def test_durable_state_is_not_given_up_while_a_confirmation_would_resume_it():
     assert (durable.state, durable.advice) == (Health.FAILED, bring_back("beta") | confirm_off("beta"))
     take(cluster, durable.advice.alternatives[-1])
     assert cluster.health().durable.state is Health.HEALTHY
+
+
+def test_node_that_boots_alone_says_that_its_peer_may_be_running():
+    cluster = Failover(WEB, 2, quorum=TWO)
+    node = cluster.node("alpha")
+    node.options = replace(node.options, names={1: "alpha", 2: "beta"})
+    node.start()
+    cluster.settle([1])
+    assert cluster.wait(lambda: cluster.health().problems, 10)
+    assert cluster.health().problems[0].reason == (
+        "This node has no quorum until beta has joined or is confirmed off, because it cannot know whether"
+        " beta is running services."
+    )

@@ -178,10 +178,11 @@ class Explanations:
 
     def describe_wait_for_all(self) -> str:
         """Return a sentence that says so if only `wait_for_all` prevents quorum, and otherwise ""."""
-        absent = " and ".join(self._awaited_by_wait_for_all())
+        names = self._awaited_by_wait_for_all()
+        absent = " and ".join(names)
         return absent and (
-            f"This node has no quorum until {absent} has joined or is confirmed off, because a daemon"
-            " forgets a fence when it crashes or stops."
+            f"This node has no quorum until {absent} has joined or is confirmed off, because it cannot know"
+            f" whether {' or '.join(names)} is running services."
         )
 
     def describe_wait(self, nodeid: int, use: Use) -> Obstacle:
