@@ -289,6 +289,11 @@ class ClusterHealth(_Record):
     """The problems that belong to no single service or node, the most urgent first."""
     notices: tuple[Notice, ...] = field(default=(), kw_only=True)
     """The notices as data. Each is also among `problems` or `warnings`."""
+    pending: tuple[str, ...] = field(default=(), kw_only=True)
+    """What the cluster will finish by itself, apart from timers and from services that are `in_transition`.
+
+    Each phrase follows "waiting for". A daemon before release 1.9.0 sends none.
+    """
 
     @property
     def state(self) -> Health:
@@ -360,6 +365,7 @@ class ClusterHealth(_Record):
             tuple(data["warnings"]),
             tuple(map(Problem.from_json, data.get("problems", ()))),
             notices=tuple(map(Notice.from_json, notices)),
+            pending=tuple(dict.fromkeys(data.get("pending", ()))),
         )
 
 
@@ -376,6 +382,7 @@ def read_pages(request: Callable[[int], bytes], *, services: bool = True) -> Clu
         while page["left"] and page["version"] == first["version"]:
             page = json.loads(request(len(listed)))
             listed += page["health"]["services"]
+            first["health"].setdefault("pending", []).extend(page["health"].get("pending", ()))
         if page["version"] == first["version"]:
             return ClusterHealth.from_json(first["health"])
     return None

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
 from typing import Final
 
 import libais
-from aisexec_tools.amf.admin_commands import CONNECT_TIMEOUT, IN_TRANSITION, POLLED_ROWS_PER_SECOND
+from aisexec_tools.amf.admin_commands import CONNECT_TIMEOUT, POLLED_ROWS_PER_SECOND
 from aisexec_tools.common.health import (
     ClusterHealth,
     DaemonTooOld,
@@ -17,24 +16,20 @@ from aisexec_tools.common.health import (
     abbreviate,
     read_health,
 )
-from libais import amf_admin
-from libais.amf_admin import Entity, Row
 from libais.errors import AccessError, LibraryError, TimedOutError, TryAgainError
 
 POLL_INTERVAL: Final = 0.25
 """The least number of seconds between two readings."""
 
 
-def outstanding(health: ClusterHealth, rows: Sequence[Row]) -> list[str]:
+def outstanding(health: ClusterHealth) -> list[str]:
     """Return what the cluster is still waiting for, as phrases that follow "waiting for"."""
     absent = [node.name for node in health.nodes if not node.is_member]
     behind = [notice.node for notice in health.notices if notice.kind is NoticeKind.CATCHING_UP]
-    # The health reports only a service's worst problem, which can hide that its standby is starting.
-    groups = {row.of for row in rows if row.entity is Entity.UNIT and row.presence in IN_TRANSITION}
-    changing = {row.label for row in rows if row.entity is Entity.INSTANCE and row.of in groups}
-    changing |= {service.name for service in health.services if service.in_transition}
+    changing = {service.name for service in health.services if service.in_transition}
     goals = (absent, "join"), (behind, "catch up"), (sorted(changing), "finish changing")
     phrases = [f"{abbreviate(names)} to {goal}" for names, goal in goals if names]
+    phrases += health.pending
     if not health.quorate:
         phrases.append("quorum")
     elif health.durable.state is Health.FAILED:
@@ -51,11 +46,11 @@ def wait_until_settled(timeout: float) -> tuple[ClusterHealth, list[str]]:
     was_settled = False
     while True:
         is_last = time.monotonic() >= deadline
-        rows: Sequence[Row] = ()
+        rows = 0
         try:
             # A daemon that hangs must not outlast the timeout, but the last reading needs some time, too.
             with libais.timeout(max(deadline - time.monotonic(), CONNECT_TIMEOUT)):
-                health, rows = _read()
+                health = read_health()
         except TimedOutError:
             raise HealthUnavailable("the daemon does not answer. See `systemctl status corosync`") from None
         except (HealthUnavailable, LibraryError, TryAgainError) as error:
@@ -63,17 +58,10 @@ def wait_until_settled(timeout: float) -> tuple[ClusterHealth, list[str]]:
                 raise
             was_settled = False
         else:
-            phrases = outstanding(health, rows)
+            phrases = outstanding(health)
+            rows = len(health.services) * len(health.nodes)
             # Two readings must agree, because a node reports that it is catching up only after it has joined.
             if is_last or (was_settled and not phrases):
                 return health, phrases
             was_settled = not phrases
-        time.sleep(max(POLL_INTERVAL, len(rows) / POLLED_ROWS_PER_SECOND))
-
-
-def _read() -> tuple[ClusterHealth, Sequence[Row]]:
-    health = read_health()
-    if not health.services:
-        return health, ()
-    with amf_admin.Handle() as amf:
-        return health, amf.entities()
+        time.sleep(max(POLL_INTERVAL, rows / POLLED_ROWS_PER_SECOND))

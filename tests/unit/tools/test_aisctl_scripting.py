@@ -26,22 +26,18 @@ from aisexec_tools.aisctl.entities import Request
 from aisexec_tools.aisctl.main import main
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.common.health import DaemonTooOld, HealthUnavailable
-from libais.amf_admin import Entity, Operation, Presence, Row
+from libais.amf_admin import Operation
 from libais.errors import TimedOutError
 
 STATE = SimpleNamespace(files={"amf.conf": "old\n"}, base="")
 SETTLED = ClusterHealth("shop", "alpha", True, (NodeHealth("alpha", 1, NodeState.STANDBY),))
-STARTING = (
-    Row(Entity.INSTANCE, "safSi=db", "db", "safSg=db"),
-    Row(Entity.UNIT, "safSu=beta", "beta", "safSg=db", presence=Presence.INSTANTIATING),
-)
 UNSETTLED = [
-    ("beta to join", {"nodes": (NodeHealth("beta", 2, NodeState.OFF),)}, ()),
-    ("beta to catch up", {"notices": (Notice(NoticeKind.CATCHING_UP, "beta", ""),)}, ()),
-    ("db to finish changing", {"services": (ServiceHealth("db", Health.FAILED, in_transition=True),)}, ()),
-    ("db to finish changing", {}, STARTING),
-    ("quorum", {"quorate": False}, ()),
-    ("durable state", {"durable": DurableHealth(Health.FAILED)}, ()),
+    ("beta to join", {"nodes": (NodeHealth("beta", 2, NodeState.OFF),)}),
+    ("beta to catch up", {"notices": (Notice(NoticeKind.CATCHING_UP, "beta", ""),)}),
+    ("db to finish changing", {"services": (ServiceHealth("db", Health.FAILED, in_transition=True),)}),
+    ("db to settle", {"pending": ("db to settle",)}),
+    ("quorum", {"quorate": False}),
+    ("durable state", {"durable": DurableHealth(Health.FAILED)}),
 ]
 
 
@@ -96,26 +92,26 @@ def test_keys_that_change_on_some_nodes_are_listed():
 def wait(monkeypatch, readings, *options):
     """Run `status --wait`, which must use exactly these readings, and return its exit status."""
     read = Mock(side_effect=readings)
-    monkeypatch.setattr(settling, "_read", read)
+    monkeypatch.setattr(settling, "read_health", read)
     monkeypatch.setattr(settling, "POLL_INTERVAL", 0)
     status = main(["status", "--wait", "--json", *options])
     assert read.call_count == len(readings)
     return status
 
 
-@pytest.mark.parametrize(("phrase", "fields", "rows"), UNSETTLED)
-def test_status_waits_and_names_what_is_outstanding(monkeypatch, capsys, phrase, fields, rows):
-    unsettled, settled = (replace(SETTLED, **fields), rows), (SETTLED, ())
+@pytest.mark.parametrize(("phrase", "fields"), UNSETTLED)
+def test_status_waits_and_names_what_is_outstanding(monkeypatch, capsys, phrase, fields):
+    unsettled = replace(SETTLED, **fields)
     assert wait(monkeypatch, [unsettled], "--timeout", "0") == 75
     document = json.loads(capsys.readouterr().out)
     assert (document["name"], document["exit_status"]) == ("shop", 75)
     assert document["error"].endswith(f"waiting for {phrase}")
-    assert wait(monkeypatch, [HealthUnavailable("down"), settled, unsettled, settled, settled]) == 0
+    assert wait(monkeypatch, [HealthUnavailable("down"), SETTLED, unsettled, SETTLED, SETTLED]) == 0
 
 
 def test_status_does_not_wait_in_vain(monkeypatch):
     failed = replace(SETTLED, services=(ServiceHealth("db", Health.FAILED),))
-    assert wait(monkeypatch, [(failed, ())] * 2) == 2
+    assert wait(monkeypatch, [failed] * 2) == 2
     assert wait(monkeypatch, [DaemonTooOld("old")]) == 69
     assert wait(monkeypatch, [TimedOutError("hung")]) == 69
     assert wait(monkeypatch, [HealthUnavailable("down")], "--timeout", "0") == 69

@@ -148,6 +148,10 @@ class Definitions(Service):
         """True while a reloaded amf.conf is waiting for the members' votes."""
         return not self.is_file_in_use and (self._is_in_favour or not self._is_synchronised)
 
+    def has_agreed_file(self, nodeid: int) -> bool:
+        """Return True if a member has loaded an amf.conf with the definitions that the ring uses."""
+        return nodeid in self._votes and self._votes[nodeid].file == self._agreed.fingerprint
+
     # Voting.
 
     @property

@@ -101,6 +101,7 @@ class Distribution(Service):
         self._amf = amf
         if amf is not None:
             definitions.review = lambda result: review(amf.table, result)
+            amf.health.loading_members = lambda: self._loading_members(amf)
         self._is_encrypted = context.options.encrypted
         self._outbox = Outbox(context, UNSENT_MAX, 4 * PACKED_FILES_BYTES_MAX)
         self.catalogue = Catalogue(context, self._load, self._report_installed)
@@ -111,6 +112,10 @@ class Distribution(Service):
         """The highest generation of each file that this ring has offered, whether current or not."""
         self._wanted: dict[str, int] = {}
         """The highest generation of each file that this node has asked this ring for."""
+        self._offers: dict[int, Offer] = {}
+        """Each member's offer in this ring."""
+        self._fetching: set[int] = set()
+        """The members that have asked this ring for files, and have not tried to install any since."""
         self._is_copy_in_flight = False
 
     @classmethod
@@ -353,6 +358,7 @@ class Distribution(Service):
             self._send(Installed(generation, problem[:REPORT_LINE_MAX]))
 
     def _on_installed(self, sender: int, message: Installed) -> None:
+        self._fetching.discard(sender)
         if self._round is not None:
             self._round.on_installed(sender, message)
 
@@ -361,9 +367,11 @@ class Distribution(Service):
     def on_configuration(self, change: Configuration) -> None:
         self._outbox.closed = True
         self._proposals, self._offered, self._wanted = {}, {}, {}
+        self._offers.clear()
+        self._fetching.clear()
         self._is_copy_in_flight = False
         if self._round is not None:
-            self._round.on_membership_changed()
+            self._round.on_membership_changed(change.left)
 
     def on_synchronised(self) -> None:
         self._outbox.closed = False
@@ -376,6 +384,7 @@ class Distribution(Service):
             self._send(Offer(tuple(held)))
 
     def _on_offer(self, sender: int, message: Offer) -> None:
+        self._offers[sender] = message
         wanted = {}
         for name, generation, is_current in (held for held in message.held if held.name in FILE_NAMES):
             self._offered[name] = max(self._offered.get(name, 0), generation)
@@ -386,6 +395,7 @@ class Distribution(Service):
             self._send(Want(sender))
 
     def _on_want(self, sender: int, message: Want) -> None:
+        self._fetching.add(sender)
         if message.donor == self.context.nodeid and not self._is_copy_in_flight:
             self._is_copy_in_flight = True
             revisions = self.catalogue.revisions.values()
@@ -403,6 +413,18 @@ class Distribution(Service):
         ]
         if newer:
             self.catalogue.adopt(newer)
+
+    def _loading_members(self, amf: Amf) -> set[int]:
+        """Return the members that are getting files, or that have them and await AMF's next comparison."""
+        repaired = filter(self._definitions.has_agreed_file, amf.table.mismatched)
+        return {*filter(self._will_adopt, self._fetching), *repaired}
+
+    def _will_adopt(self, nodeid: int) -> bool:
+        """Return True if a member lacks an offered revision that no manual edit has superseded."""
+        own = {held.name: held.generation for held in self._offers.get(nodeid, Offer(())).held}
+        current = (held for offer in self._offers.values() for held in offer.held if held.is_current)
+        newest = (held for held in current if held.generation == self._offered.get(held.name))
+        return any(own.get(held.name, 0) < held.generation for held in newest)
 
 
 def _are_distinct_files(files: tuple[File, ...]) -> bool:

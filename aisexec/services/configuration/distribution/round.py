@@ -184,14 +184,17 @@ class Round:
         else:
             self._end(Result.UNFINISHED if self._problems else Result.APPLIED, *self._problems)
 
-    def on_membership_changed(self) -> None:
-        """End the round, because its members are no longer those of the ring."""
+    def on_membership_changed(self, left: Iterable[int]) -> None:
+        """End the round, unless it is committed and can still get all confirmations.
+
+        The change itself causes a new ring if it adds a node whose daemon already runs.
+        """
         if self._phase is Phase.VERDICTS:
             self._end(Result.BUSY, "The membership has changed during the check. Run the command again.")
         elif self._phase is Phase.COMMIT:
             doubt = "The membership has changed during the commit, so all nodes get the change or none does."
             self._end(Result.UNFINISHED, doubt, "`aisctl config diff` shows what is in use.")
-        else:
+        elif not self._waiting.isdisjoint(left):
             self._end(Result.UNFINISHED, "The membership has changed after the commit.", COMPLETES)
 
     def _on_timeout(self) -> None:

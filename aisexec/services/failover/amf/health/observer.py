@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Set
 from dataclasses import replace
 from functools import cache
 from typing import Final
@@ -21,6 +21,7 @@ from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.agent_attributes import AgentAttributes
 from aisexec.services.failover.amf.health.nodes import node_health
 from aisexec.services.failover.amf.health.notices import notice_problems, notice_warnings
+from aisexec.services.failover.amf.health.pending import pending_work
 from aisexec.services.failover.amf.health.problems import problems, stuck_members
 from aisexec.services.failover.amf.health.service import service_health
 from aisexec.services.failover.amf.health.state_disks import disk_problems
@@ -67,6 +68,8 @@ class Observer:
         self._disks = disks
         self._history = history
         self.notices = notices
+        self.loading_members: Callable[[], Set[int]] = frozenset
+        """Returns the members that are about to use the cluster's files. The distribution service sets it."""
         self.is_ring_lost = False
         """True from the start of a membership change until the next configuration."""
 
@@ -78,23 +81,26 @@ class Observer:
         """
         view = self.view()
         name = self._context.map.text("totem.cluster_name") or "cluster"
-        instances = view.table.cluster.instances if instances is None else instances
+        instances = view.table.cluster.instances if instances is None else tuple(instances)
         attributes = AgentAttributes(view.table)
         notices = self.notices.notices(view.names)
         disks = disk_problems(self._disks.faults, view.names)
+        services = tuple(
+            replace(service_health(view, instance), attributes=attributes.of(instance))
+            for instance in instances
+        )
+        groups = (view.table.cluster.groups[instance.group] for instance in instances)
         return ClusterHealth(
             name,
             view.names[view.nodeid],
             view.quorate,
             tuple(node_health(view, nodeid) for nodeid in sorted(view.names)),
-            tuple(
-                replace(service_health(view, instance), attributes=attributes.of(instance))
-                for instance in instances
-            ),
+            services,
             self._durable_health(view),
             (*self._warnings(view), *notice_warnings(notices)),
             (*problems(view, self._ledger), *disks, *notice_problems(notices)),
             notices=tuple(notices),
+            pending=tuple(pending_work(view, zip(groups, services, strict=True), self.loading_members())),
         )
 
     def view(self) -> View:
