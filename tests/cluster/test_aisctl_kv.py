@@ -88,6 +88,8 @@ def test_watch_and_leases(run):
     assert run("lease", "renew", lease, "--json") == {"id": lease, "ttl": 600}
     run("lease", "revoke", lease, status=output.USAGE)
     run("lease", "revoke", lease, "--yes")
+    assert run("lease", "revoke", lease, "--json") == {"id": lease, "revoked": False}
+    assert run("del", "absent", "--json") == {"deleted": 0}
     assert b"there is no lease" in run("lease", "renew", lease, status=output.FAILED)
     assert run("lease", "list") == b"There are no leases.\n"
     watch = "watch", "w/", "--prefix", "--revision", str(first), "--count"

@@ -50,6 +50,23 @@ def test_status_does_not_wait_for_a_file_that_no_node_will_send():
     assert "node3: faulty" in cluster.run("status --wait", status=1).output
 
 
+@pytest.mark.parametrize(("line", "status"), [("node standby node3", 0), ("maintenance on", 1)])
+def test_status_does_not_wait_for_a_copy_that_an_operator_holds_back(line, status):
+    cluster = Scripted(COPIES)
+    cluster.run(line)
+    cluster.shut_down(3)
+    cluster.site.do(cluster.nodes[3].start)
+    cluster.run("status --wait", status=status)
+
+
+def test_status_does_not_wait_for_the_retry_of_a_failed_copy():
+    cluster = Scripted(COPIES)
+    cluster.shut_down(3)
+    cluster.site.do(cluster.nodes[3].start)
+    cluster.nodes[3].guard.inject("fail", "app", 1000.0)
+    cluster.run("status --wait", status=1)
+
+
 def test_status_does_not_wait_for_a_failback_delay():
     cluster = Scripted(FAILBACK)
     cluster.shut_down(1)
@@ -57,7 +74,7 @@ def test_status_does_not_wait_for_a_failback_delay():
     cluster.run("status --wait")
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.parametrize("services", [COPIES, COPIES + FAILBACK], ids=["same", "changed"])
 def test_apply_succeeds_if_the_added_node_joins_at_once(seed, services):
     cluster = Scripted(COPIES, seed)

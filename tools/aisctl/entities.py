@@ -29,7 +29,7 @@ from aisexec_tools.amf.admin_commands import (
 )
 from aisexec_tools.common.health import NodeHealth, read_health
 from libais import amf_admin
-from libais.amf_admin import Entity, HaState, Operation, RefusedError, Row
+from libais.amf_admin import Admin, Entity, HaState, Operation, RefusedError, Row
 from libais.errors import CsError, CsException, InvalidParamError, NotExistError, TryAgainError
 
 COMPLETION_TIMEOUT: Final = 1.0
@@ -58,6 +58,12 @@ class Seconds(click.FloatRange):
 def connect() -> amf_admin.Handle:
     """Connect to the daemon, and wait for one that is starting."""
     return amf_admin.Handle(retry_for=CONNECT_TIMEOUT)
+
+
+def require_quorum() -> None:
+    """Fail without quorum. A command that finds nothing to do may then be looking at a stale state."""
+    if not read_health(services=False).quorate:
+        raise CommandError("this node has no quorum; run the command on a node that has")
 
 
 def short_name(dn: str) -> str:
@@ -180,6 +186,11 @@ class Request:
             self.wait(lambda rows: watch.has_arrived(rows) and is_done(operation, before, rows, entity, node))
         elif is_change or operation in AWAITED_IF_REPEATED:
             self.wait(is_complete or (lambda rows: is_done(operation, before, rows, entity, node)))
+
+    def confirm_locked(self, row: Row) -> None:
+        """Repeat an entity's lock. A daemon without quorum refuses that, because its status may be stale."""
+        operation = Operation.LOCK if row.admin == Admin.LOCKED else Operation.LOCK_INSTANTIATION
+        self.send(operation, row.name, is_complete=lambda rows: True)
 
     def wait(self, is_reached: Condition) -> None:
         """Wait until the status satisfies a condition, unless --no-wait was given."""

@@ -6,6 +6,7 @@ import os
 import textwrap
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import Final
 
 import click
@@ -150,13 +151,14 @@ def init(
     nodes = [parse_node(word) for word in words]
     _check_options(name, nodes, device, takeover=takeover)
     path, key_path = config_path(), default_key_path(new_key_path)
-    if os.path.lexists(path) and not force:
+    text = configuration(name, nodes, takeover=takeover, device=device)
+    key = os.urandom(DEFAULT_SIZE) if new_key or not os.path.lexists(key_path) else None
+    is_repeated = key is None and os.path.isfile(path) and Path(path).read_bytes() == text.encode()
+    if os.path.lexists(path) and not (force or is_repeated):
         advice = (
             "Use `aisctl node add` or `aisctl config apply` to change a cluster, or --force to start over."
         )
         raise CommandError(f"{path} exists, and nothing was written\n{advice}")
-    text = configuration(name, nodes, takeover=takeover, device=device)
-    key = os.urandom(DEFAULT_SIZE) if new_key or not os.path.lexists(key_path) else None
     config = _validate(path, text, key)
     os.makedirs(config.system.state_dir, 0o750, exist_ok=True)
     for target in (path, key_path):
@@ -166,7 +168,8 @@ def init(
             os.chmod(key_path, 0o400)
         config_files.install(key_path, key, None)
         os.chmod(key_path, 0o400)
-    config_files.install(path, text.encode(), None)
+    if not is_repeated:
+        config_files.install(path, text.encode(), None)
 
     others = [node for nodeid, node in enumerate(nodes, start=1) if nodeid != config.network.nodeid]
     copies = [command for node in others for command in copy_commands([path, key_path], node)]
@@ -190,6 +193,7 @@ def init(
     numbered = [f"{n}. {what}\n     " + "\n     ".join(how) for n, (what, how) in enumerate(steps, start=1)]
     document = {
         "cluster": name,
+        "changed": not is_repeated,
         "nodes": [node._asdict() for node in nodes],
         "configuration": path,
         "key": key_path,
@@ -197,7 +201,8 @@ def init(
         "next_steps": [command for _, commands in steps for command in commands],
         "notes": notes,
     }
-    output.result(document, "\n\n".join([f"Wrote {path} {written}.", *notes, "\n".join(numbered)]))
+    summary = f"{path} already has this content." if is_repeated else f"Wrote {path} {written}."
+    output.result(document, "\n\n".join([summary, *notes, "\n".join(numbered)]))
     return output.OK
 
 

@@ -324,7 +324,9 @@ def lease_revoke(lease: int) -> None:
     with _connect() as store:
         found = _lease(store, wire.TimeToLive(lease, wants_keys=True))
     if found.ttl < 0:
-        raise _no_lease(lease)
+        output.warn(str(_no_lease(lease)))
+        output.result({"id": f"{lease:x}", "revoked": False}, "Nothing was changed.")
+        return
     if found.keys:
         output.confirm(f"The keys of lease {lease:x} will be lost ({len(found.keys)} at present). Revoke it?")
     with _connect() as store:

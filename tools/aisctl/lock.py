@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import click
 
 from aisexec_tools.aisctl import output
-from aisexec_tools.aisctl.entities import Seconds, complete_node, find_node
+from aisexec_tools.aisctl.entities import Seconds, complete_node, find_node, require_quorum
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.aisctl.status import advice_lines
 from aisexec_tools.common.health import HealthUnavailable, Problem, read_health
@@ -108,7 +108,10 @@ def release(name: str, node: str, pid: int) -> None:
         try:
             locks.free(name, found.nodeid, pid)
         except NotExistError:
-            raise CommandError(f"{holder} does not hold the lock {name!r}") from None
+            require_quorum()
+            output.warn(f"{holder} does not hold the lock {name!r}")
+            output.result({"name": name, "released": False}, "Nothing was changed.")
+            return
     output.result({"name": name, "released": True}, f"The lock {name!r} is released.")
 
 

@@ -12,10 +12,10 @@ from aisexec.config.load import file_paths
 from aisexec.config.types.options import AMF_CONF, COROSYNC_CONF
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.changing import Proposal, confirm_and_apply
-from aisexec_tools.aisctl.entities import Request, connect
+from aisexec_tools.aisctl.entities import Request, connect, require_quorum
 from aisexec_tools.aisctl.files_client import Files
 from aisexec_tools.aisctl.init import TIMING_COMMENT, timing
-from aisexec_tools.aisctl.new_nodes import START, copy_commands, default_key_path, parse_node
+from aisexec_tools.aisctl.new_nodes import START, NewNode, copy_commands, default_key_path, parse_node
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.aisctl.scripts import own_scripts
 from libais.amf_admin import Operation
@@ -87,6 +87,8 @@ def add(word: str, nodeid: int | None) -> int:
         state = files.state()
         loaded = dict(state.files)
         file = CorosyncFile(loaded[COROSYNC_CONF] or "")
+        if _is_listed(file, node, nodeid):
+            return _report_unchanged(f"{node.name} is already in nodelist.", {"added": "", "next_steps": []})
         with _editing(file):
             add_node(file, node.name, node.addresses, nodeid)
         if file.sections("amf.fence_device") or file.items("nodelist.node", "fence"):
@@ -124,6 +126,9 @@ def remove(names: Sequence[str]) -> int:
         state = files.state()
         loaded = dict(state.files)
         file, amf_text = CorosyncFile(loaded[COROSYNC_CONF] or ""), loaded[AMF_CONF]
+        if not any(map(file.node, names)) and file.sections("nodelist.node"):
+            output.warn(_not_listed(file, " or ".join(names)))
+            return _report_unchanged("Nothing was changed.", {"removed": ""})
         nodes = dict(_stopped_node(file, name, state.members) for name in names)
         before = len(file.sections("nodelist.node"))
         with _editing(file):
@@ -147,12 +152,31 @@ def remove(names: Sequence[str]) -> int:
     return output.OK
 
 
+def _report_unchanged(text: str, details: Mapping[str, object]) -> int:
+    require_quorum()
+    output.result({"result": "applied", "changed": False, **details}, text)
+    return output.OK
+
+
+def _is_listed(file: CorosyncFile, node: NewNode, nodeid: int | None) -> bool:
+    """Return True if the nodelist has this node with the same addresses, and with the id if one is given."""
+    section = file.node(node.name)
+    if section is None or (nodeid is not None and value_of(section, "nodeid") != str(nodeid)):
+        return False
+    links = sorted({item.key for item in section.items if item.key.endswith("_addr")})
+    return [value_of(section, link) for link in links] == list(node.addresses)
+
+
+def _not_listed(file: CorosyncFile, name: str) -> str:
+    known = ", ".join(item.text for item in file.items("nodelist.node", "name"))
+    return f"there is no node {name} in nodelist" + (f"; it has {known}" if known else "")
+
+
 def _stopped_node(file: CorosyncFile, name: str, members: Sequence[int]) -> tuple[str, str]:
     """Return the name and the id of a node that is in the nodelist, and is no member."""
     node = file.node(name)
     if node is None:
-        known = ", ".join(item.text for item in file.items("nodelist.node", "name"))
-        raise CommandError(f"there is no node {name} in nodelist" + (f"; it has {known}" if known else ""))
+        raise CommandError(_not_listed(file, name))
     name, nodeid = value_of(node, "name") or value_of(node, "nodeid") or name, value_of(node, "nodeid")
     if nodeid in map(str, members):
         advice = "Run `systemctl disable --now corosync` there, and then this command on another node."

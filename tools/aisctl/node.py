@@ -31,6 +31,7 @@ from aisexec_tools.aisctl.status import node_lines, print_lines
 from aisexec_tools.amf.admin_commands import FENCE_TIMEOUT, also_awaited
 from aisexec_tools.common.health import (
     HealthUnavailable,
+    NodeState,
     NoticeKind,
     Release,
     abbreviate,
@@ -86,7 +87,9 @@ def standby(node: str, rolling: bool, no_wait: bool, timeout: float) -> int:
                 if host.admin == Admin.UNLOCKED:
                     move_in_batches(amf, host, timeout)
         request = Request(amf, host.label, no_wait, timeout)
-        if host.admin != Admin.LOCKED_INSTANTIATION:
+        if host.admin == Admin.LOCKED_INSTANTIATION:
+            request.confirm_locked(host)
+        else:
             request.send(Operation.LOCK, host.name)
         if no_wait:
             return request.finish(f"{host.label} is on standby.")
@@ -239,6 +242,7 @@ def confirm_off(node: str, no_wait: bool, timeout: float) -> int:
         others = also_awaited(amf, found.name)
         is_complete = (lambda rows: True) if others else _released(found.nodeid)
         request.send(Operation.GONE, str(found.nodeid), is_complete=is_complete)
+        request.changed &= found.state is not NodeState.OFF  # the daemon accepts every confirmation
         rest = f" A takeover still waits for {abbreviate(others)}; see `aisctl status`." if others else ""
         return request.finish(f"{found.name} counts as powered off.{rest}")
 
@@ -268,10 +272,10 @@ def maintenance(
         raise click.UsageError("--service needs on or off, and no node.", click.get_current_context())
     with connect() as amf:
         rows = amf.entities()
+        found = [row for row in rows if row.note == MAINTENANCE_NOTE]
+        is_on = any(row.entity is Entity.CLUSTER for row in found)
         if switch is None:
-            found = [row for row in rows if row.note == MAINTENANCE_NOTE]
             nodes = [row.label for row in found if row.entity is Entity.NODE]
-            is_on = any(row.entity is Entity.CLUSTER for row in found)
             services = sorted({short_name(row.of) for row in found if row.entity is Entity.INSTANCE})
             where = ", ".join(
                 ["the cluster"] * is_on + nodes + [f"the service {service_name}" for service_name in services]
@@ -286,6 +290,9 @@ def maintenance(
             name = label = "cluster" if node is None else find_host(rows, node).name
         request = Request(amf, label, no_wait, timeout)
         request.send(Operation.MAINTENANCE_ON if switch == "on" else Operation.MAINTENANCE_OFF, name)
+        if switch == "off" and is_on and (node or service):
+            text = f"{label} stays in maintenance with the whole cluster, until `aisctl maintenance off`"
+            raise CommandError(text, details={"changed": request.changed})
         if service is not None and switch == "on":
             output.warn(NOT_COVERED)
         elif service is None:

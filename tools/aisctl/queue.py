@@ -10,6 +10,7 @@ from typing import Any
 import click
 
 from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.entities import require_quorum
 from aisexec_tools.common import queues
 from libais import msg
 from libais._common.sa_types import decode
@@ -128,6 +129,12 @@ def remove(name: str) -> None:
     """Remove a queue and its messages, when its reader has closed it. This loses data.
     """
     with _connect(name) as messages:
-        _confirm(messages, name, "Remove the queue?")
-        messages.unlink(name)
+        try:
+            _confirm(messages, name, "Remove the queue?")
+            messages.unlink(name)
+        except NotExistError:
+            require_quorum()
+            output.warn(f"there is no queue {name!r}")
+            output.result({"name": name, "removed": False}, "Nothing was changed.")
+            return
     output.result({"name": name, "removed": True}, f"The queue {name!r} is removed.")

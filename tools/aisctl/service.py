@@ -229,6 +229,8 @@ def stop(
             if row.admin in (Admin.UNLOCKED, Admin.SHUTTING_DOWN):
                 drains = drain and row.admin == Admin.UNLOCKED
                 request.send(Operation.SHUTDOWN if drains else Operation.LOCK, row.name)
+            else:
+                request.confirm_locked(row)
             if terminate:
                 request.send(Operation.LOCK_INSTANTIATION, row.name)
         request.wait_until_stopped(targets)
@@ -270,6 +272,10 @@ def restart(service: str, rolling: bool, no_wait: bool, timeout: float) -> int:
         for name in units if is_one_copy else [targets[0].name]:
             request.send(Operation.RESTART, name)
         if targets[0].entity is Entity.UNIT:
+            unit = find_targets(amf.entities(), service)[0]
+            if request.waits and unit.presence != Presence.INSTANTIATED:
+                text = f"{service} is not running after its restart.\n{amf.why(unit.name)}"
+                raise CommandError(text, details={"changed": request.changed})
             return request.finish(f"{service} was restarted.")
         return _finish_running(amf, request, targets)
 

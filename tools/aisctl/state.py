@@ -23,7 +23,7 @@ from aisexec_tools.common.durable import (
     query_daemon,
     resume_without,
 )
-from aisexec_tools.common.health import read_health
+from aisexec_tools.common.health import Health, read_health
 from libais import cmap
 from libais._common.sa_types import decode
 
@@ -64,6 +64,9 @@ def go_on() -> None:
     with _reporting_failures(), cmap.Handle(retry_for=CONNECT_TIMEOUT) as keys:
         kept, nodes = kept_state(keys), awaited_nodes(keys)
         if not nodes:
+            durable = read_health(services=False).durable
+            if durable.state is Health.FAILED:
+                raise stored.Failure(f"Nothing was changed. {durable.reason} {durable.next_step}")
             output.result(
                 {"changed": False}, "Durable state is not waiting for any node. Nothing was changed."
             )

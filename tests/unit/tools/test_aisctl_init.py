@@ -27,6 +27,14 @@ def folder(tmp_path, monkeypatch):
     return tmp_path / "etc"
 
 
+def test_repeating_the_command_succeeds_and_writes_nothing(folder):
+    assert main(["init", *NODES]) == 0
+    written = {path: path.stat().st_ino for path in folder.iterdir()}
+    assert main(["init", *NODES]) == 0
+    assert main(["init", *NODES, "--new-key"]) == 1
+    assert {path: path.stat().st_ino for path in folder.iterdir()} == written
+
+
 def test_files_are_replaced_only_on_request_and_then_kept(folder, capsys):
     assert main(["init", *NODES]) == 0
     key, text = (folder / "authkey").read_bytes(), (folder / "corosync.conf").read_text()

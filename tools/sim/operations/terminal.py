@@ -83,6 +83,9 @@ class _Connection:
             raise IpcError(errno.ENOTCONN, "the daemon has closed the connection")
         return response
 
+    def split_payloads(self, *_: object) -> None:
+        """Do nothing, because a simulated response is never copied out of a ring."""
+
     def check_usable(self) -> None:
         if self.closed:
             raise IpcError(errno.EBADF, "the connection is closed")
