@@ -16,6 +16,11 @@
     - name: Copy the key
       copy: {src: authkey, dest: /etc/corosync/authkey, mode: "0400"}
       diff: false
+      register: key
+    - name: Switch the running daemons to the key, so that new nodes can join them
+      shell: if systemctl is-active corosync; then corosync-cfgtool -R; fi
+      throttle: 1
+      when: key is changed
     - name: Write corosync.conf on new nodes
       template:
         src: corosync.conf.j2
@@ -40,11 +45,15 @@
           command: aisctl status --wait
           changed_when: false
           failed_when: false
-        - name: Apply the configuration and the key on all nodes
+        # This also loads a key that an interrupted run has copied.
+        - name: Apply the configuration on all nodes
           command: aisctl config apply --yes --json /etc/corosync/corosync.conf.staged /etc/corosync/amf.conf.staged
           register: applied
           changed_when: applied.rc == 0 and (applied.stdout | from_json).changed
           when: not ansible_check_mode
-        - name: Require a healthy cluster
-          command: aisctl status --wait --timeout 300
+        - name: Wait until the cluster is healthy
+          command: aisctl status --wait
+          register: health
           changed_when: false
+          until: health is succeeded
+          retries: 12

@@ -8,7 +8,7 @@ from itertools import groupby
 import pytest
 
 from tests.drop_in import debian
-from tests.drop_in.playbooks.alerts import Recording
+from tests.drop_in.playbooks.recording import Recording
 from tests.drop_in.playbooks.controller import SERVERS, Controller
 from tests.drop_in.playbooks.visitor import FAILED
 from tests.drop_in.year.servers import PAIR, SPARE, TIMEOUT
@@ -50,6 +50,7 @@ def test_playbooks_run_the_cluster(controller):
     rebuild_node(controller)
     change_key(controller)
     change_key_without_one_host(controller)
+    rebuild_node(controller)  # This run also brings the key that the failed one has left out.
     patch(controller)
 
 
@@ -132,13 +133,14 @@ def patch(controller):
     rebooted = []
 
     def wait_for_exporters():
-        wait_until(lambda: all(map(recording.samples_of, NODES)), TIMEOUT, "all exporters answer")
+        wait_until(lambda: all(map(recording.metrics_of, NODES)), TIMEOUT, "all exporters answer")
 
     def scrape_and_boot():
         recording.scrape_if_due()
         for name in NODES:
             if servers[name].has_halted():
                 servers.cut_power(name)
+                recording.wait_until_missed(name)
                 recording.scrape(lasting=REBOOT_SECONDS)
                 servers.switch_on(name)
                 rebooted.append(name)
@@ -154,12 +156,13 @@ def patch(controller):
     check_healthy(controller, NODES)
     wait_for_exporters()
     recording.scrape(lasting=REBOOT_SECONDS)
-    assert recording.alerts(controller.directory) == set()
+    assert recording.alerts() == set()
 
     # The same replay must notice a node that shuts down without standby.
     servers.shut_down(SPARE)
+    recording.wait_until_missed(SPARE)
     recording.scrape(lasting=REBOOT_SECONDS)
-    assert {"AisexecNodeMissing", "AisexecExporterGone"} <= recording.alerts(controller.directory)
+    assert {"AisexecNodeMissing", "AisexecExporterGone"} <= recording.alerts()
 
 
 def check_one_move_for_each_node(answers):
