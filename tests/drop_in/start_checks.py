@@ -6,6 +6,7 @@ import json
 import re
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 from tests.drop_in.debian import DebianMachine
@@ -22,31 +23,36 @@ POLL = 3.5
 Member = DebianMachine | Node
 
 
-def assert_stays_healthy(*members: Member) -> None:
+def assert_stays_healthy(*members: Member, except_for: str = "") -> None:
     """Wait until the cluster is healthy, and assert that it is so after each of three rounds on all members.
 
     The members' logs must have no finding either, which covers the rounds during an earlier move or boot.
+    A service may be degraded for a reason that has the words `except_for`.
     """
     for member in members:
-        _wait_until_healthy(member)
+        _wait_until_healthy(member, except_for)
     counts = [_rounds(member) for member in members]
     for _ in range(ROUNDS):
         _output(members[0], "corosync-cfgtool -R")  # Without a reload, the next round takes a minute.
         counts = [_wait_for_round(member, count) for member, count in zip(members, counts, strict=True)]
-        assert _is_healthy(members[0]), _output(members[0], "aisctl status")
+        assert _is_healthy(members[0], except_for), _output(members[0], "aisctl status")
     for member in members:
         findings = FINDING.findall(_log(member))
         assert not findings, f"{member} has logged {findings}"
 
 
-def _wait_until_healthy(member: Member) -> None:
-    wait_until(lambda: _is_healthy(member), TIMEOUT, lambda: _output(member, "aisctl status"), POLL)
+def _wait_until_healthy(member: Member, except_for: str) -> None:
+    evidence = partial(_output, member, "aisctl status")
+    wait_until(lambda: _is_healthy(member, except_for), TIMEOUT, evidence, POLL)
 
 
-def _is_healthy(member: Member) -> bool:
+def _is_healthy(member: Member, except_for: str) -> bool:
     status = json.loads(_output(member, "aisctl status --json") or "{}")
-    states = {service["state"] for service in status.get("services", ())}
-    return states == {"healthy"} and status["state"] == "healthy"
+    services = status.get("services", ())
+    reasons = [service["reason"] for service in services if service["state"] != "healthy"]
+    if except_for and reasons:
+        return status["state"] == "degraded" and all(except_for in reason for reason in reasons)
+    return bool(services) and not reasons and status["state"] == "healthy"
 
 
 def _wait_for_round(member: Member, count: int) -> int:

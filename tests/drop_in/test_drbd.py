@@ -13,6 +13,7 @@ import pytest
 
 from tests.cluster.test_amf import TIMEOUT, VIRTUAL
 from tests.conftest import need
+from tests.drop_in.start_checks import assert_stays_healthy
 from tests.harness.agents import replace_agent, seen_by
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
@@ -75,6 +76,7 @@ def test_drbd_is_promoted_before_it_is_mounted(tmp_path: Path, with_program: boo
         cluster.start()
         first.log.wait_for("db on node1: active", TIMEOUT)
         seen_by(first, place / "file").write_text("data")
+        assert_stays_healthy(first, second)
 
         first.run([sys.executable, "-m", "aisexec_tools.amf.command", "move", "db", "node2"])
         first.log.wait_for("db on node2: active", TIMEOUT)
@@ -82,6 +84,7 @@ def test_drbd_is_promoted_before_it_is_mounted(tmp_path: Path, with_program: boo
         assert seen_by(second, place / "file").read_text() == "data"
         assert seen_by(first, "/run/role").read_text() == "Secondary\n"
         assert not seen_by(first, "/run/demoted-in-use").exists()
+        assert_stays_healthy(first, second)
 
         lose_power(cluster, second)
         first.log.wait_for(r"db on node1: active \(was node2", TIMEOUT)

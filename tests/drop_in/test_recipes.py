@@ -7,12 +7,12 @@ device each on the image of every disk. The clients run on gamma.
 from __future__ import annotations
 
 import json
-import os
 import re
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from typing import NamedTuple
 
 import pytest
@@ -21,6 +21,8 @@ from aisexec_tools.lab import command
 from tests.drop_in import debian
 from tests.drop_in.deb import package_for
 from tests.drop_in.readers import Site
+from tests.drop_in.shared_disks import attach_disk
+from tests.drop_in.start_checks import assert_stays_healthy
 from tests.harness.disk import is_free
 from tests.harness.reader import Page, init_cluster
 from tests.harness.wait import wait_until
@@ -29,6 +31,7 @@ pytestmark = [pytest.mark.tier("all"), pytest.mark.timeout(2400)]
 """The timeout includes building the package and the machines."""
 
 TIMEOUT = 120.0
+NO_FENCING = "no fence device or watchdog would take its disk"
 
 
 class Client(NamedTuple):
@@ -173,8 +176,6 @@ def site(tmp_path):
     site = Site("12", tmp_path, ("alpha", "beta", "gamma"), package_for("12"), "servers")
     try:
         machines = site.machines.values()
-        for machine in machines:
-            machine.run("mount --make-rshared /")  # systemd does this on a real machine only
         install = "apt-get install --yes --no-install-recommends /root/aisexec_*.deb"
         at_once(lambda machine: machine.run(install, 600), machines)
         init_cluster(site.machines)
@@ -189,19 +190,8 @@ def site(tmp_path):
 @pytest.fixture
 def attach(tmp_path):
     """Provide a function that gives a machine a shared disk, and returns its loop device."""
-
-    def attach(machine, device):
-        image = tmp_path / f"{os.path.basename(device)}.img"
-        with image.open("ab") as file:
-            file.truncate(512 << 20)
-        loop = command("losetup", "--find", "--show", str(image)).strip()
-        undo.callback(command, "losetup", "--detach", loop)
-        number = os.stat(loop).st_rdev
-        machine.run(f"mknod {device} b {os.major(number)} {os.minor(number)}")
-        return loop
-
     with ExitStack() as undo:
-        yield attach
+        yield partial(attach_disk, tmp_path, undo)
 
 
 def test_clients_find_their_data_on_one_server_only(attach, site):
@@ -218,10 +208,19 @@ def test_clients_find_their_data_on_one_server_only(attach, site):
         operator.wait_active(alpha)
         alpha.run("\n".join(recipe.client.grant for recipe in recipes))
         operator.verify("start", alpha)
+        assert_stays_healthy(*site.machines.values(), except_for=NO_FENCING)
 
         operator.type_for_each("aisctl service move", alpha)
         assert all(map(is_free, disks[alpha]))
         operator.verify("move", beta)
+        assert_stays_healthy(*site.machines.values(), except_for=NO_FENCING)
+
+        alpha.call("systemctl reboot")
+        wait_until(alpha.has_halted, TIMEOUT, "alpha shuts down")
+        alpha.cut_power()
+        alpha.boot()
+        assert_stays_healthy(*site.machines.values(), except_for=NO_FENCING)
+        operator.verify("reboot", beta)
 
         main_pids = f"systemctl show --value -p MainPID {' '.join(recipe.unit for recipe in recipes)}"
         killed = beta.run(main_pids).split()
