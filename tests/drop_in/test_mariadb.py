@@ -12,6 +12,7 @@ import pytest
 
 from aisexec_tools.lab import command
 from tests.conftest import need
+from tests.drop_in.start_checks import assert_stays_healthy
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
@@ -195,11 +196,13 @@ def test_galera_has_several_primaries(directory: Path) -> None:
         cluster.start()
         wait_until(is_whole, TIMEOUT, database.logs)
         assert database.ask(second, "insert into d.t values (1)") is not None
+        assert_stays_healthy(*nodes)
         lose_power(cluster, third)
         wait_until(lambda: database.ask(first, "insert into d.t values (2)") == "", TIMEOUT, database.logs)
         database.start_again(third)
         wait_until(is_whole, TIMEOUT, database.logs)
         database.wait(*nodes, numbers="1,2")
+        assert_stays_healthy(*nodes)
         for node in nodes:
             lose_power(cluster, node)
         for node in nodes:

@@ -18,6 +18,7 @@ from aisexec_tools.lab import command
 from tests.cluster.test_amf import VIRTUAL
 from tests.conftest import need
 from tests.drop_in.database import AS_POSTGRES, PROGRAMS, Writer, switch_on
+from tests.drop_in.start_checks import assert_stays_healthy
 from tests.harness.agents import before_daemon
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
@@ -151,12 +152,14 @@ def test_paf_switches_over_fails_over_and_loses_nothing(paf: Paf) -> None:
     second, third = (node for node in cluster.nodes.values() if node is not first)
     assert paf.writer.ask("create table numbers (n int)") is not None
     paf.write()
+    assert_stays_healthy(*cluster.nodes.values())
 
     command = [sys.executable, "-m", "aisexec_tools.amf.command", "move", "db", f"node{second.nodeid}"]
     first.run(command, TIMEOUT)
     first.log.wait_for(f"db on node{second.nodeid}: active", TIMEOUT)
     paf.write()
     paf.wait_for_standbys()
+    assert_stays_healthy(*cluster.nodes.values())
 
     lose_power(cluster, third)
     first.log.wait_for(f"Members left: {third.nodeid}", TIMEOUT)
@@ -166,6 +169,7 @@ def test_paf_switches_over_fails_over_and_loses_nothing(paf: Paf) -> None:
     third.log.wait_for(f"db on node{third.nodeid}: standby", TIMEOUT, third.started_at)
     paf.wait_for_standbys()
     assert paf.primary is second
+    assert_stays_healthy(*cluster.nodes.values())
 
     lose_power(cluster, second)
     paf.write()

@@ -5,6 +5,7 @@ Each test ends with a healthy cluster, which the next one uses.
 
 import pytest
 
+from tests.drop_in.start_checks import assert_stays_healthy
 from tests.drop_in.year.cluster import running_cluster
 from tests.drop_in.year.recipe import AgentRecipe, ask
 from tests.drop_in.year.servers import PAIR, TIMEOUT
@@ -31,6 +32,19 @@ def wait_for_cause(cluster, state, cause):
 
     cluster.wait(is_shown, lambda: f"db is {state} with {cause!r}, but it is {service}")
     print(service["reason"])
+
+
+def test_start_checks_raise_no_false_alarm(cluster):
+    members = [cluster.servers[name] for name in PAIR]
+    assert_stays_healthy(*members)
+    name = cluster.replica
+    cluster.aisctl(name, f"service move db {name}")
+    cluster.wait_until_healthy()
+    assert_stays_healthy(*members)
+    cluster.servers.shut_down(name)
+    cluster.servers.switch_on(name)
+    cluster.wait_until_healthy()
+    assert_stays_healthy(*members)
 
 
 def test_limit_that_is_raised_only_on_the_primary_degrades_the_service(cluster):

@@ -6,6 +6,7 @@ import pytest
 
 from tests.drop_in import debian
 from tests.drop_in.deb import package_for
+from tests.drop_in.start_checks import assert_stays_healthy
 from tests.drop_in.year.cluster import other
 from tests.drop_in.year.recipe import apply
 from tests.drop_in.year.servers import PAIR, TIMEOUT, Servers
@@ -35,7 +36,7 @@ def test_data_follows_a_move(tmp_path):
         pair = {name: servers[name] for name in PAIR}
         init_cluster(pair, edit=lambda text: with_fencing(text, outlets.NAME))
         for machine in pair.values():
-            machine.run("systemctl start corosync")
+            machine.run("systemctl enable --now corosync")
         alpha = servers["alpha"]
 
         def wait_for(script):
@@ -47,9 +48,12 @@ def test_data_follows_a_move(tmp_path):
         wait_for("aisctl status")
         apply(alpha, "amf.conf", example)
         wait_for(f"printf 'set currency EUR\\nwait 1 1000\\n' | {CLIENT} | grep -qx 1")
-        wait_for("aisctl status")
+        assert_stays_healthy(*pair.values())
         (primary,) = (name for name in PAIR if ADDRESS in servers[name].host.ip("address"))
         alpha.run(f"aisctl service move db {other(primary)}", TIMEOUT)
         assert ADDRESS in servers[other(primary)].host.ip("address")
         assert alpha.run(f"{CLIENT} get currency") == "EUR\n"
-        wait_for("aisctl status")
+        assert_stays_healthy(*pair.values())
+        servers.shut_down(primary)
+        servers.switch_on(primary)
+        assert_stays_healthy(*pair.values())

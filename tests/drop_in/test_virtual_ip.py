@@ -9,6 +9,7 @@ import pytest
 
 from tests.drop_in import debian
 from tests.drop_in.deb import package_for
+from tests.drop_in.start_checks import assert_stays_healthy
 from tests.drop_in.year import fence_devices
 from tests.drop_in.year.servers import PAIR, SPARE, TIMEOUT, Servers
 from tests.harness.reader import CONFIG, Page
@@ -99,9 +100,11 @@ def test_virtual_ip_survives_a_crash(tmp_path):
         headline = page.block("$ aisctl status").splitlines()[1]
         assert headline in page.type("aisctl status", "alpha", see="web      healthy  alpha   beta")
         wait_for_nginx_on(servers, "alpha")
+        assert_stays_healthy(servers["alpha"], servers["beta"])
 
         page.type("aisctl service move", "alpha")
         wait_for_nginx_on(servers, "beta")
+        assert_stays_healthy(servers["alpha"], servers["beta"])
         process = servers["beta"].run("cat /run/nginx.pid")
         page.type("systemctl restart corosync", "beta")
         page.type("aisctl status --wait", "alpha")
@@ -117,6 +120,7 @@ def test_virtual_ip_survives_a_crash(tmp_path):
         servers.switch_on("beta")
         page.type("aisctl status", "alpha", see="web      healthy  alpha   beta")
         wait_for_nginx_on(servers, "alpha")
+        assert_stays_healthy(servers["alpha"], servers["beta"])
 
         add_takeover_check(page, servers)
         assert servers.fenced == [], "no running server was powered off"
