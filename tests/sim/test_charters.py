@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from aisexec.config.types.options import ExecutiveOptions
-from aisexec.icmap import text
+from aisexec.icmap import text, u32
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.decision import Claim
 from aisexec_ipc.layouts.amf import Operation
@@ -113,7 +113,7 @@ def keep_nodes(cluster, count, on):
 
 
 def test_maintenance_that_has_ended_spares_no_node_although_an_outdated_disk_lists_it():
-    cluster = running(3, FENCE)
+    cluster = running(3, {**FENCE, "amf.boot_time": u32(5000)})  # this device cannot report a node as off
     assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
     cluster.pass_time(1)
     cluster.node("gamma").leave()
