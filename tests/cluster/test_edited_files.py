@@ -6,6 +6,7 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+from typing import cast
 
 import pytest
 
@@ -13,7 +14,8 @@ from tests.conftest import NewCluster
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import KNET_TOKEN, Settings, encryption
 from tests.harness.installed import InstalledSite
-from tests.harness.node import Node
+from tests.harness.node import AisexecNode, Node
+from tests.harness.released import BUILD_TIMEOUT, released
 from tests.harness.wait import wait_until
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.timeout(300)]
@@ -88,6 +90,21 @@ def test_corosync_member_does_not_prevent_a_key_change(new_cluster: NewCluster, 
     code, output = reload(cluster[1])
     assert code == 0
     assert "node2: warning: the key was not compared" in output
+
+
+@pytest.mark.executed
+@pytest.mark.timeout(BUILD_TIMEOUT + 300)
+def test_key_changes_beside_the_previous_release(new_cluster: NewCluster, tmp_path: Path) -> None:
+    cluster = with_own_key_files(new_cluster, tmp_path, "aa", "knet")
+    cast(AisexecNode, cluster[2]).install(released())
+    ring = cluster.start()
+    for requester in cluster.nodes.values():
+        marks = {node: node.log.mark() for node in cluster.nodes.values()}
+        give_key(os.urandom(256), *marks)
+        assert reload(requester)[0] == 0
+        for node, mark in marks.items():
+            node.log.wait_for("switched to the new key", TIMEOUT, mark)
+    assert cluster.wait_formed() == ring
 
 
 @pytest.mark.parametrize("transport", ["knet", "udpu"])

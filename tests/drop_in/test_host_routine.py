@@ -130,6 +130,17 @@ def test_shutdown_keeps_the_order_after_a_downgrade(new_pair):
     pair.check_shutdown()
 
 
+def test_reload_of_the_unit_fails_for_an_edited_file_and_stops_nothing(new_pair):
+    pair = new_pair()
+    jobs = pair.jobs.read_text()
+    pair.machine.run("systemctl reload corosync; sed -i s/100000/200000/ /etc/corosync/amf.conf")
+    assert pair.machine.call("systemctl reload corosync")[0] != 0
+    pair.wait_for("journalctl -u corosync | grep -q 'corosync-cfgtool -R'")
+    pair.wait_for("aisctl status | grep -q 'has not loaded the changes to /etc/corosync/amf.conf'")
+    pair.machine.run("systemctl is-active corosync; aisctl status; pgrep -f '^/bin/sleep 100000'")
+    assert pair.jobs.read_text() == jobs
+
+
 def test_status_warns_while_run_is_too_full_for_a_reload(new_pair):
     pair = new_pair()
     pair.machine.run("mount -o remount,size=$(($(df -k --output=used /run | tail -1) + 8192))k /run")

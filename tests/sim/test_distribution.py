@@ -189,7 +189,7 @@ def test_daemons_take_files_only_from_root_and_only_with_encryption(monkeypatch)
     data = bytes(REQUEST_HEADER.size) + codec.pack(Change((File(AMF_CONF, OTHER),)))
     for handler in sender.requests().values():
         handler.handler(Client(1, 1, uid=1000, gid=0), data)
-    assert [RESPONSE_HEADER.unpack(one).error for one in answers] == [CsError.ACCESS] * 2
+    assert [RESPONSE_HEADER.unpack(one).error for one in answers] == [CsError.ACCESS] * len(codec.REQUESTS)
 
 
 class Step(NamedTuple):

@@ -212,6 +212,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec_ipc.shared_memory",
         "aisexec.config.secrets",
         "aisexec.config.certificates",
+        "aisexec.config.edits",
         "aisexec_guard._linux",
         "aisexec_guard.kernel.handles",
         "aisexec.config.types",
