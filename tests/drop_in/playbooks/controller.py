@@ -70,6 +70,7 @@ mkdir -p /srv/updates/patched/DEBIAN
 cd /srv/updates
 for version in 1 2; do
     printf 'Package: patched\nVersion: %s\nArchitecture: all\n' $version >Packages
+    printf 'Maintainer: root\nDescription: an empty package\n' >>Packages
     cp Packages patched/DEBIAN/control
     dpkg-deb --build patched $version.deb
 done
