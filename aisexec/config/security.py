@@ -258,7 +258,7 @@ def _key(root: Values, machine: Machine, problems: Problems) -> tuple[bytes | by
     try:
         key = machine.read_key(path)
         if what := looks_edited(key):
-            same = f"copy the same file to all nodes: 'sha256sum {path}' must print the same on each"
+            same = f"copy the same file to all nodes: 'b2sum {path}' must print the same on each"
             problems.warning(where, f"key file {path} {what}", same)
         if exposed := machine.key_exposure(path):
             problems.warning(where, f"key file {path} {exposed[0]}", exposed[1])

@@ -147,9 +147,9 @@ def test_troubleshooting_a_node_with_the_wrong_key(site: Site) -> None:
     page.type("systemctl status corosync", "gamma")
     page.type("corosync-cfgtool -s", "gamma", see="disconnected")
     page.type("journalctl -u corosync", "gamma", see="Unable to decrypt packet from")
-    sums = [page.site.machines[name].run("sha256sum /etc/corosync/authkey") for name in SERVERS.split()]
+    sums = [page.site.machines[name].run("b2sum /etc/corosync/authkey") for name in SERVERS.split()]
     assert sums[0] == sums[1] != sums[2]
-    page.type("sha256sum", SERVERS)
+    page.type("b2sum", SERVERS)
     page.type("tcpdump", "gamma", never_exits=True)
     on(site, "gamma", "scp -p alpha:/etc/corosync/authkey /etc/corosync/")
     page.type("systemctl restart corosync", "gamma")

@@ -28,7 +28,7 @@ RUN_TIME = 5
 """Seconds for which a command that never exits is left running."""
 
 PROGRAM = re.compile(
-    r"(aisctl|aisexec|apt-get|cc|cibadmin|corosync|crm|crm_\w+|journalctl|kill|make|mv|pcs|scp|sha256sum|ssh"
+    r"(aisctl|aisexec|apt-get|cc|cibadmin|corosync|crm|crm_\w+|journalctl|kill|make|mv|pcs|scp|b2sum|ssh"
     r"|etcdctl|install|systemctl|tar|tcpdump|python3|/opt/aisexec/bin/pip)[-\w]*( |$)"
 )
 """Matches lines that are commands, as opposed to file contents or output."""
