@@ -6,6 +6,7 @@ Shell functions stand in for the commands of DRBD 8.4, and one loop device for t
 from __future__ import annotations
 
 import re
+import shutil
 import sys
 from pathlib import Path
 
@@ -89,3 +90,10 @@ def test_drbd_is_promoted_before_it_is_mounted(tmp_path: Path, with_program: boo
         lose_power(cluster, second)
         first.log.wait_for(r"db on node1: active \(was node2", TIMEOUT)
         assert seen_by(first, place / "file").read_text() == "data"
+
+        shutil.rmtree(second.run_dir)  # a boot empties /run, which has the guard's record and DRBD's role
+        (second.run_dir / "resource-agents").mkdir(parents=True)
+        second.host.ip("address", "flush", "dev", "eth0", "to", f"{VIRTUAL}/32")
+        cluster.network.plug_in(second.nodeid)
+        second.start()
+        assert_stays_healthy(first, second)
