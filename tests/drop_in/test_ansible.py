@@ -8,8 +8,8 @@ from itertools import groupby
 import pytest
 
 from tests.drop_in import debian
-from tests.drop_in.playbooks.recording import Recording
 from tests.drop_in.playbooks.controller import SERVERS, Controller
+from tests.drop_in.playbooks.recording import Recording
 from tests.drop_in.playbooks.visitor import FAILED
 from tests.drop_in.year.servers import PAIR, SPARE, TIMEOUT
 from tests.harness.wait import wait_until
