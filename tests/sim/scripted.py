@@ -7,10 +7,10 @@ from aisexec_tools.sim.plans.plan import parse
 
 
 class Scripted:
-    """Three fenced nodes that have applied `services`, and a fourth machine without files."""
+    """Fenced nodes that have applied `services`, and the machine node4 without files."""
 
-    def __init__(self, services, seed=1):
-        plan = parse(f"seed {seed}\nnodes 1 2 3 4\ninit fence=1\nheal 1\n0 spare 4")
+    def __init__(self, services, seed=1, members="1 2 3"):
+        plan = parse(f"seed {seed}\nnodes {members} 4\ninit fence=1\nheal 1\n0 spare 4")
         simulation = simulation_of(plan, trace=False)
         self.site = simulation.site
         self.nodes = self.site.machines

@@ -98,3 +98,17 @@ def test_apply_succeeds_if_the_added_node_joins_at_once(seed, services):
     assert all(cluster.nodes[nodeid].texts == cluster.files for nodeid in (1, 2, 3))
     cluster.run("status --wait")
     assert new.texts == cluster.files
+
+
+def test_status_waits_until_a_pair_has_admitted_a_third_node():
+    cluster = Scripted(FAILBACK.replace(" node3", ""), members="1 2")
+    file = CorosyncFile(cluster.nodes[1].texts["corosync.conf"])
+    add_node(file, "node4", [files.address_of(4)], 4)
+    cluster.files["corosync.conf"] = files.with_fence_devices(file.text)
+    cluster.nodes[4].texts = dict(cluster.files)
+    cluster.site.do(cluster.nodes[4].start)
+    cluster.run("config apply corosync.conf")
+    assert cluster.site.wait(10, lambda: 4 in cluster.nodes[1].executive.totem.core.memb)
+    cluster.site.wait(0.5)
+    assert "not yet added" in cluster.run("status", status=1).output
+    cluster.run("status --wait")

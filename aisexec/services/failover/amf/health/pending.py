@@ -14,6 +14,7 @@ from aisexec.services.failover.amf.table.fitness import is_unreported
 from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Presence
+from aisexec_ipc.status.advice import WAIT
 from aisexec_ipc.status.health import Health, ServiceHealth, abbreviate
 
 _CHANGING: Final = (Presence.INSTANTIATING, Presence.TERMINATING, Presence.RESTARTING)
@@ -31,6 +32,8 @@ def pending_work(
         yield f"{view.named(loading)} to load the configuration"
     if not (view.participates and view.quorate):
         return
+    if joining := {nodeid for nodeid, advice in view.unadmitted.items() if advice == WAIT}:
+        yield f"the cluster to add {view.named(joining)}"
     table = view.table
     if table.cluster.units and (unreported := table.unreported - view.stuck.keys()):
         yield f"{view.named(unreported)} to report what runs there"
