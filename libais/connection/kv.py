@@ -86,7 +86,7 @@ class KeyValue(Operations):
 
     def call(self, request: Request, timeout: float | None = None) -> Answer:
         _refuse_watch(request)
-        if not _is_change(request):
+        if not (held_locks.of_caller(self._session.waiter) and _is_change(request)):
             return self._call(request, timeout)
         call = functools.partial(self._call, request, timeout)
         return run_change(self._session, describe(request), call, StoreLockLostError)
@@ -155,7 +155,7 @@ class KeyValue(Operations):
     async def acall(self, request: Request, timeout: float | None = None) -> Answer:
         """See `call`.  The write of a cancelled task may still take effect."""
         _refuse_watch(request)
-        if not _is_change(request):
+        if not (held_locks.of_caller(self._session.waiter) and _is_change(request)):
             return await self._acall(request, timeout)
         call = functools.partial(self._acall, request, timeout)
         return await arun_change(self._session, describe(request), call, StoreLockLostError)
