@@ -6,6 +6,7 @@ import os
 import shutil
 import signal
 import tempfile
+import time
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
@@ -19,6 +20,9 @@ from aisexec_ipc.blackbox import ring_path
 
 GUARD_TIMEOUT: Final = 60.0
 """Seconds for a guard to stop its services."""
+
+GUARD_START_TIMEOUT: Final = 10.0
+POLL_INTERVAL: Final = 0.05
 
 
 def temporary_directory() -> tempfile.TemporaryDirectory[str]:
@@ -38,6 +42,19 @@ def remove_rings(pid: int) -> None:
     """Remove the rings of the clients of a daemon that has just been killed."""
     for rings in Path("/dev/shm").glob(f"qb-{pid}-*"):
         shutil.rmtree(rings, ignore_errors=True)
+
+
+def await_starting_guard(daemon_pid: int, state_dir: Path) -> None:
+    """Wait until a guard that the daemon has just started has the socket by which it is cleaned up."""
+    children = Path(f"/proc/{daemon_pid}/task/{daemon_pid}/children")
+    deadline = time.monotonic() + GUARD_START_TIMEOUT
+    with suppress(OSError):
+        socket_file = record_of(str(state_dir)).with_suffix(".socket")
+        while not socket_file.exists() and time.monotonic() < deadline:
+            commands = (Path(f"/proc/{pid}/cmdline").read_bytes() for pid in children.read_text().split())
+            if not any(os.fsencode(socket_file.stem) in command for command in commands):
+                return
+            time.sleep(POLL_INTERVAL)
 
 
 def clean_up_node(state_dir: Path) -> None:

@@ -23,6 +23,7 @@ from aisexec.config.machine import NAME_VARIABLE
 from aisexec_ipc.addresses import DIRECTORY_VARIABLE, using_directory
 from aisexec_tools.lab import Loopback, Network, dying_with_caller, why_no_network
 from aisexec_tools.testing.cleanup import (
+    await_starting_guard,
     clean_up_node,
     make_state_directory,
     remove_rings,
@@ -132,6 +133,8 @@ class Node:
 
     def close(self) -> None:
         """Kill the node's processes and stop its services. Only its directory remains."""
+        if self._daemon is not None:
+            await_starting_guard(self._daemon.pid, self.directory)
         self.kill()
         for program in self._programs:
             for stream in filter(None, (program.stdin, program.stdout, program.stderr)):
