@@ -9,18 +9,23 @@ import sys
 from functools import partial
 from pathlib import Path
 
+from tests.drop_in.cluster import ClusterNode
 from tests.drop_in.debian import DebianMachine
 from tests.harness.node import Node
 from tests.harness.wait import wait_until
+from tests.vm.machine import Guest
 
 ROUNDS = 3
 COUNTER = "stats.amf.start_check_rounds"
-FINDING = re.compile(r"Start checks of .*")
-TIMEOUT = 120.0
+FINDING = re.compile(r"Start checks of \S+: (?!the finding has ended).*")
+TIMEOUT = 300.0
+"""An emulated guest needs this long."""
 POLL = 3.5
 """A round begins ten seconds after a reload, and each poll starts a Python program."""
+GUEST_POLL = 15.0
+"""More frequent polls would leave an emulated CPU no time for the checks, which have a low priority."""
 
-Member = DebianMachine | Node
+Member = DebianMachine | Guest | ClusterNode | Node
 
 
 def assert_stays_healthy(*members: Member, except_for: str = "") -> None:
@@ -38,12 +43,19 @@ def assert_stays_healthy(*members: Member, except_for: str = "") -> None:
         assert _is_healthy(members[0], except_for), _output(members[0], "aisctl status")
     for member in members:
         findings = FINDING.findall(_log(member))
+        if isinstance(member, Guest):
+            # While its services start, an emulated CPU has no time left for a process of low priority.
+            findings = [line for line in findings if "no result: timed out" not in line]
         assert not findings, f"{member} has logged {findings}"
 
 
 def _wait_until_healthy(member: Member, except_for: str) -> None:
     evidence = partial(_output, member, "aisctl status")
-    wait_until(lambda: _is_healthy(member, except_for), TIMEOUT, evidence, POLL)
+    wait_until(lambda: _is_healthy(member, except_for), TIMEOUT, evidence, _poll(member))
+
+
+def _poll(member: Member) -> float:
+    return GUEST_POLL if isinstance(member, Guest) else POLL
 
 
 def _is_healthy(member: Member, except_for: str) -> bool:
@@ -57,7 +69,7 @@ def _is_healthy(member: Member, except_for: str) -> bool:
 
 def _wait_for_round(member: Member, count: int) -> int:
     """Wait until a member has finished more rounds than `count`, and return their number."""
-    more = wait_until(lambda: _rounds(member) - count, TIMEOUT, f"{member} finishes a round", POLL)
+    more = wait_until(lambda: _rounds(member) - count, TIMEOUT, f"{member} finishes a round", _poll(member))
     assert more > 0, f"the daemon of {member} has restarted"
     return count + more
 
@@ -67,13 +79,19 @@ def _rounds(member: Member) -> int:
 
 
 def _log(member: Member) -> str:
-    return member.log.text(0) if isinstance(member, Node) else member.run("journalctl --no-pager -u corosync")
+    if isinstance(member, Node):
+        return member.log.text(0)
+    if isinstance(member, ClusterNode):
+        return member.machine.path("var/log/corosync/executive").read_text(errors="replace")
+    return member.log() if isinstance(member, Guest) else member.run("journalctl --no-pager -u corosync")
 
 
 def _output(member: Member, line: str) -> str:
     """Return the standard output of one of aisexec's commands, whatever its exit status is."""
-    if isinstance(member, DebianMachine):
+    if isinstance(member, DebianMachine | Guest):
         return member.call(f"{line} 2>/dev/null", TIMEOUT)[1]
+    if isinstance(member, ClusterNode):
+        return member.machine.shell(f"{line} 2>/dev/null || true")
     program, *arguments = line.split()
     process = member.popen([Path(sys.executable).with_name(program), *arguments], stderr=subprocess.DEVNULL)
     return process.communicate(timeout=TIMEOUT)[0]

@@ -18,6 +18,7 @@ from typing import NamedTuple
 import pytest
 
 from tests.drop_in.cluster import ClusterNode, DropInCluster
+from tests.drop_in.start_checks import assert_stays_healthy
 from tests.harness import needs
 from tests.harness.config_file import Settings
 
@@ -238,3 +239,19 @@ def test_import_places_the_address_as_keepalived_does(name: str, tmp_path: Path)
             wait_settled(sides, step)
             assert theirs.notified() == ours.notified(), step.what
         assert [error for node in ours.cluster.nodes.values() for error in node.logged_errors()] == []
+
+
+@pytest.mark.timeout(600)
+def test_start_checks_raise_no_false_alarm_for_an_import(tmp_path: Path) -> None:
+    if reason := needs.missing("a"):
+        pytest.skip(reason)
+    text, _ = SCENARIOS["haproxy"]
+    with running("aisexec", text, tmp_path) as ours:
+        first, *_ = nodes = list(ours.cluster.nodes.values())
+        assert_stays_healthy(*nodes)
+        first.stop()
+        ours.cluster.wait_for(lambda: ours.holders() == {(2, FIRST)}, TIMEOUT, "the address moves")
+        power_off(ours, first)
+        power_on(ours, first)
+        ours.cluster.wait_for(lambda: ours.holders() == {(1, FIRST)}, TIMEOUT, "the address moves back")
+        assert_stays_healthy(*nodes)

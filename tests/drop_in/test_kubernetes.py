@@ -28,6 +28,7 @@ from tests.drop_in.kubernetes import (
     block,
     control_plane,
 )
+from tests.drop_in.start_checks import assert_stays_healthy
 from tests.gateway.servers import need_program
 from tests.harness import full_store
 from tests.harness.kubernetes import CONFIG_MAPS, config_map, missing, program
@@ -131,6 +132,17 @@ def test_timeouts_follow_from_the_pause(plane):
         seconds = dict(re.findall(r"--leader-elect-([\w-]+)=(\d+)s", plane.manifest(1, name)))
         assert int(seconds["renew-deadline"]) >= pause + SPARE
         assert int(seconds["lease-duration"]) == int(seconds["renew-deadline"]) + SPARE
+
+
+def test_start_checks_raise_no_false_alarm(plane):
+    nodes = plane.cluster.nodes.values()
+    plane.move_address(1)
+    assert_stays_healthy(*nodes)
+    plane.move_address(2)
+    assert_stays_healthy(*nodes)
+    plane.cluster[2].stop()
+    plane.switch_on(2)
+    assert_stays_healthy(*nodes)
 
 
 def test_large_config_map(plane):

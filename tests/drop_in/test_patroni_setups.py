@@ -324,6 +324,9 @@ class TestTwoServers:
 class TestQuorumDevice:
     recipe = QuorumDevice
 
+    def test_start_checks_raise_no_false_alarm(self, cluster):
+        stay_healthy_after_a_switchover_and_a_reboot(cluster)
+
     @pytest.mark.parametrize(("role", "limit"), [("replica", BEFORE_EXPIRY), ("primary", AFTER_EXPIRY)])
     def test_server_dies(self, cluster, role, limit):
         pull_power_cord(cluster, getattr(cluster, role), limit)

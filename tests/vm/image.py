@@ -23,7 +23,7 @@ PACKAGES = (
     "drbd-utils", "postgresql", "resource-agents", "corosync-qdevice",
     "dlm-controld", "gfs2-utils", "lvm2", "lvm2-lockd", "sbd",
     "rdma-core", "librdmacm1", "ibverbs-providers", "ibverbs-utils", "rdmacm-utils", "python3-pytest",
-    "python3-hypothesis", "podman", "crun",
+    "python3-hypothesis", "podman", "crun", "nfs-kernel-server", "fdisk",
 )  # fmt: skip
 UNUSED = (
     "/usr/share/doc/*",

@@ -9,6 +9,17 @@ from collections.abc import Iterator
 from tests.harness.pages import ROOT, blocks
 from tests.vm.lab import NO_REAL_TIME, SLOW_TOTEM, Lab
 
+CONTAINER_IMAGE = """
+mkdir -p /tmp/image/bin
+cp /bin/busybox /tmp/image/bin/
+ln -s busybox /tmp/image/bin/sh
+printf '#!/bin/busybox sh\\ntrap exit TERM\\n/bin/busybox sleep 9999 &\\nwait\\n' >/tmp/image/bin/serve
+chmod +x /tmp/image/bin/serve
+tar -c -C /tmp/image . | podman import --change 'CMD=["/bin/serve"]' - localhost/shop
+systemctl start podman.socket
+"""
+"""Creates the image that the recipe for containers runs."""
+
 
 def example(page: str, start: str) -> str:
     """Return the page's first code block that has a line with that start."""

@@ -5,17 +5,7 @@ from __future__ import annotations
 import re
 
 from tests.vm.machine import TIMEOUT, Guest
-from tests.vm.manual import cluster_with_quorum_device, example, quorum_device, replaced
-
-IMAGE = """
-mkdir -p /tmp/image/bin
-cp /bin/busybox /tmp/image/bin/
-ln -s busybox /tmp/image/bin/sh
-printf '#!/bin/busybox sh\\ntrap exit TERM\\n/bin/busybox sleep 9999 &\\nwait\\n' >/tmp/image/bin/serve
-chmod +x /tmp/image/bin/serve
-tar -c -C /tmp/image . | podman import --change 'CMD=["/bin/serve"]' - localhost/shop
-systemctl start podman.socket
-"""
+from tests.vm.manual import CONTAINER_IMAGE, cluster_with_quorum_device, example, quorum_device, replaced
 
 COUNT = "$(pgrep -fc '^/bin/busybox sleep 9999' || true)"
 
@@ -34,7 +24,7 @@ def wait_for_containers(guest: Guest, count: int) -> None:
 def test_containers_run_on_one_node_through_a_partition_and_a_move(new_lab):
     lab = new_lab(2)
     alpha, beta = lab.guests
-    lab.run(IMAGE, 2 * TIMEOUT)
+    lab.run(CONTAINER_IMAGE, 2 * TIMEOUT)
     lab.write("/etc/corosync/corosync.conf", cluster_with_quorum_device())
     lab.write("/etc/corosync/amf.conf", services().replace("}", "    nodes = alpha beta\n}"))
     with quorum_device(lab):

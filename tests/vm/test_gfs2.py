@@ -9,6 +9,7 @@ import re
 
 import pytest
 
+from tests.drop_in.start_checks import assert_stays_healthy
 from tests.harness.pages import ROOT, blocks
 from tests.harness.wait import wait_until
 from tests.vm.machine import SHARED_DISK, TIMEOUT
@@ -92,6 +93,7 @@ def test_nodes_share_files_and_locks(lab):
 def test_standby_restart_and_reboot_leave_the_lockspaces_without_a_fence(lab):
     alpha, beta = lab.guests
     mounted = mount_id(alpha)
+    assert_stays_healthy(alpha, beta)
     alpha.run("aisctl node standby beta --timeout 280")
     beta.wait_for(HAS_LEFT)
     alpha.run("echo standby >/srv/files/standby; aisctl node unstandby beta --timeout 280")
@@ -106,6 +108,7 @@ def test_standby_restart_and_reboot_leave_the_lockspaces_without_a_fence(lab):
     alpha.run("echo reboot >/srv/files/reboot; sync /srv/files/reboot")
     beta.wait_up()
     wait_mounted(beta)
+    assert_stays_healthy(alpha, beta)
     assert beta.run("cd /srv/files; cat standby reboot") == "standby\nreboot\n"
     assert (lab.power.fenced, mount_id(alpha)) == ([], mounted)
     assert "fence request" not in alpha.log()
