@@ -130,6 +130,11 @@ class Sealer:
         self.counter = 0
         """The counter of the last sealed frame. `_sealing` advances it too."""
         self._peers: dict[int, _Peer] = {}
+        self._unverified: dict[int, SessionKeys] = {}
+        """The keys of each node's last session that has sent an authentic frame before it was verified.
+
+        A restarted daemon gets a busy ring's frames before its handshakes end, and they are no flood.
+        """
         self.fast_path: dict[bytes, tuple[FrameCipher, ReplayWindow]] = {}
         """The cipher and window for each header that `_sealing` may open, with the key's first counter."""
         self.set_members(members)
@@ -219,12 +224,16 @@ class Sealer:
     def _open_unknown(self, peer: _Peer, head: SealedHeader, datagram: bytes, now: float) -> Verdict:
         if head.session in peer.closed:
             return Verdict.OUTDATED
-        if not self._may_derive(now):
+        keys = self._unverified.get(head.sender)
+        if keys is None or keys.session != head.session:
+            keys = SessionKeys(self._all_keys, head.sender, head.session)
+        if not keys.has_key(head.purpose, head.counter) and not self._may_derive(now):
             return Verdict.UNREAD
-        keys = SessionKeys(self._all_keys, head.sender, head.session)
         data = keys.open(head.purpose, head.counter, datagram[:HEADER_SIZE], datagram[HEADER_SIZE:])
         if data is None:
             return Verdict.INVALID
+        if head.sender in self._peers or len(self._unverified) < LEARNED_NODES_MAX:
+            self._unverified[head.sender] = keys
         return self._unproven(peer, head, keys, data, now)
 
     def _may_derive(self, now: float) -> bool:
@@ -281,6 +290,7 @@ class Sealer:
         before = peer.keys
         keys.cipher(Purpose.FRAME, head.counter)  # derive it now, so that a flood cannot block it
         peer.keys = keys
+        self._unverified.pop(head.sender, None)
         self._peers[head.sender] = peer
         peer.window = ReplayWindow(head.counter, now)
         peer.generation += 1

@@ -517,12 +517,18 @@ def test_forged_counter_flood_does_not_break_session(nodes: Nodes) -> None:
     assert nodes.send(1, 2) == b"frame"
 
 
+def test_frames_that_reach_a_restarted_node_before_its_handshakes_are_no_flood(nodes: Nodes) -> None:
+    nodes.start(1)
+    busy_ring = [nodes[sender].seal(b"frame", nodes.now) for _ in range(DERIVATIONS_MAX) for sender in (2, 3)]
+    assert {nodes[1].open(datagram, nodes.now) for datagram in busy_ring} == {Verdict.UNPROVEN}
+
+
 def test_replayed_frames_cause_few_challenges() -> None:
     nodes = Nodes((1, 2))
     captured = [nodes[1].seal(b"join", nodes.now) for _ in range(1000)]
     started = nodes.now
     for datagram in captured * 3:
-        assert nodes[2].open(datagram, nodes.now) in (Verdict.UNPROVEN, Verdict.UNREAD)
+        assert nodes[2].open(datagram, nodes.now) is Verdict.UNPROVEN
         nodes.now += 0.0001
     assert 1 <= len(nodes[2].replies) <= (nodes.now - started) / HANDSHAKE_INTERVAL + 1
     # No amplification: never more bytes out than in.
