@@ -6,6 +6,8 @@ from typing import Final
 MESSAGE_MAX: Final = 512 * 1024 * 1024
 # The total size of one handle's incomplete fragmented messages.
 REASSEMBLY_BYTES_MAX: Final = 1024 * 1024 * 1024
+# The events that a handle reads and keeps while it sends long messages.  They include its own copies.
+READ_AHEAD_BYTES_MAX: Final = 1024 * 1024 * 1024
 
 # BUSY lasts until a pending join or leave is delivered, which a membership change can delay.
 BUSY_RETRY: Final = 60.0

@@ -678,8 +678,8 @@ class Executive(NodeState):
         client, engine = self.clients[client_id]
         if self._log_limit.allow(f"limit {engine.id} {client.pid}", self.now) is not None:
             what = f"Process {client.pid} reached a limit of {engine.subsystem} and got NO_RESOURCES"
-            text = f"{what}: it has, or all clients together have, too many open objects or pending requests"
-            self.emit(Log("MAIN", LOG_WARNING, text))
+            too_many = "it has, or all clients together have, too many open objects or pending requests"
+            self.emit(Log("MAIN", LOG_WARNING, f"{what}: {engine.reached_limits() or too_many}"))
 
     def refuse_outdated(self, nodeid: int) -> None:
         """Implements `SyncHost.refuse_outdated`."""

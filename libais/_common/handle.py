@@ -25,6 +25,7 @@ from aisexec_ipc.ring_sizes import RingSizes
 from aisexec_ipc.waiting import Waiter, default_waiter
 from libais._common import send_check
 from libais._common.types import Dispatch
+from libais._common.waking import until_ready
 from libais.errors import (
     BadHandleError,
     LibraryError,
@@ -101,7 +102,8 @@ class ServiceHandle(Generic[E]):
         self, service: str, *, retry_for: float, connect_timeout: float | None, waiter: Waiter | None
     ) -> None:
         self.retry_for = retry_for
-        self._async_waiting = False
+        self._waiting_tasks: dict[asyncio.AbstractEventLoop, dict[asyncio.Future[None], None]] = {}
+        """The tasks that wait for an event, in the order of their arrival."""
         self._abandoned_iterations: deque[Callable[[], None]] = deque()
         self._directory = socket_directory()
         """Further connections of this handle must reach the same daemon."""
@@ -314,8 +316,11 @@ class ServiceHandle(Generic[E]):
                     if handled % EVENTS_PER_TURN == 0:
                         self._acknowledge()
                         await asyncio.sleep(0)
-                elif not self._wait(0.0) and not await self._readable(timeout):
-                    return
+                elif not self._wait(0.0):
+                    if self._waiting_tasks:
+                        raise RuntimeError("another task is already waiting for this handle's events")
+                    if not await self._readable(timeout):
+                        return
         except BadHandleError:
             if not self._connection.closed_here:
                 raise
@@ -323,28 +328,27 @@ class ServiceHandle(Generic[E]):
             self._acknowledge()
 
     async def _readable(self, timeout: float | None) -> bool:
+        """Wait in the event loop until there may be an event.  Return False after the timeout."""
         import asyncio
 
-        if self._async_waiting:
-            raise RuntimeError("another task is already waiting for this handle's events")
         loop = asyncio.get_running_loop()
         ready: asyncio.Future[None] = loop.create_future()
-        self._async_waiting = True
         try:
             # Pin the descriptor: after a close, its number could be reused while the loop still watches it.
             with self._watch_events() as descriptor:
-                loop.add_reader(descriptor, _set_ready, ready)
+                waiting = self._waiting_tasks.setdefault(loop, {})
                 try:
-                    await until_ready(ready, timeout)
+                    if not waiting:  # a loop allows only one callback for a descriptor
+                        loop.add_reader(descriptor, _wake_first, waiting)
+                    waiting[ready] = None
+                    return await until_ready(ready, timeout)
                 finally:
-                    loop.remove_reader(descriptor)
-        except TimeoutError:
-            return False
-        except OSError as error:
+                    waiting.pop(ready, None)
+                    if not waiting:
+                        del self._waiting_tasks[loop]
+                        loop.remove_reader(descriptor)
+        except IpcError as error:
             raise from_os_error(error, "aevents") from None
-        finally:
-            self._async_waiting = False
-        return True
 
     def _watch_events(self) -> contextlib.AbstractContextManager[int]:
         """Return a context with a descriptor that becomes readable when there is an event to take."""
@@ -466,16 +470,9 @@ class ContextHandle(ServiceHandle[E]):
         self.context = context
 
 
-async def until_ready(ready: asyncio.Future[None], timeout: float | None) -> None:
-    """Wait for a future.  Raises TimeoutError, or `Expired` if a deadline passes first."""
-    import asyncio
-
-    bound = deadline.current.get()
-    async with asyncio.timeout(timeout):
-        while not ready.done():
-            await asyncio.wait([ready], timeout=None if bound is None else bound.check())
-
-
-def _set_ready(ready: asyncio.Future[None]) -> None:
-    if not ready.done():
-        ready.set_result(None)
+def _wake_first(waiting: dict[asyncio.Future[None], None]) -> None:
+    """Wake one task.  The loop calls this again for as long as the descriptor stays readable."""
+    for ready in waiting:
+        if not ready.done():
+            ready.set_result(None)
+            return

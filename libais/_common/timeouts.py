@@ -60,9 +60,10 @@ def node_state(waiter: Waiter | None = None) -> NodeState:
     return NodeState.QUORATE if GETQUORATE_RESPONSE.unpack(answer).quorate else NodeState.NO_QUORUM
 
 
-def timeout_error(what: str, is_read: bool = False) -> CsException:
-    """Return the error for a call that a deadline has interrupted."""
-    state, doubt = node_state(), "" if is_read else f"; {OUTCOME_UNKNOWN}"
+def timeout_error(what: str, is_read: bool = False, state: NodeState | None = None) -> CsException:
+    """Return the error for a call that a deadline has interrupted.  Without a `state`, ask the daemon."""
+    state = state or node_state()
+    doubt = "" if is_read else f"; {OUTCOME_UNKNOWN}"
     if state is NodeState.NO_QUORUM:
         return NoQuorumError(what, advice=f"{NoQuorumError.advice}{doubt}")
     if state is NodeState.NOT_RUNNING:

@@ -6,13 +6,18 @@ asyncio is imported late, because it slows down short commands.
 from __future__ import annotations
 
 import contextlib
+import math
 import threading
 import time
 from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING
 
 from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import Finally
 from libais._common.gate import Gate
+
+if TYPE_CHECKING:
+    import asyncio
 
 
 class Signal:
@@ -61,3 +66,35 @@ class Signal:
         finally:
             self._wakers.discard(wake)
         return is_met()
+
+
+async def until_ready(ready: asyncio.Future[None], timeout: float | None) -> bool:
+    """Wait for a future that has no other waiter.  Return False after the timeout.  Raises `Expired`."""
+    bound = deadline.current.get()
+    end = math.inf if timeout is None else time.monotonic() + timeout
+    timer: asyncio.TimerHandle | None = None
+    has_timed_out = False
+
+    def check_time() -> None:
+        nonlocal timer, has_timed_out
+        if ready.done():
+            return
+        left = end - time.monotonic()
+        try:
+            pause = left if bound is None else min(left, bound.check())
+        except deadline.Expired as expired:
+            ready.set_exception(expired)
+            return
+        if left <= 0:
+            has_timed_out = True
+            ready.set_result(None)
+        elif pause < math.inf:
+            timer = ready.get_loop().call_later(pause, check_time)
+
+    try:
+        check_time()
+        await ready
+    finally:
+        if timer is not None:
+            timer.cancel()
+    return not has_timed_out

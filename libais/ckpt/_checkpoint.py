@@ -35,14 +35,20 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from libais._common.call_thread import CallThread, awaitable
 from libais._common.closing import Closing
 from libais._common.sa_types import Name, as_bytes, to_time
-from libais._common.threads import cancellable
 from libais.ckpt._bulk import batches, pack_sections_request
 from libais.ckpt._following import Follower
 from libais.ckpt._handle import CheckpointHandle
 from libais.ckpt._iteration import ContentIteration, SectionIteration
 from libais.ckpt._types import Changes, ReadParts, Section, Status, WriteParts, attributes_of
 from libais.ckpt._vectors import Reading, section_id, write_batches
-from libais.errors import BadHandleError, InvalidParamError, LibraryError, NoSpaceError, NotExistError
+from libais.errors import (
+    BadHandleError,
+    InvalidParamError,
+    LibraryError,
+    NoResourcesError,
+    NoSpaceError,
+    NotExistError,
+)
 
 
 class Checkpoint(Closing):
@@ -83,6 +89,12 @@ class Checkpoint(Closing):
         except NoSpaceError:
             advice = "the checkpoint has reached its max_sections or its checkpoint_size"
             raise NoSpaceError(what, advice=advice) from None
+        except NoResourcesError:
+            advice = (
+                "all checkpoints together have reached ckpt.sections or ckpt.bytes of corosync.conf, or the"
+                " section is too long: the daemon's log names the limit"
+            )
+            raise NoResourcesError(what, advice=advice) from None
 
     def _query(self, what: str, parts: Sequence[Buffer] | Buffer) -> bytes:
         self._check_open(what)
@@ -323,27 +335,26 @@ class Checkpoint(Closing):
                 yield from found
                 del left[:examined]
 
-    def _store(self, batch: dict[bytes, bytes]) -> list[bytes]:
-        """Create or overwrite sections, all in flight together.  Return the ids that were not stored."""
+    def _store(self, keys: Sequence[bytes], values: Sequence[bytes]) -> list[bool]:
+        """Create or overwrite sections, all in flight together.  Return for each whether it was stored."""
         what = "saCkptSectionOverwrite"
-        keys, values = list(batch), list(batch.values())
-        if sum(map(len, keys + values)) + 2 * STRING_OVERHEAD * len(keys) > DATA_MAX:
-            return keys
+        if sum(map(len, keys)) + sum(map(len, values)) + 2 * STRING_OVERHEAD * len(keys) > DATA_MAX:
+            return [False] * len(keys)
         request = pack_sections_request(CkptRequest.STORE_SECTIONS, self._number, keys, values)
         try:
             stored = self._request(what, request)[RESPONSE_HEADER.size :]
         except InvalidParamError:  # the daemon is too old for this request
-            return keys
+            return [False] * len(keys)
         if len(stored) != len(keys):
             raise LibraryError(f"{what}: the daemon's response does not match the requested sections")
-        return [key for key, is_stored in zip(keys, stored, strict=True) if not is_stored]
+        return list(map(bool, stored))
 
     # --- for asyncio ---------------------------------------------------------------------------
 
     async def achanges(self, timeout: float | None = 0.0) -> Changes[bytes]:
         """The asyncio form of `changes`.  Cancelling it interrupts the wait, so the next call is a reset."""
         try:
-            return await cancellable(lambda: self.changes(timeout))
+            return await self._follower.call_thread.call(lambda: self.changes(timeout))
         except BaseException:
             self._follower.forget()
             raise

@@ -13,6 +13,7 @@ from aisexec_ipc.layouts.ckpt import (
     CkptRequest,
     unpack_changes,
 )
+from libais._common.call_thread import CallThread
 from libais._common.sa_types import to_time
 from libais._common.timeouts import Countdown
 from libais.ckpt._handle import CheckpointHandle
@@ -28,6 +29,8 @@ class Follower:
     def __init__(self, handle: CheckpointHandle[Any, Any], checkpoint: int) -> None:
         self._handle = handle
         self._checkpoint = checkpoint
+        self.call_thread = CallThread()
+        """Waits for changes on behalf of a task, beside the handle's other calls."""
         self._ticket = 0
         self._sequence = 0
         """The number of the last report that the program has got, or 0 if it may have missed one."""

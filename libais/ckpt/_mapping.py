@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, MutableMapping
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from itertools import chain, repeat
-from typing import Any, Final
+from typing import Any, Final, SupportsIndex
 
-from aisexec_ipc.layouts.ckpt import SECTION_ID_MAX, STORE_SECTIONS_MAX
-from libais._common.call_thread import awaitable
+from aisexec_ipc.layouts.ckpt import DATA_MAX, SECTION_ID_MAX, STORE_SECTIONS_MAX
+from libais._common.call_thread import Assignment, Store, awaitable
 from libais._common.closing import Closing
 from libais._common.sa_types import Name, as_bytes, decode, encode
-from libais._common.threads import cancellable
 from libais.ckpt._bulk import batches
 from libais.ckpt._checkpoint import Checkpoint
+from libais.ckpt._dictionary import Dictionary, listed_keys
 from libais.ckpt._types import Attributes, Changes
 from libais.errors import ExistError, InvalidParamError, NoSpaceError, NotExistError
 
@@ -29,6 +29,8 @@ DEFAULT: Final = Attributes(
 
 def with_max_keys(attributes: Attributes, max_keys: int) -> Attributes:
     """Return the attributes of a mapping that has room for `max_keys` keys."""
+    if not isinstance(max_keys, SupportsIndex):
+        raise TypeError(f"max_keys must be an integer, such as 100_000, not {type(max_keys).__name__}")
     if not 2 <= max_keys < 2**32:
         raise InvalidParamError(f"mapping: max_keys is {max_keys}", advice=f"it must be 2 to {2**32 - 1}")
     size = attributes.checkpoint_size
@@ -37,7 +39,7 @@ def with_max_keys(attributes: Attributes, max_keys: int) -> Attributes:
     return replace(attributes, max_sections=max_keys, checkpoint_size=size)
 
 
-class Mapping(Closing, MutableMapping[Name, bytes]):
+class Mapping(Closing, Dictionary[Name]):
     """A dictionary that all nodes of the cluster share.  Each key is a section of a checkpoint.
 
         with ckpt.Handle(retry_for=60) as handle:
@@ -50,7 +52,7 @@ class Mapping(Closing, MutableMapping[Name, bytes]):
     - All nodes see all changes in the same order.  Reads are local: they show every change acknowledged to a
       program on this node, and changes from other nodes shortly afterwards.
     - An assignment of up to 1,000,000 bytes is atomic.  Of several concurrent `setdefault` calls in one
-      partition, exactly one wins.  `pop`, `popitem` and `update` are not atomic.
+      partition, exactly one wins.  `pop`, `popitem`, `clear` and `update` are not atomic.
     - When a network partition heals, one side's state replaces the other's entirely.  The log names the side.
 
     Keys are str or bytes and must not be empty; "x" and b"x" are the same key, and iteration yields str.
@@ -129,8 +131,10 @@ class Mapping(Closing, MutableMapping[Name, bytes]):
             (_checked(key), bytes(as_bytes(value, "update"))) for key, value in pairs_of(other, more)
         )
         for batch in batches(entries, STORE_SECTIONS_MAX):
-            for name in self.checkpoint._store(batch):
-                self[name] = batch[name]
+            stored = self.checkpoint._store(list(batch), list(batch.values()))
+            for (name, value), is_stored in zip(batch.items(), stored, strict=True):
+                if not is_stored:
+                    self[name] = value
 
     def setdefault(self, key: Name, default: bytes = b"") -> bytes:
         """Return the value of `key`, after setting it to `default` if the key is missing."""
@@ -155,6 +159,10 @@ class Mapping(Closing, MutableMapping[Name, bytes]):
         with self.checkpoint.sections() as sections:
             for section in sections:
                 yield decode(section.section_id)
+
+    def _any_key(self) -> str | None:
+        with self.checkpoint.sections() as sections:
+            return next((decode(section.section_id) for section in sections), None)
 
     def __len__(self) -> int:
         return self.checkpoint.status_get().number_of_sections
@@ -185,9 +193,10 @@ class Mapping(Closing, MutableMapping[Name, bytes]):
     def snapshot(self, keys: Iterable[Name] | None = None) -> list[tuple[str, bytes]]:
         """Return the given keys, by default all, with their values.  It reads in batches.
 
-        Unlike `items`, this skips a key that is missing or is deleted meanwhile.
+        It skips a key that is missing or is deleted meanwhile.
         """
-        names = None if keys is None else dict.fromkeys(map(encode, keys))
+        wanted = listed_keys(keys)
+        names = None if wanted is None else dict.fromkeys(map(encode, wanted))
         return [(decode(name), value) for name, value in self.checkpoint._contents(names)]
 
     def changes(self, timeout: float | None = 0.0) -> Changes[str]:
@@ -201,7 +210,7 @@ class Mapping(Closing, MutableMapping[Name, bytes]):
     async def achanges(self, timeout: float | None = 0.0) -> Changes[str]:
         """The asyncio form of `changes`.  See `Checkpoint.achanges`."""
         try:
-            return await cancellable(lambda: self.changes(timeout))
+            return await self.checkpoint._follower.call_thread.call(lambda: self.changes(timeout))
         except BaseException:
             self._forget_report()
             raise
@@ -210,8 +219,14 @@ class Mapping(Closing, MutableMapping[Name, bytes]):
         """Make the next report a reset, because an interruption may have lost one on its way here."""
         self.checkpoint._follower.forget()
 
+    async def aset(self, key: Name, value: bytes) -> None:
+        """Assign a key.  Concurrent calls share a request, but each has its own result."""
+        if (assignment := assignment_of(self.checkpoint._store, key, value)) is None:
+            await awaitable(type(self).__setitem__)(self, key, value)
+        else:
+            await self.call_thread.call(lambda: self.__setitem__(key, assignment.value), None, assignment)
+
     aitems = awaitable(snapshot)
-    aset = awaitable(__setitem__)
     asetdefault = awaitable(setdefault)
     aupdate = awaitable(update)
     adelete = awaitable(__delitem__)
@@ -222,6 +237,12 @@ class Mapping(Closing, MutableMapping[Name, bytes]):
 
     def __repr__(self) -> str:
         return f"<libais.ckpt.Mapping {self.checkpoint.name!r}>"
+
+
+def assignment_of(store: Store, key: Name, value: bytes) -> Assignment | None:
+    """Return an assignment that can share a request, or None if its value needs several requests."""
+    data = as_bytes(value, "saCkptSectionOverwrite")
+    return Assignment(store, _checked(key), bytes(data)) if len(data) <= DATA_MAX else None
 
 
 def pairs_of(other: Any, more: dict[str, bytes]) -> Iterable[tuple[Name, bytes]]:

@@ -17,18 +17,18 @@ import asyncio
 import contextlib
 import functools
 import os
+import weakref
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Unpack
 
 from libais import clm, lck, quorum
 from libais._common.closing import Closing
 from libais._common.sa_types import Name
-from libais._common.threads import cancellable
 from libais.connection.base import Acquiring, Opening
 from libais.connection.changes import LockLostError
 from libais.connection.locks import Leadership, Lock, await_lock
 from libais.connection.queues import Job, Queue, QueueOptions
-from libais.connection.session import Link, Loss, Session, log
+from libais.connection.session import Link, Loss, Session, close_unused_sessions, log
 from libais.connection.settings import Settings
 from libais.connection.streams import Events, Group
 from libais.errors import AccessError, NotSupportedError
@@ -68,7 +68,9 @@ def connect(
     waits only for the cluster.  None waits indefinitely.
     on_lost: called with each `Loss`, from any thread.  It must not block.  By default, losses are logged.
     Raises ConnectionError if no daemon runs, and PermissionError if the user may not connect.
+    It also closes the connections that the program has dropped, unless they hold something.
     """
+    close_unused_sessions()
     session = Session(timeout, on_lost)
     try:
         return Connection(session)
@@ -107,6 +109,10 @@ def _in_loop(loop: asyncio.AbstractEventLoop, on_lost: Callable[[Loss], object])
     return report
 
 
+def _local_nodeid(handle: clm.Handle) -> int:
+    return handle.cluster_node_get().nodeid
+
+
 class Connection(Closing):
     """A connection to the cluster, returned by `connect`.  Threads may share it and its objects.
 
@@ -119,6 +125,7 @@ class Connection(Closing):
     def __init__(self, session: Session) -> None:
         self._session = session
         self._members: Link[clm.Handle, clm.Handle] = Link(session, clm.Handle, lambda handle: handle)
+        session.user = weakref.ref(self)
         self._connect()
 
     def _connect(self) -> None:
@@ -227,6 +234,10 @@ class Connection(Closing):
         """Return the nodes that are in the cluster with this one."""
         return self._members.call("members", clm.Handle.members, timeout, is_read=True)
 
+    def nodeid(self, timeout: float | None = None) -> int:
+        """Return the id of this node."""
+        return self._members.call("nodeid", _local_nodeid, timeout, is_read=True)
+
     def has_quorum(self, timeout: float | None = None) -> bool:
         """Return whether this node has quorum."""
         return self._session.quorum.call("quorum", quorum.Handle.getquorate, timeout, is_read=True)
@@ -279,7 +290,9 @@ class AsyncConnection(Closing):
 
     async def who_leads(self, name: str, timeout: float | None = None) -> Leader | None:
         """See `Connection.who_leads`."""
-        return await cancellable(lambda: self.blocking.who_leads(name, timeout))
+        locks = self.blocking._session.locks
+        what = f"leader {name!r}"
+        return await locks.acall(what, lambda handle: handle.who_leads(name), timeout, is_read=True)
 
     def queue(
         self, name: str, *, timeout: float | None = None, **options: Unpack[QueueOptions]
@@ -307,8 +320,13 @@ class AsyncConnection(Closing):
 
     async def members(self, timeout: float | None = None) -> tuple[clm.Node, ...]:
         """See `Connection.members`."""
-        return await cancellable(lambda: self.blocking.members(timeout))
+        return await self.blocking._members.acall("members", clm.Handle.members, timeout, is_read=True)
+
+    async def nodeid(self, timeout: float | None = None) -> int:
+        """See `Connection.nodeid`."""
+        return await self.blocking._members.acall("nodeid", _local_nodeid, timeout, is_read=True)
 
     async def has_quorum(self, timeout: float | None = None) -> bool:
         """See `Connection.has_quorum`."""
-        return await cancellable(lambda: self.blocking.has_quorum(timeout))
+        link = self.blocking._session.quorum
+        return await link.acall("quorum", quorum.Handle.getquorate, timeout, is_read=True)

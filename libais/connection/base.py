@@ -7,9 +7,10 @@ from collections.abc import Awaitable, Callable, Generator
 from types import TracebackType
 from typing import Any, Generic, TypeVar
 
+from libais._common.call_thread import Assignment
 from libais._common.closing import Closing
 from libais._common.threads import cancellable
-from libais.connection.changes import run_change
+from libais.connection.changes import arun_change, run_change
 from libais.connection.session import H, Link, R
 
 T = TypeVar("T")
@@ -39,6 +40,22 @@ class Named(Closing, Generic[H, R]):
     ) -> T:
         link = self._link
         return run_change(link.session, what, lambda: link.call(what, action, timeout, repeatable=repeatable))
+
+    async def _achange(
+        self,
+        what: str,
+        action: Callable[[R], T],
+        timeout: float | None = None,
+        *,
+        repeatable: bool = True,
+        assignment: Assignment | None = None,
+    ) -> T:
+        link = self._link
+        return await arun_change(
+            link.session,
+            what,
+            lambda: link.acall(what, action, timeout, repeatable=repeatable, assignment=assignment),
+        )
 
     @property
     def closed(self) -> bool:

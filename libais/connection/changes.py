@@ -101,7 +101,10 @@ def run_change(
 
 
 async def arun_change(
-    session: Session, what: str, call: Callable[[], Awaitable[T]], kind: type[ChangeLockLostError]
+    session: Session,
+    what: str,
+    call: Callable[[], Awaitable[T]],
+    kind: type[ChangeLockLostError] = ChangeLockLostError,
 ) -> T:
     """The asyncio form of `run_change`."""
     if not (locks := held_locks.of_caller(session.waiter)):

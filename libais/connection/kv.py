@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import time
+import weakref
 from collections.abc import Iterable
 from typing import Final, SupportsInt
 
@@ -12,7 +13,6 @@ from aisexec_ipc import deadline, kv
 from aisexec_ipc._cleanup import Override
 from aisexec_ipc.kv import Answer, Branch, Compare, Entry, Found, Operation, Request
 from libais._common import send_check
-from libais._common.threads import cancellable
 from libais._common.timeouts import end_of
 from libais._common.waking import Signal
 from libais.connection.base import Opening
@@ -42,6 +42,8 @@ from libais.kv._pipeline import CONNECTION_LOST, NO_ANSWER, Calls, Pipeline
 REPEATABLE: Final = (TryAgainError, TimedOutError, LibraryError)
 """The errors of a call that has had no effect.  A write that may have had one raises OutcomeUnknownError."""
 
+WATCH_IS_NO_CALL: Final = "a watch has many answers: use watch()"
+
 
 class StoreLockLostError(ChangeLockLostError, OutcomeUnknownError):
     """The LockLostError of a write to the store."""
@@ -52,14 +54,12 @@ def _is_change(request: Request) -> bool:
     return kv.may_write(request) and not isinstance(request, kv.Revoke)
 
 
+def _left(end: float) -> float:
+    return max(0.0, end - time.monotonic())
+
+
 def _reopen(link: Link[H, R], request: Request, end: float) -> R:
-    left = max(0.0, end - time.monotonic())
-    return link.call(describe(request), lambda opened: opened, left, is_read=True)
-
-
-def _refuse_watch(request: Request) -> None:
-    if isinstance(request, kv.Watch):
-        raise TypeError("a watch has many answers: use watch()")
+    return link.call(describe(request), lambda opened: opened, _left(end), is_read=True)
 
 
 class KeyValue(Operations):
@@ -72,6 +72,7 @@ class KeyValue(Operations):
     def __init__(self, session: Session) -> None:
         self._session = session
         self._link: Link[Pipeline, Calls] = Link(session, CompactPipeline, Calls)
+        self._link.user = weakref.ref(self)
         self._newest_background = Background(session)
         self._ttls = TtlCheck(session)
 
@@ -85,14 +86,15 @@ class KeyValue(Operations):
         return self._session.timeout if timeout is None else timeout
 
     def call(self, request: Request, timeout: float | None = None) -> Answer:
-        _refuse_watch(request)
+        if isinstance(request, kv.Watch):
+            raise TypeError(WATCH_IS_NO_CALL)
         if not (held_locks.of_caller(self._session.waiter) and _is_change(request)):
             return self._call(request, timeout)
         call = functools.partial(self._call, request, timeout)
         return run_change(self._session, describe(request), call, StoreLockLostError)
 
     def _call(self, request: Request, timeout: float | None) -> Answer:
-        end = end_of(self._timeout(timeout))
+        end = end_of(self._session.timeout if timeout is None else timeout)
         while True:
             calls = self._link.current() or _reopen(self._link, request, end)
             try:
@@ -154,7 +156,8 @@ class KeyValue(Operations):
     @with_callers_locks
     async def acall(self, request: Request, timeout: float | None = None) -> Answer:
         """See `call`.  The write of a cancelled task may still take effect."""
-        _refuse_watch(request)
+        if isinstance(request, kv.Watch):
+            raise TypeError(WATCH_IS_NO_CALL)
         if not (held_locks.of_caller(self._session.waiter) and _is_change(request)):
             return await self._acall(request, timeout)
         call = functools.partial(self._acall, request, timeout)
@@ -163,7 +166,7 @@ class KeyValue(Operations):
     async def _acall(self, request: Request, timeout: float | None) -> Answer:
         end, link = end_of(self._timeout(timeout)), self._background.link
         while True:
-            dispatcher = link.current() or await cancellable(lambda: _reopen(link, request, end))
+            dispatcher = link.current() or await link.aopened(describe(request), _left(end))
             try:
                 return await _call_once(dispatcher, request, end)
             except REPEATABLE:

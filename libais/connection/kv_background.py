@@ -13,6 +13,7 @@ import math
 import os
 import threading
 import time
+import weakref
 from collections.abc import Callable
 from typing import Final, Protocol
 
@@ -119,6 +120,7 @@ class Background:
         self.session = session
         self._pid = os.getpid()
         self.link: Link[Pipeline, Dispatcher] = Link(session, CompactPipeline, Dispatcher)
+        self.link.user = weakref.ref(self)  # its thread keeps this object while there are members
         self._members: dict[Member, OnProgress | None] = {}
         self._changing = threading.Lock()
         self._thread: threading.Thread | None = None

@@ -9,6 +9,7 @@ import os
 import threading
 import weakref
 from collections.abc import Awaitable, Callable, Iterable
+from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Any, Final, Generic, Literal, TypeVar
 
@@ -18,10 +19,11 @@ from aisexec_ipc.addresses import socket_directory, using_directory
 from aisexec_ipc.waiting import Waiter, default_waiter
 from libais import lck, quorum
 from libais._common import send_check
+from libais._common.call_thread import Assignment, CallThread, CallTimedOutError
 from libais._common.handle import ServiceHandle
 from libais._common.sa_types import decode
-from libais._common.threads import cancellable
-from libais._common.timeouts import Countdown, check_seconds, timeout_error
+from libais._common.threads import finished, in_thread
+from libais._common.timeouts import Countdown, NodeState, check_seconds, node_state, timeout_error
 from libais._common.waking import Signal
 from libais.connection.held_locks import held_locks, recorded
 from libais.errors import (
@@ -107,6 +109,7 @@ class Link(Generic[H, R]):
         self._handle: H | None = None
         """The newest handle, which may still be opening its object."""
         self._ready: tuple[H, R] | None = None
+        self.call_thread = CallThread()
 
     # --- calls ---------------------------------------------------------------------------------
 
@@ -127,6 +130,39 @@ class Link(Generic[H, R]):
         check_seconds(timeout)
         seconds = self.session.timeout if timeout is None else timeout
         return self._run(what, action, seconds, 0.0, repeatable, is_read)
+
+    async def acall(
+        self,
+        what: str,
+        action: Callable[[R], T],
+        timeout: float | None = None,
+        *,
+        repeatable: bool = True,
+        is_read: bool = False,
+        assignment: Assignment | None = None,
+    ) -> T:
+        """Run an action as `call` does, in the link's thread.  The timeout includes the wait for it."""
+        check_seconds(timeout)
+        seconds = self.session.timeout if timeout is None else timeout
+
+        def run() -> T:
+            return self._run(what, action, None, 0.0, repeatable, is_read)
+
+        try:
+            return await self.call_thread.call(run, seconds, assignment)
+        except deadline.Expired as expired:
+            expired.is_read = is_read
+            expired.directory = self.session.directory
+            raise
+        except CallTimedOutError as timed_out:
+            has_no_effect = is_read or not timed_out.has_begun
+        state = await self.session.node_state()
+        raise with_builtin(timeout_error(f"{what} timed out after {seconds:.3g} s", has_no_effect, state))
+
+    async def aopened(self, what: str, timeout: float | None) -> R:
+        """Return the object, and open it first if necessary.  None waits indefinitely for the daemon."""
+        seconds = math.inf if timeout is None else timeout
+        return await self.acall(what, lambda opened: opened, seconds, is_read=True)
 
     def wait(
         self,
@@ -164,7 +200,8 @@ class Link(Generic[H, R]):
         while True:
             ready = self._ready
             if ready is None or self._is_broken(ready):
-                await cancellable(lambda: self.wait(what, lambda *_: None, countdown.left))
+                left = countdown.left
+                await self.aopened(what, None if left is None else left + ANSWER_MARGIN)
                 continue
             try:
                 return await action(ready[1], countdown.left)
@@ -230,6 +267,14 @@ class Link(Generic[H, R]):
     def _is_broken(self, ready: tuple[H, R]) -> bool:
         return ready[0]._connection.is_broken or self.is_object_broken(ready[1])
 
+    @property
+    def is_unused(self) -> bool:
+        """True if the program has dropped its object, and closing would take nothing from it."""
+        if self.user is None or self.user() is not None:
+            return False
+        opened = self.current()
+        return opened is None or not self.is_busy(opened)
+
     def current(self) -> R | None:
         """Return the object if it is open and usable.  This never blocks."""
         ready = self._ready
@@ -284,6 +329,7 @@ class Link(Generic[H, R]):
         finally:
             if (handle := self._handle) is not None:
                 handle.close()
+            self.call_thread.close()
             self.session.links.discard(self)  # only now, so that the session can finish an interrupted close
 
 
@@ -306,13 +352,16 @@ class Session:
         self.links: set[Link[Any, Any]] = set()
         self.lock_losses = Signal()
         """Wakes the threads and tasks that wait for the loss of a lock."""
+        self.user: weakref.ref[Any] | None = None
+        """The program's connection, once it exists."""
+        self._state_query: Future[NodeState] | None = None
         self._on_lost = on_lost
         self._reported: weakref.WeakKeyDictionary[lck.Lock, Loss] = weakref.WeakKeyDictionary()
         self.locks: Link[lck.Handle, lck.Handle] = Link(
             self, lck.Handle, self._start_watching, self._losses_of_locks, LOCK_RETRY
         )
         self.quorum: Link[quorum.Handle, quorum.Handle] = Link(self, quorum.Handle, lambda handle: handle)
-        _sessions.add(self)
+        _sessions.add(weakref.ref(self, _sessions.discard))
 
     @property
     def waiter(self) -> Waiter:
@@ -324,6 +373,7 @@ class Session:
     def on_fork(self) -> None:
         """Leave all handles to the parent.  The child's calls then open their own, and report no loss."""
         self._waiter = None
+        self._state_query = None
         self.lock_losses = Signal()
         for link in self.links:
             link.reset()
@@ -335,10 +385,29 @@ class Session:
         A finalizer cannot do this, because closing may block, and finalizers run in the middle of any call.
         """
         for link in self.links.copy():
-            if link.user is not None and link.user() is None:
-                opened = link.current()
-                if opened is None or not link.is_busy(opened):
-                    link.close()
+            if link.is_unused:
+                link.close()
+
+    @property
+    def is_unused(self) -> bool:
+        """True if the program has dropped the connection and all its objects, and holds nothing in it."""
+        if self.user is None or self.user() is not None:
+            return False
+        locks = self.locks.current()
+        if locks is not None and locks._locks:
+            return False
+        return all(link.user is None or link.is_unused for link in self.links.copy())
+
+    async def node_state(self) -> NodeState:
+        """Ask the daemon why a call is overdue.  The calls that time out together share one query."""
+
+        def ask() -> NodeState:
+            with using_directory(self.directory):
+                return node_state()
+
+        if self._state_query is None or self._state_query.done():
+            self._state_query = in_thread(ask)
+        return await finished(self._state_query)
 
     def lacks_quorum(self) -> bool:
         """Return True if the daemon reports promptly that it has no quorum."""
@@ -397,11 +466,23 @@ class Session:
             link.close()
 
 
-_sessions: weakref.WeakSet[Session] = weakref.WeakSet()
+_sessions: set[weakref.ref[Session]] = set()
+"""Unlike a WeakSet, this can be copied while other threads connect."""
+
+
+def _all_sessions() -> list[Session]:
+    return [session for reference in _sessions.copy() if (session := reference()) is not None]
+
+
+def close_unused_sessions() -> None:
+    """Close the connections that the program has dropped.  Their threads keep them from being collected."""
+    for session in _all_sessions():
+        if not session.closed and session.is_unused:
+            session.close()
 
 
 def _on_fork() -> None:
-    for session in list(_sessions):
+    for session in _all_sessions():
         session.on_fork()
 
 

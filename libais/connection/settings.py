@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import functools
 import math
-from collections.abc import Iterable, Iterator, MutableMapping
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from operator import methodcaller
 from typing import Any
@@ -12,9 +13,10 @@ from aisexec_ipc import deadline
 from aisexec_ipc.layouts.ckpt import STORE_SECTIONS_MAX
 from libais import ckpt
 from libais._common import send_check
-from libais._common.threads import cancellable, threaded
+from libais._common.call_thread import CallThread
 from libais._common.timeouts import Countdown
-from libais.ckpt._mapping import pairs_of
+from libais.ckpt._dictionary import Dictionary, listed_keys
+from libais.ckpt._mapping import assignment_of, pairs_of
 from libais.connection.base import Named
 from libais.connection.changes import with_callers_locks
 from libais.connection.session import Link, Session
@@ -38,7 +40,14 @@ class _SettingsHandle(ckpt.Handle):
             return super()._request_once(what, *arguments, **options)
 
 
-class Settings(Named[ckpt.Handle, ckpt.Mapping], MutableMapping[str, bytes]):
+def _store(
+    link: Link[ckpt.Handle, ckpt.Mapping], keys: Sequence[bytes], values: Sequence[bytes]
+) -> list[bool]:
+    """Make the assignments of several tasks, each of which watches its own timeout."""
+    return link.call("writing", lambda mapping: mapping.checkpoint._store(keys, values), math.inf)
+
+
+class Settings(Named[ckpt.Handle, ckpt.Mapping], Dictionary[str]):
     """A mapping from str to bytes.  For its guarantees, see `libais.ckpt.Mapping`.
 
     Each access has the connection's timeout, which `libais.timeout` can shorten.  With asyncio, use `aget`,
@@ -53,6 +62,9 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], MutableMapping[str, bytes]):
 
         # With retry_for, the handle would give up on a read before the connection's timeout.
         link = Link[ckpt.Handle, ckpt.Mapping](session, _SettingsHandle, open_mapping, retry_for=0.0)
+        self._store = functools.partial(_store, link)
+        self._following = CallThread()
+        """Waits for changes on behalf of a task, beside the other calls."""
         super().__init__("settings", name, link, timeout)
 
     def __getitem__(self, key: str) -> bytes:
@@ -69,6 +81,12 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], MutableMapping[str, bytes]):
     def __iter__(self) -> Iterator[str]:
         keys = self._link.call(f"reading {self._what}", lambda mapping: list(iter(mapping)), is_read=True)
         return iter(keys)
+
+    def __contains__(self, key: object) -> bool:
+        return self._link.call(f"reading {key!r} from {self._what}", lambda one: key in one, is_read=True)
+
+    def _any_key(self) -> str | None:
+        return self._link.call(f"reading {self._what}", ckpt.Mapping._any_key, is_read=True)
 
     def __len__(self) -> int:
         return self._link.call(f"reading {self._what}", len, is_read=True)
@@ -87,7 +105,7 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], MutableMapping[str, bytes]):
 
     def snapshot(self, keys: Iterable[str] | None = None) -> list[tuple[str, bytes]]:
         """Return the given keys, by default all, with their values.  See `libais.ckpt.Mapping.snapshot`."""
-        wanted = None if keys is None else list(keys)
+        wanted = listed_keys(keys)
         return self._link.call(f"reading {self._what}", lambda one: one.snapshot(wanted), is_read=True)
 
     def changes(self, timeout: float | None = 0.0) -> ckpt.Changes[str]:
@@ -107,7 +125,7 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], MutableMapping[str, bytes]):
     async def achanges(self, timeout: float | None = 0.0) -> ckpt.Changes[str]:
         """The asyncio form of `changes`.  Cancelling it interrupts the wait, so the next call is a reset."""
         try:
-            return await cancellable(lambda: self.changes(timeout))
+            return await self._following.call(lambda: self.changes(timeout))
         except BaseException:
             self._forget_report()
             raise
@@ -116,18 +134,42 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], MutableMapping[str, bytes]):
         if (mapping := self._link.current()) is not None:
             mapping._forget_report()
 
-    @threaded
-    def aget(self, key: str, default: bytes | None = None) -> bytes | None:
+    async def aget(self, key: str, default: bytes | None = None) -> bytes | None:
         """Return the value of `key`, or `default` if the key is missing."""
-        return self.get(key, default)
+        what = f"reading {key!r} from {self._what}"
+        return await self._link.acall(what, lambda mapping: mapping.get(key, default), is_read=True)
 
-    @threaded
-    def akeys(self) -> list[str]:
+    async def akeys(self) -> list[str]:
         """Return the keys."""
-        return list(iter(self))
+        return await self._link.acall(f"reading {self._what}", lambda one: list(iter(one)), is_read=True)
 
-    aitems = threaded(snapshot)
-    aset = with_callers_locks(threaded(__setitem__))
-    asetdefault = with_callers_locks(threaded(setdefault))
-    aupdate = with_callers_locks(threaded(update))
-    adelete = with_callers_locks(threaded(__delitem__))
+    async def aitems(self, keys: Iterable[str] | None = None) -> list[tuple[str, bytes]]:
+        """See `snapshot`."""
+        wanted = listed_keys(keys)
+        return await self._link.acall(f"reading {self._what}", lambda one: one.snapshot(wanted), is_read=True)
+
+    @with_callers_locks
+    async def aset(self, key: str, value: bytes) -> None:
+        """Assign a key.  Concurrent calls share a request, but each has its own result."""
+        what = f"writing {key!r} to {self._what}"
+        assignment = assignment_of(self._store, key, value)
+        await self._achange(what, lambda mapping: mapping.__setitem__(key, value), assignment=assignment)
+
+    @with_callers_locks
+    async def asetdefault(self, key: str, default: bytes = b"") -> bytes:
+        """See `setdefault`."""
+        what = f"writing {key!r} to {self._what}"
+        return await self._achange(what, lambda mapping: mapping.setdefault(key, default))
+
+    @with_callers_locks
+    async def aupdate(self, other: Any = (), /, **more: bytes) -> None:
+        """See `update`."""
+        pairs = iter(pairs_of(other, more))
+        while batch := list(islice(pairs, STORE_SECTIONS_MAX)):
+            await self._achange(f"writing to {self._what}", methodcaller("update", batch))
+
+    @with_callers_locks
+    async def adelete(self, key: str) -> None:
+        """Delete a key.  Raises KeyError if it is missing."""
+        what = f"deleting {key!r} from {self._what}"
+        await self._achange(what, lambda mapping: mapping.__delitem__(key), repeatable=False)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import functools
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from typing import Any, Generic, TypeVar
@@ -9,15 +11,16 @@ from typing import Any, Generic, TypeVar
 from aisexec_ipc._cleanup import Finally
 from aisexec_ipc.layout import Buffer
 from libais import cpg, evt
+from libais._common import send_check
 from libais._common.closing import Closing
 from libais._common.handle import ServiceHandle
-from libais._common.threads import cancellable, threaded
-from libais._common.timeouts import Countdown
+from libais._common.timeouts import Countdown, check_seconds
 from libais.connection.base import Named
-from libais.connection.changes import with_callers_locks
-from libais.connection.session import DISCONNECTED, H, Link, Loss, R, Session
-from libais.errors import FORKED, BadHandleError, BadOperationError, CsException, TimedOutError
+from libais.connection.changes import arun_change, with_callers_locks
+from libais.connection.session import DISCONNECTED, H, Link, Loss, R, Session, in_python_terms
+from libais.errors import FORKED, BadHandleError, BadOperationError, CsException, TimedOutError, TryAgainError
 from libais.evt._types import Pattern
+from libais.limits import EVENTS_PER_TURN
 
 E = TypeVar("E")
 
@@ -67,6 +70,7 @@ class Subscription(Stream[H, R, E]):
 
     def __init__(self, kind: str, name: str, link: Link[H, R], timeout: float | None) -> None:
         self._unread: deque[E] = deque()
+        self._async_calls = 0
         link.forget_received = self._unread.clear
         super().__init__(kind, name, link, timeout)
 
@@ -78,17 +82,43 @@ class Subscription(Stream[H, R, E]):
         return self._link.wait(f"receiving from {self._what}", self._get, timeout)
 
     async def aget(self, timeout: float | None = None) -> E:
-        return await cancellable(lambda: self.get(timeout), self._unread.appendleft)
+        await self._share_loop()
+        return await self._link.await_action(f"receiving from {self._what}", self._aget, timeout)
+
+    async def _share_loop(self) -> None:
+        """Let the other tasks run now and then, because the calls of a flood never have to wait."""
+        self._async_calls += 1
+        if self._async_calls % EVENTS_PER_TURN == 0:
+            await asyncio.sleep(0)
 
     def _get(self, opened: R, timeout: float | None) -> E:
         countdown = Countdown(timeout)
         while not self._unread:
-            self._receive(opened, countdown.left)
+            self._on_event(_next_event(self._handle_of(opened), countdown.left))
         return self._unread.popleft()
 
-    def _receive(self, opened: R, timeout: float | None) -> None:
-        """Wait for one event, and append it to `_unread` if the program is to get it."""
+    async def _aget(self, opened: R, timeout: float | None) -> E:
+        countdown = Countdown(timeout)
+        while not self._unread:
+            handle = self._handle_of(opened)
+            if (event := await handle._atake()) is not None:
+                handle._acknowledge()
+                self._on_event(event)
+            elif not handle._wait(0.0) and not await handle._readable(countdown.left):
+                raise _nothing_arrived()
+        return self._unread.popleft()
+
+    def _handle_of(self, opened: R) -> ServiceHandle[Any]:
+        """Return the handle from which the events come."""
         raise NotImplementedError
+
+    def _on_event(self, event: Any) -> None:
+        """Append an event of the handle to `_unread` if the program is to get it."""
+        raise NotImplementedError
+
+
+def _nothing_arrived() -> TimedOutError:
+    return TimedOutError("", advice="nothing arrived within the timeout")
 
 
 def _next_event(handle: ServiceHandle[E], timeout: float | None) -> E:
@@ -98,7 +128,7 @@ def _next_event(handle: ServiceHandle[E], timeout: float | None) -> E:
             return event
     if handle.closed:
         raise BadHandleError("")
-    raise TimedOutError("", advice="nothing arrived within the timeout")
+    raise _nothing_arrived()
 
 
 class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]):
@@ -136,12 +166,29 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
             repeatable=False,
         )
 
-    apublish = with_callers_locks(threaded(publish))
+    @with_callers_locks
+    async def apublish(
+        self,
+        data: Buffer = b"",
+        patterns: str | bytes | Iterable[str | bytes] = (),
+        *,
+        timeout: float | None = None,
+        **attributes: Any,
+    ) -> int:
+        """See `publish`."""
+        return await self._achange(
+            f"publishing on {self._what}",
+            lambda opened: opened[1].publish(data, patterns, **attributes),
+            timeout,
+            repeatable=False,
+        )
 
-    def _receive(self, opened: tuple[evt.Handle, evt.Channel], timeout: float | None) -> None:
+    def _handle_of(self, opened: tuple[evt.Handle, evt.Channel]) -> evt.Handle:
         if not self._is_subscribed:
             raise BadOperationError("", advice="the channel was opened with subscribe=False")
-        event = _next_event(opened[0], timeout)
+        return opened[0]
+
+    def _on_event(self, event: evt.Event | evt.Opened) -> None:
         assert isinstance(event, evt.Event)  # the channel is not opened with open_async
         if event.lost:
             self._link.session.report(Loss("events", self.name, "the program did not read them in time"))
@@ -186,10 +233,36 @@ class Group(Subscription[cpg.Handle, cpg.Handle, cpg.Deliver | cpg.ConfigChange]
             self._what, lambda handle: handle.membership_get(self.name), timeout, is_read=True
         )
 
-    asend = with_callers_locks(threaded(send))
-    amembers = threaded(members)
+    @with_callers_locks
+    async def asend(self, data: Buffer, timeout: float | None = None) -> None:
+        """See `send`."""
+        check_seconds(timeout)
+        what = f"sending to {self._what}"
+        await arun_change(self._link.session, what, functools.partial(self._asend, what, data, timeout))
 
-    def _receive(self, opened: cpg.Handle, timeout: float | None) -> None:
-        event = _next_event(opened, timeout)
+    async def _asend(self, what: str, data: Buffer, timeout: float | None) -> None:
+        link = self._link
+        # A short message has no response, so it needs the thread only if it must wait.
+        if link.call_thread.is_idle and (handle := link.current()) is not None:
+            try:
+                if handle._mcast_at_once(data):
+                    await self._share_loop()
+                    return
+            except TryAgainError:
+                send_check.before_retry()
+            except CsException as error:
+                raise in_python_terms(error, what) from None
+        await link.acall(what, lambda handle: handle.mcast_joined(data), timeout, repeatable=False)
+
+    async def amembers(self, timeout: float | None = None) -> tuple[cpg.Process, ...]:
+        """See `members`."""
+        return await self._link.acall(
+            self._what, lambda handle: handle.membership_get(self.name), timeout, is_read=True
+        )
+
+    def _handle_of(self, opened: cpg.Handle) -> cpg.Handle:
+        return opened
+
+    def _on_event(self, event: cpg.Event) -> None:
         if not isinstance(event, cpg.TotemChange):
             self._unread.append(event)

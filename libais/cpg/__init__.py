@@ -23,7 +23,9 @@ import contextlib
 import os
 from collections.abc import Callable, Sequence
 
+from aisexec_ipc._cleanup import Finally, LockGuard, complete
 from aisexec_ipc.client import LIMIT_BULK
+from aisexec_ipc.connection import IpcError
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.calls import pack_request
 from aisexec_ipc.layouts.cpg import (
@@ -66,6 +68,7 @@ from libais._common.threads import threaded
 from libais._common.types import Dispatch, RingId
 from libais.cpg._events import PAYLOAD_SIZE_OFFSETS, Decoder, checked_group, decode_group, processes
 from libais.cpg._iteration import Iteration
+from libais.cpg._read_ahead import ReadAhead
 from libais.cpg._types import (
     ConfigChange,
     Deliver,
@@ -82,10 +85,11 @@ from libais.errors import (
     InterruptError,
     InvalidParamError,
     LibraryError,
+    MessageError,
     TooBigError,
     TryAgainError,
 )
-from libais.limits import BUSY_RETRY, FRAGMENT_RETRY, MESSAGE_MAX
+from libais.limits import BUSY_RETRY, EVENTS_PER_TURN, FRAGMENT_RETRY, MESSAGE_MAX
 
 __all__ = [
     "ConfigChange",
@@ -150,6 +154,9 @@ class Handle(MulticastHandle[Event]):
         self.context = context
         self._flags = JoinFlag.DELIVER_INITIAL_TOTEM_CONF if initial_totem_confchg else JoinFlag(0)
         self._decoder = Decoder()
+        self._ahead = ReadAhead()
+        self._sleepers: set[object] = set()
+        """The threads that are blocked on the descriptor, and would sleep through what is read ahead."""
         # Receivers reassemble fragments per sender, so the fragments of two messages must not interleave.
         self._fragment_lock = self._waiter.lock()
 
@@ -263,6 +270,15 @@ class Handle(MulticastHandle[Event]):
             return
         await self._amulticast("cpg_mcast_joined", (_mcast_head(size, guarantee), *parts))
 
+    def _mcast_at_once(self, message: Buffer | Sequence[Buffer]) -> bool:
+        """Send a message without waiting.  Return False if it needs fragments.  Raises TryAgainError."""
+        parts = flatten(message)
+        size = total_size(parts)
+        if size > ATOMIC_MESSAGE_MAX:
+            return False
+        self._send("cpg_mcast_joined", (_mcast_head(size, Guarantee.AGREED), *parts), wait=False)
+        return True
+
     def max_atomic_msgsize_get(self) -> int:
         """Return the size of the largest message sent unfragmented (cpg_max_atomic_msgsize_get(3))."""
         self._check_open("cpg_max_atomic_msgsize_get")
@@ -289,7 +305,6 @@ class Handle(MulticastHandle[Event]):
                     send_check.before_retry()
 
     def _send_fragments(self, parts: Sequence[Buffer], size: int, guarantee: Guarantee) -> None:
-        fragment_retry = max(self.retry_for, FRAGMENT_RETRY)
         sent = 0
         for fragment in fragments(parts, ATOMIC_MESSAGE_MAX):
             length = total_size(fragment)
@@ -303,13 +318,32 @@ class Handle(MulticastHandle[Event]):
                 fraglen=length,
                 type=place if sent else PartialType.FIRST,
             )
-            self._request(
-                "cpg_mcast_joined",
-                (PARTIAL_MCAST_REQUEST.pack(head), *fragment),
-                limit=LIMIT_BULK,
-                retry_for=fragment_retry,
-            )
+            self._send_fragment((PARTIAL_MCAST_REQUEST.pack(head), *fragment))
             sent += length
+
+    def _send_fragment(self, request: Sequence[Buffer]) -> None:
+        retry = Retry(max(self.retry_for, FRAGMENT_RETRY))
+        while True:
+            self._read_ahead()
+            try:
+                self._request("cpg_mcast_joined", request, limit=LIMIT_BULK, retry_for=0.0)
+                return
+            except TryAgainError:
+                pause = retry.next_pause()
+                if pause is None:
+                    raise
+            self._waiter.sleep(pause)
+            send_check.before_retry()
+
+    def _read_ahead(self) -> None:
+        """Take the pending events out of the ring, unless another thread is receiving them."""
+        with LockGuard(self._dispatch_lock) as turn:
+            if not turn.acquire(False) or self._sleepers:
+                return
+            for _ in range(EVENTS_PER_TURN):
+                if self._ahead.is_full or not self._process_events(self._ahead.add):
+                    break
+            self._acknowledge()
 
     # --- zero copy -----------------------------------------------------------------------------
 
@@ -399,6 +433,35 @@ class Handle(MulticastHandle[Event]):
             self._request("cpg_finalize", pack_request(CpgRequest.FINALIZE))
         finally:
             self.close()
+
+    def _take(self) -> Event | None:
+        while self._ahead.messages:
+            self._check_open("dispatch")
+            try:
+                event = complete(self._decode_ahead, self._ahead.messages[0])
+            except ValueError as error:
+                raise MessageError(f"dispatch: {error}") from None
+            if event is not None:
+                return event
+        return self._process_events(self._decode)
+
+    def _decode_ahead(self, message: bytes) -> Event | None:
+        self._ahead.remove(message)
+        return self._decode(message)
+
+    def _wait(self, timeout: float | None) -> bool:
+        sleeper = object()
+        with Finally(self._sleepers.discard, sleeper):
+            with self._dispatch_lock:
+                self._sleepers.add(sleeper)
+            return bool(self._ahead.messages) or super()._wait(timeout)
+
+    def _acknowledge(self) -> None:
+        # One notification byte keeps the descriptor readable for what has been read ahead.
+        try:  # noqa: SIM105 (contextlib.suppress would be a tenth of an event's time)
+            self._connection.acknowledge(1 if self._ahead.messages else 0)
+        except IpcError:
+            pass
 
     def _decode(self, message: bytes) -> Event | None:
         return self._decoder.decode(message)

@@ -218,7 +218,7 @@ class Handle(OpeningHandle[Event | Opened, Channel]):
             try:
                 await finished(in_flight)
             finally:
-                if in_flight.done():
+                if in_flight.done() and self._fetch_in_flight is in_flight:
                     self._fetch_in_flight = None
 
     def _fetch(self, at_most: int) -> None:

@@ -12,8 +12,8 @@ from typing import Any, Final, TypeVar
 
 from aisexec_ipc import deadline
 from aisexec_ipc.layouts.lck import LckGrantedNotice
-from libais._common.handle import until_ready
 from libais._common.threads import in_thread, wake_when_done
+from libais._common.waking import until_ready
 from libais.errors import CsException
 
 IDLE_TIME: Final = 0.25

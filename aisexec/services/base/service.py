@@ -341,6 +341,10 @@ class Service:
         """Return the service's statistics, by name."""
         return {}
 
+    def reached_limits(self) -> str:
+        """Name the limits for which a request may just have got NO_RESOURCES, if the service can tell."""
+        return ""
+
     def take_pipelines(self) -> Mapping[int, Pipeline]:
         """Return the clients that have made calls since the last time, if responses do not count these."""
         return {}

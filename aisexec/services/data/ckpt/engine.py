@@ -65,6 +65,7 @@ from aisexec_ipc.layouts.ckpt import (
     CKPT_OPEN_REQUEST,
     CKPT_RETENTION_REQUEST,
     CKPT_UNLINK_REQUEST,
+    DATA_MAX,
     SERVICE_NAME,
     CkptOpenFlag,
     CkptRequest,
@@ -124,6 +125,17 @@ class Ckpt(Service):
     def replicas(self) -> Iterator[Replicas]:
         for missing_on in {checkpoint.missing_on for checkpoint in self.registry.table}:
             yield Replicas("checkpoints", self.context.members_with(SERVICE) - missing_on, missing_on)
+
+    def reached_limits(self) -> str:
+        limits = self._requests.limits
+        registry = self.registry
+        is_reached = {
+            f"ckpt.checkpoints ({limits.checkpoints})": len(registry.table) >= limits.checkpoints,
+            f"ckpt.sections ({limits.sections})": registry.sections >= limits.sections,
+            f"ckpt.bytes ({limits.bytes})": registry.bytes + DATA_MAX > limits.bytes,
+        }
+        names = " and ".join(name for name in is_reached if is_reached[name])
+        return names and f"the checkpoints of the cluster have reached {names}; delete data, or raise it"
 
     def counters(self) -> Mapping[str, int]:
         return {

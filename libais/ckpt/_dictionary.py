@@ -1,0 +1,67 @@
+"""The methods of a dictionary that `MutableMapping` would build from a request for each key, or worse."""
+
+from __future__ import annotations
+
+import contextlib
+from abc import abstractmethod
+from collections.abc import ItemsView, Iterable, Iterator, MutableMapping, ValuesView
+from typing import Any, TypeVar, cast
+
+K = TypeVar("K", bound="str | bytes")
+
+
+class Dictionary(MutableMapping[K, bytes]):
+    """A mapping whose keys other programs may delete at any time."""
+
+    @abstractmethod
+    def snapshot(self, keys: Iterable[K] | None = None) -> list[tuple[str, bytes]]:
+        """Return the given keys, by default all, with their values."""
+
+    @abstractmethod
+    def _any_key(self) -> str | None:
+        """Return a key without listing them all, or None if the dictionary is empty."""
+
+    def items(self) -> ItemsView[K, bytes]:
+        """Return a view of the keys and values.  Iterating over it takes a `snapshot`."""
+        return _Items(self)
+
+    def values(self) -> ValuesView[bytes]:
+        """Return a view of the values.  Iterating over it takes a `snapshot`."""
+        return _Values(self)
+
+    def popitem(self) -> tuple[K, bytes]:
+        """Delete a key, and return it with its value.  Raises KeyError if the dictionary is empty."""
+        while (key := cast("K | None", self._any_key())) is not None:
+            with contextlib.suppress(KeyError):
+                return key, self.pop(key)
+        raise KeyError("popitem(): the dictionary is empty")
+
+    def clear(self) -> None:
+        """Delete the keys that exist at the beginning of the call.  This is not atomic."""
+        for key in list(iter(self)):
+            with contextlib.suppress(KeyError):
+                del self[key]
+
+
+class _Items(ItemsView[Any, bytes]):
+    _mapping: Dictionary[Any]
+
+    def __iter__(self) -> Iterator[tuple[Any, bytes]]:
+        return iter(self._mapping.snapshot())
+
+
+class _Values(ValuesView[bytes]):
+    _mapping: Dictionary[Any]
+
+    def __iter__(self) -> Iterator[bytes]:
+        return (value for _, value in self._mapping.snapshot())
+
+    def __contains__(self, value: object) -> bool:
+        return any(one == value for one in self)
+
+
+def listed_keys(keys: Iterable[K] | None) -> list[K] | None:
+    """Return the argument of `snapshot` as a list.  A single key would count as its characters."""
+    if isinstance(keys, str | bytes):
+        raise TypeError(f"snapshot expects a list of keys, not one key: pass [{keys!r}]")
+    return None if keys is None else list(keys)
