@@ -2,7 +2,7 @@
 
 A token that circulates at full speed picks up one call per visit, and takes the CPU from the clients that
 were answered and would make the next calls. Waiting lets one visit take several calls. The token never waits
-for a single client that makes one call at a time, or when there are enough CPUs.
+for a single client, which can send a whole batch by itself, or when there are enough CPUs.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ CALLERS_MAX: Final = 256
 """The maximum number of answered clients that are tracked between two checks."""
 
 AWAY_MIN: Final = 2
-"""The token waits only if busy clients keep this many calls under way, and while this many are to come."""
+"""The token waits only if this many clients are busy, and while this many calls are to come."""
 
 PAUSE: Final = 0.0003
 """The seconds between checks whether the awaited clients have made their next calls."""
@@ -52,7 +52,7 @@ class Callers:
         """Return whether busy clients lack CPU time. `answered` are the clients since the last call."""
         self._busy = [caller for number, caller in answered.items() if number in self._before]
         self._before = answered
-        if sum(caller.depth for caller in self._busy) < AWAY_MIN:
+        if sum(caller.depth > 0 for caller in self._busy) < AWAY_MIN:
             return False
         if all(caller.pid != self._watched for caller in self._busy):
             self._watched = self._busy[0].pid

@@ -65,8 +65,12 @@ HOLD_MIN: Final = 0.001
 HOLD_MAX: Final = 0.002
 """The lower and upper limit, in seconds, on how long the token may be held for request-reply clients."""
 
-CLIENT_WAIT: Final = 0.0006
-"""The token waits for a client's next message until this many seconds after its answer."""
+CLIENT_WAIT: Final = 0.0015
+"""The token waits for a client's next message until this many seconds after its answer.
+
+A call through the gateway needs about 0.7 ms on a slow processor. With a limit near that, the waits back off
+at random, and a call then takes up to three rotations instead of one.
+"""
 
 DISK_WAIT: Final = 0.002
 """The token waits for the disk until this many seconds after the write has begun."""

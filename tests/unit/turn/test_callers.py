@@ -50,9 +50,11 @@ def test_wait_ends_when_the_clients_have_called():
     assert callers.pause(PAUSE, 3) == 0.0
 
 
-def test_one_client_with_many_calls_counts_as_several():
-    starved, callers, programs = callers_starved([(1,)] * 3, depth=5)
+def test_one_client_with_many_calls_is_awaited_only_beside_another():
+    assert not callers_starved([(1,)] * 3, depth=5)[0]
+    starved, callers, programs = callers_starved([(1, 2)] * 3, depth=5)
     assert starved
+    programs[2].unanswered = 5
     programs[1].unanswered = 3
     assert callers.pause(PAUSE, 3) == PAUSE
     programs[1].unanswered = 4
