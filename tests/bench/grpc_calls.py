@@ -37,7 +37,9 @@ def measure(call: str, in_flight: int, system: System, seconds: float) -> Figure
         options = f"--duration={1000 * seconds / NODES:.0f}ms", f"--max-concurrent-streams={in_flight}"
         meter = Meter(groups, hosts[1] if system.kind == OURS else None)
         calls = sum(h2load(served, node, call, *options) for node in hosts)
-        return {"rate": calls / seconds} | per_operation(meter.stop(), calls)
+        counts = per_operation(meter.stop(), calls)
+        cpu = sum(counts.get(f"{group}_cpu", 0.0) for group in groups)
+        return {"rate": calls / seconds, "all_cpu": cpu} | counts
 
 
 def h2load(system: System, node: int, call: str, *options: str) -> int:

@@ -14,6 +14,8 @@ STOCK, OURS, BEFORE = "corosync", "aisexec", "before"
 """Names of the daemons under test. BEFORE is the aisexec of another checkout."""
 PREVIOUS = "previous release"
 """The name of `tests.harness.released.optimised()`, whose clients are its own too."""
+LIBAIS = "aisexec with libais"
+"""The name of aisexec with a C client that links libais instead of corosync's libcpg."""
 ETCD, REDIS, NATS = "etcd", "redis", "nats"
 KEEPALIVED = "keepalived"
 PACEMAKER = "pacemaker"
@@ -37,6 +39,7 @@ CURVE = (2, 4, 8, 16)
 CURVE_SIZES = (64, 8000)
 IDLE_INTERVAL = 0.02
 """Seconds between messages, long enough for the token to be held."""
+LIBRARY_SIZE = 64
 LINK_SIZE = 8000
 LINK_BITS = 100_000_000
 """Bits per second of the rate-limited link, per node and direction."""
@@ -76,13 +79,15 @@ class Part(StrEnum):
     LINK = "link"
     DURABLE = "durable"
     STORE = "store"
+    LIBRARY = "library"
+    PATRONI = "patroni"
     OTHERS = "others"
     SERVICES = "services"
     COPIES = "copies"
     PAUSE = "pause"
 
 
-PYTHON_PARTS = (Part.CHECK, Part.DURABLE, Part.STORE, Part.OTHERS, Part.PAUSE)
+PYTHON_PARTS = (Part.CHECK, Part.DURABLE, Part.STORE, Part.LIBRARY, Part.OTHERS, Part.PAUSE)
 """The parts whose runs are in tests.bench.workloads."""
 
 
@@ -145,6 +150,8 @@ def points(part: Part) -> list[Point]:
             ]
         case Part.CURVE:
             return [flood(part, size, Senders.ALL) for size in CURVE_SIZES]
+        case Part.LIBRARY:
+            return [flood(part, LIBRARY_SIZE)]
         case Part.LINK:
             return [flood(part, LINK_SIZE)]
         case _:
@@ -206,7 +213,7 @@ QUICK = Effort(
     curve=(2, 4),
     curve_rounds=1,
     parts=frozenset(Part)
-    - {Part.CHECK, Part.SERVICES, Part.COPIES, Part.UNITS, Part.DEPLOYMENT, Part.SESSIONS},
+    - {Part.CHECK, Part.SERVICES, Part.COPIES, Part.UNITS, Part.DEPLOYMENT, Part.SESSIONS, Part.PATRONI},
 )
 """A two-minute smoke test. Its figures are too noisy to use."""
 
@@ -265,6 +272,10 @@ CURVE_GOAL = Goal(1.0)
 LINK_GOAL = Goal(0.92)
 """The share of the link's bit rate that carries payload."""
 GRPC_GOAL = Goal(1.0)
+GRPC_CPU_GOAL = Goal(0.5, at_least=False)
+"""The CPU time of all daemons and gateways for a call, as a ratio to the previous release."""
+GRPC_SPREAD_GOAL = Goal(0.7)
+"""The rate of the slowest cluster, as a ratio to the median of the rounds."""
 DURABLE_RATE_GOAL = Goal(2.0)
 DURABLE_LATENCY_GOAL = Goal(0.5, at_least=False)
 """The durable goals are ratios to etcd."""

@@ -15,6 +15,7 @@ from aisexec_tools.bench.figures import Spread
 from tests.bench import hot_standby, others, services
 from tests.bench.charts import picture
 from tests.bench.counts import GROUPS
+from tests.bench.library_rows import asyncio_rows, fixed_cost_rows, slowest_cluster_rows, stream_rows
 from tests.bench.plan import (
     BEFORE,
     ETCD,
@@ -119,6 +120,14 @@ def _details(measured: Measured, machine: Mapping[str, object]) -> list[str]:
         lines += ["## Virtual IPs compared with keepalived", "", *table(KEEPALIVED, OURS, found), ""]
     if found := list(durable_rows(measured)):
         lines += ["## Durable state compared with etcd", "", *table(ETCD, OURS, found), ""]
+    if found := list(fixed_cost_rows(measured)):
+        lines += ["## CPU time compared with the previous release", "", *table(PREVIOUS, OURS, found), ""]
+    if found := list(slowest_cluster_rows(measured)):
+        lines += ["## The slowest fresh cluster", "", *table("all", "slowest", found), ""]
+    if found := list(asyncio_rows(measured)):
+        lines += ["## libais under asyncio", "", *table("counterpart", "call", found), ""]
+    if found := list(stream_rows(measured)):
+        lines += ["## CPG throughput by client library", "", *table(STOCK, OURS, found), ""]
     if found := list(service_rows(measured)):
         few, many = (f"{count} services" for count in services.COUNTS)
         lines += ["## AMF's CPU time in the simulator", "", *table(few, many, found), ""]
@@ -297,6 +306,10 @@ def write(directory: Path, measured: Measured, effort: Effort, described: Mappin
         "units": [stored(PACEMAKER, OURS, row) for row in unit_rows(measured)],
         "rolling": [stored("move", "rolling", row) for row in rolling_rows(measured)],
         "copies": [stored(PREVIOUS, OURS, row) for row in copy_rows(measured)],
+        "fixed_cost": [stored(PREVIOUS, OURS, row) for row in fixed_cost_rows(measured)],
+        "slowest_cluster": [stored("all", "slowest", row) for row in slowest_cluster_rows(measured)],
+        "asyncio": [stored("counterpart", "call", row) for row in asyncio_rows(measured)],
+        "libraries": [stored(STOCK, OURS, row) for row in stream_rows(measured)],
         "problems": measured.problems,
         "records": [asdict(record) for record in measured.records],
     }

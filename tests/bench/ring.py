@@ -11,15 +11,16 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
-from aisexec_tools.bench.build import client_command
+from aisexec_tools.bench.build import PACKAGES, SOURCES, client_command, compiled
 from aisexec_tools.bench.executives import TICKS, cpu_seconds
 from aisexec_tools.bench.figures import BenchError, Result
 from aisexec_tools.bench.member import Member
 from aisexec_tools.bench.wire import Mode
 from aisexec_tools.lab import Network, command
+from libais import linking
 from tests.bench import counts
 from tests.bench.counts import Figures
-from tests.bench.plan import LINK_BITS, SENDER, STOCK, Point
+from tests.bench.plan import LIBAIS, LINK_BITS, SENDER, STOCK, Point
 from tests.harness import process
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
@@ -82,8 +83,11 @@ class Ring:
             raise
 
     def _join(self) -> None:
-        # One binary for all rings.
-        program = ["setsid", "nice", "-n", str(CLIENT_NICE), *client_command(GROUP, CLIENTS)]
+        client = client_command(GROUP, CLIENTS)
+        if self.kind == LIBAIS:
+            flags = [*linking.cflags(), *linking.libs()]
+            client[0] = str(compiled("libais", SOURCES, flags, PACKAGES, CLIENTS))
+        program = ["setsid", "nice", "-n", str(CLIENT_NICE), *client]
         for nodeid, node in self._cluster.nodes.items():
             self._members[nodeid] = Member(node.popen(program, stdin=subprocess.PIPE))
         for member in self._members.values():

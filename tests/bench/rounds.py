@@ -20,6 +20,7 @@ from tests.bench import (
     deployment,
     floor,
     hot_standby,
+    idle_patroni,
     services,
     systems,
     units,
@@ -35,6 +36,7 @@ from tests.bench.plan import (
     HALF,
     IDLE,
     KEEPALIVED,
+    LIBAIS,
     LOST_PERCENT,
     MEMORY,
     MOVES,
@@ -141,6 +143,8 @@ class Bench:
             for kind in self._effort.kinds:
                 body = partial(self._points, part=Part.LINK)
                 self._with_ring(body, {Part.LINK}, kind, transport="udp", limited=True)
+            for kind in (*self._effort.kinds, LIBAIS):
+                self._with_ring(partial(self._points, part=Part.LIBRARY), {Part.LIBRARY}, kind)
             for part in PYTHON_PARTS:
                 self._workloads(part)
             for nodes in self._effort.curve if number <= self._effort.curve_rounds else ():
@@ -148,6 +152,8 @@ class Bench:
                     self._with_ring(partial(self._points, part=Part.CURVE), {Part.CURVE}, kind, nodes)
         if any(self._effort.selects(Part.UNITS, name) for name in units.NAMES):
             self._units()
+        if self._effort.selects(Part.PATRONI, idle_patroni.NAME):
+            self._idle_patroni()
         if not self.measured.records and not self.measured.problems:
             self._problem("no run is selected; docs/internals/benchmark.md has their names")
         return self.measured
@@ -208,6 +214,8 @@ class Bench:
             checkout = self._effort.beside if kind == BEFORE else None
             defaults = part is Part.PAUSE
             try:
+                if kind == PREVIOUS:
+                    checkout = released.optimised()
                 with (
                     # /tmp may be in memory.
                     tempfile.TemporaryDirectory(prefix="aisexec-bench-", dir="/var/tmp") as directory,
@@ -216,7 +224,7 @@ class Bench:
                     for workload in selected:
                         figures = workload.measure(system, self._effort.seconds)
                         self._note(kind, NODES, part, workload.name, 0, figures)
-            except (AssertionError, BenchError) as error:
+            except (AssertionError, BenchError, pytest.skip.Exception) as error:
                 self._problem(f"{kind}, {part}: {error}")
 
     def _services(self) -> None:
@@ -297,6 +305,15 @@ class Bench:
                     self._note(kind, NODES, Part.UNITS, name, 0, figures)
             except AssertionError as error:
                 self._problem(f"{kind}, {units.NAME}: {error}")
+
+    def _idle_patroni(self) -> None:
+        """Measure only once, because each version needs its package and two machines."""
+        commits = {OURS: ""} if self._effort.alone else {PREVIOUS: released.PREVIOUS, OURS: ""}
+        for kind, commit in commits.items():
+            try:
+                self._note(kind, 2, Part.PATRONI, idle_patroni.NAME, 0, idle_patroni.measure(commit))
+            except (AssertionError, pytest.skip.Exception) as error:
+                self._problem(f"{kind}, {idle_patroni.NAME}: {error}")
 
     def _idle(self, ring: Ring) -> None:
         self._keep(ring, Part.IDLE, IDLE, 0, {"percent": ring.idle(IDLE_SECONDS)})

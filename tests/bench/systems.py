@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 from aisexec_tools.bench.figures import BenchError
 from aisexec_tools.lab import Host, Network, command
-from tests.bench.plan import BEFORE, ETCD, FLOOR, NATS, NODES, OURS, PACEMAKER, REDIS
+from tests.bench.plan import BEFORE, ETCD, FLOOR, NATS, NODES, OURS, PACEMAKER, PREVIOUS, REDIS
 from tests.bench.ring import CLIENT_NICE, SUBNET
 from tests.drop_in import debian
 from tests.harness.cluster import Cluster, prefix
@@ -113,7 +113,7 @@ PEERS = {
 
 def missing(kind: str) -> str:
     """Return what must be installed to measure a system, or "" if nothing is missing."""
-    if kind in (OURS, BEFORE):
+    if kind in (OURS, BEFORE, PREVIOUS):
         return ""
     if kind == PACEMAKER:
         return debian.missing()

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
-from tests.bench import check_perf, durable, grpc_calls, others, pause
+from tests.bench import check_perf, durable, grpc_calls, library, others, pause
 from tests.bench.counts import Figures
-from tests.bench.plan import CHECKS, ETCD, NATS, PAUSE, REDIS, Effort, Part
+from tests.bench.plan import CHECKS, ETCD, NATS, PAUSE, PREVIOUS, REDIS, Effort, Part
 from tests.bench.systems import System
 
 
@@ -59,6 +59,8 @@ WORKLOADS = (
         for clients in durable.CLIENTS
     ),
     *GRPC_WORKLOADS,
+    Workload(Part.LIBRARY, library.ASYNCIO, (), library.measure_asyncio),
+    Workload(Part.LIBRARY, library.PYTHON_STREAM, (), library.measure_stream),
     *map(_queue, others.SENDERS),
     *(_jobs(workers, batch) for workers, batch in others.JOBS),
     *map(_locks, others.LOCKERS),
@@ -72,6 +74,7 @@ def selected(effort: Effort, part: Part) -> dict[str, list[Workload]]:
     found: dict[str, list[Workload]] = {}
     for workload in WORKLOADS:
         if workload.part is part and effort.selects(part, workload.name):
-            for kind in (*workload.peers[:most], *effort.versions):
+            previous = (PREVIOUS,) if workload in GRPC_WORKLOADS and not effort.alone else ()
+            for kind in (*workload.peers[:most], *previous, *effort.versions):
                 found.setdefault(kind, []).append(workload)
     return found

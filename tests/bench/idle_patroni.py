@@ -1,0 +1,38 @@
+"""Measure the CPU time of the daemon, the guard and the checks on an idle pair of Patroni servers."""
+
+from __future__ import annotations
+
+import re
+import tempfile
+import time
+from pathlib import Path
+
+from tests.bench.counts import Figures
+from tests.bench.plan import Goal
+from tests.drop_in.year.cluster import running_cluster
+from tests.drop_in.year.patroni_setups import TwoServers
+from tests.drop_in.year.servers import PAIR
+
+NAME = "idle Patroni node"
+GOAL = Goal(0.5, at_least=False)
+SECONDS = 60.0
+"""This covers a round of the start checks, and two processes of each node check."""
+USAGE = "/sys/fs/cgroup/system.slice/corosync.service/cpu.stat"
+"""The guard and the checks run below the daemon's cgroup. Patroni and the gateway have their own."""
+
+
+def measure(commit: str) -> Figures:
+    """Return the mean percentage of a core. A `commit` provides the package and the page, if it is given."""
+    with tempfile.TemporaryDirectory(prefix="aisexec-bench-", dir="/var/tmp") as temporary:
+        directory = Path(temporary)
+        with running_cluster(directory, TwoServers(directory, commit)) as cluster:
+            cluster.start_database()
+            cluster.client.close()
+
+            def used() -> float:
+                texts = (cluster.servers[name].path(USAGE).read_text() for name in PAIR)
+                return sum(int(re.search(r"usage_usec (\d+)", text)[1]) for text in texts) / 1e6
+
+            before = used()
+            time.sleep(SECONDS)
+            return {"percent": 100 * (used() - before) / SECONDS / len(PAIR)}
