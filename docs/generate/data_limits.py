@@ -54,6 +54,11 @@ GROUPS: Final = (
         size(library.REASSEMBLY_BYTES_MAX),
         "The message is dropped, and `NoMemoryError` is raised.",
     ),
+    Limit(
+        "Events that a Python handle keeps while it sends long CPG messages",
+        size(library.READ_AHEAD_BYTES_MAX),
+        "Sending waits until the program receives events.",
+    ),
     Limit("Name of a CPG group", size(cpg_layout.GROUP_NAME_MAX), "Python raises `NameTooLongError`."),
     Limit("Members of all CPG groups", count(daemon.PROCESSES_MAX), returns("NO_RESOURCES", "Joining")),
     Limit("Members listed in one CPG event", count(daemon.CLIENT_EVENT_LIST_MAX), "The list is truncated."),

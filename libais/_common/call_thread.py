@@ -93,14 +93,14 @@ class _Attempt:
             self._deadline.cancel()
 
     def before_send(self) -> None:
-        self._stop_if_abandoned()
         for check in self._checks:
             check.before_send()
+        self._stop_if_abandoned()  # this comes last, because a check can block, and ends with its caller
 
     def before_retry(self) -> None:
-        self._stop_if_abandoned()
         for check in self._checks:
             check.before_retry()
+        self._stop_if_abandoned()
 
     def _stop_if_abandoned(self) -> None:
         if any(call.is_abandoned for call in self._calls):

@@ -36,7 +36,7 @@ from libais._common.call_thread import CallThread, awaitable
 from libais._common.closing import Closing
 from libais._common.sa_types import Name, as_bytes, to_time
 from libais.ckpt._bulk import batches, pack_sections_request
-from libais.ckpt._following import Follower
+from libais.ckpt._following import Follower, await_report
 from libais.ckpt._handle import CheckpointHandle
 from libais.ckpt._iteration import ContentIteration, SectionIteration
 from libais.ckpt._types import Changes, ReadParts, Section, Status, WriteParts, attributes_of
@@ -353,11 +353,8 @@ class Checkpoint(Closing):
 
     async def achanges(self, timeout: float | None = 0.0) -> Changes[bytes]:
         """The asyncio form of `changes`.  Cancelling it interrupts the wait, so the next call is a reset."""
-        try:
-            return await self._follower.call_thread.call(lambda: self.changes(timeout))
-        except BaseException:
-            self._follower.forget()
-            raise
+        thread = self._follower.call_thread
+        return await await_report(thread, lambda: self.changes(timeout), self._follower.forget)
 
     @awaitable
     def asections(

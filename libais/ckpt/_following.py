@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Callable
+from typing import Any, TypeVar
 
 from aisexec_ipc.layouts.ckpt import (
     CKPT_CHANGES_REQUEST,
@@ -21,6 +22,18 @@ from libais.ckpt._types import Changes
 from libais.errors import InvalidParamError, LibraryError, NotSupportedError
 
 WHAT = "saCkptCheckpointChangesGet"
+
+T = TypeVar("T")
+
+
+async def await_report(thread: CallThread, changes: Callable[[], T], forget: Callable[[], None]) -> T:
+    """Wait for a report from a task.  If the task does not get it, the next one is a reset."""
+    try:
+        return await thread.call(changes)
+    except BaseException:
+        forget()
+        thread.submit(forget)  # the interrupted call may still receive a report
+        raise
 
 
 class Follower:

@@ -14,6 +14,7 @@ from libais._common.sa_types import Name, as_bytes, decode, encode
 from libais.ckpt._bulk import batches
 from libais.ckpt._checkpoint import Checkpoint
 from libais.ckpt._dictionary import Dictionary, listed_keys
+from libais.ckpt._following import await_report
 from libais.ckpt._types import Attributes, Changes
 from libais.errors import ExistError, InvalidParamError, NoSpaceError, NotExistError
 
@@ -209,11 +210,8 @@ class Mapping(Closing, Dictionary[Name]):
 
     async def achanges(self, timeout: float | None = 0.0) -> Changes[str]:
         """The asyncio form of `changes`.  See `Checkpoint.achanges`."""
-        try:
-            return await self.checkpoint._follower.call_thread.call(lambda: self.changes(timeout))
-        except BaseException:
-            self._forget_report()
-            raise
+        thread = self.checkpoint._follower.call_thread
+        return await await_report(thread, lambda: self.changes(timeout), self._forget_report)
 
     def _forget_report(self) -> None:
         """Make the next report a reset, because an interruption may have lost one on its way here."""

@@ -67,6 +67,11 @@ class HeldLocks:
                 if held.session is session:
                     self.remove(held)
 
+    def has_session(self, session: object) -> bool:
+        """Return True if a lock of a connection has not been released.  It may be lost."""
+        owners = list(self._by_owner)
+        return any(held.session is session for owner in owners for held in self._of_owner(owner))
+
     def of_caller(self, waiter: Waiter) -> tuple[HeldLock, ...]:
         """Return the locks of the current thread or task, and those that were `recorded` for it."""
         if not self._by_owner:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import logging
 import math
 import os
@@ -110,6 +111,8 @@ class Link(Generic[H, R]):
         """The newest handle, which may still be opening its object."""
         self._ready: tuple[H, R] | None = None
         self.call_thread = CallThread()
+        self._opening_thread = CallThread()
+        """Reconnects for the tasks that then wait in the event loop.  They must not queue behind a send."""
 
     # --- calls ---------------------------------------------------------------------------------
 
@@ -144,12 +147,13 @@ class Link(Generic[H, R]):
         """Run an action as `call` does, in the link's thread.  The timeout includes the wait for it."""
         check_seconds(timeout)
         seconds = self.session.timeout if timeout is None else timeout
+        run = functools.partial(self._run, what, action, None, 0.0, repeatable, is_read)
+        return await self._timed(what, self.call_thread.call(run, seconds, assignment), seconds, is_read)
 
-        def run() -> T:
-            return self._run(what, action, None, 0.0, repeatable, is_read)
-
+    async def _timed(self, what: str, call: Awaitable[T], seconds: float | None, is_read: bool) -> T:
+        """Wait for the call of a thread, and explain its timeout."""
         try:
-            return await self.call_thread.call(run, seconds, assignment)
+            return await call
         except deadline.Expired as expired:
             expired.is_read = is_read
             expired.directory = self.session.directory
@@ -161,8 +165,8 @@ class Link(Generic[H, R]):
 
     async def aopened(self, what: str, timeout: float | None) -> R:
         """Return the object, and open it first if necessary.  None waits indefinitely for the daemon."""
-        seconds = math.inf if timeout is None else timeout
-        return await self.acall(what, lambda opened: opened, seconds, is_read=True)
+        call = self._opening_thread.call(lambda: self.call(what, lambda opened: opened, math.inf), timeout)
+        return await self._timed(what, call, timeout, True)
 
     def wait(
         self,
@@ -330,6 +334,7 @@ class Link(Generic[H, R]):
             if (handle := self._handle) is not None:
                 handle.close()
             self.call_thread.close()
+            self._opening_thread.close()
             self.session.links.discard(self)  # only now, so that the session can finish an interrupted close
 
 
@@ -394,7 +399,7 @@ class Session:
         if self.user is None or self.user() is not None:
             return False
         locks = self.locks.current()
-        if locks is not None and locks._locks:
+        if (locks is not None and locks._locks) or held_locks.has_session(self):
             return False
         return all(link.user is None or link.is_unused for link in self.links.copy())
 

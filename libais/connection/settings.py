@@ -16,6 +16,7 @@ from libais._common import send_check
 from libais._common.call_thread import CallThread
 from libais._common.timeouts import Countdown
 from libais.ckpt._dictionary import Dictionary, listed_keys
+from libais.ckpt._following import await_report
 from libais.ckpt._mapping import assignment_of, pairs_of
 from libais.connection.base import Named
 from libais.connection.changes import with_callers_locks
@@ -124,11 +125,7 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], Dictionary[str]):
 
     async def achanges(self, timeout: float | None = 0.0) -> ckpt.Changes[str]:
         """The asyncio form of `changes`.  Cancelling it interrupts the wait, so the next call is a reset."""
-        try:
-            return await self._following.call(lambda: self.changes(timeout))
-        except BaseException:
-            self._forget_report()
-            raise
+        return await await_report(self._following, lambda: self.changes(timeout), self._forget_report)
 
     def _forget_report(self) -> None:
         if (mapping := self._link.current()) is not None:

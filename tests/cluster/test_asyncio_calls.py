@@ -169,9 +169,23 @@ def test_receivers_lose_nothing_when_others_are_cancelled_or_the_daemon_restarts
         assert sorted(int(item.message) for item in await asyncio.gather(*tasks[10:])) == list(range(10))
 
         tasks = await started(group.aget() for _ in range(2))
-        await asyncio.to_thread(node.restart)
+        node.restart()
         await group.asend(b"again")
         kinds = {type(item) for item in await asyncio.gather(*tasks)}
         assert kinds == {cpg.ConfigChange, cpg.Deliver}
 
     run(main, on_lost=lambda loss: None)
+
+
+def test_change_just_after_a_cancelled_wait_is_reported(node):
+    async def main(cluster):
+        settings = await cluster.settings("followed")
+        assert (await settings.achanges()).reset
+        (waiter,) = await started([settings.achanges(None)])
+        await settings.akeys()
+        waiter.cancel()
+        await asyncio.wait([waiter])
+        await settings.aset("key", b"")
+        assert (await settings.achanges()).reset
+
+    run(main)

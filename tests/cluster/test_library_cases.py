@@ -108,7 +108,7 @@ def test_descriptor_stays_readable_for_events_that_a_sender_has_read(node):
 
 
 def test_dropped_connections_are_closed_unless_they_hold_something(cluster):
-    libais.connect().lock("held")
+    held = libais.connect().lock("held")
     libais.connect().kv.lease(600)
     libais.connect().group("joined")
     settings = libais.connect().settings("kept")
@@ -134,7 +134,20 @@ def test_dropped_connections_are_closed_unless_they_hold_something(cluster):
     settings["key"] = b"value"
     store.put("key", b"value")
     job.ack()
+    held.release()
 
 
 def test_connection_knows_its_node(cluster):
     assert [cluster.nodeid()] == [member.nodeid for member in cluster.members()]
+
+
+def test_dropped_connection_stays_while_its_lost_lock_is_unreleased(node):
+    lock = libais.connect(on_lost=lambda loss: None).lock("lost")
+    node.restart()
+    assert lock.wait_lost(TIMEOUT)
+    gc.collect()
+    libais.connect().close()
+    assert not lock._session.closed
+    lock.release()
+    libais.connect().close()
+    assert lock._session.closed
