@@ -51,9 +51,9 @@ demo: bootstrap-demo $(VENV)/.libraries
 	@cd build/demo && PYTHONPYCACHEPREFIX= "$(abspath $(bin))/python" -m aisexec_tools.demo.command
 	@echo 'In this checkout, `make examples` puts these commands into $(bin), and `make test` runs the tests.'
 
-# One of quick, test, ci, release and all. Each tier includes the ones before it. Example: make test TIER=ci
+# One of quick, test, ci and all. Each tier includes the ones before it. Example: make test TIER=ci
 TIER ?= test
-# Arguments for pytest, as in: make test TESTS="tests/unit -k ring"
+# Arguments for pytest, as in: make test TESTS="tests/unit -k ring". A named file or folder runs whole.
 TESTS ?=
 # Options for pytest that keep the workers, as in: make test OPTIONS=-rs
 OPTIONS =
@@ -67,7 +67,6 @@ options_quick = -q
 options_all = --timeout 300
 needs_quick = bootstrap-lint
 needs_ci = bootstrap-ci
-needs_release = bootstrap-ci
 needs_all = bootstrap-drop-in bootstrap-deb $(VENV)/.docs
 
 quick: $(needs_quick) $(VENV)/.stamp $(library)
@@ -97,7 +96,7 @@ test-vm: bootstrap-vm bootstrap-deb $(VENV)/.stamp
 coverage: bootstrap-lint $(VENV)/.stamp $(library)
 	@mkdir -p build/coverage
 	@$(bin)/python -m pytest -q --cov --cov-report=term --cov-report=html:build/coverage/html --timeout 600 \
-		--tier $(TIER) $(or $(strip $(TESTS)),$(call parallel,2) tests/unit tests/golden tests/wire tests/fuzz tests/sim)
+		--tier $(TIER) $(or $(strip $(TESTS)),$(call parallel,2) --only-tier tests/unit tests/golden tests/wire tests/fuzz tests/sim)
 
 # Example: make sim SEEDS=20000-30000
 SEEDS ?= 10000

@@ -30,12 +30,16 @@ from tests.harness.tiers import TIERS, rank_of_file, ranks, seed_of
 GC_THRESHOLDS = 20_000, 10, 10
 """Garbage is collected rarely, because a simulated cluster keeps its records until they are checked."""
 
+SLOW_TIMEOUT = 300
+"""The timeout of a test of tier `all` that has none of its own, in seconds."""
+
 ENVIRONMENT = pytest.StashKey[dict[str, str]]()
 """The environment before any test has changed it."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--tier", choices=TIERS, default="test", help="run this tier and the ones before it")
+    parser.addoption("--only-tier", action="store_true", help="do not run a named file or folder whole")
     parser.addoption("--seeds-below", type=int, help="skip cases whose parameter `seed` is this or higher")
     parser.addoption("--all-abilities", action="store_true", help="fail if the machine lacks an ability")
 
@@ -68,10 +72,16 @@ def pytest_xdist_make_scheduler(config, log):
     return Scheduling(config, log) if config.getoption("dist") == "loadgroup" else None
 
 
+def _highest_rank(config):
+    """Return the highest tier that runs. The files and folders that the command line names run whole."""
+    runs_whole = config.args_source is config.ArgsSource.ARGS and not config.getoption("--only-tier")
+    return TIERS.index("all" if runs_whole else config.getoption("--tier"))
+
+
 def pytest_ignore_collect(collection_path, config):
     """Do not import a file whose tests all belong to higher tiers."""
     if collection_path.name.startswith("test_") and collection_path.suffix == ".py":
-        return rank_of_file(collection_path) > TIERS.index(config.getoption("--tier")) or None
+        return rank_of_file(collection_path) > _highest_rank(config) or None
     return None
 
 
@@ -109,14 +119,14 @@ def pytest_pyfunc_call(pyfuncitem):
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
     """Deselect the tests of higher tiers unless they were named, and group the rest for the workers."""
-    highest = TIERS.index(config.getoption("--tier"))
+    highest = _highest_rank(config)
     limit = config.getoption("--seeds-below")
-    files = (argument.partition("::")[0] for argument in config.args if "::" in argument)
-    named = {Path(os.path.abspath(config.invocation_params.dir / file)) for file in files}
     wanted, others = [], []
     for item, rank in zip(items, ranks(items), strict=True):
         item.user_properties.append(("tier", TIERS[rank]))  # for --junitxml
-        is_wanted = (rank <= highest or item.path in named) and (limit is None or seed_of(item) < limit)
+        if TIERS[rank] == "all" and not (config.getoption("--timeout") or item.get_closest_marker("timeout")):
+            item.add_marker(pytest.mark.timeout(SLOW_TIMEOUT))
+        is_wanted = rank <= highest and (limit is None or seed_of(item) < limit)
         (wanted if is_wanted else others).append(item)
     config.hook.pytest_deselected(items=others)
     items[:] = wanted

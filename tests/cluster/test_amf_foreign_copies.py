@@ -15,7 +15,7 @@ from tests.harness.config_file import Settings
 from tests.harness.disk import made_disk
 from tests.harness.wait import wait_until
 
-pytestmark = pytest.mark.tier("release")
+pytestmark = pytest.mark.tier("ci")
 
 TIMEOUT = 60.0
 

@@ -43,7 +43,6 @@ def interrupt(node, mode, stride, names):
 
 
 @pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("mode", EXCEPTIONS)
 def test_exception_at_a_sample_of_points(node, mode):

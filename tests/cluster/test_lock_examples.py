@@ -88,13 +88,12 @@ def sales_around_an_outage(cluster, directory, source, *, is_in_flight=False):
     return [output.splitlines()[-1] for output in outputs]
 
 
-@pytest.mark.parametrize("is_in_flight", [False, variant(True, tier="release")])
+@pytest.mark.parametrize("is_in_flight", [False, variant(True, tier="ci")])
 def test_c_example_sells_no_ticket_twice(cluster, tmp_path, is_in_flight):
     sales = sales_around_an_outage(cluster, tmp_path, example("c.md", "tickets"), is_in_flight=is_in_flight)
     assert sales == [f"ticket {number}" for number in range(1, 6)]
 
 
-@pytest.mark.tier("release")
 def test_repeating_only_the_write_sells_a_ticket_twice(cluster, tmp_path):
     """This planted fault shows that the outage hits the example where it matters."""
     source = example("c.md", "tickets").replace(WRITE, f'while (again("write", {WRITE})) {{}}')

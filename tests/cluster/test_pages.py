@@ -82,7 +82,6 @@ def assert_secrets_are_private(site):
                 assert (file.name, file.stat().st_uid, file.stat().st_mode & 0o077) == (file.name, 0, 0)
 
 
-@pytest.mark.tier("release")
 def test_gateway(site):
     need_program("etcdctl", "etcd-client")
     alpha, beta = site.machines.values()
@@ -195,7 +194,6 @@ def test_backup(site):
     page.end()
 
 
-@pytest.mark.tier("release")
 def test_exporter_and_users_with_rights_need_no_file(site):
     alpha = site.machines["alpha"]
     start(site)

@@ -51,7 +51,6 @@ def check_state(node, version):
             assert served(store, wire.TimeToLive(LEASE)).granted == TTL
 
 
-@pytest.mark.tier("release", after=2)
 @pytest.mark.parametrize("source", [JOURNAL_FOLDER, BACKUP])
 @pytest.mark.parametrize("version", RELEASES)
 def test_state_of_a_release_opens_whole(new_cluster, tmp_path, version, source):

@@ -233,7 +233,7 @@ def reboot(server: Server, observer: Observer) -> None:
     observer.wait_for(lambda answer: answer.pid not in before, 2 * TIMEOUT, server.node.output)
 
 
-@pytest.mark.tier("release")
+@pytest.mark.tier("ci")
 def test_survivor_of_three_serves_after_removing_the_others_and_rebooting(
     lab: tuple[list[Server], Observer], tmp_path: Path
 ) -> None:

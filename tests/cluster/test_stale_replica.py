@@ -50,7 +50,7 @@ def cluster(tmp_path):
             subprocess.run(["umount", "--lazy", cluster[1].state_dir], check=True)
 
 
-@pytest.mark.tier("release")
+@pytest.mark.tier("ci")
 @pytest.mark.needs("mounts")
 @pytest.mark.timeout(180)
 def test_primary_with_a_full_state_disk_is_promoted_again(cluster, tmp_path):

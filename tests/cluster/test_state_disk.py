@@ -94,7 +94,6 @@ def test_hanging_disk_is_named_and_holds_up_no_membership_change(cluster, device
     assert node.log.text(0).count("Cannot write to") == node.log.text(0).count("writable again") == 1
 
 
-@pytest.mark.tier("release")
 def test_full_disk_is_named_until_space_is_freed(cluster):
     node = cluster[1]
     node.log.wait_for("The disk of .* is nearly full", TIMEOUT)  # it is too small for two segments

@@ -314,7 +314,6 @@ def test_two_servers_upgrade_without_a_fence(
     assert (fence.off, "twice" in starts(notes)) == ([f"node{order[0]}"], False)
 
 
-@pytest.mark.tier("release")
 @pytest.mark.alone
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 def test_maintenance_survives_the_upgrade(new_cluster: NewCluster, tmp_path: Path) -> None:
@@ -346,7 +345,6 @@ def test_free_locks_are_granted_while_an_old_node_is_stopped(new_cluster: NewClu
             assert lock.number > 0
 
 
-@pytest.mark.tier("release")
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 def test_delays_of_jobs_work_beside_the_previous_release(new_cluster: NewCluster) -> None:
     totem, quorum = {"token": RESTART_TOKEN}, {"provider": "corosync_votequorum"}
@@ -384,7 +382,6 @@ def mixed_cluster(new_cluster: NewCluster, old: Path, old_nodes: Sequence[int]) 
     return cluster
 
 
-@pytest.mark.tier("release")
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 @pytest.mark.parametrize("commit", [REFUSED, variant(FIRST)])
 def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster, commit: str) -> None:
@@ -400,7 +397,6 @@ def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster, commi
     check_old_program(cluster[1], old)
 
 
-@pytest.mark.tier("release")
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 @pytest.mark.parametrize("commit", [REFUSED, variant(FIRST)])
 def test_new_node_exits_and_leaves_an_outdated_cluster_running(new_cluster: NewCluster, commit: str) -> None:
@@ -441,7 +437,6 @@ def check_state_and_failover(cluster: Cluster, notes: Path) -> None:
     assert "twice" not in starts(notes)
 
 
-@pytest.mark.tier("release")
 @pytest.mark.alone
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 def test_outdated_cluster_upgrades_with_all_nodes_stopped(new_cluster: NewCluster, tmp_path: Path) -> None:
@@ -455,7 +450,6 @@ def test_outdated_cluster_upgrades_with_all_nodes_stopped(new_cluster: NewCluste
     check_state_and_failover(cluster, notes)
 
 
-@pytest.mark.tier("release")
 @pytest.mark.alone
 @pytest.mark.timeout(2 * BUILD_TIMEOUT + 120)
 def test_outdated_cluster_upgrades_through_the_previous_release(

@@ -449,7 +449,6 @@ def test_restored_backup_does_not_promote_the_replica_that_was_current_then(dire
         env.wait_for_writes_on(new)
 
 
-@pytest.mark.tier("all")
 @pytest.mark.timeout(400)
 def test_commits_continue_without_a_replica_whose_node_was_renamed(directory: Path) -> None:
     env = Pair(directory)

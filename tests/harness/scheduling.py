@@ -25,9 +25,6 @@ SIMULATED = (
 DROP_IN = "tests/drop_in/"
 """These tests count as marked `alone`, because they share the Debian machines and the built packages."""
 
-DROP_IN_TIMEOUT = 300
-"""The timeout of a drop-in test that has none of its own, in seconds."""
-
 SPARE_TIME_TIMEOUT = 1200
 """The timeout of a simulated test, in seconds. It is long because the test may get little CPU time."""
 
@@ -42,8 +39,6 @@ def arrange(items):
     """
     items.sort(key=lambda item: 2 if is_simulated(item) else is_alone(item))
     for item in items:
-        if item.nodeid.startswith(DROP_IN) and not item.get_closest_marker("timeout"):
-            item.add_marker(pytest.mark.timeout(DROP_IN_TIMEOUT))
         if not item.nodeid.startswith("tests/sim/"):  # Ungrouped, so that the workers finish together.
             item.add_marker(pytest.mark.xdist_group("alone" if is_alone(item) else str(item.path)))
 

@@ -1,4 +1,4 @@
-"""Keeps a stall of the machine from failing a test of the tier `release` or below."""
+"""Keeps a stall of the machine from failing a test of the tier `ci` or below."""
 
 STALL = 0.5
 """The longest stall that these tests must survive, in seconds."""

@@ -5,11 +5,12 @@
     tier("ci", from_seed=3)     the cases whose parameter `seed` is 3 or higher
 
 The mark goes on a function, a parameter or a module. The marks of a function and its parameters override the
-module's, and among them the highest tier wins.
+module's, and among them the highest tier wins. A test without any mark has the tier of its folder.
 """
 
 from __future__ import annotations
 
+import functools
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator
@@ -17,17 +18,13 @@ from pathlib import Path
 
 import pytest
 
-TIERS = ("quick", "test", "ci", "release", "all")
+TIERS = ("quick", "test", "ci", "all")
 """Each tier includes the ones before it."""
 
-LOWEST = {"unit": "quick", "golden": "quick", "wire": "quick", "drop_in": "all"}
-"""The lowest tier in each folder of tests/, which unmarked tests have. In the other folders it is `test`."""
-
-SIMULATION_SAMPLE = 2
-"""How many unmarked cases of each file in tests/sim/ have the tier `test`. The later ones have `ci`."""
+DEFAULTS = {"unit": "quick", "golden": "quick", "wire": "quick", "sim": "ci", "drop_in": "all"}
+"""The tier of an unmarked test in each folder of tests/. In the other folders it is `test`."""
 
 TESTS = Path(__file__).parents[1]
-SIMULATIONS = TESTS / "sim"
 MARK = re.compile(r'\btier[(=]"(\w+)"')
 MODULE_MARK = re.compile(r'^pytestmark = (?:\[\n)?.*?\btier\("(\w+)"\)', re.M)
 
@@ -35,36 +32,28 @@ MODULE_MARK = re.compile(r'^pytestmark = (?:\[\n)?.*?\btier\("(\w+)"\)', re.M)
 def rank_of_folder(path: Path) -> int:
     """Return the position in `TIERS` of an unmarked test in this file."""
     folder = path.relative_to(TESTS).parts[0] if path.is_relative_to(TESTS) else ""
-    return TIERS.index(LOWEST.get(folder, "test"))
+    return TIERS.index(DEFAULTS.get(folder, "test"))
 
 
 def rank_of_file(path: Path) -> int:
     """Return a rank that no test in this file is below. This reads the text, because importing is slow."""
     text = path.read_text(encoding="utf-8")
-    names = MARK.findall(text) if MODULE_MARK.search(text) else ()
-    return max(rank_of_folder(path), min((TIERS.index(name) for name in names if name in TIERS), default=0))
+    marked = [TIERS.index(name) for name in MARK.findall(text) if name in TIERS]
+    return min(marked if marked and MODULE_MARK.search(text) else [*marked, rank_of_folder(path)])
 
 
 def ranks(items: Iterable[pytest.Item]) -> Iterator[int]:
     """Yield the position in `TIERS` of each test. The tests must be in the order of collection."""
     cases: Counter[str] = Counter()
-    unmarked: Counter[Path] = Counter()
-    folders: dict[Path, int] = {}
+    folder_rank = functools.cache(rank_of_folder)
     for item in items:
         function = item.nodeid.partition("[")[0]
-        if item.path not in folders:
-            folders[item.path] = rank_of_folder(item.path)
         own: list[int] = []
         inherited: list[int] = []
-        marks = list(item.iter_markers_with_node("tier"))
-        if item.path.parent == SIMULATIONS and not any(node is item for node, _ in marks):
-            unmarked[item.path] += 1
-            if unmarked[item.path] > SIMULATION_SAMPLE:
-                inherited.append(TIERS.index("ci"))
-        for node, mark in marks:
+        for node, mark in item.iter_markers_with_node("tier"):
             if _applies(item, cases[function], *mark.args, **mark.kwargs):
                 (own if node is item else inherited).append(TIERS.index(mark.args[0]))
-        yield max([folders[item.path], *(own or inherited)])
+        yield max(own or inherited or [folder_rank(item.path)])
         cases[function] += 1
 
 

@@ -58,7 +58,7 @@ def parts_for(commit):
     # The seed is even, so that the year of the pgsql agent begins with an upgrade from the previous release.
     seed = 2 * int(commit[:7], 16)
     return {
-        "tests": Part(["make", "test", "TIER=release", "TESTS=", "OPTIONS=--all-abilities"]),
+        "tests": Part(["make", "test", "TIER=ci", "TESTS=", "OPTIONS=--all-abilities"]),
         "images": Part(_module("tests.release_check.prepare", "images")),
         "package": Part(_module("tests.release_check.prepare", "package")),
         "upgrade": _drop_in(UPGRADE),

@@ -139,7 +139,7 @@ def run_scenarios(recorder):
     from aisexec_tools.sim.main import main
 
     files = [f"tests/sim/test_{name}.py" for name in SCENARIOS]
-    failures = pytest.main(["-q", "--tier", "release", "-p", "no:cacheprovider", *files], [recorder])
+    failures = pytest.main(["-q", "--only-tier", "--tier=ci", "-p", "no:cacheprovider", *files], [recorder])
     for seed in SEEDS:
         failures += main(["--profile", "amf", f"--seed={seed}", f"--nodes={2 + seed % 3}", "--no-shrink"])
         recorder.keep(f"seed {seed}")

@@ -88,7 +88,7 @@ def commands(copy: Path, *, short: bool, rest: Sequence[str]) -> list[list[str]]
     python = [sys.executable]
     # --capture=sys keeps a report on stderr from being lost when the process aborts.
     pytest = [*python, "-m", "pytest", "-q", "-x", "-p", "no:cacheprovider", "--durations=3", "--capture=sys"]
-    pytest += ["--tier", "release" if short else "all"]
+    pytest += ["--only-tier", "--tier", "ci" if short else "all"]
     found = [[*python, "-c", WHERE]]
     if rest:
         return [*found, [*pytest, *rest]]

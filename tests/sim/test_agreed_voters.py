@@ -15,8 +15,6 @@ from aisexec_ipc.votes import TieBreaker
 from tests.sim.test_changed_roles import expect_three_votes, ledger_of, play, runs_twice, without
 from tests.sim.test_outdated_knowledge import PROGRAM, STARTED, THREE, define
 
-pytestmark = pytest.mark.tier("ci")
-
 FIVE = "seed 1\nnodes 1 2 3 4 5\ntimeouts token=1.0 consensus=1.2\nquorum provider=1\nheal 30\n"
 STEPS = f"""{STARTED}0 start 4\n0 start 5\n4 leave 4\n4 leave 5
 12 partition 1,2/3,4,5 18\n20 start 4\n20 start 5

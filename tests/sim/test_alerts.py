@@ -15,8 +15,6 @@ from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.notifier import BEGINS, ENDS
 from tests.harness.failover import NAMES, Failover
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = "service web {\n run = /usr/sbin/nginx\n%s}\n"
 ALERT = "alert = /bin/page\n"
 PAGER = "alert a {\n run = /bin/page\n events = service_failed\n}\n"
@@ -141,7 +139,6 @@ def test_service_that_crashes_on_every_node_is_reported():
     assert "service_failed" in [one[1] for one in sent(cluster)]
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("scope", ["cluster", "alpha"])
 def test_service_that_is_stopped_by_hand_in_maintenance_is_no_failure(scope):
     cluster = started(PAGER + WEB % "")
@@ -154,7 +151,6 @@ def test_service_that_is_stopped_by_hand_in_maintenance_is_no_failure(scope):
     assert sent(cluster, "a") == []
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("scope", ["cluster", "alpha"])
 def test_node_that_is_lost_in_maintenance_counts_as_a_failure_only_afterwards(scope):
     cluster = started(PAGER + WEB % "")
@@ -189,7 +185,6 @@ def test_event_is_repeated_with_its_id_if_the_sender_dies_or_loses_its_guard():
     assert len(records(cluster, "alert=a", ENDS)) == 1
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize(("command", "failures"), [("/bin/page", 0), ("/bin/hang", 1)])
 def test_alert_that_times_out_in_a_pause_of_the_machines_is_repeated_once(command, failures):
     conf = f"alert a {{\n run = {command}\n events = service_stopped\n timeout = 1s\n}}\n"

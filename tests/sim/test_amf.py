@@ -14,8 +14,6 @@ from aisexec_ipc.layouts.amf import AmfRequest, Entity, HaState, Operation
 from tests.harness.failover import NAMES, Failover
 from tests.harness.simulated import FAST
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = """
 service web {
     run = /usr/sbin/nginx -g "daemon off;"
@@ -131,7 +129,6 @@ def test_locked_node_or_service_runs_nothing_until_unlocked(cluster):
     assert cluster.runs("web", "beta", within=0.5)
 
 
-@pytest.mark.tier("release")
 def test_restart_command_does_not_count_towards_escalation(cluster):
     assert cluster.runs("web", "alpha")
     for _ in range(20):
@@ -226,7 +223,6 @@ def test_reload_affects_only_changed_services(cluster):
     assert cluster.runs("db", within=2.0)
 
 
-@pytest.mark.tier("release")
 def test_node_with_a_different_amf_conf_runs_nothing_until_it_matches():
     cluster = Failover(WEB).with_own_files().start()
     assert cluster.runs("web", "alpha")
@@ -310,7 +306,6 @@ def test_two_node_failover_requires_two_node_takeover(takeover):
     assert cluster.runs("web", "beta" if last == "alpha" else "alpha", within=2.0), "it has left cleanly"
 
 
-@pytest.mark.tier("release")
 def test_outdated_table_does_not_start_a_service_before_absent_leases_expire():
     """Alpha last saw the service on beta. It has moved to gamma since, and the nodes that knew have
     restarted.
@@ -359,7 +354,6 @@ def test_history_shows_why_the_guard_stopped_a_service(cluster):
     assert text == "no longer active: stopped by the guard: the guard has died"
 
 
-@pytest.mark.tier("release")
 def test_whole_cluster_stops_and_starts_as_the_manual_says(cluster):
     assert cluster.runs("web", "alpha")
     assert cluster.order(Operation.LOCK, "cluster") == "OK"

@@ -12,8 +12,6 @@ from aisexec_tools.sim.guard.machine import Kind
 from tests.harness.failover import described
 from tests.sim.test_distribution import apply, make, request, write
 
-pytestmark = pytest.mark.tier("ci")
-
 PROBE_TIME = 0.12
 DB, WEB = "run = /bin/db", "run = /bin/web"
 
@@ -87,7 +85,6 @@ class Site:
         return outcome.services[0][2]
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("lines", "batches"),
     [
@@ -129,7 +126,6 @@ EDITS = {
 }
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("is_adopted", [False, True])
 @pytest.mark.parametrize("edit", EDITS)
 def test_edit_leaves_the_other_addresses_alone(edit, is_adopted):

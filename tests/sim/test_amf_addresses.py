@@ -1,6 +1,5 @@
 """Virtual IP addresses: gratuitous ARP after a merge, and recovery from an address conflict."""
 
-import pytest
 
 from tests.harness.failover import Failover
 
@@ -19,7 +18,6 @@ def started():
     return cluster
 
 
-@pytest.mark.tier("ci")
 def test_address_is_announced_within_a_second_of_a_merge(monkeypatch):
     cluster = started()
     guard, announced = cluster.node("alpha").guard, []

@@ -18,8 +18,6 @@ from aisexec_tools.sim.plans.world import draw_world
 from tests.harness.failover import Failover, described
 from tests.sim.test_amf_two_servers import DB, KEYS, TWO, on_beta, partition
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = DB.replace("db", "web")
 
 

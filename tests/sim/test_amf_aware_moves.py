@@ -10,8 +10,6 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
 from tests.sim.test_amf_aware_services import AWAY, INTERRUPTIONS, SHOP, roles, serving, started
 
-pytestmark = pytest.mark.tier("ci")
-
 PLANNED = ["alpha is told", "alpha stops working", "alpha removes", "beta adds", "beta works"]
 STEPS = {
     ("role", "quiesced"): "is told",
@@ -65,7 +63,6 @@ MOVES = {
 }
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("cause", MOVES)
 def test_role_goes_before_the_address_and_the_successor_waits_for_both(cause):
     cluster = started(SHOP % "", nodes=2, quorum=QuorumOptions(two_node=True))
@@ -96,7 +93,6 @@ def test_failed_program_loses_the_address_first():
     assert steps()[:2] == ["alpha removes", "alpha exits"]
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("is_moving", [False, True])
 def test_expired_lease_does_not_wait_for_the_program(is_moving):
     cluster = started()
@@ -122,7 +118,6 @@ EVENTS = INTERRUPTIONS | {
 }
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.tier("all", after=2)
 @pytest.mark.parametrize("step", PLANNED)
 @pytest.mark.parametrize("event", EVENTS)

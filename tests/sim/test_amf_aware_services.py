@@ -15,8 +15,6 @@ from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.services.amf import program
 from tests.harness.failover import NAMES, Failover, described
 
-pytestmark = pytest.mark.tier("ci")
-
 PLAIN = "service plain {\n run = /bin/plain\n}\n"
 SHOP = "service shop {\n address = 192.0.2.50/24\n run = /bin/member\n amf_aware = yes\n%s\n}\n"
 BOTH = SHOP % "" + PLAIN
@@ -140,7 +138,6 @@ def test_option_needs_a_program():
         described(BOTH.replace("run = /bin/member", ""), 3)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("options", [{}, {"nodes": 2, "quorum": QuorumOptions(two_node=True)}])
 def test_restart_moves_only_the_service_and_its_followers(options):
     cluster = started(BOTH + FOLLOWER, **options)
@@ -169,7 +166,6 @@ def test_restart_of_the_standby_leaves_the_active_program_alone():
     assert roles(cluster) == {"active": "alpha", "standby": "gamma"}
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     "command",
     [(Operation.LOCK, "beta"), *((Operation.MAINTENANCE_ON, name) for name in ("alpha", "beta", "follower"))],
@@ -227,7 +223,6 @@ INTERRUPTIONS = {
 }
 
 
-@pytest.mark.tier("release")
 @pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("interruption", INTERRUPTIONS)
 def test_move_can_be_interrupted_after_each_message(interruption, monkeypatch):
@@ -262,7 +257,6 @@ def test_move_can_be_interrupted_after_each_message(interruption, monkeypatch):
     assert next(messages for messages in count() if not interrupt_after(messages)) > 4
 
 
-@pytest.mark.tier("release")
 def test_status_says_that_a_program_has_not_registered():
     cluster = Failover("service shop {\n run = /bin/plain\n amf_aware = yes\n}\n", 2).start()
     assert cluster.runs("shop", "alpha", "beta")

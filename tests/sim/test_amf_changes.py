@@ -13,8 +13,6 @@ from aisexec_tools.sim.cluster.history import Notified
 from tests.sim.test_amf_steps import EventLog
 from tests.sim.test_distribution import apply, make, write
 
-pytestmark = pytest.mark.tier("ci")
-
 MOUNT, ADDRESS = "mount = nas:/srv /srv nfs", "address = 192.0.2.10/24"
 AGENT, UNIT, WEB = "agent = ocf:sim:pg level=1 port=1", "unit = cache.service", "run = /bin/web"
 CONTAINER = "run = /bin/container run\nstop = /bin/container stop"
@@ -100,7 +98,6 @@ CASES = {
 }  # fmt: skip
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(("old", "new", "expected", "reason"), CASES.values(), ids=CASES)
 def test_change_does_what_its_preview_says_and_survives_a_daemon_restart(old, new, expected, reason):
     cluster = running(old)

@@ -10,8 +10,6 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health
 from tests.harness.failover import Failover
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = "service web {\n run = /bin/web\n}\n"
 MAIL = "service mail {\n run = /bin/mail\n}\n"
 NAMES = ("alpha", "beta", "gamma")
@@ -65,7 +63,6 @@ def test_difference_outlasts_a_reload_and_a_merge_that_do_not_repair_it():
     assert alarmed(cluster) == NAMES
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("silent", [None, 2], ids=["one release", "a member without checksums"])
 def test_equal_tables_raise_no_alarm_and_an_idle_cluster_sends_no_checksum(monkeypatch, silent):
     senders, on_checksum, update = [], Checksums.on_checksum, Checksums.update

@@ -17,8 +17,6 @@ from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import NEEDED, Failover, described
 
-pytestmark = pytest.mark.tier("ci")
-
 WALKTHROUGH = """
 group {
     name = testamf
@@ -368,7 +366,6 @@ def test_component_that_misses_a_healthcheck_is_restarted(pair):
     assert y.take_callbacks() == []
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("answers", [True, False])
 def test_pause_of_the_node_is_no_missed_healthcheck(pair, answers):
     """The component runs again only a moment after the daemon. One that really hangs still fails."""
@@ -423,7 +420,6 @@ def test_protection_group_tracking_reports_changes(pair):
     assert y.take_callbacks()[0] == [(X, "STANDBY", "REMOVED")]
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("removed", ["itself", "another"])
 def test_components_keep_working_when_a_reload_renumbers_instances(removed):
     first = RAID.replace("testamf {", "first {").replace("/opt/testamf1", "/opt/first")
@@ -441,7 +437,6 @@ def test_components_keep_working_when_a_reload_renumbers_instances(removed):
         assert cluster.wait(lambda: not cluster.running("testamf", "a"), 30.0)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("order", [(Operation.LOCK, "alpha"), (Operation.SI_SWAP, "raid")])
 @pytest.mark.parametrize("how", ["hangs", "dies"])
 def test_handover_completes_when_the_active_component_hangs_or_dies(pair, how, order):

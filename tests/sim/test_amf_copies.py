@@ -14,8 +14,6 @@ from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.notifier import BEGINS
 from tests.harness.failover import Failover
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = "service web {\n run = /bin/web\n}\n"
 UNIT = "service db {\n unit = db.service\n}\n"
 AGENT = "service db {\n agent = ocf:sim:Database\n}\n"
@@ -148,7 +146,6 @@ def test_renamed_service_is_not_taken_for_a_copy(conf, monkeypatch):
     assert not any("stop" in argv for argv in probes)
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("is_alone", [True, False], ids=["second program", "lone program"])
 def test_step_that_has_kept_its_old_name_is_no_copy_for_the_next_daemon(is_alone):
     confs = UNIT, UNIT.replace("}", " run = /bin/web\n}")
@@ -163,7 +160,6 @@ def test_step_that_has_kept_its_old_name_is_no_copy_for_the_next_daemon(is_alone
     assert health(cluster).state is Health.HEALTHY
 
 
-@pytest.mark.tier("release")
 def test_unit_that_another_service_runs_is_no_copy():
     cluster = started(UNIT)
     main = systemd(cluster, "alpha").unit("db.service").main
@@ -173,7 +169,6 @@ def test_unit_that_another_service_runs_is_no_copy():
     assert [one.state for one in cluster.health().services] == [Health.HEALTHY] * 2
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("is_added", [False, True], ids=["at start", "added"])
 @pytest.mark.parametrize("status", [1, 2, 3, 4, 5, 6, 7])
 def test_only_2_5_and_7_mean_that_a_probed_resource_does_not_run(status, is_added, monkeypatch):
@@ -184,7 +179,6 @@ def test_only_2_5_and_7_mean_that_a_probed_resource_does_not_run(status, is_adde
     assert ("stop" in actions) == (status not in (2, 5, 7))
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("status", [2, 3, 4, 5, 6])
 def test_start_stops_a_resource_whose_probe_is_unclear(status, monkeypatch):
     cluster = started(AGENT)
@@ -194,7 +188,6 @@ def test_start_stops_a_resource_whose_probe_is_unclear(status, monkeypatch):
     assert ("stop" in actions) == (status not in (2, 5))
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("is_added", [False, True], ids=["at start", "added"])
 def test_corrected_parameter_ends_the_failure_of_probe_and_stop(is_added, monkeypatch):
     cluster = started(WEB) if is_added else Failover(WEB + AGENT)
@@ -231,7 +224,6 @@ def test_second_copy_is_reported_and_left_running(conf):
     assert cluster.engine("beta").counters()["commands_failed"] == failures
 
 
-@pytest.mark.tier("release")
 def test_failed_periodic_probe_has_no_effect(monkeypatch):
     cluster = started(AGENT)
     actions = answer(cluster, "beta", monkeypatch, monitor=1)
@@ -240,7 +232,6 @@ def test_failed_periodic_probe_has_no_effect(monkeypatch):
     assert health(cluster).state is Health.HEALTHY
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize(("entity", "counts"), [("beta", (0, 1)), ("db", (0, 0))])
 def test_nothing_in_maintenance_is_probed(entity, counts, monkeypatch):
     cluster = started(UNIT)
@@ -254,7 +245,6 @@ def is_probe(command):
     return SHOW_ACTIVE_STATE[-1] in command.argv
 
 
-@pytest.mark.tier("release")
 def test_result_is_discarded_if_the_service_has_come_and_gone(monkeypatch):
     cluster = started(UNIT)
     guard, held = cluster.node("beta").guard, []
@@ -303,7 +293,6 @@ def serves_a_client(cluster, name):
     return systemd(cluster, name).unit("db.service").state == "active"
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("named", ["db.service", "db.socket"])
 def test_socket_starts_nothing_on_a_standby_or_a_lost_node(named):
     cluster = with_sockets(UNIT.replace("db.service", f"{named}\n stop = 3s"))
@@ -314,7 +303,6 @@ def test_socket_starts_nothing_on_a_standby_or_a_lost_node(named):
     assert [serves_a_client(cluster, name) for name in ("alpha", "beta")] == [False, True]
 
 
-@pytest.mark.tier("release")
 def test_status_names_a_socket_that_listens_on_a_standby():
     cluster = with_sockets(UNIT)
     systemd(cluster, "beta").start("db.socket")

@@ -67,7 +67,6 @@ def test_dead_disk_fails_over(case):
     assert site.recorded().count("start of step mount") == 2
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("case", CASES)
 def test_hung_read_degrades_the_service_and_stops_nothing(case):
     site = Site(nodes=3 if case == "reload" else 2)  # the harness reloads a file without two_node
@@ -82,8 +81,6 @@ def test_hung_read_degrades_the_service_and_stops_nothing(case):
     site.assert_undisturbed()
 
 
-@pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("is_repaired", [False, True])
 def test_survivor_without_quorum_keeps_the_service_until_it_can_fail_over(is_repaired):
     cluster = Failover(DB, nodes=2, keys=FENCE, quorum=TWO)
@@ -115,8 +112,6 @@ def test_hung_read_delays_no_move_and_is_not_repeated_for_the_next_mount():
     assert len(site.reads) == 1
 
 
-@pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("entity", ["alpha", "db"])
 @pytest.mark.parametrize("is_repaired", [False, True])
 def test_maintenance_postpones_the_failover(entity, is_repaired):
@@ -129,8 +124,6 @@ def test_maintenance_postpones_the_failover(entity, is_repaired):
     assert site.runs("db", "beta", within=16) is not is_repaired
 
 
-@pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("mount", "reads"),
     [
@@ -156,7 +149,6 @@ def test_old_guard_is_asked_only_after_its_upgrade():
     site.await_reads(1)
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("cause", ["stop", "guard"])
 def test_history_names_the_processes_that_are_killed_for_a_disk(cause):
     site = Site()

@@ -1,12 +1,9 @@
 """Services that share several disks do not wait for each other in a cycle."""
 
-import pytest
 
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover
 from tests.sim.test_amf_restarted_daemons import service
-
-pytestmark = pytest.mark.tier("ci")
 
 FIRST = "mount = /dev/sdb /srv"
 BOTH = f"{FIRST}\n mount = /dev/sdc /logs"
@@ -25,7 +22,6 @@ def test_three_services_with_two_disks_take_turns():
     assert len({*cluster.running("b"), *cluster.running("c")}) == 1, cluster.why("b") + cluster.why("c")
 
 
-@pytest.mark.tier("release")
 def test_holder_gets_a_further_disk_before_a_node_that_waits_for_the_holder():
     cluster = Failover(service("a", "beta alpha", FIRST)).start()
     assert cluster.runs("a", "beta")

@@ -13,8 +13,6 @@ from tests.harness.failover import NAMES, Failover
 from tests.sim.test_amf_disks import FENCE, confirm_off, health, waits
 from tests.sim.test_distribution import apply, make, started, write
 
-pytestmark = pytest.mark.tier("ci")
-
 DISK = "mount = /dev/sdb /srv"
 
 
@@ -42,7 +40,6 @@ def with_waiting_web(keys=FENCE):
     return cluster
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize(
     ("mount", "nodes"),
     [(DISK, "beta gamma alpha"), ("mount = UUID=0a1b /srv", "beta gamma"), (DISK, "beta")],
@@ -77,7 +74,6 @@ def test_status_names_the_service_that_has_the_disk():
     assert "in only one service" in web.next_step
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("name", ["alpha", "beta", "gamma"])
 def test_holder_keeps_the_disk_through_a_daemon_restart_and_a_reload(name):
     cluster = with_waiting_web()
@@ -87,7 +83,6 @@ def test_holder_keeps_the_disk_through_a_daemon_restart_and_a_reload(name):
     assert not cluster.wait(lambda: mounts(cluster) != {"alpha"}, 2)
 
 
-@pytest.mark.tier("release")
 def test_second_service_waits_for_a_lost_holder():
     cluster = with_waiting_web(keys=())
     cluster.node("alpha").power_off()

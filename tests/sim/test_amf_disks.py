@@ -12,8 +12,6 @@ from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.services.amf.fenced import device_keys
 from tests.harness.failover import NAMES, Failover
 
-pytestmark = pytest.mark.tier("ci")
-
 FILES = "service files {\n mount = /dev/sdb /srv\n run = /usr/sbin/smbd\n}\n"
 WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 FENCE = {"amf.fence": text("/usr/local/sbin/power-off")}
@@ -78,7 +76,6 @@ def test_takeover_waits_for_the_operator_and_other_services_do_not():
     assert cluster.runs("files", "beta", within=1)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("entity", ["db", "gamma"])
 def test_takeover_does_not_wait_for_a_change_that_maintenance_defers_in_another_service(entity):
     db = "service db {\n unit = db.service\n nodes = gamma beta\n}\n"
@@ -114,7 +111,6 @@ def test_unfenced_service_is_degraded_and_what_if_says_who_is_needed():
     assert notes == {"files": manual, "web": manual, "mail": "beta"}
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("keys", "release"),
     [
@@ -143,7 +139,6 @@ def test_node_is_fenced_once_and_powered_on_again(nodes):
     assert "Fencing alpha" not in "\n".join(cluster.log(2)).partition("Fenced alpha")[2]
 
 
-@pytest.mark.tier("release")
 def test_fence_that_is_not_required_is_retried_after_the_lease():
     cluster = started(keys=FENCE | {"amf.fence_required": text("no")})
     cluster.fence_devices.fails = True
@@ -173,7 +168,6 @@ def test_accepted_risk_is_healthy_and_waits_for_the_stop_timeout_of_the_mount():
     assert cluster.now - since == pytest.approx(30, abs=1)
 
 
-@pytest.mark.tier("release")
 def test_node_that_returns_ends_the_wait():
     cluster = without_alpha()
     cluster.node("alpha").start()
@@ -202,7 +196,6 @@ def test_node_that_cannot_run_the_service_does_not_block():
     assert cluster.runs("files", "alpha", within=LONG)
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("keys", [{}, WATCHDOG])
 def test_cluster_that_restarts_without_a_node_waits_even_with_a_watchdog(keys):
     cluster = started(keys=keys)
@@ -214,7 +207,6 @@ def test_cluster_that_restarts_without_a_node_waits_even_with_a_watchdog(keys):
     assert cluster.runs("files", "alpha", within=1)
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("restart", ["", "upgrade", "kill"])
 def test_service_moves_after_a_spare_node_is_lost(restart):
     cluster = started(nodes=5)
@@ -240,7 +232,6 @@ def test_holder_keeps_the_service_through_a_restart_of_its_daemon():
     assert cluster.runs("files", "beta", within=1)
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize(("keys", "resumes"), [({}, True), (WATCHDOG, False)])
 def test_last_holder_resumes_after_a_loss_of_quorum_unless_it_could_be_replaced(keys, resumes):
     cluster = started(keys=keys)
@@ -251,7 +242,6 @@ def test_last_holder_resumes_after_a_loss_of_quorum_unless_it_could_be_replaced(
     assert waits(cluster) is not resumes
 
 
-@pytest.mark.tier("release")
 def test_node_that_has_been_back_counts_again():
     cluster = started()
     cluster.node("gamma").power_off()
@@ -264,7 +254,6 @@ def test_node_that_has_been_back_counts_again():
     assert waits(cluster)
 
 
-@pytest.mark.tier("release")
 def test_waiting_service_can_be_moved_and_stopped():
     cluster = without_alpha()
     assert cluster.order(Operation.LOCK, "beta", at="beta") == "OK"
@@ -277,7 +266,6 @@ def test_waiting_service_can_be_moved_and_stopped():
     assert cluster.runs("files", "gamma", within=1)
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("name", ["files", "share"])
 def test_reload_that_removes_the_lost_node_or_renames_the_service_does_not_end_the_wait(name):
     cluster = without_alpha()
@@ -287,7 +275,6 @@ def test_reload_that_removes_the_lost_node_or_renames_the_service_does_not_end_t
     assert cluster.runs(name, "beta", within=1)
 
 
-@pytest.mark.tier("release")
 def test_reload_that_accepts_the_risk_ends_the_wait():
     cluster = without_alpha()
     cluster.reload(with_line("unfenced_takeover = yes") + WEB, at="beta")
@@ -302,7 +289,6 @@ def test_disk_that_is_added_while_a_node_is_lost_is_mounted():
     assert cluster.runs("files", "alpha", within=5)
 
 
-@pytest.mark.tier("release")
 def test_replica_runs_but_is_not_promoted_while_its_mount_waits():
     conf = FILES.replace(" mount", " agent = ocf:linbit:drbd drbd_resource=r0\n standby = all\n mount")
     cluster = Failover(conf).start()

@@ -12,8 +12,6 @@ from aisexec_tools.sim.plans.plan import parse
 from tests.conftest import variant
 from tests.harness.failover import NAMES, Failover
 
-pytestmark = pytest.mark.tier("ci")
-
 with_control = pytest.mark.parametrize("is_control", [False, variant(True)], ids=["case", "control"])
 
 FENCE = {"amf.fence": text("/usr/local/sbin/power-off")}
@@ -83,7 +81,6 @@ def assert_disk_moves_to_beta(cluster):
     assert mounted_on(cluster) == ["beta"]
 
 
-@pytest.mark.tier("release", after=1)
 @with_control
 @pytest.mark.parametrize("device", [DEVICE, UUID])
 def test_moved_mount_waits_for_the_slow_stop_of_its_old_service(device, is_control):
@@ -94,7 +91,6 @@ def test_moved_mount_waits_for_the_slow_stop_of_its_old_service(device, is_contr
     assert_disk_moves_to_beta(cluster)
 
 
-@pytest.mark.tier("release")
 @with_control
 @pytest.mark.parametrize("device", [DEVICE, UUID])
 def test_moved_mount_waits_for_the_maintenance_of_its_old_service(device, is_control):
@@ -131,7 +127,6 @@ def test_service_that_has_gained_a_node_fails_over_despite_a_deferred_change(is_
     assert cluster.runs("web", "beta")
 
 
-@pytest.mark.tier("release")
 @with_control
 def test_deferred_change_does_not_block_the_failover_of_a_service_with_the_same_agent(is_control):
     agent = "agent = ocf:sim:VirtualDomain port="
@@ -146,7 +141,6 @@ def test_deferred_change_does_not_block_the_failover_of_a_service_with_the_same_
     assert cluster.wait(lambda: cluster.running("vm2", "VirtualDomain") == ["alpha"], 20)
 
 
-@pytest.mark.tier("release")
 @with_control
 def test_removed_service_that_cannot_stop_blocks_no_failover(is_control):
     cluster = started(service("old", "agent = ocf:sim:Database", "stop = 3s") + WEB)
@@ -165,7 +159,6 @@ def test_removed_service_that_cannot_stop_blocks_no_failover(is_control):
 # Maintenance and order.
 
 
-@pytest.mark.tier("release")
 @with_control
 def test_failing_node_check_does_not_start_a_service_in_maintenance(is_control):
     check = "node_check disk {\n space = /srv 10%\n every = 1s\n}\n"
@@ -185,7 +178,6 @@ def test_change_of_a_needed_service_does_not_start_a_service_in_maintenance(is_c
     assert not cluster.wait(lambda: cluster.running("db", "unit"), 20)
 
 
-@pytest.mark.tier("release")
 @with_control
 def test_removed_service_stops_only_after_the_maintenance_of_the_cluster(is_control):
     cluster = started(DB + WEB)
@@ -197,7 +189,6 @@ def test_removed_service_stops_only_after_the_maintenance_of_the_cluster(is_cont
     assert cluster.wait(lambda: unit.state == "inactive", 10)
 
 
-@pytest.mark.tier("release")
 @with_control
 def test_removed_dependent_stops_before_its_changed_base(is_control):
     app = service("app", "run = /bin/app", "stop = /bin/stop-app", "with = base", "after = base")
@@ -208,7 +199,6 @@ def test_removed_dependent_stops_before_its_changed_base(is_control):
     assert not cluster.running("app")
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("successor", ["gamma", "alpha"])
 def test_failover_passes_over_a_standby_in_maintenance(successor):
     nodes = "nodes = alpha beta" + " gamma" * (successor == "gamma")
@@ -252,7 +242,6 @@ heal 11
 """
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize(
     "edit", ["rename base other", "nodes base 2", variant("with db web"), variant("with base web")]
 )

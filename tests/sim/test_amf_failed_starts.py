@@ -14,8 +14,6 @@ from aisexec_ipc.status.health import Health
 from tests.harness.failover import Failover, described
 from tests.harness.simulated import FAST
 
-pytestmark = pytest.mark.tier("ci")
-
 CALM = replace(FAST, token=1.0, consensus=1.2)
 FOREVER = 3600.0
 CAUSE = "program failed to start"
@@ -130,7 +128,6 @@ ENDS = {
 }
 
 
-@pytest.mark.tier("release", after=2)
 @pytest.mark.parametrize("event", ENDS)
 def test_failure_is_forgotten(event):
     site = Site(PAIR).fail_move()

@@ -15,8 +15,6 @@ from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import Failover
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 TWO = QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True)
 FENCE = {"amf.fence": text("/usr/local/sbin/power-off")}
@@ -134,7 +132,6 @@ def test_reboot_action_powers_the_node_off_and_then_on():
     assert cluster.fence_devices.switched == [("alpha", "off"), ("alpha", "on")]
 
 
-@pytest.mark.tier("release")
 def test_partition_during_maintenance_stops_and_fences_nothing():
     cluster = three(FENCE)
     assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
@@ -179,7 +176,6 @@ def test_node_lost_in_maintenance_keeps_its_services_until_declared_gone():
     assert cluster.runs("web", "beta", within=1.0)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("after", [0.01, 0.05])
 def test_node_lost_before_it_learns_that_maintenance_has_ended_is_waited_for(after):
     """The token is held by the node that sent last, so the command is still ordered in the old ring."""

@@ -12,8 +12,6 @@ from aisexec_tools.sim.cluster.software import Software
 from aisexec_tools.sim.guard.network import Network
 from tests.harness.failover import NAMES, Failover
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = """
 service web {
     run = /bin/web
@@ -215,7 +213,6 @@ def test_node_without_the_unit_is_no_target_until_it_is_installed():
     assert cluster.wait(lambda: cluster.running("web", "unit") == ["alpha"], 11)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("delay", [0.001, 0.004, 0.008])
 def test_attempt_to_start_a_missing_unit_does_not_make_the_node_fit(delay, monkeypatch):
     query = MissingUnits.query
@@ -233,7 +230,6 @@ def test_attempt_to_start_a_missing_unit_does_not_make_the_node_fit(delay, monke
     assert not [line for line in cluster.log(1) if "fit again" in line]
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("options", ["", "--quiet"])
 def test_check_that_asks_systemd_about_another_unit_runs(options):
     check = f"check = systemctl is-active {options} other.service\n every = 1s\n start = 2s"
@@ -264,7 +260,6 @@ def without_device(monkeypatch, is_missing, text=WEB):
     return cluster.start()
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("delay", [60, 4.5])
 def test_service_starts_and_is_healthy_when_its_device_appears_late(delay, monkeypatch):
     cluster = without_device(monkeypatch, lambda machine: machine.dead_links)
@@ -284,7 +279,6 @@ def test_earlier_step_may_create_the_device(monkeypatch):
     assert cluster.wait(lambda: software(cluster, "alpha").kernel.network.has("192.0.2.10/24"), 20)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("repair", ["script", "amf.conf"])
 def test_status_warns_while_a_check_keeps_leaving_processes(repair, monkeypatch):
     usual, leaves = Software._find, []

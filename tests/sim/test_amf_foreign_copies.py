@@ -11,8 +11,6 @@ from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.guard.processes import Process
 from tests.harness.failover import Failover
 
-pytestmark = pytest.mark.tier("release")
-
 DB = "service db {\n mount = /dev/sdb /srv\n run = /bin/db\n}\n"
 BARE = "service db {\n run = /bin/db\n}\n"
 VIRTUAL = "192.0.2.10/24"
@@ -196,7 +194,6 @@ def test_copy_changes_no_decision_beside_the_previous_release():
 # Later copies.
 
 
-@pytest.mark.tier("ci")
 def test_later_mount_is_only_reported_and_a_failover_waits_for_it():
     cluster = started()
     copy = mount(cluster, "gamma")
@@ -261,7 +258,6 @@ def test_known_copy_still_counts_if_the_mount_table_cannot_be_read(monkeypatch):
 # Addresses.
 
 
-@pytest.mark.tier("ci")
 def test_address_of_the_standby_is_reported_and_never_removed():
     cluster = Failover(ADDRESSED)
     network = kernel(cluster).network

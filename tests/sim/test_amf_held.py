@@ -14,8 +14,6 @@ from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.notifier import BEGINS
 from tests.harness.failover import Failover
 
-pytestmark = pytest.mark.tier("ci")
-
 TWO = QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True)
 FENCE = {"amf.fence": text("/bin/off"), "amf.fence_failed_stop": text("no")}
 """A slow stop is simulated as one that fails for a while, which must not get its node fenced."""
@@ -108,7 +106,6 @@ def test_daemon_that_was_back_late_restarts_services_again_after_a_term():
     assert cluster.runs("web", "alpha", within=0.5)
 
 
-@pytest.mark.tier("release")
 def test_service_is_restarted_while_its_node_waits_for_a_fence():
     cluster = pair()
     cluster.fence_devices.fails = True
@@ -132,7 +129,6 @@ def test_restart_limits_apply_without_quorum():
     assert cluster.runs("web", "alpha")
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("crashes", [False, True])
 def test_cut_off_node_restarts_a_service_only_until_its_lease_ends(crashes):
     cluster = Failover(WEB, 3).start()
@@ -175,7 +171,6 @@ def test_dependent_service_is_restarted_in_order_without_quorum():
     assert cluster.running("web") == cluster.running("files") == ["alpha"]
 
 
-@pytest.mark.tier("release")
 def test_primary_is_not_promoted_again_without_a_term():
     cluster = without_quorum(pair(WEB + DB))
     assert events(cluster, 0, "promoted")[-1] == ("promoted", "db", "pgsql", 1)
@@ -192,7 +187,6 @@ def service_alerts(cluster, since):
     return [one.content[-1] for one in found if one.event == BEGINS and one.content[2].startswith("service")]
 
 
-@pytest.mark.tier("release")
 def test_lasting_failures_are_alerted_without_quorum():
     cluster = without_quorum(pair("alert = /bin/page\n" + WEB + DB))
     since, guard = len(cluster.history.records), cluster.node("alpha").guard
@@ -218,7 +212,6 @@ def shut_down(cluster, seconds):
     node.leave()
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("nodes", [2, 3])
 def test_shutdown_hands_over_each_service_when_it_has_stopped(nodes):
     cluster = pair(WEB + SLOW) if nodes == 2 else Failover(WEB + SLOW, 3).start()
@@ -248,7 +241,6 @@ def test_shutdown_hands_over_a_primary():
     ]
 
 
-@pytest.mark.tier("release")
 def test_shutdown_continues_if_the_ring_changes():
     cluster = Failover(WEB + SLOW, 3).start()
     assert cluster.runs("slow", "alpha")
@@ -260,7 +252,6 @@ def test_shutdown_continues_if_the_ring_changes():
     assert events(cluster, since, "runs") == [("runs", "slow", "program", 2)]
 
 
-@pytest.mark.tier("release")
 def test_shutdown_does_not_wait_for_ever_for_a_dependent_on_another_node():
     shop = "service shop {\n run = /bin/shop\n after = web\n nodes = beta\n}\n"
     cluster = pair(WEB + shop)

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import signal
 
-import pytest
-
 from aisexec.services.base.programs import HUNG_BEFORE_EXEC, Ran, describe_failure
 from aisexec.services.failover.amf.drivers.ocf import describe_result
 from aisexec.services.fencing.fence_topology import Device
@@ -13,7 +11,6 @@ from aisexec.services.fencing.tasks import problem_of
 from tests.harness.failover import Failover
 
 
-@pytest.mark.tier("ci")
 def test_program_gets_its_start_timeout_and_moves_if_it_hangs_before_exec():
     cluster = Failover("service web {\n run = /bin/web\n start = 2s\n}\n")
     kernel = cluster.node("alpha").guard.kernel

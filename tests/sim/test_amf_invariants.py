@@ -13,8 +13,6 @@ from aisexec_ipc.layouts.amf import Admin, Entity
 from aisexec_tools.sim.services.amf.invariants import broken_invariants
 from tests.harness.failover import Failover
 
-pytestmark = pytest.mark.tier("ci")
-
 CONF = """
 service web {
     nodes = alpha beta

@@ -11,8 +11,6 @@ from aisexec_ipc.status.advice import Act
 from aisexec_ipc.status.health import Health
 from tests.harness.failover import NAMES, Failover
 
-pytestmark = pytest.mark.tier("ci")
-
 PAIR = {"nodes": 2, "quorum": QuorumOptions(two_node=True), "keys": {"quorum.two_node": u8(1)}}
 MOUNT, ADDRESS = "mount = /dev/sdb /srv", "address = 192.0.2.50/24"
 
@@ -101,7 +99,6 @@ def test_no_disk_is_mounted_over_a_copy_that_cannot_be_stopped(is_stray):
 # Leftovers.
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("owner", ["b", "c"], ids=["running service", "new service"])
 def test_every_node_prints_the_wait_and_its_advice_ends_it(owner):
     cluster = moved_in_maintenance(owner)
@@ -115,7 +112,6 @@ def test_every_node_prints_the_wait_and_its_advice_ends_it(owner):
     assert_disk_moves_only_after_maintenance(cluster)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("names", ["alpha", "beta", "alpha beta"])
 def test_wait_outlasts_daemon_restarts(names):
     cluster = started(with_step_in("a"), **PAIR)
@@ -165,7 +161,6 @@ def test_status_names_a_removed_service_that_maintenance_keeps_running():
     assert cluster.wait(lambda: not mounted_on(cluster), 5)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("owner", ["b", "c"], ids=["running service", "new service"])
 def test_node_of_the_previous_release_rejoins_during_a_wait(owner):
     cluster = moved_in_maintenance(owner)

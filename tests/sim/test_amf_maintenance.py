@@ -10,8 +10,6 @@ from tests.harness.failover import Failover
 from tests.harness.simulated import Client
 from tests.sim.test_amf_fencing import events
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 MOMENTS = [step * 0.0003 for step in range(16)]
 """Delays in seconds that span a few token rotations."""
@@ -43,10 +41,8 @@ def outcomes(scenario):
     return found
 
 
-@pytest.mark.tier("test")
 @pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("at", ["beta", "gamma"])
-@pytest.mark.tier("ci")
 def test_service_never_runs_twice_if_its_daemon_pauses_as_maintenance_ends(at):
     def scenario(moment):
         cluster = maintained()

@@ -42,7 +42,6 @@ def work(count):
     return counted
 
 
-@pytest.mark.tier("release")
 @pytest.mark.timeout(400)
 def test_no_function_does_quadratic_work():
     """Four times as many services cause 16 times the work in a function that scans them on each input."""
@@ -51,7 +50,6 @@ def test_no_function_does_quadratic_work():
     assert {name: (few[name], lines) for name, lines in many.items() if lines > 7 * few[name] + 600} == {}
 
 
-@pytest.mark.tier("release")
 def test_removal_of_addresses_does_no_quadratic_work():
     def removal(count):
         cluster = Failover(addresses(count))
@@ -68,7 +66,6 @@ def test_removal_of_addresses_does_no_quadratic_work():
     assert {name: (few[name], calls) for name, calls in many.items() if calls > 7 * few[name] + 100} == {}
 
 
-@pytest.mark.tier("ci")
 def test_reload_does_not_analyse_unchanged_steps():
     def analyses(count):
         cluster = ManyServices(count)
@@ -118,7 +115,6 @@ def lock_each(table):
     table.admin_stamps = Stamps(table.admin_time)
 
 
-@pytest.mark.tier("release")
 def test_a_lock_on_every_service_and_unit_is_restored():
     cluster = described(services(SERVICES_TESTED), 3)
     locked, restored = Table(cluster), Table(cluster)
@@ -145,8 +141,6 @@ def test_stopped_services_stay_stopped_after_a_restart_of_all_nodes():
     assert cluster.engine().table.admin == before
 
 
-@pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("excess", [0, 1])
 @pytest.mark.parametrize(("text", "tested"), [(services, SERVICES_TESTED), (addresses, ADDRESSES_TESTED)])
 def test_more_than_tested_causes_a_warning(text, tested, excess):

@@ -8,8 +8,6 @@ from aisexec_ipc.status.health import Health
 from tests.harness.failover import NAMES, Failover
 from tests.sim.test_amf_disks import FENCE, WEB, confirm_off, health, power_cycle
 
-pytestmark = pytest.mark.tier("ci")
-
 FILES = "service files {\n unit = srv.mount\n stop = 1s\n run = /bin/program\n}\n"
 DISK, NFS, UNKNOWN = "/dev/sdb", "nas:/srv", ""
 TAKEOVER = 12
@@ -42,7 +40,6 @@ def assert_waits_for_alpha(cluster):
     assert cluster.runs("files", "beta", within=2)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("sources", [(DISK, DISK, DISK), (DISK, NFS, NFS), (NFS, NFS, UNKNOWN)])
 def test_one_report_of_a_disk_makes_the_takeover_wait(sources):
     cluster = started(*sources)
@@ -60,7 +57,6 @@ def test_pool_of_the_zfs_agent_waits():
     assert_waits_for_alpha(cluster)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("source", "options"),
     [(NFS, {}), (DISK, {"keys": FENCE}), (DISK, {"conf": FILES.replace("}", "unfenced_takeover = yes\n}")})],
@@ -79,7 +75,6 @@ def test_node_examines_its_unit_before_a_takeover():
     assert_waits_for_alpha(cluster)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("damaged", ["", "beta"])
 def test_report_of_an_absent_node_is_stored_and_passed_on(damaged):
     cluster = started(DISK, NFS, NFS)

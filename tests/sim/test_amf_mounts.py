@@ -79,8 +79,6 @@ def test_busy_mount_is_awaited_and_its_users_are_named(monkeypatch, cause):
     assert script.cluster.health().services[0].state is Health.HEALTHY
 
 
-@pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("release", "setting", "is_fenced"),
     [
@@ -102,8 +100,6 @@ def test_failed_unmount_is_fenced_unless_the_guard_is_old_or_fencing_is_off(
     assert is_fenced or f"mount cannot be stopped: {USERS}" in script.shown()[0]
 
 
-@pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(("release", "is_fenced"), [("1.6.0", True), ("1.5.0", False)])
 @pytest.mark.parametrize("step", ["mount", "mount-2"])
 def test_mount_that_was_removed_from_the_file_is_awaited_and_fenced(monkeypatch, step, release, is_fenced):

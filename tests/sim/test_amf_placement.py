@@ -11,8 +11,6 @@ from aisexec_ipc.layouts.amf import Admin, Entity, HaState, Operation
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import NAMES, Failover, described
 
-pytestmark = pytest.mark.tier("ci")
-
 
 def conf(**services):
     """Return an amf.conf. Each argument holds the lines of a service, separated by semicolons."""

@@ -16,8 +16,6 @@ from aisexec_tools.sim.services.amf.program import AmfProgram
 from tests.harness.failover import NAMES, Failover
 from tests.sim.test_amf_fencing import FENCE, TWO
 
-pytestmark = pytest.mark.tier("ci")
-
 DB = """
 service db {
     address = 192.0.2.10/24

@@ -6,8 +6,6 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import SERVICE_NAME, Callbacks, Invoked, Operation
 from tests.harness.failover import NEEDED, Component, Failover
 
-pytestmark = pytest.mark.tier("ci")
-
 UNIT = """
             safSu = {0} {{
                 saAmfSUHostedByNode = {0}

@@ -9,8 +9,6 @@ from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover, described
 from tests.sim.test_amf_reports import ADDED, service
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = service("web", "run = /bin/web", "failback = yes")
 FAIL_OVER = 3
 
@@ -134,7 +132,6 @@ def test_error_is_cleared(monkeypatch):
     assert cluster.wait(lambda: not is_barred(), 0.2)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("kind", ["Hello", "Go", "NodeIdle", "EnterPhase", "AssignmentDone", "RenewLease"])
 def test_cluster_starts(monkeypatch, kind):
     cluster = Failover(WEB)
@@ -151,7 +148,6 @@ def test_cluster_starts(monkeypatch, kind):
     assert len(cluster.running("web")) == 1
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("kind", ["Hello", "Go", "ReleaseNode", "TableChecksum"])
 def test_service_fails_over(monkeypatch, kind):
     cluster, interception = running(monkeypatch, getattr(messages, kind), 3)

@@ -6,8 +6,6 @@ from aisexec_ipc.layouts.amf import Operation
 from tests.conftest import variant
 from tests.sim.test_amf_edits import FENCE, order, service, slow_down, started
 
-pytestmark = pytest.mark.tier("ci")
-
 OLD = service("old", "run = /bin/server", "stop = /bin/stop-server")
 AGENT = service("old", "agent = ocf:sim:Database")
 
@@ -28,7 +26,6 @@ def cluster():
     return cluster
 
 
-@pytest.mark.tier("release")
 def test_unit_waits_for_the_program_through_a_second_rename(cluster):
     cluster.reload(renamed())
     assert not cluster.wait(lambda: cluster.running("new", "unit"), 2)
@@ -46,7 +43,6 @@ def test_unit_waits_for_a_program_whose_command_another_service_runs_too():
     assert_starts_after_the_stop(cluster)
 
 
-@pytest.mark.tier("release")
 def test_program_waits_for_the_agent_but_other_services_do_not():
     cluster = started(AGENT + renamed("web", "unit = web.service"), FENCE)
     order(cluster, Operation.MAINTENANCE_ON, "alpha")

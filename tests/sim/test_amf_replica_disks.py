@@ -2,14 +2,10 @@
 
 from math import inf
 
-import pytest
-
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import NAMES, Failover
 from tests.sim.test_amf_fencing import FENCE, TWO
 from tests.sim.test_amf_promotion import DB, promoted
-
-pytestmark = pytest.mark.tier("ci")
 
 NO_DISK = "cannot store a promotion"
 
@@ -29,7 +25,6 @@ def fill_disk(cluster, name):
     cluster.pass_time(2)
 
 
-@pytest.mark.tier("release")
 def test_primary_returns_from_a_reboot_while_the_disk_of_its_replica_is_full():
     cluster = Failover(DB, 2, FENCE, quorum=TWO)
     primary = primary_of(cluster)
@@ -53,7 +48,6 @@ def test_replica_is_promoted_once_its_disk_has_room():
     assert cluster.wait(lambda: promoted(cluster) == [replica], 5)
 
 
-@pytest.mark.tier("release")
 def test_promotion_is_given_up_if_the_fault_shows_only_then():
     cluster = Failover(DB, 3)
     primary = primary_of(cluster)
@@ -63,7 +57,6 @@ def test_promotion_is_given_up_if_the_fault_shows_only_then():
     assert cluster.wait(lambda: promoted(cluster) == [worse], 10)
 
 
-@pytest.mark.tier("release")
 def test_primary_with_a_full_disk_stays_promoted_while_daemons_restart():
     cluster = Failover(DB, 3)
     primary = primary_of(cluster)

@@ -19,8 +19,6 @@ from tests.harness.failover import NAMES
 from tests.sim.test_amf_promotion import events, promoted
 from tests.sim.test_distribution import apply, make, request, write
 
-pytestmark = pytest.mark.tier("ci")
-
 
 def service(name, agent="pgsql port=1"):
     return f"service {name} {{\n agent = ocf:heartbeat:{agent}\n standby = all\n nodes = alpha beta\n}}\n"
@@ -85,7 +83,6 @@ def reboot(cluster, *names):
     cluster.pass_time(3 * SETTLING)
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("texts", [[PG], [WEB, PG], [service(name, "pgsql port=2") for name in ("db", "pg")]])
 def test_renamed_service_promotes_no_stale_replica(texts):
     cluster, primary, replica = started()
@@ -95,7 +92,6 @@ def test_renamed_service_promotes_no_stale_replica(texts):
     assert_waits_for(cluster, primary)
 
 
-@pytest.mark.tier("release")
 def test_rollback_of_a_rename_finds_the_newest_record():
     cluster, *nodes = started()
     edit(cluster, PG)
@@ -107,7 +103,6 @@ def test_rollback_of_a_rename_finds_the_newest_record():
     assert_waits_for(cluster, new)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("texts", [[COPY], [WEB, RENAMED_COPY], [PG.replace("heartbeat", "local")]])
 def test_copied_agent_promotes_no_stale_replica(texts):
     cluster, primary, replica = started()
@@ -118,7 +113,6 @@ def test_copied_agent_promotes_no_stale_replica(texts):
     assert_operator_chooses(cluster, name, replica)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("text", [COPY, RENAMED_COPY], ids=["copy", "renamed"])
 def test_primary_keeps_its_role_under_a_copied_agent(text):
     cluster, _, primary = started()
@@ -129,7 +123,6 @@ def test_primary_keeps_its_role_under_a_copied_agent(text):
     assert cluster.wait(lambda: promoted(cluster) not in ([], [primary]), 20)
 
 
-@pytest.mark.tier("release")
 def test_primary_of_other_data_is_not_current_under_a_copy_of_an_earlier_agent():
     cluster, primary, replica = started()
     leave_only_a_stale_replica(cluster, primary, replica)
@@ -140,7 +133,6 @@ def test_primary_of_other_data_is_not_current_under_a_copy_of_an_earlier_agent()
     assert "even if db has a primary now" in warning
 
 
-@pytest.mark.tier("release")
 def test_preview_says_that_the_rollback_of_an_agent_needs_the_operator():
     cluster, primary, _ = started()
     edit(cluster, COPY)
@@ -174,7 +166,6 @@ def test_power_loss_after_each_write_of_a_change_of_the_agent(has_primary):
     assert 4 < writes < 99
 
 
-@pytest.mark.tier("release")
 def test_operator_chooses_after_an_unclear_edit_and_after_each_rollback():
     cluster, _, replica = started()
     for name, port in (("pg", 2), ("db", 1), ("pg", 2)):
@@ -191,7 +182,6 @@ def test_operator_chooses_after_the_service_has_run_without_replicas():
     assert_operator_chooses(cluster, "db", primary)
 
 
-@pytest.mark.tier("release")
 def test_primary_that_is_given_other_data_is_not_current_for_it():
     cluster, primary, replica = started()
     other = service("other", "pgsql port=2")
@@ -214,7 +204,6 @@ def test_replica_that_misses_a_rename_deferred_by_maintenance_is_stale():
     assert_waits_for(cluster, primary)
 
 
-@pytest.mark.tier("release")
 def test_node_that_returns_with_the_old_name_and_record_is_not_promoted():
     cluster, primary, replica = started(3)
     cluster.node(replica).power_off()
@@ -252,7 +241,6 @@ def without_descriptions():
     return patch.object(data_updates, "assign_records", lambda table, time: None)
 
 
-@pytest.mark.tier("release")
 def test_rename_is_refused_while_an_absent_node_has_an_undescribed_record():
     with without_descriptions():
         cluster, _, _ = started(3)
@@ -282,7 +270,6 @@ def test_rename_by_a_restart_with_undescribed_records_is_unclear():
     assert_operator_chooses(cluster, "pg", replica)
 
 
-@pytest.mark.tier("release")
 def test_downgrade_after_a_rename_demotes_no_primary():
     cluster, _, _ = started(3)
     edit(cluster, PG)
@@ -317,7 +304,6 @@ def test_leftover_primary_counts_when_a_stopped_service_is_given_its_data():
     assert table.replica_record(table.cluster.groups[0]).current == {NAMES.index(primary) + 1}
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("in_one_edit", [False, True])
 def test_unreplicated_service_with_a_former_name_has_its_own_attributes(in_one_edit):
     cluster, _, _ = started()

@@ -15,8 +15,6 @@ from tests.harness.failover import NAMES
 from tests.sim.test_amf_promotion import DB, events, set_score
 from tests.sim.test_amf_stale_replicas import Database
 
-pytestmark = pytest.mark.tier("ci")
-
 
 @pytest.fixture
 def actions(monkeypatch):
@@ -40,7 +38,6 @@ def status(cluster):
     return cluster.health().services[0]
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("stages", [["overdue"], ["overdue", "timed out"]])
 def test_replica_that_cannot_reach_the_new_primary_is_no_target(actions, stages):
     cluster, old, new = pair(DB.replace("standby", "timeouts = notify=15s\nstandby"))
@@ -84,7 +81,6 @@ def test_negative_score_is_the_verdict_of_the_agent_and_names_the_log():
     assert [row.note for row in cluster.what_if(primary)] == ["nobody"]
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("is_current", [True, False])
 def test_primary_that_fails_to_restart_is_replaced_or_named(actions, is_current):
     cluster, primary, replica = pair()
@@ -117,7 +113,6 @@ def test_maintenance_does_not_end_after_a_switchover_by_hand(actions):
     assert events(cluster, begin) == []
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(("word", "name"), [("/bin/follow", "prepare"), ("start", "start")])
 def test_output_of_a_failure_is_logged_without_passwords(actions, monkeypatch, word, name):
     cluster, _, replica = pair(DB.replace("pgsql", "pgsql password=swordfish\nprepare = /bin/follow"))

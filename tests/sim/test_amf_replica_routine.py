@@ -12,8 +12,6 @@ from aisexec_tools.sim.cluster.software import Software
 from tests.sim.test_amf_promotion import DB
 from tests.sim.test_amf_stale_replicas import SETTLING, Database, RowsLostError
 
-pytestmark = pytest.mark.tier("ci")
-
 NOW = 1_800_000_000 * 10**9
 FOLLOWING = DB.replace("standby = all", "standby = all\n prepare = /bin/follow\n start = 60s")
 
@@ -140,7 +138,6 @@ def test_rows_are_lost_if_the_record_of_the_backup_is_restored():
         database.recover()
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("lost", [(0, 1), (1,)])
 def test_operator_chooses_the_replica_if_a_restored_node_has_lost_its_record(lost):
     database, new = restored_after_failover(restored_attributes, lost)
@@ -157,7 +154,6 @@ def test_operator_chooses_the_replica_if_a_restored_node_has_lost_its_record(los
     assert database.primaries == [new]
 
 
-@pytest.mark.tier("release")
 def test_excluding_the_absent_primary_does_not_make_a_stale_replica_current():
     database = Database("device")
     cluster, (stale,) = database.cluster, database.others

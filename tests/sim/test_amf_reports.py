@@ -207,8 +207,6 @@ def test_transition_survives_a_disturbance(transition, disturbance, nodes, step)
     assert run_scenario(transition, disturbance, nodes, step)
 
 
-@pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("reloader", [*NAMES[:2], pytest.param(None, id="new ring")])
 def test_service_does_not_fail_back_to_a_node_that_is_shutting_down(reloader):
     web = service("web", "run = /bin/web", "failback = yes", nodes="gamma beta")

@@ -11,8 +11,6 @@ from tests.harness.failover import Failover, described
 from tests.sim.test_amf_held import FENCE, TWO, events, without_quorum
 from tests.sim.test_amf_promotion import promoted
 
-pytestmark = pytest.mark.tier("ci")
-
 PROGRAM = "run = /bin/program"
 REPLICAS = "agent = ocf:heartbeat:pgsql\n standby = all"
 
@@ -78,7 +76,6 @@ def test_planned_restart_is_passed_on(cause):
     cluster.assert_started_after_db("near", "far")
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("middle", ["alpha", "beta"])
 @pytest.mark.parametrize("last", ["alpha", "beta"])
 def test_chain_starts_again_in_order(middle, last):
@@ -100,7 +97,6 @@ def test_every_copy_of_a_dependent_restarts():
     assert cluster.starts() == {"db": 1, "app": 2}
 
 
-@pytest.mark.tier("release")
 def test_only_the_primary_passes_its_restart_on():
     cluster = Watched(service("db", "alpha beta", steps=REPLICAS) + NEAR + FAR)
     (primary,) = promoted(cluster)
@@ -110,7 +106,6 @@ def test_only_the_primary_passes_its_restart_on():
     assert cluster.starts(15) == ALL_ONCE | {"db": 2}
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("nodes", ["alpha beta", "beta alpha"])
 def test_dependent_with_replicas_gets_a_primary_again(nodes):
     cluster = Watched(DB + service("app", nodes, "db", REPLICAS))
@@ -153,7 +148,6 @@ INTERRUPTIONS = {
 }
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("interruption", INTERRUPTIONS)
 def test_interruption_after_a_restart_causes_no_other(interruption):
     cluster = Watched(nodes=3)
@@ -163,7 +157,6 @@ def test_interruption_after_a_restart_causes_no_other(interruption):
     assert cluster.starts(6) - Counter(["added"]) == ALL_ONCE
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.tier("all", after=5)
 @pytest.mark.parametrize("interruption", INTERRUPTIONS)
 @pytest.mark.parametrize("delay", [-0.1, -0.8, 0, 0.003, 0.01, 0.03, 0.06])
@@ -176,7 +169,6 @@ def test_interrupted_restart_is_completed(interruption, delay):
     cluster.assert_started_after_db("near", "far")
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("alone", [1, 2])
 def test_restart_in_another_partition_is_passed_on_after_the_merge(alone):
     cluster = Watched(nodes=3)
@@ -190,7 +182,6 @@ def test_restart_in_another_partition_is_passed_on_after_the_merge(alone):
     cluster.assert_started_after_db("near", "far")
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("node", ["alpha", "beta"])
 @pytest.mark.parametrize("delay", [0.01, 0.35])
 def test_crash_during_a_restart_of_one_of_two_daemons(node, delay):

@@ -7,8 +7,6 @@ from tests.conftest import variant
 from tests.harness.failover import NAMES, Failover
 from tests.sim.test_amf_disks import confirm_off, power_cycle
 
-pytestmark = pytest.mark.tier("ci")
-
 MOUNT = "mount = /dev/sdb /srv"
 
 
@@ -60,7 +58,6 @@ def test_unrelated_steps_start_after_all_daemons_have_restarted(how):
     assert mounted_on(cluster) == ["alpha"]
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("note", NOTES)
 def test_moved_disk_waits_after_all_daemons_have_restarted(note):
     cluster, _ = with_leftover_disk("mount = UUID=1 /srv")
@@ -100,7 +97,6 @@ def test_node_that_has_missed_the_move_of_a_disk_and_its_return_waits():
     assert cluster.wait(lambda: mounted_on(cluster) == ["beta"], 10)
 
 
-@pytest.mark.tier("release")
 def test_service_moves_while_a_node_in_maintenance_is_absent():
     cluster = Failover(service("db", "alpha beta") + service("web", "gamma beta"), 5).start()
     assert cluster.runs("web", "gamma")
@@ -121,7 +117,6 @@ EDITS = {
 }
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("edit", EDITS)
 @pytest.mark.parametrize("note", ["whole", "missing"])
 def test_disk_of_two_services_is_mounted_once_after_its_holder_restarts(edit, note):
@@ -141,7 +136,6 @@ def test_disk_of_two_services_is_mounted_once_after_its_holder_restarts(edit, no
     assert mounted_on(cluster)
 
 
-@pytest.mark.tier("release")
 def test_moved_disk_waits_for_a_lost_node_that_has_reported_it():
     cluster = Failover(service("a", "alpha", MOUNT) + service("b", "beta gamma"), 3).start()
     assert cluster.runs("a", "alpha")
@@ -158,7 +152,6 @@ def test_moved_disk_waits_for_a_lost_node_that_has_reported_it():
     assert cluster.wait(lambda: cluster.running("b"), 20), cluster.why("b", "beta")
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize(("change", "end"), [("reload", "return"), ("restart", "confirm-off")])
 def test_former_host_of_a_disk_outlasts_restarts_until_it_has_let_go(change, end):
     cluster = Failover(service("a", "alpha", MOUNT) + service("b", "beta gamma"), 3)

@@ -22,8 +22,6 @@ from aisexec_ipc.status.advice import bring_back, confirm_off
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import NAMES, Failover
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = """
 service web {
     run = /usr/sbin/nginx -g "daemon off;"
@@ -158,7 +156,6 @@ def test_process_that_died_during_the_daemon_restart_is_restarted():
     assert cluster.runs("web", "alpha", within=2.0)
 
 
-@pytest.mark.tier("release")
 def test_service_in_maintenance_survives_two_daemon_restarts_in_a_partition():
     cluster = make()
     assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"

@@ -15,8 +15,6 @@ from tests.sim.test_amf_fitness import software, starts
 from tests.sim.test_amf_promotion import DB
 from tests.sim.test_amf_stale_replicas import Database
 
-pytestmark = pytest.mark.tier("ci")
-
 READY = "node_check ready {\n run = /bin/ready\n every = 500ms\n timeout = 60s\n}\n"
 ELECTED = READY + """
 alert = /bin/page
@@ -89,7 +87,6 @@ def test_service_follows_the_leader_and_is_healthy():
     assert {kind for _, kind, _ in sent(cluster)} == {"service_moved"}
 
 
-@pytest.mark.tier("release")
 def test_service_without_a_leader_has_failed():
     cluster = led_by_beta()
     elect(cluster)
@@ -119,7 +116,6 @@ def test_second_leader_moves_nothing():
     assert starts(cluster, "address") == ["beta"]
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("keeps_claiming", [False, True])
 def test_last_result_of_an_elector_that_stops_slowly_is_no_claim(keeps_claiming):
     cluster = led_by_beta(ELECTED.replace("copies = all", "copies = all\nstop = 15s"))
@@ -139,7 +135,6 @@ def test_last_result_of_an_elector_that_stops_slowly_is_no_claim(keeps_claiming)
     assert keeps_claiming or sent(cluster) == alerts
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("order", ["", "after = elector"])
 @pytest.mark.parametrize("act", ["standby", "shutdown", "power"])
 def test_leaders_node_leaves_before_another_is_elected(act, order):
@@ -157,7 +152,6 @@ def test_leaders_node_leaves_before_another_is_elected(act, order):
     assert cluster.runs("app", "alpha", within=20 if act == "power" else 1)
 
 
-@pytest.mark.tier("release")
 def test_daemon_restarts_and_a_changed_check_stop_nothing():
     cluster = led_by_beta(nodes=3)
     for name in ("alpha", "beta"):
@@ -168,7 +162,6 @@ def test_daemon_restarts_and_a_changed_check_stop_nothing():
     assert starts(cluster, "address") == cluster.running("db", "address") == ["beta"]
 
 
-@pytest.mark.tier("release")
 def test_restart_of_both_daemons_stops_nothing():
     cluster = led_by_beta()
     for node in cluster.nodes.values():
@@ -177,7 +170,6 @@ def test_restart_of_both_daemons_stops_nothing():
     assert starts(cluster, "address") == cluster.running("db", "address") == ["beta"]
 
 
-@pytest.mark.tier("release")
 def test_daemon_restart_during_the_stop_starts_nothing_on_the_former_leader():
     cluster = led_by_beta(ELECTED.replace("fall = 2", "fall = 6"))
     before, plan = starts(cluster), dict(cluster.engine().table.plan)
@@ -189,7 +181,6 @@ def test_daemon_restart_during_the_stop_starts_nothing_on_the_former_leader():
     assert (starts(cluster), cluster.running("db", "address")) == (before, [])
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("line", ["with = elector", "with = db"])
 def test_failed_node_check_takes_no_needed_service_from_the_leader(line):
     files = "node_check disk {\n space = /srv 1G\n}\nservice files {\n run = /bin/files\n}\n"
@@ -244,7 +235,6 @@ def test_one_ready_standby_is_enough_for_an_election():
     assert cluster.order(Operation.LOCK, "beta") == "OK"
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("act", ["power_off", "leave"])
 def test_takeover_check_of_a_replica_blocks_only_planned_moves(act):
     database = Database("fenced", READY + DB.replace("standby =", "takeover_check = ready\nstandby ="))
@@ -349,7 +339,6 @@ def test_failback_waits_for_the_takeover_check():
     assert cluster.runs("web", "alpha", within=2)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("is_absent", [False, True])
 def test_options_are_accepted_while_a_node_may_run_the_previous_release(is_absent):
     cluster = Failover("service web {\n run = /bin/web\n}\n")

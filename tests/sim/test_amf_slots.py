@@ -13,8 +13,6 @@ from aisexec_tools.sim.cluster.software import Software
 from tests.harness.failover import Failover
 from tests.harness.simulated import FAST
 
-pytestmark = pytest.mark.tier("ci")
-
 COUNT = 8
 
 

@@ -8,8 +8,6 @@ from aisexec_tools.sim.cluster.history import Notified, Violation
 from aisexec_tools.sim.services.amf import one_active
 from tests.harness.failover import Failover
 
-pytestmark = pytest.mark.tier("ci")
-
 PROGRAM = "service two {\n run = /usr/sbin/nginx\n address = 192.0.2.100/24\n}\n"
 TWO_SERVICES = "service all {\n run = /usr/sbin/cron\n}\n" + PROGRAM.replace(
     "}", " with = all\n after = all\n}"

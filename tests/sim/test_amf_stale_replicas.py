@@ -24,8 +24,6 @@ from tests.harness.failover import NAMES, Failover
 from tests.sim.test_amf_fencing import FENCE, TWO
 from tests.sim.test_amf_promotion import DB, promoted
 
-pytestmark = pytest.mark.tier("ci")
-
 DEVICE = DeviceOptions(
     votes=1, timeout=round(Arbiter.TRUST * 1000), sync_timeout=round(Arbiter.SILENCE * 2000)
 )
@@ -280,7 +278,6 @@ def test_majority_promotes_a_current_replica_after_all_nodes_lost_power():
     database.work(1)
 
 
-@pytest.mark.tier("release")
 def test_gone_does_not_promote_a_replica_whose_unfenced_primary_may_have_continued():
     database = Database("two")
     database.cluster.partition([1], [2])

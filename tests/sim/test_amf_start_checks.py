@@ -17,8 +17,6 @@ from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.software import Software
 from tests.harness.failover import NAMES, Failover, described
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = "service web {\n run = /bin/web\n}\n"
 AGENT = "service web {\n agent = ocf:heartbeat:Dummy\n}\n"
 COPIES = "service pool {\n run = /bin/pool\n copies = all\n}\n"

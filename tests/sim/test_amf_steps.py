@@ -11,8 +11,6 @@ from aisexec_ipc.layouts.amf import Entity, Operation, Presence
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import NAMES, Failover
 
-pytestmark = pytest.mark.tier("ci")
-
 DB = """
 service db {
     address = 192.0.2.10/24
@@ -93,7 +91,6 @@ def test_service_with_only_an_address_moves_when_its_check_fails():
     assert cluster.wait(lambda: cluster.running("ip", "address") == ["beta"], 3)
 
 
-@pytest.mark.tier("release")
 def test_maintenance_postpones_the_remaining_stops_of_a_recovery(cluster):
     """One step has failed, and the last of the steps after it cannot be stopped for a while."""
     programs = cluster.node("alpha").guard
@@ -121,7 +118,6 @@ def test_busy_file_system_blocks_the_move_and_why_names_its_user():
     assert cluster.running("db", "mount") == ["beta"]
 
 
-@pytest.mark.tier("release")
 def test_failover_waits_for_an_agents_stop():
     agents = ["Filesystem", "IPaddr2", "pgsql"]
     cluster = Failover("service db {\n" + "".join(f"agent = ocf:heartbeat:{one}\n" for one in agents) + "}")
@@ -345,7 +341,6 @@ def steps_on_beta(log):
     return [f"{name[4:]} of {service}" for name, service in log.with_services() if name.startswith("beta")]
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("how", ["standby", "reboot"])
 def test_copies_on_a_returning_node_start_in_order_and_are_active_only_once_they_run(how):
     """The other nodes run all three services, so the scheduler assigns them at the same time."""

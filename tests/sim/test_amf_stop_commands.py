@@ -11,8 +11,6 @@ from aisexec_tools.sim.plans.mutations import MUTATIONS
 from tests.harness.failover import NAMES, Failover
 from tests.sim.test_amf_stops import FENCE
 
-pytestmark = pytest.mark.tier("ci")
-
 SERVICES = """
 service web {
     run = /bin/container run
@@ -52,7 +50,6 @@ def test_takeover_waits_for_a_slow_stop_command_as_predicted():
     assert cluster.now - cut == pytest.approx(expected["web"], abs=0.5)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("lines", "seconds"),
     [("stop = /bin/halt", 30), ("stop = 5s", 0), ("cleanup = /bin/clean", 10), ("stop = x\ncleanup = y", 40)],
@@ -73,7 +70,6 @@ def test_node_that_returns_stops_a_container_that_it_should_not_run():
     assert cluster.wait(lambda: containers(cluster) == ["alpha"], 5)
 
 
-@pytest.mark.tier("release")
 def test_member_whose_stop_command_fails_is_fenced():
     cluster = started(FENCE)
     cluster.node("alpha").guard.inject("stuck", "web", 1000)
@@ -82,7 +78,6 @@ def test_member_whose_stop_command_fails_is_fenced():
     assert cluster.fence_devices.switched == [("alpha", "off")]
 
 
-@pytest.mark.tier("release")
 def test_guard_learns_the_command_of_a_container_that_release_140_has_started():
     with MUTATIONS["amf-only-client-killed"].apply():
         cluster = started()

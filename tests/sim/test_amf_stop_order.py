@@ -121,8 +121,6 @@ def test_plan_of_a_long_chain_fits_into_a_request():
     assert AFTER_CHARACTERS_MAX < len(encode(StopPlan("", "", 0, after, 1.0))) < 2 * AFTER_CHARACTERS_MAX
 
 
-@pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("bodies", "ordered", "of_node"),
     [
@@ -193,8 +191,6 @@ def extra_wait_for_nfs(cluster):
     return cluster.now - begin
 
 
-@pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("missing_on", [(), ("alpha",)])
 def test_only_the_unit_without_processes_is_awaited_even_by_a_node_that_lacks_it(missing_on):
     assert extra_wait_for_nfs(with_nfs(missing_on=missing_on)) == pytest.approx(8, abs=0.2)

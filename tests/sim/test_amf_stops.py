@@ -25,8 +25,6 @@ from tests.harness.failover import NAMES, Failover
 from tests.sim.test_fence_levels import levels
 from tests.sim.test_rehearsal import cluster as files_of
 
-pytestmark = pytest.mark.tier("ci")
-
 SERVICES = """
 service web {
     run = /usr/sbin/nginx
@@ -99,7 +97,6 @@ def test_node_that_rejoins_during_a_slow_stop_keeps_the_service_until_it_has_sto
     assert len(where(cluster, "vm")) == 1
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("nodes", [2, 3])
 def test_member_that_cannot_stop_is_fenced_once(nodes):
     cluster = started(FENCE, nodes, quorum=QuorumOptions(two_node=nodes == 2))
@@ -146,7 +143,6 @@ def test_member_that_is_not_fenced_blocks_its_service_and_says_why(case):
     )
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(("breaker", "is_fenced"), [(TieBreaker.LOWEST, False), (TieBreaker.HIGHEST, True)])
 def test_member_that_breaks_the_tie_is_not_fenced(breaker, is_fenced):
     cluster = started(FENCE, 2, quorum=QuorumOptions(tie_breaker=breaker, configured_tie_breaker=breaker))
@@ -189,7 +185,6 @@ def test_member_that_cannot_stop_is_powered_off_by_a_later_level():
     assert seconds_until_taken_over(cluster, "db", cluster.now) < 6
 
 
-@pytest.mark.tier("release")
 def test_watchdog_resets_a_member_that_cannot_stop():
     cluster = started(WATCHDOG)
     fail_to_stop(cluster)
@@ -209,7 +204,6 @@ def test_watchdog_is_proof_after_twice_its_timeout(keys):
     assert 12 < seconds_until_taken_over(cluster, "vm", cluster.now) < 18
 
 
-@pytest.mark.tier("release")
 def test_isolated_node_that_stops_in_time_is_not_reset():
     cluster = started(WATCHDOG)
     cluster.partition([1], [2, 3])
@@ -333,7 +327,6 @@ def test_agent_that_is_moved_while_it_waits_to_restart_does_not_start():
     assert [one.incarnation[0] for one in later if one.event == "runs" and "=db" in one.content[0]] == [2]
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("is_cut_off", [False, True])
 def test_step_that_moves_into_a_new_service_stops_before_it_starts_there(is_cut_off):
     old = "service web {\n nodes = beta\n run = /bin/web\n run = /bin/cache\n}\n"

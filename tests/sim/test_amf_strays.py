@@ -8,8 +8,6 @@ from aisexec.config.types.quorum import QuorumOptions
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover
 
-pytestmark = pytest.mark.tier("ci")
-
 TWO = QuorumOptions(expected_votes=2, two_node=True)
 DB = """
 service db {

@@ -9,8 +9,6 @@ from tests.conftest import variant
 from tests.harness.failover import Failover
 from tests.sim.test_amf_edits import FENCE, order, restart_daemon, service, started
 
-pytestmark = pytest.mark.tier("ci")
-
 DB = service("db", "agent = ocf:sim:Database", "stop = 3s")
 WEB = service("web", "nodes = gamma alpha beta", "run = /bin/web")
 NEW = service("new", "unit = new.service")
@@ -32,7 +30,6 @@ def cluster():
     return cluster
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("restarted", ["", "alpha", variant("beta")])
 def test_service_of_another_node_moves_to_a_free_node(cluster, restarted):
     if restarted:
@@ -50,7 +47,6 @@ def test_restarted_daemon_keeps_the_service_until_it_has_stopped(cluster):
     assert cluster.wait(lambda: cluster.running("db", "Database") == ["beta"], 60), cluster.why("db")
 
 
-@pytest.mark.tier("release")
 def test_wait_for_a_guard_that_does_not_say_what_it_holds_is_named(cluster, monkeypatch):
     monkeypatch.setattr(type(cluster.node("alpha").guard), "unstopped", [])
     restart_daemon(cluster, "alpha")
@@ -115,7 +111,6 @@ def assert_others_fail_over(cluster):
     assert cluster.wait(lambda: cluster.running("ip", "address") == ["beta"], 5), cluster.why("ip", "beta")
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("fault", ["cut", "crash"])
 def test_released_node_that_returns_stuck_blocks_only_its_service(fault):
     cluster = released_while_stuck(fault)
@@ -142,7 +137,6 @@ def test_successor_of_a_stuck_unit_restarts_in_place():
     assert cluster.wait(lambda: cluster.running("db", "Database") == ["alpha", "beta"], 20), cluster.why("db")
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("moment", [variant("joined"), variant("sent"), "delivered"])
 @pytest.mark.parametrize("fault", [*map(variant, ["alpha", "beta", "guard", "reload"]), "alpha beta gamma"])
 def test_interrupted_return_of_a_stuck_node(fault, moment):

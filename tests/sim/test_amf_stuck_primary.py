@@ -11,8 +11,6 @@ from tests.sim.test_amf_promotion import promoted
 from tests.sim.test_amf_replica_disks import primary_of
 from tests.sim.test_amf_stale_replicas import Database
 
-pytestmark = pytest.mark.tier("ci")
-
 STEPS = "address = 192.0.2.10/24", "agent = ocf:heartbeat:pgsql", "standby = all", "stop = 2s"
 DB = service("db", "nodes = alpha beta", *STEPS)
 
@@ -36,7 +34,6 @@ def fail_to_stop(cluster, primary, fault="wedged"):
     return "beta" if primary == "alpha" else "alpha"
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("fault", ["wedged", "stuck"])
 def test_replica_that_was_away_from_a_stuck_primary_is_not_promoted(fault):
     # The failed stop of the second agent keeps the first from being demoted.

@@ -11,8 +11,6 @@ from aisexec_tools.sim.cluster.software import Software
 from tests.harness.failover import Failover
 from tests.harness.simulated import FAST
 
-pytestmark = pytest.mark.tier("ci")
-
 
 def alone(lines):
     return Failover(f"service web {{\n{lines}\n}}", 1, settings=replace(FAST, token=3.0, consensus=3.6))

@@ -20,8 +20,6 @@ from aisexec_tools.sim.services.amf.snapshot import hold
 from tests.harness.failover import Failover, described
 from tests.harness.simulated import Client
 
-pytestmark = pytest.mark.tier("ci")
-
 DB = "service db {\n run = /usr/bin/db\n}\n"
 TWO = QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True)
 KEYS = {"quorum.expected_votes": u32(2), "quorum.two_node": u8(1)}
@@ -227,7 +225,6 @@ def test_disabling_fence_required_applies_once_the_lost_node_is_confirmed_off():
     assert cluster.wait(lambda: not cluster.engine("beta")._ledger.decision.requires_fence, 10.0)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("name", ["alpha", "1"])
 def test_node_removed_from_the_nodelist_can_be_declared_gone(name):
     cluster = with_a_fence_that_fails()
@@ -344,7 +341,6 @@ def test_locks_of_a_leaving_node_are_held_until_its_services_have_stopped():
     assert "beta" not in cluster.running("db")
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("drawn", [402500, 402509])
 def test_comparing_configurations_does_not_split_the_ring(drawn):
     """Both nodes force a new ring, one just after the other."""
@@ -401,7 +397,6 @@ heal 20
 """
 
 
-@pytest.mark.tier("release")
 def test_nodes_that_each_deliver_only_their_own_report_in_a_split_do_not_both_become_active():
     history = run(parse(REGISTRATIONS_CROSS_A_SPLIT)).history
     roles = [one for one in history.records if isinstance(one, Notified) and one.event == "role"]

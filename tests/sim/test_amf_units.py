@@ -6,8 +6,6 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import Failover
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = """
 service web {
     unit = nginx.service

@@ -12,8 +12,6 @@ from aisexec_tools.sim.cluster.run import Simulation
 from aisexec_tools.sim.plans.plan import parse
 from aisexec_tools.sim.services.kv.recorded import observed
 
-pytestmark = pytest.mark.tier("ci")
-
 
 def put(at, node, size=0):
     client = f"{node} {round(at * 100)}"
@@ -85,7 +83,6 @@ def test_ring_numbers_lost_with_a_hung_disk_do_not_let_an_older_state_win():
     assert (run.has_served(22), run.keys) == (True, {3})
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("cluster", [PAIR, DEVICE], ids=["fenced", "quorum device"])
 def test_two_disks_that_hang_in_turn_do_not_let_an_older_state_win(cluster):
     plan = cluster + "3 stall 2 15\n" + put(4, 1) + "17 stall 1 12\n20 crash 2\n20.5 start 2\n"
@@ -124,7 +121,6 @@ def time_of_first(handler, plan, until):
     return times[0]
 
 
-@pytest.mark.tier("release")
 @pytest.mark.tier("all", after=2)
 @pytest.mark.parametrize("delay", [0, 0.002, 0.004, 0.01, 0.5, 1.5])
 @pytest.mark.parametrize("nodes", [(1, 2, 3), (3,)], ids=["all", "full disk"])

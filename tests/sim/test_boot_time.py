@@ -15,8 +15,6 @@ from aisexec_tools.sim.cluster.boots import boot
 from aisexec_tools.sim.plans.world import TAKEOVER, TIMEOUTS
 from tests.harness.failover import Failover
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 SETTINGS = Settings(**{**TIMEOUTS, "seqno_unchanged_const": 3})
 BOOT_TIME = 40
@@ -97,7 +95,6 @@ def test_time_for_an_unseen_node_counts_from_the_start_of_the_longest_running_me
     assert_is_fenced_at(cluster, began + BOOT_TIME)
 
 
-@pytest.mark.tier("release", after=2)
 @pytest.mark.parametrize("interruption", ["none", "restart", "both restart", "crash", "power", "reload"])
 def test_time_counts_from_a_shutdown_that_only_another_member_saw(interruption):
     cluster = running()

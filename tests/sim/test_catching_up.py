@@ -147,7 +147,7 @@ def test_volatile_queues_and_checkpoints_wait_only_while_the_journal_is_loading(
     assert seen == [[[errno.EAGAIN, errno.EAGAIN, 0, 0]], [[0, 0, 0, 0]]]
 
 
-@pytest.mark.tier("release")
+@pytest.mark.tier("ci")
 def test_newer_epoch_of_a_loading_node_wins_over_the_node_that_was_given_up():
     alone = "2 leave 1\n" + client(3, 2, "put a 0") + "4 unplug 2\n5 start 1\n" + client(11, 1, "put g 0")
     both = "12 crash 1\n12 slow-data 1 0.3\n13 start 2\n22 start 1\n" + client(31, 1, "read")
@@ -158,7 +158,6 @@ def test_newer_epoch_of_a_loading_node_wins_over_the_node_that_was_given_up():
 
 
 @pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("content", [b"", b"0\n", b"99999\n"])
 def test_node_loads_in_the_background_whatever_the_epoch_file_says(content):
     steps = "2 slow-data 3 0.2\n3 leave 3\n4 start 3\n" + client(4.5, 2, "put a 0")

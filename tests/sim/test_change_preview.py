@@ -7,13 +7,10 @@ import pytest
 from aisexec_ipc.layouts.amf import Operation
 from tests.sim.test_distribution import make, request, started, write
 
-pytestmark = pytest.mark.tier("ci")
-
 BOTH = "service db {\n run = /bin/db\n}\nservice web {\n run = /bin/web\n with = db\n after = db\n}\n"
 CHANGED, RENAMED = BOTH.replace("/bin/db", "/bin/db -v"), BOTH.replace(" db", " pg")
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("maintained", "text", "expected"),
     [

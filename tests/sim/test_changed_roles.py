@@ -24,8 +24,6 @@ from aisexec_tools.sim.programs.program import Pending, pack
 from aisexec_tools.sim.services.amf import one_active
 from tests.sim.test_outdated_knowledge import PROGRAM, STARTED, THREE, define
 
-pytestmark = pytest.mark.tier("ci")
-
 ROLLED_BACK = f"""{THREE}heal 22
 {STARTED}1 use 1 10 amf
 4 leave 3

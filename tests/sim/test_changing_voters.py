@@ -24,8 +24,6 @@ from aisexec_tools.sim.programs import device
 from aisexec_tools.sim.programs.program import Pending, pack
 from aisexec_tools.sim.services.lck import exclusion
 
-pytestmark = pytest.mark.tier("ci")
-
 LINGERING_VOTE = """
 seed 1
 nodes 1 2

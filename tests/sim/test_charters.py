@@ -12,8 +12,6 @@ from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import NAMES, Failover
 from tests.sim.test_ledger import WEB, ledger, power_off, running, stored
 
-pytestmark = pytest.mark.tier("ci")
-
 FENCE = {"amf.fence": text("/usr/local/sbin/power-off")}
 
 
@@ -29,7 +27,6 @@ def with_voter(voter, *, can_fence):
     return cluster, first, second
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("can_fence", [True, False])
 @pytest.mark.parametrize("voter", ["alpha", "gamma"])
 def test_voter_without_services_does_not_release_a_node_whose_fence_fails(voter, can_fence):
@@ -78,7 +75,6 @@ def test_maintenance_that_too_few_disks_have_is_not_acknowledged_while_a_ring_fo
     assert "not enough nodes have stored it" in cluster.order(Operation.MAINTENANCE_ON, "cluster")
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("late", ["gamma", "delta"])
 def test_three_intact_disks_of_five_serve_beside_a_new_one(late):
     cluster = running(5)

@@ -19,8 +19,6 @@ from aisexec_tools.sim.cluster.network import Fault
 from tests.harness.simulated import FAST, Cluster, formed
 from tests.sim.connectivity_study import both, study
 
-pytestmark = pytest.mark.tier("ci")
-
 GRAPHS = int(os.environ.get("AISEXEC_CONNECTIVITY_GRAPHS", "22"))
 BATCHES = 11
 """One batch for each kind of graph, which the seed determines."""

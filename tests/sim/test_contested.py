@@ -11,8 +11,6 @@ from aisexec_tools.sim.plans.plan import parse
 from aisexec_tools.sim.services.lck.grants import grants
 from tests.sim.test_handover import answer
 
-pytestmark = pytest.mark.tier("ci")
-
 PLAN = """
 seed 1
 nodes 1 2 3
@@ -64,7 +62,6 @@ def cut():
     return next(at for at in moments if run(plan(at), mutation="ledger-start-clear").failed)
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("mode", ["exclusive", "shared"])
 def test_next_waiter_is_granted_after_the_lease_with_a_higher_token(cut, mode):
     first, second = granted(run(plan(cut, mode=mode)))
@@ -73,7 +70,6 @@ def test_next_waiter_is_granted_after_the_lease_with_a_higher_token(cut, mode):
     assert first.number < second.number
 
 
-@pytest.mark.tier("release")
 def test_holder_that_returns_before_its_release_keeps_the_lock(cut):
     (only,) = granted(run(plan(cut, seconds=2.4)))
     assert only.program.incarnation[0] == 3

@@ -12,8 +12,6 @@ from aisexec_tools.sim.cluster.node import Node
 from aisexec_tools.sim.cluster.run import Simulation
 from aisexec_tools.sim.plans.plan import NetworkProfile, Plan, Step
 
-pytestmark = pytest.mark.tier("ci")
-
 CYCLES = 9
 NODES = (1, 2, 3, 4, 5)
 EVENTS_MAX = 3_000_000

@@ -103,7 +103,6 @@ def play_with_damage(plan, *times):
     return seen
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("plan", [NEW_DISK, ALONE], ids=["new disk", "one node"])
 def test_only_go_on_replaces_the_last_journal_by_an_empty_state(plan):
     steps = "7 use 1 12 kv\n7 kv.put 1 12 b 20\n9 crash 1\n10 start 1\n14 go-on 1\n"
@@ -116,7 +115,6 @@ def test_only_go_on_replaces_the_last_journal_by_an_empty_state(plan):
     assert (resumed.state, written[0]) == (Health.HEALTHY, KeepSegments((1,), is_damaged=True))
 
 
-@pytest.mark.tier("ci")
 def test_damaged_files_are_kept_if_the_ring_resumes_by_itself():
     ((health, _, writes),) = play_with_damage(HEALTHY_PEER + "7 use 1 12 kv\n7 kv.put 1 12 b 20\n", 12)
     assert (health.state, writes[0]) == (Health.HEALTHY, KeepSegments((1,), is_damaged=True))

@@ -20,8 +20,6 @@ from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import NAMES, Failover, described
 
-pytestmark = pytest.mark.tier("ci")
-
 DB = "service db {\n run = /usr/bin/db\n}\n"
 PG = DB.replace("service db", "service pg")
 OTHER = DB.replace("bin", "sbin")

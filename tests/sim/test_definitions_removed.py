@@ -14,8 +14,6 @@ from tests.harness.failover import NAMES, described
 from tests.sim.test_definitions import DB, PG, RENAMED, make, reload, restart, start, started, stop
 from tests.sim.test_definitions import starts_and_stops as events
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = DB.replace("service db", "service web")
 ELSEWHERE = WEB.replace("}", " nodes = beta gamma\n}")
 BETWEEN = {
@@ -97,7 +95,6 @@ def test_first_service_of_a_cluster_starts_on_its_first_node(nodes, at):
     assert cluster.running("pg") == nodes.split()[:1]
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("at", NAMES[:3])
 def test_new_service_starts_on_a_first_node_that_was_in_no_service(at):
     db = on("alpha beta", DB)
@@ -138,7 +135,6 @@ def test_service_that_is_added_again_waits_for_a_member_that_still_runs_it(betwe
     assert events(cluster.history, "db", "pg") == RENAMED
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("without", [["alpha"], ["alpha", "beta"]], ids=str)
 def test_nodes_without_a_file_do_not_outvote_a_node_with_services(without):
     cluster = make(conf=DB.replace("}", " nodes = gamma\n}"))

@@ -35,8 +35,6 @@ def in_the_end(plan: str, service: str, mutation: str = "") -> list[object]:
     return [one.content for one in records if one.moment == "end"]
 
 
-@pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(("mutation", "kept"), [("", b"message 4 "), (OLDER_WINS, b"message 3 ")])
 def test_checkpoint_of_the_last_quorate_node_wins(mutation, kept):
     plan = PLAN.format(service="ckpt", time=" end")
@@ -46,7 +44,6 @@ def test_checkpoint_of_the_last_quorate_node_wins(mutation, kept):
         assert checkpoint.sections[b"a"].data.startswith(kept)
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(("mutation", "linked"), [("", False), (OLDER_WINS, True)])
 def test_channel_unlinked_by_the_last_quorate_node_stays_unlinked(mutation, linked):
     plan = PLAN.format(service="evt", time="") + "21 evt.unlink 2 21 one\n"

@@ -56,7 +56,6 @@ class Node:
         self.pump()
 
 
-@pytest.mark.tier("ci", from_seed=3)
 @pytest.mark.parametrize("seed", range(20))
 def test_synced_changes_survive_a_power_cut(seed):
     draw = random.Random(seed)

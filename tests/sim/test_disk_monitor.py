@@ -79,7 +79,6 @@ def test_ledger_file_is_written_soon_after_space_is_freed(monkeypatch):
     assert stored == {29.9: (False, False), 31.1: (True, True)}
 
 
-@pytest.mark.tier("ci")
 def test_failing_journal_is_named_and_logged_once(monkeypatch):
     monkeypatch.setattr(SimulatedMachine, "writes", lambda self: ())
     run = Run("keys ckpt.durable=*\n" + START, "fill", 0, 20, (10, 23))
@@ -87,14 +86,12 @@ def test_failing_journal_is_named_and_logged_once(monkeypatch):
     assert f"cannot write to {DIRECTORY}/journal: No space" in run.health[10][1].problems[0].reason
 
 
-@pytest.mark.tier("ci")
 def test_report_reaches_a_node_that_joins_and_ends_when_its_sender_leaves():
     run = Run(START + "15 crash 1\n20 start 1\n30 crash 3\n", "fill", 5, 45, (18, 25, 40))
     assert [run.seen_by(time) for time in run.health] == [[2, 3], [1, 2, 3], []]
     assert len(run.lines) == 1
 
 
-@pytest.mark.tier("ci")
 def test_every_small_file_is_first_read_before_the_first_ring(monkeypatch):
     """The daemon keeps what it has read. A later first read could block its event loop."""
     first_read, simulation = {}, Simulation(parse(HEAD + START), trace=False)

@@ -30,8 +30,6 @@ from aisexec_tools.sim.checkers.distribution import Attempt, violations
 from tests.harness.failover import NAMES, Failover, described
 from tests.sim.test_definitions import DB, OTHER, PG, is_undisturbed, reload, start, stop
 
-pytestmark = pytest.mark.tier("ci")
-
 
 def write(node, text):
     """Edit a node's amf.conf by hand."""
@@ -247,7 +245,6 @@ def broken_promises(steps):
 
 
 @pytest.mark.tier("all")
-@pytest.mark.tier("all", from_seed=3)
 @pytest.mark.parametrize("seed", range(20))
 def test_file_reaches_all_nodes_or_none_under_random_faults(seed):
     assert broken_promises(draw_steps(seed)) == []

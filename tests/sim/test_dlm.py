@@ -12,8 +12,6 @@ from tests.sim.test_amf_fencing import TWO, events
 from tests.sim.test_amf_stops import FENCE, WATCHDOG
 from tests.sim.test_fence_levels import levels
 
-pytestmark = pytest.mark.tier("ci")
-
 SERVICES = """
 service locking {
     copies = all
@@ -179,7 +177,6 @@ def test_only_an_operator_ends_the_wait(keys, reason):
     assert agent.poll(2) == "OK"
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("nodes", [2, 3])
 def test_wait_without_a_fence_device_names_the_operator_at_once(nodes):
     cluster = started({"amf.fence_required": text("no")}, nodes)

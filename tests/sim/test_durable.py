@@ -22,8 +22,6 @@ from aisexec_tools.sim.plans.plan import Plan, parse
 from tests.conftest import variant
 from tests.unit.journal.disk import Disk as Files
 
-pytestmark = pytest.mark.tier("ci")
-
 PARTIAL_WRITES = """
 seed 1
 nodes 1 2 3
@@ -141,7 +139,6 @@ def test_slow_disk_never_holds_half_of_a_change(monkeypatch: pytest.MonkeyPatch)
 
 
 @pytest.mark.tier("all")
-@pytest.mark.tier("all", from_seed=3)
 @pytest.mark.parametrize("seed", range(5))
 def test_compiled_and_python_overwrites_write_the_same_journal(seed: int, monkeypatch: pytest.MonkeyPatch):
     def simulate() -> tuple[object, ...]:

@@ -13,8 +13,6 @@ from aisexec_tools.sim.cluster.run import Simulation
 from aisexec_tools.sim.plans.plan import parse
 from tests.sim.test_handover import answer
 
-pytestmark = pytest.mark.tier("ci")
-
 THREE = """
 seed 1
 nodes 1 2 3

@@ -11,8 +11,6 @@ from aisexec_tools.sim.cluster.run import Simulation
 from aisexec_tools.sim.plans.plan import parse
 from tests.sim.test_durable_edges import checkpoints_on
 
-pytestmark = pytest.mark.tier("ci")
-
 THREE = """
 seed 1
 nodes 1 2 3

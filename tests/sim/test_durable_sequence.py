@@ -22,8 +22,6 @@ from tests.sim.pairs.durable_sequence import (
 )
 from tests.sim.pairs.table import Defect, Layout
 
-pytestmark = pytest.mark.tier("ci")
-
 SEED = int(os.environ.get("AISEXEC_PAIRS_SEED", "4"))
 
 MISSED_KEYS = 5
@@ -169,7 +167,6 @@ def cut_power_during_go_on(cluster):
         cluster.boot(node)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     "event", [cut_power_of_source, replace_disk_of_source, restart_receiver, reload, cut_power_during_go_on]
 )

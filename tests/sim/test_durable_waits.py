@@ -25,7 +25,6 @@ def resume_anyway(monkeypatch):
     monkeypatch.setattr(agreement, "decide", lambda *all: view_change.decide(*all)._replace(may_resume=True))
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("plan", [TWO + NEW_DISK, THREE], ids=["half of the disks", "never complete"])
 def test_nodes_that_cannot_know_may_wait(plan):
     result = run(parse(plan + OPEN))
@@ -33,7 +32,6 @@ def test_nodes_that_cannot_know_may_wait(plan):
     assert not must_have_durable_state(result.history)
 
 
-@pytest.mark.tier("ci")
 def test_one_of_two_disks_may_lack_an_acknowledged_change(monkeypatch):
     """Node 1 ends with the same view as after NEW_DISK alone, but node 2 has committed a later one.
 
@@ -51,7 +49,6 @@ def test_one_of_two_disks_may_lack_an_acknowledged_change(monkeypatch):
     assert run(parse(plan)).what.startswith("durable checkpoints")
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("faults", [NEW_DISK, "6 unplug 3\n"], ids=["new disk", "absent node"])
 def test_needless_wait_is_found(faults, monkeypatch):
     def wait_for_all(replicas, present, configured):
@@ -78,7 +75,6 @@ def final_state(plan):
     return found[0]
 
 
-@pytest.mark.tier("ci")
 def test_status_says_that_waiting_for_a_new_disk_cannot_help():
     durable = final_state(TWO + NEW_DISK)
     assert "Node 2 has lost its durable state" in durable.reason
@@ -86,7 +82,6 @@ def test_status_says_that_waiting_for_a_new_disk_cannot_help():
     assert (durable.next_step.endswith("aisctl state go-on"), durable.may_lose_data) == (True, True)
 
 
-@pytest.mark.tier("ci")
 def test_status_names_the_absent_node_that_can_stand_in_for_a_new_disk():
     plan = THREE + "0 start 3\n3 leave 3\n" + NEW_DISK
     reason = final_state(plan).reason
@@ -136,7 +131,6 @@ class Keys:
         self._has_resumed = True
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("command", ["aisctl", "aisexec-state"])
 @pytest.mark.parametrize(
     ("plan", "what"),
@@ -167,7 +161,6 @@ def test_go_on_names_the_absent_node_and_not_the_member_with_a_new_disk(
     assert states == [True]
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize("keys", ["", "kv.leader_key=leader "], ids=["plain", "leader_key"])
 def test_go_on_warns_of_an_outdated_database_before_it_asks(keys, monkeypatch, capsys):
     plan = (TWO + NEW_DISK).replace("keys ", f"keys {keys}")

@@ -11,8 +11,6 @@ from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.plans.plan import Step, parse
 from tests.conftest import variant
 
-pytestmark = pytest.mark.tier("ci")
-
 TOKEN, CONSENSUS = 5.0, 6.0
 EARLY_TOKEN = 0.7
 FAULT = 24.0

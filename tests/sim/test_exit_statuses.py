@@ -12,8 +12,6 @@ from aisexec_tools.aisctl.main import COMMANDS
 from aisexec_tools.sim.operations import terminal
 from tests.sim.scripted import Scripted
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = "service web {\n nodes = node1 node2 node3\n run = /bin/program\n}\n"
 
 

@@ -17,8 +17,6 @@ from tests.conftest import variant
 from tests.harness.failover import Failover
 from tests.harness.simulated import FAST
 
-pytestmark = pytest.mark.tier("ci")
-
 DEVICE = "quorum provider=1 device=1 qnetd=1"
 FENCE = "keys amf.fence=/bin/power-off"
 EARLY = "timeouts token=2.5 consensus=3 early_consensus=1 early_token=0.7 lease=6.5 seqno_unchanged_const=3"
@@ -62,7 +60,6 @@ def assert_tight(text: str) -> list[predicted.Failover]:
     return found
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("cluster", [*list(CLUSTERS)[:4], *map(variant, list(CLUSTERS)[4:])])
 def test_takeover_after_a_power_failure_is_as_long_as_predicted(cluster: str) -> None:
     found = assert_tight(plan(cluster, "unplug 1"))

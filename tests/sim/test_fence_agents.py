@@ -13,8 +13,6 @@ from tests.harness.failover import Failover
 from tests.sim.test_amf_fencing import WEB, events, three, two
 from tests.sim.test_fence_levels import ledger
 
-pytestmark = pytest.mark.tier("ci")
-
 MSGWAIT = 20
 SBD = f"fence_sbd msgwait={MSGWAIT}"
 STATUS = "amf.fence_device.0.status"
@@ -38,7 +36,6 @@ def assert_takeover_waits(cluster, passed=0):
     assert cluster.runs("web", "beta", within=MSGWAIT + 10)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("options", ["", "action=reboot", "action=reboot method=onoff"])
 def test_attempt_after_a_glitch_waits_for_msgwait(options):
     cluster = three(only(f"{SBD} {options}"))
@@ -57,7 +54,6 @@ def test_attempt_after_a_timeout_waits_for_msgwait():
     assert_takeover_waits(cluster)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("start", [two, three])
 @pytest.mark.parametrize("status", ["yes", "no"])
 def test_message_of_another_node_or_an_earlier_daemon_is_no_fence(start, status):
@@ -85,7 +81,6 @@ def test_earlier_attempt_of_an_unknown_agent_without_status_gets_the_whole_timeo
     assert cluster.fence_devices.switched == []
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("levels", ["cable", "ping + cable"])
 def test_agent_without_off_resets_the_node(levels):
     cluster = three(device_keys({"cable": "fence_rcd_serial", "ping": "fence_heuristics_ping"}, levels))
@@ -193,7 +188,6 @@ def test_services_outlive_a_daemon_that_has_yet_to_read_the_metadata(monkeypatch
     assert (events(cluster, since), cluster.running("web")) == ([], ["alpha"])
 
 
-@pytest.mark.tier("release")
 def test_agent_that_is_installed_later_is_asked_again(monkeypatch):
     cluster = with_port(monkeypatch, answer=(127, "No such file or directory"))
     assert cluster.fence_devices.registered == set()
@@ -201,7 +195,6 @@ def test_agent_that_is_installed_later_is_asked_again(monkeypatch):
     assert cluster.wait(lambda: cluster.fence_devices.registered == {1, 2, 3}, RETRY_MAX + 10)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("options", "levels", "actions"),
     [

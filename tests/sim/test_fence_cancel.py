@@ -15,8 +15,6 @@ from tests.harness.failover import Failover
 from tests.sim.test_amf_fencing import WEB, three
 from tests.sim.test_fence_levels import ledger, levels
 
-pytestmark = pytest.mark.tier("ci")
-
 
 def actions(cluster):
     return [action for _, action in cluster.fence_devices.switched]
@@ -81,7 +79,6 @@ def test_power_supply_of_a_node_that_returns_is_switched_on_again():
     assert (actions(cluster)[-1], actions(cluster).count("on")) == ("on", 1)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("is_planted", [False, True])
 def test_power_supply_stays_off_while_another_partition_may_need_that(monkeypatch, is_planted):
     if is_planted:

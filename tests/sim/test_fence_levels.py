@@ -17,8 +17,6 @@ from aisexec_tools.sim.services.amf.fenced import device_keys
 from tests.harness.failover import Failover
 from tests.sim.test_amf_fencing import WEB, events, three, two
 
-pytestmark = pytest.mark.tier("ci")
-
 AGENTS = {
     "crash": "fence_kdump",
     "board": "fence_ipmilan ip=board",

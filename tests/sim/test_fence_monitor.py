@@ -23,8 +23,6 @@ from tests.sim.test_alerts import sent, started
 from tests.sim.test_amf_fencing import AGENT, FENCE, TWO, WEB, events, three, two
 from tests.sim.test_fence_levels import levels
 
-pytestmark = pytest.mark.tier("ci")
-
 SOON = 12.0
 """Seconds in which the first tests have failed twice."""
 
@@ -103,7 +101,6 @@ def test_each_device_is_tested_by_the_node_that_would_use_it_and_again_after_a_r
     assert [one[:2] for one in sorted(calls[6:])] == [("beta", "alpha"), ("beta", "gamma"), ("gamma", "beta")]
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("written", "broken", "is_degraded"),
     [

@@ -21,7 +21,6 @@ def start_with_keys(cluster, name, keys):
     assert cluster.wait(lambda: all(min(keys) in one.text(POLICY_WARNING_KEY) for one in maps), 5)
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("keys", [{"amf.fence": text("")}, {"amf.fence_required": text("no")}], ids=min)
 def test_node_that_starts_with_a_weaker_fence_policy_follows_the_others(keys):
     cluster = Failover(WEB, 3, {"amf.fence": text("/usr/local/sbin/power-off")})
@@ -35,7 +34,6 @@ def test_node_that_starts_with_a_weaker_fence_policy_follows_the_others(keys):
     assert cluster.fence_devices.switched == [("alpha", "off")]
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize("name", ["alpha", "beta"])
 def test_two_node_takeover_on_one_node_takes_nothing_over(name):
     cluster = Failover(WEB, 2, quorum=QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True))

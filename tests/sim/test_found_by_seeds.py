@@ -10,8 +10,6 @@ from aisexec_tools.sim.plans.slow_fences import with_ideal_fence
 from tests.conftest import variant
 from tests.sim.mutation_plans import property_of
 
-pytestmark = pytest.mark.tier("ci")
-
 SEEDS = 1000
 """Each mutation must be detected within this many seeds. The last known detecting seed is tried first."""
 

@@ -10,8 +10,6 @@ from aisexec_ipc.state_keys import AWAITED_KEY, FORCE_RESUME_KEY
 from aisexec_tools.sim.cluster.run import Simulation
 from aisexec_tools.sim.plans.plan import parse
 
-pytestmark = pytest.mark.tier("ci")
-
 TWO = """
 seed 1
 nodes 1 2
@@ -80,7 +78,6 @@ def test_go_on_keeps_checkpoints_and_queues_that_were_copied_only_into_memory():
     assert simulate(plan, [35], contents) == [([b"two", b"a", b"b"], 1)]
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(("at", "left"), [(45.0, [b"two", b"a"]), (55.0, [])])
 def test_retention_is_paused_while_durable_state_is_unavailable(at, left):
     plan = "2 use 2 11 msg\n2 msg.open 2 11 two 1000 10\n"

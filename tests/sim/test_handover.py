@@ -10,8 +10,6 @@ from aisexec_tools.sim.cluster.history import Answered, Called, History
 from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.plans.plan import parse
 
-pytestmark = pytest.mark.tier("ci")
-
 LOCKED = """
 seed 1
 nodes 1 2 3

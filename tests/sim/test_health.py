@@ -19,8 +19,6 @@ from aisexec_tools.sim.cluster import programs
 from aisexec_tools.sim.cluster.arbiter import Arbiter
 from tests.harness.failover import NAMES, Failover
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = "service web {\n run = /bin/web\n address = 192.0.2.10/24 eth1\n}\n"
 DB = "service db {\n run = /bin/db\n check = /bin/ready\n every = 1s\n OPTION\n}\n"
 PAIRED = WEB.replace("}", " nodes = alpha beta\n}")
@@ -293,7 +291,6 @@ def roles(status, cluster, at):
     return {one["node"]: one["role"] for one in places}
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("nodes", [2, 3])
 def test_restart_loop_is_never_healthy_and_ends_after_a_quiet_time(nodes):
     """nginx runs for 2.5 s before it gives up on a port that is in use. That is so on every node."""

@@ -15,8 +15,6 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.software import Software
 from tests.harness.failover import Failover
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = "service web {\n run = /bin/web\n}\n"
 DB = """
 service db {
@@ -78,7 +76,6 @@ def test_failed_action_has_its_exit_status_and_reason_without_passwords(commands
     assert first.output == "(not shown) fails at pg://me:(not shown)@db \x1b[2J"
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("action", ["start", "promote", "monitor"])
 def test_no_entry_and_no_status_repeats_a_password_that_an_agent_has_printed(action, commands):
     cluster = started(DB, 2)
@@ -221,7 +218,6 @@ def test_file_of_release_1_5_0_opens_whole_and_stays_as_it_is():
     assert cluster.node("alpha").disk.load("amf_history") == content
 
 
-@pytest.mark.tier("release")
 def test_flood_of_failures_is_bounded_and_displaces_nothing_else(commands, monkeypatch):
     cluster = started(WEB.replace("}", "check = /bin/ask\n every = 100ms\n fall = 1000\n}"), 2)
     calls, seconds = [], 23

@@ -62,8 +62,6 @@ def problem_of(plan):
     return "" if len(served) == 4 else f"of the four last writes only these succeed: {served}"
 
 
-@pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("extent", [variant("sample", tier="ci"), variant("every step", tier="all")])
 @pytest.mark.parametrize("fault", FAULTS)

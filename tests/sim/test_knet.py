@@ -66,7 +66,6 @@ heal 50
 
 
 @pytest.mark.tier("all")
-@pytest.mark.tier("all", from_seed=3)
 @pytest.mark.parametrize("seed", range(6))
 def test_key_changes_do_not_change_the_ring(seed):
     """Each of the three restarts forms one new full ring; the key changes form none."""

@@ -75,7 +75,6 @@ def when_receiving(simulation, nodeid, since, *faults):
     return times
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     "faults",
     [
@@ -149,7 +148,6 @@ def test_go_on_raises_the_revision_and_ends_watches():
     assert calls[1].answers[-1].answer.result == kv.Failure(kv.Error.COMPACTED, 2 + kv.REVISION_JUMP)
 
 
-@pytest.mark.tier("ci")
 def test_returning_node_gives_up_the_writes_that_go_on_has_dropped():
     plan = TWO + "heal 14\n" + client(1, 1, "put a 0") + "2 leave 1\n" + client(3, 2, "put b 0", "put c 0")
     plan += "4 crash 2\n5 start 1\n" + client(8, 1, "put d 0") + "10 start 2\n" + client(13, 2, "read")
@@ -162,7 +160,6 @@ def test_returning_node_gives_up_the_writes_that_go_on_has_dropped():
     assert reads(calls, 13) == [[b"a", b"d"]]
 
 
-@pytest.mark.tier("ci")
 def test_node_that_missed_a_write_does_not_serve_on_the_vote_of_a_corosync_node():
     plan = THREE + "0 corosync 3\nheal 40\n" + client(1, 1, "put a 0") + "2 partition 1,3/2 20\n"
     plan += client(20, 1, "put b 0") + "21 unplug 1\n" + client(30, 2, "read") + "40 start 1\n"

@@ -8,8 +8,6 @@ from aisexec.services.data.kv.store import Store
 from aisexec_tools.sim.cluster.history import Violation
 from tests.sim.test_kv_faults import THREE, TWO, checked, client, each, reads, simulate
 
-pytestmark = pytest.mark.tier("ci")
-
 
 def with_tombstones(monkeypatch, pause, wait):
     """Return a run with power cuts of all nodes, and the tombstones that are on one disk at each."""
@@ -36,7 +34,6 @@ def with_tombstones(monkeypatch, pause, wait):
     return simulation, found
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize(("pause", "wait", "is_swept"), [(9, 0.2, False), (0.04, 0, False), (0.001, 1, True)])
 def test_deletion_outlasts_a_power_cut_however_many_of_its_keys_are_still_on_disk(
     monkeypatch, pause, wait, is_swept

@@ -10,8 +10,6 @@ from tests.conftest import variant
 from tests.sim.test_catching_up import FILLED, THREE, TWO, state_of
 from tests.sim.test_kv_faults import checked, simulate
 
-pytestmark = pytest.mark.tier("ci")
-
 LEASE = 7
 POWER = "amf.fence=/bin/power-off"
 STORAGE = "amf.fence_device.0.name=disk amf.fence_device.0.agent=fence_scsi"
@@ -33,7 +31,6 @@ def keeps_lease(simulation):
     return LEASE in leases
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("cluster", "steps", "keys", "lasts"),
     [
@@ -60,7 +57,6 @@ def test_node_that_is_copying_the_store_repeats_the_end():
     assert state == [(True, COPYING)]
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("step", [2, *(variant(step) for step in range(-2, 14) if step != 2)])
 @pytest.mark.parametrize("cluster", [TWO, THREE], ids=["two", "three"])
 @pytest.mark.parametrize("fault", ["kv.renew 2 12 7", "start 1", "crash 2", "unplug 2", "restart 2 0.2"])

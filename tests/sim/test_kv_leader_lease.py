@@ -11,8 +11,6 @@ from aisexec_tools.sim.rehearsal import software
 from tests.harness.config_file import section
 from tests.sim.test_kv_two_servers import FENCE, KEY, LEADER, NAMES, SETUPS, Servers, StoreClient
 
-pytestmark = pytest.mark.tier("ci")
-
 LEASE, OTHER_LEASE = 7, 8
 
 
@@ -47,7 +45,6 @@ def test_key_is_gone_when_the_store_resumes_after_the_fence(leader):
     assert not has_lease(cluster, 3 - leader)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("calls", "lasts"),
     [
@@ -95,7 +92,6 @@ def test_timeout_is_no_proof_but_a_confirmation_is():
     assert not has_lease(cluster)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("milliseconds", range(4))
 def test_remote_renewal_counts_although_only_the_lost_node_has_applied_it(milliseconds):
     cluster = lead(Servers())

@@ -13,8 +13,6 @@ from aisexec_ipc.limits import MESSAGE_SIZE
 from aisexec_tools.sim.cluster.clients import PROGRAMS
 from tests.sim.test_kv_two_servers import Servers, StoreClient
 
-pytestmark = pytest.mark.tier("ci")
-
 VALUE = random.Random(1).randbytes(kv.REQUEST_BYTES_MAX - 1)
 
 

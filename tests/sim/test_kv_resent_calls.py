@@ -11,7 +11,6 @@ from aisexec.services.data.kv.watches import Caller
 from aisexec_ipc import kv
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("event", [Calls.on_quorum_lost, Calls.on_store_replaced])
 def test_write_that_waits_to_be_sent_again_is_neither_refused_nor_repeated(event):
     fail = Mock()

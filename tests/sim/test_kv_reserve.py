@@ -15,8 +15,6 @@ from aisexec_tools.sim.cluster.clients import PROGRAMS
 from tests.sim.test_kv_long_requests import store_of
 from tests.sim.test_kv_two_servers import Servers, StoreClient
 
-pytestmark = pytest.mark.tier("ci")
-
 NO_SPACE = kv.Failure(kv.Error.NO_SPACE, 0)
 NUMBERS = itertools.count(5000)
 GROWTH = {
@@ -73,7 +71,6 @@ def restart(cluster, *nodeids, is_previous=False):
         node.start()
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(("unit", "share", "reserve"), [("keys", 5, 6), ("bytes", 2, 2), ("leases", 3, 3)])
 def test_application_fills_its_share_and_the_reserve_outlasts_a_restart(cluster, unit, share, reserve):
     assert fill(connect(cluster, 1, is_application=True), unit) == share
@@ -88,7 +85,6 @@ def test_application_fills_its_share_and_the_reserve_outlasts_a_restart(cluster,
     assert [entry.value for entry in common_contents(cluster)[0]] == [b"2"]
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("unit", GROWTH)
 def test_reserve_can_be_used_beside_the_previous_release(cluster, unit):
     root = cluster.clients[1]

@@ -18,8 +18,6 @@ from tests.conftest import variant
 from tests.harness.config_file import section
 from tests.harness.simulated import Client, Cluster
 
-pytestmark = pytest.mark.tier("ci")
-
 NAMES = ("alpha", "beta", "gamma")
 LEADER = b"/service/shop/leader"
 KEY = section("kv", {"leader_key": LEADER.decode()})
@@ -141,7 +139,6 @@ SETUPS = {
 }
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(("token", "lost"), [(1000, 1), variant(1000, 2), variant(3000, 1), variant(3000, 2)])
 @pytest.mark.parametrize("setup", SETUPS)
 def test_pause_is_as_long_as_predicted(setup, token, lost, monkeypatch):
@@ -176,7 +173,6 @@ def keys_in(answers):
     return [event.entry.key for one in answers for event in one.result.events]
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("setup", SETUPS)
 def test_watch_outlasts_the_loss_of_a_node(setup, monkeypatch):
     monkeypatch.setattr(software, "FENCE_TIME", 40.0)

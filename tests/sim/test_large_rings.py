@@ -7,8 +7,6 @@ import pytest
 from aisexec_tools.sim.cluster.large import allowed, measure
 from tests.conftest import variant
 
-pytestmark = pytest.mark.tier("ci")
-
 
 @pytest.mark.parametrize("nodes", [12, variant(32)])
 def test_large_rings_change_as_fast_as_their_timeouts_allow(nodes: int) -> None:

@@ -25,8 +25,6 @@ from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import Failover
 from tests.unit.services.ledger.support import IN_MAINTENANCE
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 NO_QUORUM = "this node has no quorum; run the command on a node that has"
 
@@ -191,7 +189,6 @@ def records_of(plan):
     return result.history.records
 
 
-@pytest.mark.tier("release")
 def test_majority_that_waits_for_all_nodes_accepts_proof_despite_a_tie_breaker():
     plan = "seed 1\nnodes 1 2 3\nquorum provider=1 wait_for_all=1 tie_breaker=1\nheal 20\n"
     plan += "".join(f"0 start {nodeid}\n2 unplug {nodeid}\n" for nodeid in (1, 2, 3))
@@ -213,7 +210,6 @@ def test_maintenance_is_refused_while_the_peer_could_boot_without_knowing_of_it(
     assert CsError.BAD_OPERATION in errors
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(("fault", "takes_over"), [("unplug", True), ("lose", False)])
 def test_node_with_a_new_disk_does_not_take_over_on_the_vote_of_the_device(fault, takes_over):
     records = records_of(DEVICE + f"8 unplug 1\n8 {fault} 2\n10 start 2\n1 use 1 10 amf\n")
@@ -226,7 +222,6 @@ def test_node_with_a_new_disk_does_not_take_over_on_the_vote_of_the_device(fault
 CONFIRMED = "15 use 1 10 amf\n16 amf.gone 1 10 4\n16 amf.gone 1 10 5\n"
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("more", "claim"),
     [("", Claim.NOTHING), (CONFIRMED, Claim.EVERYTHING), ("12 start 4\n", Claim.EVERYTHING)],

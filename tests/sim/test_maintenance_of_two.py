@@ -8,8 +8,6 @@ from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.operations.logbook import Command
 from aisexec_tools.sim.plans.plan import parse
 
-pytestmark = pytest.mark.tier("ci")
-
 
 def maintenance_on(steps):
     result = run(parse(f"seed 1\nnodes 1 2\ninit fence=1\nheal 20\n{steps}\n"))
@@ -18,7 +16,6 @@ def maintenance_on(steps):
     return next(one for one in commands if one.argv[1:3] == ("maintenance", "on"))
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(("node", "peer"), [(1, "node2"), (2, "node1")])
 def test_command_fails_if_the_cable_is_already_cut(node, peer):
     command = maintenance_on(f"4 cable {node} out\n5 maintenance {node} on")
@@ -33,7 +30,6 @@ def test_command_is_refused_while_the_peer_cannot_be_fenced():
     assert "maintenance is on" not in command.errors
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("loss", ["unplug", "leave"])
 def test_command_succeeds_once_the_peer_is_fenced_or_has_left(loss):
     assert not maintenance_on(f"4 {loss} 2\n15 maintenance 1 on").status

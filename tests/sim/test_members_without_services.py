@@ -16,8 +16,6 @@ from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import Failover
 from tests.sim.test_what_still_runs import AGENT, PROGRAM, service, started
 
-pytestmark = pytest.mark.tier("ci")
-
 
 def remove_file(cluster, *names):
     for node in map(cluster.node, names):

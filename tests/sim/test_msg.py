@@ -14,7 +14,6 @@ from aisexec_tools.sim.services.msg.reads import read
 from tests.sim.mutation_plans import SHOWS
 
 
-@pytest.mark.tier("ci")
 def test_checker_finds_the_loss_if_a_message_overtakes_during_a_ring_break() -> None:
     name = "msg-overtakes-itself"
     violation = run(SHOWS[name], mutation=name, checkers=[once.check]).violation
@@ -22,7 +21,6 @@ def test_checker_finds_the_loss_if_a_message_overtakes_during_a_ring_break() -> 
     assert "is lost" in violation.text
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(("removal", "times"), [("later", 2), ("first", 1)])
 def test_durable_message_read_during_isolation_is_redelivered_unless_removed_first(
     removal: str, times: int

@@ -69,7 +69,6 @@ def test_mutation_is_detected(name: str) -> None:
             first_detection(name, [CHECKERS[check]], [check])
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("shown", [name for name in SHOWS if "," in name])
 def test_mutation_is_detected_in_its_further_plan(shown: str) -> None:
     name = shown.partition(",")[0]
@@ -126,8 +125,6 @@ def test_each_clause_of_the_ledger_model_has_a_planted_fault_and_a_plan() -> Non
         assert small_plan(name) is not None, name
 
 
-@pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("name", sorted({*ledger_faults.MUTATIONS, *MASKS}))
 def test_plan_of_a_ledger_fault_passes_without_it(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Another layer that the fault removes stays removed, so that the rule alone has to hold."""

@@ -34,8 +34,6 @@ from tests.sim.test_amf_disks import FILES
 from tests.sim.test_amf_fencing import AGENT, TWO, WEB, three, two
 from tests.sim.test_fence_levels import levels
 
-pytestmark = pytest.mark.tier("ci")
-
 GAMMAS_DEVICE = "192.0.2.102"
 
 
@@ -142,7 +140,6 @@ def test_removed_nodes_are_listed_while_they_are_awaited_and_are_not_to_be_broug
     assert [one.name for one in cluster.health().nodes] == ["alpha"]
 
 
-@pytest.mark.tier("release")
 def test_what_if_promises_no_failover_with_a_broken_fence_device():
     cluster = two(AGENT)
     assert takeover_delay(cluster.what_if("alpha")[0]).endswith("+ fencing")
@@ -160,7 +157,6 @@ def test_what_if_promises_no_failover_with_a_broken_fence_device():
     assert cluster.runs("web", "beta", within=60)
 
 
-@pytest.mark.tier("release")
 def test_status_warns_that_a_node_which_has_left_could_not_be_fenced_again():
     cluster = three(AGENT)
     cluster.node("gamma").leave()
@@ -198,7 +194,6 @@ def test_absent_node_that_is_powered_off_passes_the_test_of_its_device():
     assert not node(cluster, "gamma").lacks_fence
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("way", ["repair", "power off"])
 def test_rejoined_node_that_cannot_free_its_disk_is_named_on_every_node(way):
     cluster = Failover(FILES + WEB).start()

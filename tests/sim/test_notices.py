@@ -86,7 +86,6 @@ def test_store_warns_degrades_when_full_and_does_not_flap(sizes):
     ]
 
 
-@pytest.mark.tier("ci")
 def test_no_failover_is_promised_once_the_reserve_is_used_up(sizes):
     cluster = roles.led_by_beta()
     for node in cluster.nodes.values():
@@ -107,7 +106,6 @@ def test_no_failover_is_promised_once_the_reserve_is_used_up(sizes):
             assert roles.successors(cluster, "beta")[service].startswith("nobody: the key-value store")
 
 
-@pytest.mark.tier("ci")
 def test_restarted_sender_keeps_a_notice_that_is_between_the_thresholds(sizes):
     cluster = started()
     sizes["bytes"] = kv.STORE_BYTES_MAX * 81 // 100
@@ -118,7 +116,6 @@ def test_restarted_sender_keeps_a_notice_that_is_between_the_thresholds(sizes):
     assert (shown(cluster), events(cluster, "store")) == ([("store_nearly_full", "")], ["store_nearly_full"])
 
 
-@pytest.mark.tier("release")
 def test_disk_is_named_on_all_members_until_the_advised_space_is_free():
     cluster = started()
     machine = cluster.node("gamma").machine
@@ -138,7 +135,6 @@ def test_disk_is_named_on_all_members_until_the_advised_space_is_free():
     assert sent(cluster) == [("alpha", kind, "gamma") for kind in kinds]
 
 
-@pytest.mark.tier("release")
 def test_certificate_warns_30_days_ahead_and_degrades_when_it_has_expired():
     cluster = started()
     node = cluster.node("gamma")
@@ -174,7 +170,6 @@ def test_node_that_catches_up_degrades_the_status_of_all_members(phase, work):
     assert [cluster.health(at).summary for at in ALL] == ["healthy"] * 3
 
 
-@pytest.mark.tier("ci")
 def test_incomplete_replicas_clear_nothing(sizes):
     cluster = started()
     sizes["keys"] = kv.KEYS_MAX
@@ -186,7 +181,6 @@ def test_incomplete_replicas_clear_nothing(sizes):
     assert (shown(cluster)[0], events(cluster, "store")) == (("store_full", ""), ["store_full"])
 
 
-@pytest.mark.tier("release")
 def test_notices_neither_cause_nor_delay_a_failover(sizes):
     def failover_time(has_notices):
         cluster = started()

@@ -15,8 +15,6 @@ from aisexec_tools.sim.plans.faults import make_plan
 from aisexec_tools.sim.plans.plan import OPERATOR_VERBS, PlanError, parse
 from tests.harness.pages import ROOT
 
-pytestmark = pytest.mark.tier("ci", after=1)
-
 PLANS = [
     file
     for file in sorted(Path(__file__).with_name("mistakes").glob("*.plan"))
@@ -92,12 +90,10 @@ def test_a_command_that_would_use_the_real_machine_is_refused() -> None:
         terminal.run(site.machines[1], "aisctl", "state", "list")
 
 
-@pytest.mark.tier("release")
 def test_commands_use_no_socket_program_or_state_of_the_real_machine() -> None:
     assert subprocess.check_output([sys.executable, "-c", AUDITED, CHANGES], text=True) == ""
 
 
-@pytest.mark.tier("release")
 def test_nodes_are_added_restored_and_removed_and_the_run_repeats_exactly() -> None:
     first, second = run(parse(CHANGES)), run(parse(CHANGES))
     assert not first.failed, first.what
@@ -118,8 +114,6 @@ def test_operator_confirms_a_destroyed_node_off_after_the_warning() -> None:
     assert "confirm-off node1" in entries(result, Recovery)[-1].steps[0]
 
 
-@pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(("habit", "is_powered_off"), [("", False), ("hasty=1", True)])
 def test_operator_reconnects_a_node_or_powers_it_off_before_confirming(habit, is_powered_off) -> None:
     simulation = simulation_of(parse(f"seed 1\nnodes 1 2\ninit {habit}\nheal 6\n4 crash 1"), trace=False)
@@ -131,15 +125,12 @@ def test_operator_reconnects_a_node_or_powers_it_off_before_confirming(habit, is
     assert any(one.at < recovery.until for one in offs) is is_powered_off
 
 
-@pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("file", PLANS, ids=lambda file: file.stem)
 def test_plan_of_a_planted_fault_passes_without_it(file: Path) -> None:
     result = run(parse(file.read_text()))
     assert not result.failed, f"{result.what}\n{result.crash}"
 
 
-@pytest.mark.tier("release")
 @pytest.mark.tier("all", after=2)
 @pytest.mark.parametrize("seed", range(3, 15))
 def test_seed(seed: int) -> None:

@@ -23,8 +23,6 @@ from tests.harness.failover import Failover
 from tests.sim.test_alerts import sent
 from tests.sim.test_amf_two_servers import KEYS, TWO
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 FENCE = {"amf.fence": text("/sbin/fence --off")}
 

@@ -19,8 +19,6 @@ from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.plans.plan import parse
 from aisexec_tools.sim.services.amf import cluster as workload
 
-pytestmark = pytest.mark.tier("ci")
-
 ONE_HOLDER = [checker for checker in filter(isfunction, ALL) if "judge" in checker.__code__.co_names]
 THREE = "seed 1\nnodes 1 2 3\nquorum provider=1\n"
 STARTED = "0 start 1\n0 start 2\n0 start 3\n"

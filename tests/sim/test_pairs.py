@@ -16,8 +16,6 @@ from tests.sim.pairs.cluster import Cluster
 from tests.sim.pairs.play import play, play_row
 from tests.sim.pairs.table import LATE_BOOT_SEEDS, SLOW_FENCE_SEEDS, Defect, Event, Layout, Pair, all_pairs
 
-pytestmark = pytest.mark.tier("ci")
-
 SEED = int(os.environ.get("AISEXEC_PAIRS_SEED", "4"))
 """With the default, the other node has the primary, and the bad node the replica with the next best score."""
 
@@ -77,7 +75,6 @@ def test_every_event_while_a_defect_lasts(row):
     assert not violations, "\n".join(violations)
 
 
-@pytest.mark.tier("release", after=3)
 @pytest.mark.parametrize("name", SAMPLE)
 def test_sampled_pair(name):
     assert play(Cluster(Pair.named(name))) == []
@@ -99,7 +96,6 @@ def test_planted_fault_is_found(fault, monkeypatch):
     assert any(checker in text and verdict in text for text in violations), violations
 
 
-@pytest.mark.tier("release")
 def test_fence_of_a_booting_node_is_found():
     with MUTATIONS["one-lease-to-boot"].apply(), pytest.raises(Violation, match="left to boot"):
         play(Cluster(Pair.named("three_fenced-full_disk-reboot-same-204")))

@@ -10,8 +10,6 @@ from aisexec_tools.sim.cluster.software import Software
 from tests.harness.failover import Failover
 from tests.harness.pages import ROOT
 
-pytestmark = pytest.mark.tier("ci")
-
 PAGE = (ROOT / "docs/operating/patroni.md").read_text()
 (CHECK,) = re.findall(r"node_check public \{[^}]*\}\n", PAGE)
 SERVICE = "service patroni {\n run = /bin/patroni\n copies = all\n node_checks = public\n}\n"

@@ -18,8 +18,6 @@ from libais.votequorum import InfoFlag
 from tests.harness.failover import NAMES, Failover
 from tests.harness.prometheus import fired_alerts, need_promtool
 
-pytestmark = pytest.mark.tier("release")
-
 SERVICES = """
 node_check uplink {
     run = /usr/bin/uplink
@@ -119,7 +117,6 @@ def test_reboots_of_all_nodes_in_turn_raise_no_alert(cluster):
     assert cluster.alerts() == {}
 
 
-@pytest.mark.tier("ci")
 def test_alerts_fire_if_the_node_stays_away(cluster):
     cluster.standby("alpha")
     cluster.shut_down("alpha")

@@ -17,8 +17,6 @@ from aisexec_tools.sim.rehearsal.scenario import Scenario, Setting, perform
 from tests.harness.failover import Failover
 from tests.sim.test_rehearsal import cluster as rehearsed
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 DEFAULT = Settings()
 TWO = QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True)
@@ -48,7 +46,6 @@ def reports(cluster, nodeid):
     return [line for line in cluster.log(nodeid) if "fence device reports" in line]
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("count", [2, 3, 5])
 def test_node_that_is_off_is_replaced_soon_after_the_token_timeout(count):
     cluster = running(configured(count))
@@ -103,7 +100,6 @@ def test_ring_is_not_delayed_if_only_some_of_the_lost_nodes_are_off():
     assert not cluster.wait(lambda: cluster.running("web") != ["alpha"], 10)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("case", ["corosync", "command", "maintenance", "fails", "hangs"])
 def test_consensus_timeout_applies_without_a_report(case):
     cluster = configured(3, "/usr/local/sbin/power-off") if case == "command" else configured(3)

@@ -15,8 +15,6 @@ from tests.sim.test_history import DB, commands, started
 
 __all__ = ["commands"]
 
-pytestmark = pytest.mark.tier("ci")
-
 SLOW = "service db {\n run = /bin/db\n prepare = /bin/mend\n start = %ds\n}\n"
 CHAIN = "service web {\n run = /bin/web\n after = db\n}\nservice cdn {\n run = /bin/cdn\n after = web\n}\n"
 

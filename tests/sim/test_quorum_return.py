@@ -9,8 +9,6 @@ from tests.conftest import variant
 from tests.sim.test_power_status import members
 from tests.sim.test_separate_lease import FENCE, LEASE, SETTINGS, started
 
-pytestmark = pytest.mark.tier("ci")
-
 
 def reboot_switch(cluster, late, seconds=20):
     """Cut all nodes off, and then connect all but the late one."""
@@ -30,7 +28,6 @@ def assert_all_serve_without_a_fence(cluster):
     assert len(cluster.running("web")) == 1
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("late", "seconds", "lease"), [(3, 3, LEASE), (1, LEASE, LEASE), variant(2, 1, LEASE), (3, 3, 0.0)]
 )
@@ -58,7 +55,6 @@ def test_node_that_is_reported_off_is_not_awaited():
     assert cluster.fence_devices.switched == [("alpha", "off")]
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("interruption", ["switch", "restart", "crash"])
 def test_interruption_does_not_shorten_the_wait(interruption):
     cluster = started(FENCE)

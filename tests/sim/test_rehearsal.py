@@ -200,7 +200,7 @@ def test_last_man_standing_without_fencing_is_found_and_fencing_fixes_it():
     assert rehearse(with_remedies(files, results), "alpha dies").findings == []
 
 
-@pytest.mark.tier("release")
+@pytest.mark.tier("ci")
 def test_sound_cluster_has_no_single_point_of_failure():
     files = cluster("alpha beta gamma")
     results = rehearse(files, "alpha dies", "beta dies", "the program of db dies", "alpha dies + beta dies")
@@ -299,7 +299,7 @@ def test_node_without_services_can_be_fenced():
     assert run.stage.fence(1, "gamma", "fence_apc")
 
 
-@pytest.mark.tier("release")
+@pytest.mark.tier("ci")
 def test_every_failure_can_be_simulated_and_traced():
     files = cluster(
         "alpha beta", rest="amf {\n    fence: fence_ipmilan ip=192.0.2.9\n}\n", quorum="two_node: 1"
@@ -317,14 +317,14 @@ def test_every_failure_can_be_simulated_and_traced():
         assert svg(run.result()).startswith("<?xml")
 
 
-@pytest.mark.tier("release")
+@pytest.mark.tier("ci")
 def test_same_scenario_has_the_same_outcome():
     setting = Setting(cluster("alpha beta gamma"))
     scenario = Scenario((Failure("cable", (1,)), Failure("node", (2,))), 7, 3.5)
     assert perform(setting, scenario) == perform(setting, scenario)
 
 
-@pytest.mark.tier("release")
+@pytest.mark.tier("ci")
 def test_quorum_device_moves_its_vote_only_after_its_timeout():
     """corosync-qnetd waits for 1.5 heartbeats, each of which is 0.8 times `timeout`."""
     device = "device {\n        model: net\n        votes: 1\n        timeout: 10000\n    }"
@@ -340,7 +340,7 @@ def test_move_waits_until_a_daemon_answers():
     assert not outcome.effects[0].dead
 
 
-@pytest.mark.tier("release")
+@pytest.mark.tier("ci")
 def test_replicated_services_and_their_dependants_are_skipped():
     replicas = "service pg {\n    agent = ocf:heartbeat:pgsqlms pgdata=/srv\n    standby = all\n}\n"
     users = "service entry {\n    address = 192.0.2.99/24\n    with = pg\n}\n"
@@ -393,7 +393,7 @@ def test_every_kind_of_service_recovers(form):
     assert 0 < downtime["move"] < 2.5
 
 
-@pytest.mark.tier("release")
+@pytest.mark.tier("ci")
 def test_a_unit_that_hangs_needs_a_check():
     """systemd knows only that the process is running."""
     files = cluster("alpha beta gamma", FORMS["unit"])

@@ -7,8 +7,6 @@ from aisexec_tools.sim.rehearsal.model import read
 from aisexec_tools.sim.rehearsal.scenario import Scenario, Setting, perform
 from tests.sim.test_rehearsal import cluster
 
-pytestmark = pytest.mark.tier("ci", after=1)
-
 AMF = """\
 node_check gateway {
     ping = 192.0.2.254

@@ -9,8 +9,6 @@ from aisexec_tools.sim.cluster.run import Result, run
 from aisexec_tools.sim.plans.faults import make_plan
 from aisexec_tools.sim.plans.plan import Plan, PlanError, Step
 
-pytestmark = pytest.mark.tier("ci", after=1)
-
 NODES = (1, 2, 3)
 TOKEN = 1.0
 
@@ -66,8 +64,6 @@ def test_reload_is_refused_if_the_timeouts_differ() -> None:
     assert changes(result) == {1: [], 2: [], 3: []}
 
 
-@pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("broken", NODES)
 def test_one_invalid_file_cancels_the_reload_everywhere(broken: int) -> None:
     result = carried_out(
@@ -83,7 +79,6 @@ def test_concurrent_reloads_are_serialised() -> None:
     assert {tuple(tokens) for tokens in changes(result).values()} == {(0.5,) * 6}
 
 
-@pytest.mark.tier("release")
 def test_reload_is_atomic_if_the_initiator_crashes() -> None:
     for delay in (0.005, 0.015, 0.021, 0.024, 0.03, 0.045, 0.06, 0.1):
         result = carried_out(

@@ -69,8 +69,6 @@ def answer_to(executive, uid, gid, service, request):
     return CsError(RESPONSE_HEADER.unpack(answers[0].message).error) if answers else None
 
 
-@pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("uid", "gid", "may_order"), [(ANNA, 1, False), (CARL, OPS, True), (DORA, 1, True)]
 )
@@ -84,8 +82,6 @@ def test_admin_commands_need_the_order_right(executive, uid, gid, may_order):
     assert answer_to(executive, uid, gid, "amf", lock) is (None if may_order else CsError.ACCESS)
 
 
-@pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("key", "is_shown"),
     [
@@ -107,8 +103,6 @@ def test_right_store_shows_only_the_settings_of_the_gateway(executive, key, is_s
     assert answer_to(executive, ANNA, 1, "cmap", get) is not CsError.ACCESS
 
 
-@pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("number", sorted(set(CmapRequest) - {CmapRequest.GET}))
 def test_right_store_allows_no_other_request_of_cmap(executive, number):
     request = REQUEST_HEADER.pack(RequestHeader(number, 1024)).ljust(1024, b"\0")

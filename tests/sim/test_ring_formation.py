@@ -45,7 +45,6 @@ def stop_in_commit(cluster):
     assert cluster.wait(lambda: second.state is State.COMMIT and second.new_memb == (1, 2, 3), SOON)
 
 
-@pytest.mark.tier("ci")
 def test_member_that_hears_of_another_node_ends_the_attempt():
     cluster = apart()
     cluster.partition([1, 2, 3], [4])
@@ -64,8 +63,6 @@ def test_member_that_leaves_ends_the_attempt():
     cluster.settle([1, 2], within=SOON)
 
 
-@pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("token_seq", range(1, 2 * len(ALL) + 1))
 def test_commit_token_is_retransmitted_soon_wherever_it_is_lost(token_seq):
     cluster = apart()
@@ -94,7 +91,6 @@ def test_new_ring_is_synchronised_with_four_barriers():
     assert [len(message) for message in sent[1:]] == [BARRIER.size] * 4
 
 
-@pytest.mark.tier("ci")
 def test_few_joins_are_sent_while_early_consensus_collects_evidence():
     plan = parse("""
         seed 1

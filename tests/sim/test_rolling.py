@@ -26,8 +26,6 @@ from tests.harness.failover import NAMES, Failover
 from tests.sim.test_amf_aware_services import roles
 from tests.sim.test_amf_fencing import FENCE, TWO
 
-pytestmark = pytest.mark.tier("ci")
-
 
 def service(name, *lines):
     return "\n".join((f"service {name} {{", *lines, "}\n"))
@@ -146,7 +144,6 @@ def inject(cluster, fault, seconds, *nodes, name="shop"):
         cluster.node(node).guard.inject(fault, name, seconds)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("nodes", [2, 3])
 @pytest.mark.parametrize("kind", SHOPS)
 def test_restart_takes_one_node_at_a_time_and_the_active_one_last(kind, nodes):
@@ -161,7 +158,6 @@ def test_restart_takes_one_node_at_a_time_and_the_active_one_last(kind, nodes):
     assert {health.state.value for health in cluster.health().services} == {"healthy"}
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("nodes", [2, 3])
 @pytest.mark.parametrize("kind", ["aware", "copies", "addresses"])
 def test_broken_code_stops_one_program_however_often_it_is_deployed_and_can_be_rolled_back(kind, nodes):
@@ -179,7 +175,6 @@ def test_broken_code_stops_one_program_however_often_it_is_deployed_and_can_be_r
     assert survivor in cluster.stopped()
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("nodes", [2, 3])
 @pytest.mark.parametrize("fall", [1, 100])
 def test_unhealthy_successor_gives_the_service_back_to_the_old_program(fall, nodes):
@@ -190,7 +185,6 @@ def test_unhealthy_successor_gives_the_service_back_to_the_old_program(fall, nod
     assert "alpha" not in cluster.stopped()
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("lines", [(), ("restart_with = shop",)])
 def test_next_copy_waits_for_the_services_that_restart_with_the_last(lines):
     web = plain("web", "check = /bin/check", "copies = all", "after = shop", *lines)
@@ -215,7 +209,6 @@ def test_last_old_copy_stays_if_a_new_one_fails_its_check_while_a_dependent_star
 LEADS = "node_check leads {\n run = /bin/leads\n}\n"
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("text", "earlier", "reason"),
     [
@@ -274,7 +267,6 @@ def test_failed_start_on_the_target_is_reported_at_once(words):
     assert cluster.runs("shop", "alpha")
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("nodes", [2, 3])
 def test_standby_moves_batches_and_pins_nothing(nodes):
     cluster = Operated(MANY + SHOPS["copies"] + plain("bound", "nodes = alpha"), nodes)
@@ -344,7 +336,6 @@ def interrupt(cluster, words, step, lost):
     return command.status == output.INTERRUPTED
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("nodes", [2, pytest.param(3, marks=pytest.mark.tier("all"))])
 @pytest.mark.parametrize(
     ("kind", "lost"),
@@ -393,7 +384,6 @@ def restarts_beside(cluster, name, node):
     return found
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("nodes", "line", "left"),
     [
@@ -412,7 +402,6 @@ def test_follower_moves_to_a_restarted_copy_first(nodes, line, left):
         assert not restarts_beside(cluster, name, "alpha")
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("line", ["nodes = beta alpha\nfailback = yes", "prefer_apart = vip"])
 def test_followers_on_every_copy_end_where_they_began(line):
     cluster = Operated(SHOPS["copies"] + follower("failback = yes") + follower(line, name="other"))
@@ -422,7 +411,6 @@ def test_followers_on_every_copy_end_where_they_began(line):
         assert cluster.active(name) == (home,)
 
 
-@pytest.mark.tier("release")
 def test_follower_prefers_a_restarted_copy_to_a_less_busy_one():
     others = follower("nodes = beta gamma alpha", name="two") + follower("nodes = gamma alpha", name="three")
     cluster = Operated(SHOPS["copies"] + follower() + others + follower(name="four"), 3)
@@ -431,7 +419,6 @@ def test_follower_prefers_a_restarted_copy_to_a_less_busy_one():
     assert cluster.active("two") == ("alpha",)
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize(
     "text",
     [
@@ -449,7 +436,6 @@ def test_follower_stays_with_a_warning_if_its_move_is_impossible_or_would_stop_a
     assert not cluster.stopped("vip")
 
 
-@pytest.mark.tier("release")
 def test_copy_keeps_running_if_its_follower_fails_to_move():
     cluster = Operated(SHOPS["copies"] + follower(*CHECK))
     inject(cluster, "fail", 100, "beta", name="vip")
@@ -458,7 +444,6 @@ def test_copy_keeps_running_if_its_follower_fails_to_move():
     assert cluster.stopped() == ["beta"]
 
 
-@pytest.mark.tier("release")
 def test_timeout_names_the_failing_check_and_leaves_the_follower_on_old_code():
     cluster = Operated(SHOPS["copies"].replace("every", "start = 90s\nevery") + follower())
     with on_progress("Restarting", lambda: inject(cluster, "ill", 100, "beta")):
@@ -472,7 +457,6 @@ def test_timeout_names_the_failing_check_and_leaves_the_follower_on_old_code():
     cluster.aisctl(RESTART)
 
 
-@pytest.mark.tier("release")
 def test_timeout_of_a_retry_names_the_failing_check():
     cluster = Operated(SHOPS["copies"].replace("every", "start = 4s\nevery"))
     with on_progress("Restarting", lambda: inject(cluster, "ill", 100, "alpha")):
@@ -480,7 +464,6 @@ def test_timeout_of_a_retry_names_the_failing_check():
             assert "/bin/check exited" in cluster.aisctl(f"{RESTART} --timeout {timeout}", 1).errors
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("lost", [None, pytest.param("alpha", marks=pytest.mark.tier("all"))])
 def test_interruption_at_any_step_leaves_the_follower_running(lost):
     for step in count():
@@ -499,7 +482,6 @@ def test_interruption_at_any_step_leaves_the_follower_running(lost):
     assert step >= 10
 
 
-@pytest.mark.tier("release")
 def test_interrupted_command_says_how_to_return_a_follower():
     def press_ctrl_c():
         raise KeyboardInterrupt
@@ -509,7 +491,6 @@ def test_interrupted_command_says_how_to_return_a_follower():
         assert "`aisctl service move vip alpha`" in cluster.aisctl(RESTART, output.INTERRUPTED).errors
 
 
-@pytest.mark.tier("release")
 def test_hanging_start_check_does_not_delay_a_rolling_restart(monkeypatch):
     find = Software._find
 

@@ -122,7 +122,7 @@ def test_volatile_data_alone_delays_a_restart():
     assert found[0][1:] == ALL_DATA[1:]
 
 
-@pytest.mark.tier("release")
+@pytest.mark.tier("ci")
 def test_services_keep_running_during_a_wait_of_several_leases(log):
     steps = "2 slow-data 1 1\n5 restart 1 0.1\n6 restart 2 0.1\nheal 16\n"
     simulation = simulate(TWO + STORE + SERVICES + steps)
@@ -156,7 +156,6 @@ def test_plain_stop_of_all_holders_leaves_the_data_behind(cluster, stopping):
 
 
 @pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("plan", "by"),
     [
@@ -275,7 +274,6 @@ def test_announced_restart_outlasts_new_rings_and_counts_from_the_exit():
 
 
 @pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("behind", [LOADS, COPIES], ids=["loading", "copying"])
 @pytest.mark.parametrize(("unaware", "loser"), [(None, 1), (1, 2), (2, 1)])
 def test_current_store_wins_a_fence_race_unless_a_node_cannot_know_that(monkeypatch, behind, unaware, loser):
@@ -292,7 +290,6 @@ def test_current_store_wins_a_fence_race_unless_a_node_cannot_know_that(monkeypa
 
 
 @pytest.mark.tier("ci")
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     "behind", [LOADS, COPIES + "6.2 restart 1 0.1\n"], ids=["loading", "restarted while copying"]
 )

@@ -13,8 +13,6 @@ from aisexec_tools.sim.programs.program import Pending
 from aisexec_tools.sim.rehearsal import fixture
 from tests.sim.test_kv_two_servers import TWO_NODE, Servers, StoreClient
 
-pytestmark = pytest.mark.tier("ci")
-
 CALLS = 40
 LATENCY = 0.00005
 
@@ -36,7 +34,6 @@ def rotations_per_call(cluster, request, think):
     return (stats.orf_token_rx - before) / CALLS
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize(
     ("call", "think", "most"),
     [

@@ -10,8 +10,6 @@ from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.faults import make_plan
 from aisexec_tools.sim.plans.plan import parse
 
-pytestmark = pytest.mark.tier("ci", after=1)
-
 PLAN = """
 seed 1
 nodes 1 2 3

@@ -26,8 +26,6 @@ from tests.sim.catch_up_plans import (
 from tests.sim.test_catching_up import executive, sample
 from tests.sim.test_kv_faults import checked, each, reads, simulate
 
-pytestmark = pytest.mark.tier("ci")
-
 OLD_KEYS = [b"changed", b"kept", b"probe", b"removed"]
 """What node 2 had before it left, and the probe's key."""
 
@@ -61,7 +59,6 @@ def test_restarted_node_does_not_fetch_the_jobs_that_it_has():
     assert len(last_state(history, 2).contents.messages) == JOBS
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("delay", [0.0, 0.005, 0.02])
 def test_all_jobs_are_left_if_the_source_dies_after_a_plain_restart(delay):
     simulation = simulate(PLAIN_RESTART + ADVICE + "heal 13\n")
@@ -102,7 +99,6 @@ def test_writes_are_refused_while_the_second_disk_fails():
     assert (b"probe" in keys, b"refused" in keys) == (True, False)
 
 
-@pytest.mark.tier("release", after=1)
 @pytest.mark.parametrize("segments", [0, 1], ids=["full at the start", "room for the view only"])
 @pytest.mark.parametrize("source", ["stays", "is lost"])
 def test_without_room_for_both_states_a_node_keeps_the_old_one_and_reports_it(segments, source):

@@ -13,8 +13,6 @@ from aisexec_tools.sim.plans.slow_fences import with_ideal_fence
 from aisexec_tools.sim.services.registry import SERVICES
 from tests.conftest import variant
 
-pytestmark = pytest.mark.tier("ci", after=1)
-
 CHUNK = 5
 MIXED = 30
 OTHERS = 3
@@ -76,7 +74,6 @@ def test_seeds_that_once_failed(seed: int, profile: str) -> None:
     assert not result.failed, f"{result.what}\n{result.crash}"
 
 
-@pytest.mark.tier("release")
 def test_seed_that_pauses_the_sender_of_an_alert() -> None:
     check(111394653, "snapshots")
 

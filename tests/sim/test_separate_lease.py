@@ -24,8 +24,6 @@ from tests.harness.failover import Failover
 from tests.sim import test_alerts, test_dlm
 from tests.sim.test_power_status import TWO, members
 
-pytestmark = pytest.mark.tier("ci")
-
 SETTINGS = Settings(**{**TIMEOUTS, "seqno_unchanged_const": 3, "early_consensus": True})
 LEASE = SETTINGS.lease
 WEB = "service web {\n run = /usr/sbin/nginx\n%s}\n"

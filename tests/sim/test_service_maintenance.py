@@ -13,8 +13,6 @@ from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import Failover
 
-pytestmark = pytest.mark.tier("ci")
-
 CONF = """
 service base {
     run = /bin/base
@@ -84,7 +82,6 @@ def test_owner_stops_and_starts_the_unit_undisturbed():
     assert cluster.wait(lambda: events(cluster).count(STARTED) == 2, 3)
 
 
-@pytest.mark.tier("release")
 def test_unit_that_is_left_stopped_starts_when_maintenance_ends():
     cluster = maintained()
     stop_by_hand(cluster)
@@ -136,7 +133,6 @@ def test_status_does_not_list_it_as_active_once_it_has_stopped():
     assert "in maintenance on alpha" in web.reason
 
 
-@pytest.mark.tier("release")
 def test_changed_definition_waits_for_the_end_of_maintenance():
     cluster = maintained()
     cluster.reload("service first {\n run = /bin/x\n enabled = no\n}\n" + CONF.replace("nginx", "httpd"))
@@ -146,7 +142,6 @@ def test_changed_definition_waits_for_the_end_of_maintenance():
     assert cluster.wait(lambda: STARTED in events(cluster), 5)
 
 
-@pytest.mark.tier("release")
 def test_it_moves_when_its_node_shuts_down():
     cluster = maintained()
     stop_by_hand(cluster)
@@ -154,7 +149,6 @@ def test_it_moves_when_its_node_shuts_down():
     assert cluster.wait(lambda: ("runs", "app", 2) in events(cluster), 10)
 
 
-@pytest.mark.tier("release")
 def test_it_is_stopped_and_started_with_a_service_that_it_needs():
     cluster = maintained()
     for _ in range(12):  # until the restarts are used up
@@ -166,7 +160,6 @@ def test_it_is_stopped_and_started_with_a_service_that_it_needs():
     assert cluster.running("web", "unit") == cluster.running("base")
 
 
-@pytest.mark.tier("release")
 def test_replicas_are_not_checked_but_a_standby_is_promoted_if_the_primary_is_lost():
     cluster = maintained(REPLICAS, "db")
     (primary,) = services(cluster)[0].active
@@ -193,7 +186,6 @@ def test_command_that_is_invalid_when_it_is_delivered_is_not_acknowledged(monkey
     assert "it is not running" in cluster.order(Operation.MAINTENANCE_ON, "app")
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("has_previous_release", [False, True])
 def test_failed_node_check_does_not_move_the_service_that_it_runs_with(has_previous_release):
     check = "node_check disk {\n space = /srv 10%\n every = 1s\n}\n"

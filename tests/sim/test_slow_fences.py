@@ -19,8 +19,6 @@ from aisexec_tools.sim.services.amf.fenced import device_keys
 from tests.harness.failover import Failover
 from tests.harness.simulated import FAST
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 OPTIONAL = {"amf.fence_required": text("no")}
 BOARD = device_keys({"board": "fence_ipmilan"}, "board")
@@ -230,7 +228,6 @@ def test_on_is_not_repeated_after(obstacle):
     assert actions(cluster) == ["off"]
 
 
-@pytest.mark.tier("release")
 def test_on_is_repeated_for_five_minutes_only():
     cluster = stopped_by_the_cloud()
     cluster.fence_devices.fails = True

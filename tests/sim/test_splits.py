@@ -14,8 +14,6 @@ from aisexec_tools.sim.services.amf import cluster as workload
 from aisexec_tools.sim.services.amf import one_active
 from aisexec_tools.sim.services.lck import exclusion
 
-pytestmark = pytest.mark.tier("ci")
-
 COMMAND = """
 seed 1
 nodes 1 2 3

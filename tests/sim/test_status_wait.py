@@ -9,8 +9,6 @@ from aisexec.services.failover.amf.engine import Amf
 from aisexec_tools.sim.operations import files
 from tests.sim.scripted import Scripted
 
-pytestmark = pytest.mark.tier("ci")
-
 COPIES = "service app {\n copies = all\n run = /bin/program\n}\n"
 FAILBACK = "service db {\n nodes = node1 node2 node3\n failback = 600\n run = /bin/program\n}\n"
 

@@ -13,8 +13,6 @@ from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import Failover
 
-pytestmark = pytest.mark.tier("ci")
-
 WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 LOWEST = TieBreaker.LOWEST
 

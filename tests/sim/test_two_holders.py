@@ -27,8 +27,6 @@ from tests.sim.test_amf_fencing import three, two
 from tests.sim.test_amf_stops import FENCE, started, where
 from tests.sim.test_fence_levels import ledger, levels
 
-pytestmark = pytest.mark.tier("ci")
-
 SHARED = """
 seed 1
 nodes 1 2
@@ -239,7 +237,6 @@ def test_shared_lock_is_not_made_exclusive_while_the_other_side_may_share_it():
     assert_passes(SHARED)
 
 
-@pytest.mark.tier("release")
 def test_outdated_table_with_a_higher_ring_id_frees_no_lock():
     assert_passes(REUSED_RING_IDS)
 
@@ -283,7 +280,6 @@ def test_storage_fence_releases_nothing_of_a_node_without_a_lease():
     assert cluster.runs("web", "beta")
 
 
-@pytest.mark.tier("release")
 def test_lease_of_a_new_disk_ends_before_a_fresh_term_grants():
     assert_passes(NEW_DISK)
 
@@ -335,7 +331,6 @@ def test_node_with_a_longer_token_timeout_does_not_undo_its_fence(monkeypatch):
     assert disk_events() == ["disk off", "disk on"]
 
 
-@pytest.mark.tier("release")
 def test_fenced_node_retries_its_services_only_after_their_delay():
     result = run(parse(FENCED_PAIR), events_max=100_000)
     assert not result.failed, result.what
@@ -352,7 +347,6 @@ def test_node_that_is_still_stopping_is_awaited_after_a_merge(monkeypatch):
     assert_passes(SLOW_STOP)
 
 
-@pytest.mark.tier("release")
 @pytest.mark.parametrize("restarted", [(1, 2, 3), (1, 2)], ids=["startup", "hello"])
 def test_no_timeout_overrides_a_member_whose_stop_has_failed(restarted):
     cluster = started(FENCE)

@@ -14,8 +14,6 @@ from aisexec_tools.sim.cluster.history import Notified
 from tests.harness import failover
 from tests.harness.failover import Failover, described
 
-pytestmark = pytest.mark.tier("ci")
-
 AGENT = "agent = ocf:sim:VirtualDomain\n stop = 15s"
 PROGRAM = "run = /usr/bin/vm"
 UNIT = "unit = db.service"
@@ -168,7 +166,6 @@ def test_node_does_not_report_its_orphans_stopped_before_its_guard_has_reported(
     assert_moves_only_after_stop(cluster)
 
 
-@pytest.mark.tier("release")
 def test_claim_does_not_erase_an_orphan_that_still_runs():
     cluster = crash_during_slow_stop(service("vm", AGENT), service("vm", AGENT, "beta gamma"))
     cluster.node("alpha").start()

@@ -10,8 +10,6 @@ from aisexec_tools.sim.plans.faults import make_plan
 from aisexec_tools.sim.plans.plan import parse
 from aisexec_tools.sim.services.msg.deliveries import deliveries
 
-pytestmark = pytest.mark.tier("ci")
-
 UNREAD = """
 seed 1
 nodes 1 2

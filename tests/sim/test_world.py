@@ -14,8 +14,6 @@ from aisexec_tools.sim.plans.faults import make_plan
 from aisexec_tools.sim.plans.plan import PlanError, parse
 from aisexec_tools.sim.services.lck import jobs_once
 
-pytestmark = pytest.mark.tier("ci")
-
 
 def text(nodes: int, steps: str, *, before: str = "", quorum: str = "", heal: float = 12) -> str:
     """Return a plan whose nodes all start at once, after the steps `before`."""

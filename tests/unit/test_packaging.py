@@ -172,7 +172,6 @@ def test_demo_build_stays_apart_and_is_repeated_only_after_a_change(tmp_path: Pa
         (["quick"], "lint", "--tier quick -q -n 2"),
         (["test"], "test", "--tier test -n 4"),
         (["test", "TIER=ci"], "ci", "--tier ci -n 4"),
-        (["test", "TIER=release"], "ci", "--tier release -n 4"),
         (["test", "TIER=all"], "drop-in", "--tier all --timeout 300 -n 4"),
         (["test-all", "TESTS=tests/model"], "drop-in", "--tier all --timeout 300 tests/model"),
     ],

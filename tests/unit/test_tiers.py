@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -29,19 +31,12 @@ def tiers_of(folder, *marks, seeds=(0,), module=()):
 
 
 def test_the_folder_gives_the_tier_of_an_unmarked_test() -> None:
-    assert [tiers_of(folder) for folder in ("unit", "sim", "drop_in")] == [["quick"], ["test"], ["all"]]
-
-
-def test_only_a_sample_of_the_unmarked_simulations_has_the_tier_test() -> None:
-    assert tiers_of("sim", seeds=range(3)) == ["test", "test", "ci"]
-    assert tiers_of("sim", tier("test"), seeds=range(3)) == ["test"] * 3
-    assert tiers_of("sim", module=[tier("all")], seeds=range(3)) == ["all"] * 3
-    assert tiers_of("cluster", seeds=range(3)) == ["test"] * 3
+    assert [tiers_of(folder) for folder in ("unit", "sim", "drop_in")] == [["quick"], ["ci"], ["all"]]
 
 
 def test_the_highest_tier_wins() -> None:
     assert tiers_of("unit", tier("test"), tier("all"), tier("ci")) == ["all"]
-    assert tiers_of("cluster", tier("quick")) == ["test"]
+    assert tiers_of("cluster", tier("quick")) == ["quick"]
 
 
 def test_a_function_overrides_its_module() -> None:
@@ -52,16 +47,19 @@ def test_a_function_overrides_its_module() -> None:
 
 def test_a_mark_can_leave_out_the_first_cases_or_seeds() -> None:
     marks = tier("ci", after=1), tier("all", from_seed=7)
-    assert tiers_of("sim", *marks, seeds=(5, 7, 6)) == ["test", "all", "ci"]
+    assert tiers_of("cluster", *marks, seeds=(5, 7, 6)) == ["test", "all", "ci"]
 
 
-def test_the_tier_release_lies_between_ci_and_all() -> None:
-    marks = tier("ci"), tier("release", after=1), tier("all", after=2)
-    assert tiers_of("sim", *marks, seeds=range(3)) == ["ci", "release", "all"]
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize(("options", "runs_whole"), [([], True), (["--only-tier"], False)])
+def test_a_named_file_runs_whole(options, runs_whole) -> None:
+    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "--tier=quick", *options, __file__]
+    collected = subprocess.run(command, cwd=TESTS.parent, capture_output=True, text=True, check=True).stdout
+    assert ("::test_a_named_file_runs_whole" in collected) == runs_whole
 
 
 def test_an_unknown_tier_is_refused() -> None:
-    with pytest.raises(pytest.UsageError, match="'long' is not one of quick, test, ci, release, all"):
+    with pytest.raises(pytest.UsageError, match="'long' is not one of quick, test, ci, all"):
         tiers_of("sim", tier("long"))
 
 

@@ -9,7 +9,7 @@ from tests.unit.guard.random_runs import RandomRun
 BATCH = 20
 
 
-@pytest.mark.tier("release", from_seed=2)
+@pytest.mark.tier("ci", from_seed=2)
 @pytest.mark.parametrize(
     "seed", [0, *(variant(one, tier="ci" if one < 5 else "all") for one in range(1, 50))]
 )

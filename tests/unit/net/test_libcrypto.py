@@ -54,7 +54,7 @@ def test_other_versions_behave_the_same(name: str) -> None:
         _libcrypto.NAMES = ("{name}",)
         assert _libcrypto.library().startswith("OpenSSL {name.removeprefix("libcrypto.so.")}.")
         tests = "{__file__}", "tests/unit/net/test_crypto.py", "tests/unit/net/knet/test_sealing.py"
-        raise SystemExit(pytest.main(["-q", *tests, "-k", "not other_versions"]))
+        raise SystemExit(pytest.main(["-q", "--only-tier", *tests, "-k", "not other_versions"]))
     """
     subprocess.run([sys.executable, "-c", script], check=True, cwd=ROOT)
 

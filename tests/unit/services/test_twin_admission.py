@@ -179,7 +179,7 @@ def batch(draw: random.Random, odd: float) -> list[bytes]:
 
 
 @pytest.mark.tier("ci", from_seed=1)
-@pytest.mark.tier("release", from_seed=5)
+@pytest.mark.tier("ci", from_seed=5)
 @pytest.mark.parametrize("seed", range(30))
 def test_random_requests_behave_the_same(seed: int) -> None:
     draw = random.Random(seed)

@@ -106,7 +106,7 @@ def mcast(draw: random.Random) -> bytes:
 
 
 @pytest.mark.tier("ci", from_seed=1)
-@pytest.mark.tier("release", from_seed=10)
+@pytest.mark.tier("ci", from_seed=10)
 @pytest.mark.parametrize("seed", range(40))
 def test_cpg_clients_get_the_same_events(seed: int) -> None:
     draw = random.Random(seed)

@@ -184,7 +184,6 @@ def test_malformed_request_is_answered_or_closes_the_connection(ring: Ring, seed
 
 
 @pytest.mark.tier("ci")
-@pytest.mark.tier("ci", from_seed=3)
 @pytest.mark.parametrize("seed", range(6))
 def test_malformed_messages_leave_all_nodes_in_agreement(ring: Ring, seed: int) -> None:
     chance = random.Random(seed)
