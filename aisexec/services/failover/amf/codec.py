@@ -108,6 +108,32 @@ class Function(IntEnum):
     RETURNS = 18
 
 
+class Kind(IntEnum):
+    """The values of `detail` that tell apart the messages with the function CONTINUE."""
+
+    PLAIN = 0
+    HELLO = 1
+    LEASE_CONFIRMED = 2
+    MISMATCH_IDLE = 3
+    RELOAD_APPLIED = 4
+    FAILBACK_DUE = 5
+    FITNESS = 16
+    REPLICA_REPORT = 24
+    TROUBLE = 40
+    KEEP = 48
+    STOPPING = 49
+    DISKS_FREE = 56
+    OLD_GUARD = 57
+    FAILURES = 58
+    STRAYS = 60
+    LEFTOVERS = 70
+    WAITS = 71
+    DISK_CLAIMS = 80
+    MOUNT_SOURCES = 81
+    CHECKSUM = 90
+    RELOAD_POSITION = 91
+
+
 class AmfOp(NamedTuple):
     """The header of every message except STATE. A payload may follow it."""
 
@@ -138,35 +164,14 @@ class AmfEntry(NamedTuple):
 AMF_OP = Layout(AmfOp, align=0)
 AMF_ENTRY = Layout(AmfEntry, align=0)
 
-# Several message types share the function CONTINUE. These values of `detail` tell them apart.
-_HELLO = 1
-_LEASE_CONFIRMED = 2
-_MISMATCH_IDLE = 3
-_RELOAD_APPLIED = 4
-_FAILBACK_DUE = 5
-_REPLICA_REPORT = 24
-_CHECKSUM = 90
 # The payload of a replica report: the term, and then one entry for each group.
 _TERM = struct.Struct("<q")
 _RECORD_STATUS = struct.Struct("<Iq??")
-_FITNESS = 16
-_TROUBLE = 40
-_KEEP = 48
-_STOPPING = 49
 _TEXT_SEPARATOR = b"\xff"  # UTF-8 never has this byte
-_DISK_CLAIMS = 80
 _DISK_CLAIM = struct.Struct("<II?")
-_MOUNT_SOURCES = 81
 _MOUNT_SOURCE = struct.Struct("<IBHH")
-_DISKS_FREE = 56
-_OLD_GUARD = 57
-_FAILURES = 58
-_STRAYS = 60
 _FOREIGN_COPY = struct.Struct("<??HH")
-_RELOAD_POSITION = 91
-_LEFTOVERS = 70
-_WAITS = 71
-# The entries of those two reports. Each ends with the sizes of the two texts that follow it.
+# The entries of `LeftoverReport` and `WaitReport`. Each ends with the sizes of the two texts that follow it.
 _LEFTOVER = struct.Struct(f"<{KEY_SIZE}s??HH")
 _WAIT = struct.Struct("<IBIHH")
 # Flags of a `Hello` message, which are carried in the header field `unit`.
@@ -199,34 +204,40 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
     EnterPhase: lambda m: _Fields(Function.BEGIN, detail=m.phase),
     ReleaseNode: lambda m: _Fields(Function.ABANDON, m.ring, m.nodeid),
     ReleaseUnit: lambda m: _Fields(Function.ABANDON, m.ring, unit=m.unit),
-    Continue: lambda m: _Fields(Function.CONTINUE),
-    Keep: lambda m: _Fields(Function.CONTINUE, m.ring, _KEEP, payload=_pack_numbers(m.instances)),
-    Hello: lambda m: _Fields(Function.CONTINUE, _TRACKS_CONFLICTS, _HELLO, _hello_flags(m), m.ring),
-    LeaseConfirmed: lambda m: _Fields(Function.CONTINUE, m.ring, _LEASE_CONFIRMED, m.nodeid, m.admin_time),
-    MismatchIdle: lambda m: _Fields(Function.CONTINUE, m.ring, _MISMATCH_IDLE),
-    NodeStopping: lambda m: _Fields(Function.CONTINUE, m.ring, _STOPPING),
+    Continue: lambda m: _Fields(Function.CONTINUE, detail=Kind.PLAIN),
+    Keep: lambda m: _Fields(Function.CONTINUE, m.ring, Kind.KEEP, payload=_pack_numbers(m.instances)),
+    Hello: lambda m: _Fields(Function.CONTINUE, _TRACKS_CONFLICTS, Kind.HELLO, _hello_flags(m), m.ring),
+    LeaseConfirmed: lambda m: _Fields(
+        Function.CONTINUE, m.ring, Kind.LEASE_CONFIRMED, m.nodeid, m.admin_time
+    ),
+    MismatchIdle: lambda m: _Fields(Function.CONTINUE, m.ring, Kind.MISMATCH_IDLE),
+    NodeStopping: lambda m: _Fields(Function.CONTINUE, m.ring, Kind.STOPPING),
     DiskClaims: lambda m: _Fields(
-        Function.CONTINUE, m.ring, _DISK_CLAIMS, payload=b"".join(starmap(_DISK_CLAIM.pack, m.claims))
+        Function.CONTINUE, m.ring, Kind.DISK_CLAIMS, payload=b"".join(starmap(_DISK_CLAIM.pack, m.claims))
     ),
-    MountSources: lambda m: _Fields(Function.CONTINUE, detail=_MOUNT_SOURCES, payload=_pack_sources(m)),
+    MountSources: lambda m: _Fields(Function.CONTINUE, detail=Kind.MOUNT_SOURCES, payload=_pack_sources(m)),
     DisksFree: lambda m: _Fields(
-        Function.CONTINUE, m.term, _DISKS_FREE, m.nodeid, payload=_pack_numbers(m.instances)
+        Function.CONTINUE, m.term, Kind.DISKS_FREE, m.nodeid, payload=_pack_numbers(m.instances)
     ),
-    OldGuardMounts: lambda m: _Fields(Function.CONTINUE, m.ring, _OLD_GUARD, payload=_pack_numbers(m.groups)),
-    StrayReport: lambda m: _Fields(Function.CONTINUE, m.ring, _STRAYS, len(m.unchecked), *_pack_strays(m)),
+    OldGuardMounts: lambda m: _Fields(
+        Function.CONTINUE, m.ring, Kind.OLD_GUARD, payload=_pack_numbers(m.groups)
+    ),
+    StrayReport: lambda m: _Fields(
+        Function.CONTINUE, m.ring, Kind.STRAYS, len(m.unchecked), *_pack_strays(m)
+    ),
     LeftoverReport: lambda m: _Fields(
-        Function.CONTINUE, m.ring, _LEFTOVERS, len(m.new or ()), m.new is not None, _pack_leftovers(m)
+        Function.CONTINUE, m.ring, Kind.LEFTOVERS, len(m.new or ()), m.new is not None, _pack_leftovers(m)
     ),
-    WaitReport: lambda m: _Fields(Function.CONTINUE, m.ring, _WAITS, payload=_pack_waits(m)),
-    ReloadApplied: lambda m: _Fields(Function.CONTINUE, detail=_RELOAD_APPLIED),
-    ReloadPosition: lambda m: _Fields(Function.CONTINUE, m.ring, _RELOAD_POSITION, m.checksum),
-    ReplicaReport: lambda m: _Fields(Function.CONTINUE, m.ring, _REPLICA_REPORT, payload=_pack_report(m)),
+    WaitReport: lambda m: _Fields(Function.CONTINUE, m.ring, Kind.WAITS, payload=_pack_waits(m)),
+    ReloadApplied: lambda m: _Fields(Function.CONTINUE, detail=Kind.RELOAD_APPLIED),
+    ReloadPosition: lambda m: _Fields(Function.CONTINUE, m.ring, Kind.RELOAD_POSITION, m.checksum),
+    ReplicaReport: lambda m: _Fields(Function.CONTINUE, m.ring, Kind.REPLICA_REPORT, payload=_pack_report(m)),
     FitnessReport: lambda m: _Fields(
-        Function.CONTINUE, m.fitness.weight, _FITNESS, m.unit, m.fitness.shortfall,
+        Function.CONTINUE, m.fitness.weight, Kind.FITNESS, m.unit, m.fitness.shortfall,
         _pack_reasons(m.fitness),
     ),
     TroubleReport: lambda m: _Fields(
-        Function.CONTINUE, m.has_failed, _TROUBLE, m.unit, m.is_unknown, _pack_text(m.reason)
+        Function.CONTINUE, m.has_failed, Kind.TROUBLE, m.unit, m.is_unknown, _pack_text(m.reason)
     ),
     NodeIdle: lambda m: _Fields(Function.CLEAN, m.ring, payload=_pack_text(m.reason)),
     NodeLeaving: lambda m: _Fields(Function.CLEAN, m.ring, _LEAVING, payload=_pack_text(m.reason)),
@@ -234,7 +245,7 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
         Function.HOLDS, m.ring, _TRACKS_CONFLICTS, m.is_stuck, payload=_pack_units(m.units)
     ),
     DaemonRestarting: lambda m: _Fields(Function.RETURNS),
-    TableChecksum: lambda m: _Fields(Function.CONTINUE, m.position, _CHECKSUM, m.epoch, m.checksum),
+    TableChecksum: lambda m: _Fields(Function.CONTINUE, m.position, Kind.CHECKSUM, m.epoch, m.checksum),
     RenewLease: lambda m: _Fields(Function.RENEW, m.serial),
     LeftoversStopped: lambda m: _Fields(Function.GONE, instance=m.instance),
     AssignmentDone: lambda m: _Fields(Function.DONE, m.serial, 0, m.unit, m.instance),
@@ -258,9 +269,9 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
         Function.ERROR, 0, m.recovery, m.unit, m.component, _pack_text(m.reason)
     ),
     ErrorCleared: lambda m: _Fields(Function.ERROR, unit=m.unit, instance=m.component),
-    FailbackDue: lambda m: _Fields(Function.CONTINUE, detail=_FAILBACK_DUE, unit=m.unit),
+    FailbackDue: lambda m: _Fields(Function.CONTINUE, detail=Kind.FAILBACK_DUE, unit=m.unit),
     FailuresCounted: lambda m: _Fields(
-        Function.CONTINUE, m.failures, _FAILURES, m.unit, payload=_pack_text(m.start_failure)
+        Function.CONTINUE, m.failures, Kind.FAILURES, m.unit, payload=_pack_text(m.start_failure)
     ),
     AdminCommand: lambda m: _Fields(
         Function.ADMIN, m.destination, m.operation, m.target.number, m.target.entity
@@ -296,45 +307,36 @@ def decode(function: Function, data: bytes) -> AmfMessage:
         raise AnomalyError(f"{function.name}: {error}") from None
 
 
+def check_kind(function: Function, data: bytes) -> None:
+    """Raise AnomalyError if `decode` returns `Continue` in place of a message that this release lacks."""
+    if function is Function.CONTINUE and (kind := AMF_OP.unpack(data).detail) not in _KIND_DECODERS:
+        raise AnomalyError(f"the content of the unknown kind {kind}; the message counts as Continue")
+    if function is Function.NOTIFY and (operation := AMF_OP.unpack(data).detail) >= len(AGENT_OPERATIONS):
+        raise AnomalyError(f"the unknown agent operation {operation}; the message counts as Continue")
+
+
 def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
-    if op.detail == _HELLO:
-        return Hello(op.instance, *(bool(op.unit & flag) for flag in (_UNSURE, _NEEDS_LEASE, _DOUBTS)))
-    if op.detail == _LEASE_CONFIRMED:
-        return LeaseConfirmed(op.number, op.unit, op.instance)
-    if op.detail == _REPLICA_REPORT:
-        return _unpack_report(op.number, payload)
-    if op.detail == _CHECKSUM:
-        return TableChecksum(op.unit, op.number, op.instance)
-    if op.detail == _RELOAD_POSITION:
-        return ReloadPosition(op.number, op.unit)
-    if op.detail == _FITNESS:
-        reasons = map(_unpack_text, payload.split(_TEXT_SEPARATOR, 2))
-        return FitnessReport(op.unit, Fitness(Shortfall(op.instance), op.number, *reasons))
-    if op.detail == _TROUBLE:
-        reason = _unpack_text(payload)
-        cause = decode_trouble(reason)
-        parts = decode_finding(reason) if cause.is_finding else ("", "")
-        return TroubleReport(op.unit, reason, bool(op.number), bool(op.instance), cause, *parts)
-    if op.detail == _FAILURES:
-        return FailuresCounted(op.unit, op.number, _unpack_text(payload))
-    if op.detail == _KEEP:
-        return Keep(op.number, _unpack_numbers(payload))
-    if op.detail == _DISK_CLAIMS:
-        return DiskClaims(op.number, _unpack_claims(payload))
-    if op.detail == _DISKS_FREE:
-        return DisksFree(op.number, op.unit, _unpack_numbers(payload))
-    lists = {_LEFTOVERS: _unpack_leftovers, _WAITS: _unpack_waits, _MOUNT_SOURCES: _unpack_sources}
-    if op.detail in lists:
-        return lists[op.detail](op, payload)
-    if op.detail == _STRAYS:
-        return _unpack_strays(op, payload)
-    if op.detail == _OLD_GUARD:
-        return OldGuardMounts(op.number, _unpack_numbers(payload))
-    if op.detail in (_MISMATCH_IDLE, _STOPPING):
-        return (NodeStopping if op.detail == _STOPPING else MismatchIdle)(op.number)
-    if op.detail == _FAILBACK_DUE:
-        return FailbackDue(op.unit)
-    return ReloadApplied() if op.detail == _RELOAD_APPLIED else Continue()
+    # A member that knows the kind runs the scheduler after the message. This node must do the same, or
+    # their tables would differ.
+    decoder = _KIND_DECODERS.get(op.detail)
+    return Continue() if decoder is None else decoder(op, payload)
+
+
+def _decode_hello(op: AmfOp, payload: bytes) -> AmfMessage:
+    flags = (bool(op.unit & flag) for flag in (_UNSURE, _NEEDS_LEASE, _DOUBTS))
+    return Hello(op.instance, *flags)
+
+
+def _decode_fitness(op: AmfOp, payload: bytes) -> AmfMessage:
+    reasons = map(_unpack_text, payload.split(_TEXT_SEPARATOR, 2))
+    return FitnessReport(op.unit, Fitness(Shortfall(op.instance), op.number, *reasons))
+
+
+def _decode_trouble_report(op: AmfOp, payload: bytes) -> AmfMessage:
+    reason = _unpack_text(payload)
+    cause = decode_trouble(reason)
+    parts = decode_finding(reason) if cause.is_finding else ("", "")
+    return TroubleReport(op.unit, reason, bool(op.number), bool(op.instance), cause, *parts)
 
 
 def _decode_clean(op: AmfOp, payload: bytes) -> AmfMessage:
@@ -535,6 +537,31 @@ def _pack_units(units: Iterable[RunningUnit]) -> bytes:
 
 def _unpack_units(payload: bytes) -> tuple[RunningUnit, ...]:
     return tuple(RunningUnit(word >> 2, bool(word & 1), bool(word & 2)) for word in _unpack_numbers(payload))
+
+
+_KIND_DECODERS: Final[Mapping[int, Callable[[AmfOp, bytes], AmfMessage]]] = {
+    Kind.PLAIN: lambda op, _: Continue(),
+    Kind.HELLO: _decode_hello,
+    Kind.LEASE_CONFIRMED: lambda op, _: LeaseConfirmed(op.number, op.unit, op.instance),
+    Kind.MISMATCH_IDLE: lambda op, _: MismatchIdle(op.number),
+    Kind.RELOAD_APPLIED: lambda op, _: ReloadApplied(),
+    Kind.FAILBACK_DUE: lambda op, _: FailbackDue(op.unit),
+    Kind.FITNESS: _decode_fitness,
+    Kind.REPLICA_REPORT: lambda op, payload: _unpack_report(op.number, payload),
+    Kind.TROUBLE: _decode_trouble_report,
+    Kind.KEEP: lambda op, payload: Keep(op.number, _unpack_numbers(payload)),
+    Kind.STOPPING: lambda op, _: NodeStopping(op.number),
+    Kind.DISKS_FREE: lambda op, payload: DisksFree(op.number, op.unit, _unpack_numbers(payload)),
+    Kind.OLD_GUARD: lambda op, payload: OldGuardMounts(op.number, _unpack_numbers(payload)),
+    Kind.FAILURES: lambda op, payload: FailuresCounted(op.unit, op.number, _unpack_text(payload)),
+    Kind.STRAYS: _unpack_strays,
+    Kind.LEFTOVERS: _unpack_leftovers,
+    Kind.WAITS: _unpack_waits,
+    Kind.DISK_CLAIMS: lambda op, payload: DiskClaims(op.number, _unpack_claims(payload)),
+    Kind.MOUNT_SOURCES: _unpack_sources,
+    Kind.CHECKSUM: lambda op, _: TableChecksum(op.unit, op.number, op.instance),
+    Kind.RELOAD_POSITION: lambda op, _: ReloadPosition(op.number, op.unit),
+}
 
 
 # Snapshots.

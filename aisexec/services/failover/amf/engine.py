@@ -384,6 +384,11 @@ class Amf(Service):
         return handlers | {Function.STATE: Message(self.sync.on_state, STATE_HEAD.size)}
 
     def _on_message(self, function: Function, sender: int, data: bytes) -> None:
+        self._apply_or_drop(function, sender, data)
+        # The anomaly is raised last, because a message of an unknown kind must still act as `Continue`.
+        codec.check_kind(function, data)
+
+    def _apply_or_drop(self, function: Function, sender: int, data: bytes) -> None:
         """Apply a message, or drop it if its numbers of units and groups refer to another amf.conf."""
         time, digest = codec.decode_stamp(data)
         if sender == self.context.nodeid:
