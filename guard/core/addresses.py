@@ -54,7 +54,8 @@ class Address(Resource):
 
     def _acquire(self, context: Context, event: Acquire) -> None:
         self.number, _, self.address, self.device, self.probes = event.request
-        self.state, self.is_answered = ACQUIRING, False
+        self.state = ACQUIRING
+        self.is_answered = False
         self._probe(context)
 
     def _acquire_again(self, context: Context, event: Acquire) -> None:
@@ -80,12 +81,14 @@ class Address(Resource):
         elif context.now >= context.lease:
             context.set_deadline(self, context.now + LEASE_POLL_INTERVAL)
         else:
-            self.interface, context.is_dirty = event.interface, True
+            self.interface = event.interface
+            context.is_dirty = True
             self._assign(context)
 
     def _assign(self, context: Context, event: object = None) -> None:
         assert context.now < context.lease
-        self.state, self.unseen = HELD, self.unseen + 1
+        self.state = HELD
+        self.unseen += 1
         context.emit(AssignAddress(self.id, self.address, self.device, self.probes, self.interface))
 
     def _on_upgraded(self, context: Context, event: Upgraded) -> None:
@@ -103,7 +106,8 @@ class Address(Resource):
         self.unseen -= not event.has_moved
         assert self.unseen >= 0
         if event.interface and event.interface != self.interface:
-            self.interface, context.is_dirty = event.interface, True
+            self.interface = event.interface
+            context.is_dirty = True
         return not self.unseen and not event.has_moved
 
     def _on_seen_while_held(self, context: Context, event: AddressSeen) -> None:
@@ -128,7 +132,8 @@ class Address(Resource):
             self.fail(context, event.problem or f"{self.address} is still assigned")
 
     def _release(self, context: Context, event: object = None) -> None:
-        self.state, self.deadline = RELEASING, inf
+        self.state = RELEASING
+        self.deadline = inf
         if not self.is_answered:
             self._answer(context, f"adding {self.address} was cancelled")
         self._withdraw(context)
@@ -139,7 +144,8 @@ class Address(Resource):
         if event.interface or event.problem:
             self.fail(context, event.problem or f"{self.address} is still assigned")
         else:
-            self.state, context.is_dirty = ABSENT, True
+            self.state = ABSENT
+            context.is_dirty = True
 
     _ENDING: ClassVar[Row] = {
         Acquire: _acquire_again, AddressSeen: _on_seen_while_releasing, AddressProbed: ignore,

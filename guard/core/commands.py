@@ -41,7 +41,8 @@ class StopCommand(Resource):
 
     def _record(self, context: Context, event: Acquire) -> None:
         request = event.request
-        wanted = request.ending, request.env, self.is_last or (isinstance(request, Run) and request.last)
+        is_last = self.is_last or (isinstance(request, Run) and request.last)
+        wanted = request.ending, request.env, is_last
         if wanted != (self.argv, self.env, self.is_last):
             self.argv, self.env, self.is_last = wanted
             context.is_dirty = True
@@ -59,7 +60,8 @@ class StopCommand(Resource):
         if event.status:
             self.fail(context, describe_failure(self.argv, event))
         else:
-            self.state, context.is_dirty = ABSENT, True
+            self.state = ABSENT
+            context.is_dirty = True
 
     TABLE: ClassVar[Table] = {
         ABSENT: {Acquire: _record},

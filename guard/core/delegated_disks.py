@@ -58,13 +58,16 @@ class DelegatedDisk(FileSystem):
         return context.find(self.component, StopCommand) or context.find(self.component, Unit)
 
     def _watch(self, context: Context, event: Acquire | Upgraded) -> None:
-        self.state, self.problem, context.is_dirty = HELD, "", True
+        self.state = HELD
+        self.problem = ""
+        context.is_dirty = True
         if self.directory:
             context.emit(LookAtMounts(self.id))
             context.emit(ResolveMount(self.id, "", self.directory))
 
     def _on_resolved(self, context: Context, event: MountResolved) -> None:
-        self.directory, context.is_dirty = event.directory or self.directory, True
+        self.directory = event.directory or self.directory
+        context.is_dirty = True
         self._observe(context, event)
 
     def _observe(
@@ -78,8 +81,10 @@ class DelegatedDisk(FileSystem):
         if self._find(context, table) is not None:
             self.is_lost = False
         elif self._mounter(context) and (entry := self._mounted_disk(context, table)):
-            self.source, self.node = entry.source, "" if entry.is_zfs else entry.source
-            self.gone_at, self.node_number = inf, entry.device if _is_first(table, entry) else ""
+            self.source = entry.source
+            self.node = "" if entry.is_zfs else entry.source
+            self.gone_at = inf
+            self.node_number = entry.device if _is_first(table, entry) else ""
             self._adopt(context, table, entry)
         elif self.device and self.state is HELD:
             self.gone_at = min(self.gone_at, context.now)
@@ -100,7 +105,9 @@ class DelegatedDisk(FileSystem):
 
     def _release(self, context: Context, event: Release) -> None:
         self.is_lost |= context.now > self.gone_at + EVICTION_TIME
-        self.timeout, self.gone_at, self.repeats = event.timeout, inf, 0
+        self.timeout = event.timeout
+        self.gone_at = inf
+        self.repeats = 0
         FileSystem._release(self, context, event)
         if self._waits_for_mounter(context):
             self._look(context)
@@ -114,7 +121,8 @@ class DelegatedDisk(FileSystem):
 
     def _continue(self, context: Context, event: object = None) -> None:
         if self._waits_for_mounter(context):  # it has a timeout of its own
-            self.give_up_at, self.retry_at = max(self.give_up_at, context.now + EVICTION_TIME), context.now
+            self.give_up_at = max(self.give_up_at, context.now + EVICTION_TIME)
+            self.retry_at = context.now
             context.set_deadline(self, context.now + POLL_INTERVAL)
         else:
             FileSystem._continue(self, context)
@@ -167,7 +175,8 @@ class DelegatedDisk(FileSystem):
         """Give a failed stop of the mounter another attempt, because what kept the disk busy has gone."""
         mounter = self._mounter(context)
         if self.state is RELEASING and mounter and mounter.state is STUCK and self.repeats < REPEATS_MAX:
-            self.repeats, mounter.problem = self.repeats + 1, ""
+            self.repeats += 1
+            mounter.problem = ""
             context.deliver(mounter, Release(self.timeout))
 
     _ALWAYS: ClassVar[Row] = {
@@ -201,14 +210,16 @@ def add_missing_disks(context: Context) -> None:
 
 
 def _add_disk(context: Context, component: str) -> DelegatedDisk | None:
-    command, unit = context.find(component, StopCommand), context.find(component, Unit)
+    command = context.find(component, StopCommand)
+    unit = context.find(component, Unit)
     if unit is not None and unit.name.endswith((".mount", ".automount")):
         disk = DelegatedDisk(directory=mount_point(unit.name), may_be_bind=True)
     elif command is not None and (agents_disk := _disk_of_agent(command)) is not None:
         disk = agents_disk
     else:
         return None
-    disk.component, disk.is_attempted = component, True
+    disk.component = component
+    disk.is_attempted = True
     return context.add(disk)
 
 
@@ -219,7 +230,8 @@ def _disk_of_agent(command: StopCommand) -> DelegatedDisk | None:
     agent = command.env.get("OCF_RESOURCE_TYPE")
     if agent == "ZFS" and parameter("pool"):
         return DelegatedDisk(pool=parameter("pool"))
-    if agent != "Filesystem" or {"bind", "rbind"} & {*parameter("options").split(",")}:
+    is_bind = not {"bind", "rbind"}.isdisjoint(parameter("options").split(","))
+    if agent != "Filesystem" or is_bind:
         return None
     return DelegatedDisk(
         directory=posixpath.normpath(parameter("directory")),

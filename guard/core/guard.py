@@ -115,7 +115,8 @@ class Guard:
     """Owns this node's resources. Call `start` or `resume` first, and then `handle` for each event."""
 
     def __init__(self, release: str, build: str = "") -> None:
-        self.release, self._build = release, build
+        self.release = release
+        self._build = build
         self.context = context = Context()
         self._stops = Stops(context)
         self._requests = Requests(context, self._stops)
@@ -159,12 +160,14 @@ class Guard:
     def start(self, record: Json, now: float, *, has_executive: bool = True) -> list[Effect]:
         """Release what the record of an earlier guard lists, and the processes that this guard has left."""
         context = self.context
-        context.now, self._has_executive = now, has_executive
+        context.now = now
+        self._has_executive = has_executive
         context.named_units = records.member(record, "named_units", dict)
         resources = [context.add(resource) for resource in records.resources_after_crash(record)]
         add_missing_disks(context)
         older = records.plans_before_release_1_6(record, resources, DEFAULT_TIMEOUT)
-        self._stops.plans = {**{plan.component: plan for plan in older}, **records.plans_from(record)}
+        older_plans = {plan.component: plan for plan in older}
+        self._stops.plans = older_plans | records.plans_from(record)
         leftovers = context.add(
             Processes(component=LEFTOVERS, state=HELD, role=Role.ACTION, is_executed=True)
         )
@@ -199,7 +202,8 @@ class Guard:
             when = min(when, self._upgrade.check_at)
         if self._has_executive:
             return when if self._is_exiting else min(when, self._stops.retry_at)
-        return min(when, until) if (until := self._handover.waits_until) > self.context.now else when
+        exit_at = self._handover.waits_until
+        return min(when, exit_at) if exit_at > self.context.now else when
 
     @property
     def is_finished(self) -> bool:
@@ -230,7 +234,8 @@ class Guard:
 
     def _settle(self, *, is_tick: bool = False) -> list[Effect]:
         """Draw the consequences of an event, and return its effects."""
-        context, requests = self.context, self._requests
+        context = self.context
+        requests = self._requests
         while context.events:
             self._route(context.events.popleft())
         if self.mode is Mode.FROZEN and not self._may_freeze():
@@ -252,12 +257,9 @@ class Guard:
         effects, context.effects = context.effects, []
         if context.is_dirty:
             context.is_dirty = False
-            first = (
-                at
-                for at, effect in enumerate(effects)
-                if not isinstance(effect, (*BEFORE_SAVE, AdoptLeftovers))
-            )
-            effects.insert(next(first, len(effects)), Save())
+            ahead_of_save = (*BEFORE_SAVE, AdoptLeftovers)
+            waiting = (at for at, effect in enumerate(effects) if not isinstance(effect, ahead_of_save))
+            effects.insert(next(waiting, len(effects)), Save())
         return effects
 
     def _route(self, event: Finished | Hung) -> None:
@@ -284,29 +286,33 @@ class Guard:
 
     def _enqueue(self, request: Request) -> None:
         has_room = len(self._requests) < REQUESTS_MAX
-        if self.mode in (Mode.SERVING, Mode.FROZEN) and not has_room:
-            self._stop_all(f"more than {REQUESTS_MAX} requests were queued for the guard")
-        elif self.mode in (Mode.SERVING, Mode.FROZEN) or (
-            self.mode is Mode.STOPPING and has_room and is_harmless(request)  # a stop can take minutes
-        ):
+        if self.mode in (Mode.SERVING, Mode.FROZEN):
+            if has_room:
+                self._requests.queue.append(request)
+            else:
+                self._stop_all(f"more than {REQUESTS_MAX} requests were queued for the guard")
+        elif self.mode is Mode.STOPPING and has_room and is_harmless(request):  # a stop can take minutes
             self._requests.queue.append(request)
 
     def _on_name_units(self, request: NameUnits) -> None:
         context = self.context
-        self._named_units = ({} if request.is_first else self._named_units) | request.services
+        earlier_parts = {} if request.is_first else self._named_units
+        self._named_units = earlier_parts | request.services
         if request.is_last and self._named_units != context.named_units:
-            context.named_units, context.is_dirty = self._named_units, True
-            for unit in [unit for unit in context.resources.values() if isinstance(unit, Unit)]:
+            context.named_units = self._named_units
+            context.is_dirty = True
+            units = [unit for unit in context.resources.values() if isinstance(unit, Unit)]
+            for unit in units:
                 if unit.state is HELD and not (unit.is_plain and unit.cgroup):  # a trigger has no cgroup
                     unit.look_up_again(context)
 
     def _on_tick(self, event: Tick) -> None:
-        context, requests = self.context, self._requests
+        context = self.context
+        requests = self._requests
         if context.now >= self._expire_at:
             self._expire_at = inf
-            if self.mode is Mode.SERVING and (
-                requests.keys or any(map(_is_leased, context.resources.values()))
-            ):
+            relies_on_lease = requests.keys or any(map(_is_leased, context.resources.values()))
+            if self.mode is Mode.SERVING and relies_on_lease:
                 self._freeze_or_expire()
         context.run_timers()
         if context.now >= self._alive_at:
@@ -337,7 +343,8 @@ class Guard:
         if self.mode is Mode.FROZEN and not is_valid:
             return
         context.lease = self._expire_at = request.until
-        self._outlives, self._lease_length = request.outlives, request.until - context.now
+        self._outlives = request.outlives
+        self._lease_length = request.until - context.now
         context.emit(RenewAddresses(request.until))
         if self.mode is Mode.FROZEN:
             self.mode = Mode.SERVING
@@ -365,7 +372,8 @@ class Guard:
 
     def _freeze_or_expire(self) -> None:
         if self._may_freeze():
-            self.mode, self._expire_at = Mode.FROZEN, self.context.resumed_at + self._pause.seconds
+            self.mode = Mode.FROZEN
+            self._expire_at = self.context.resumed_at + self._pause.seconds
             self._deliver_to(_can_be_frozen, Suspend())
         else:
             self._expire()
@@ -384,9 +392,11 @@ class Guard:
 
     def _stop_all(self, reason: str, *, spares_unleased: bool = False) -> None:
         """Stop all components. Clean follows the success, and StopFailed each failure."""
-        requests, stops = self._requests, self._stops
+        requests = self._requests
+        stops = self._stops
         if self.mode is not Mode.STOPPING:
-            self.mode, self._alive_at = Mode.STOPPING, self.context.now + ALIVE_INTERVAL
+            self.mode = Mode.STOPPING
+            self._alive_at = self.context.now + ALIVE_INTERVAL
             self._reported_failures = self.context.failures
         self._reason = reason
         requests.clear()
@@ -399,9 +409,12 @@ class Guard:
         requests.stop_watching()
 
     def _report_stop(self) -> None:
-        context, requests = self.context, self._requests
+        context = self.context
+        requests = self._requests
         if not self._stops:
-            self.mode, self._alive_at, self._stops.retry_at = Mode.CLEAN, inf, inf
+            self.mode = Mode.CLEAN
+            self._alive_at = inf
+            self._stops.retry_at = inf
             for known in (requests.keys, requests.numbers, context.ended, self._stops.plans):
                 known.clear()
             assert not any(map(_is_leased, context.resources.values())), "Clean would be a lie"
@@ -428,11 +441,15 @@ class Guard:
 
     def _on_disconnected(self, event: Disconnected) -> None:
         """Stop everything except the kept components, which may run until the lease expires."""
-        context, requests = self.context, self._requests
-        self._has_executive, self._pause, self._upgrade = False, AllowPause(0.0), None
+        context = self.context
+        requests = self._requests
+        self._has_executive = False
+        self._pause = AllowPause(0.0)
+        self._upgrade = None
         self._handover.on_executive_disconnected(context.now)
         may_continue = self._outlives and self.mode is Mode.SERVING and context.now < context.lease
-        for request in requests.clear() if may_continue else ():
+        waiting = requests.clear() if may_continue else []
+        for request in waiting:
             if not isinstance(request, Run | Watch | WatchUnit | WatchLink) and not needs_lease(request):
                 requests.execute(request)
         self._stops.forget_requests()
@@ -441,9 +458,8 @@ class Guard:
                 requests.keys.pop(resource.component, None)
         for resource in context.resources.values():
             is_kept = may_continue and resource.component in requests.keys
-            if isinstance(resource, Address | FileSystem | Processes) and not (
-                is_kept and _reports_end(resource)
-            ):
+            keeps_number = is_kept and _reports_end(resource)
+            if isinstance(resource, Address | FileSystem | Processes) and not keeps_number:
                 resource.number = 0  # the next executive may use the same number
         if not may_continue or not requests.keys:
             self._stop_all("the daemon has exited")
@@ -471,7 +487,8 @@ class Guard:
     # Upgrades.
 
     def _on_upgrade(self, request: Upgrade) -> None:
-        if (request.release, request.build) != (self.release, self._build) and self._upgrade is None:
+        is_other_build = (request.release, request.build) != (self.release, self._build)
+        if is_other_build and self._upgrade is None:
             self._upgrade = upgrades.PendingUpgrade(request, self.context.now)
 
     def _advance_upgrade(self, upgrade: upgrades.PendingUpgrade) -> None:
@@ -489,15 +506,15 @@ class Guard:
                 role=Role.TOOL, owner=upgrades.OWNER, is_leased=False, timeout=upgrades.CHECK_TIMEOUT
             )
             snapshot = Identity(input=json.dumps(self.snapshot()))
-            upgrade.check = spawn(
-                context, check, [*upgrade.request.argv, upgrades.CHECK_ARGUMENT], {}, snapshot
-            )
+            argv = [*upgrade.request.argv, upgrades.CHECK_ARGUMENT]
+            upgrade.check = spawn(context, check, argv, {}, snapshot)
 
     def _on_upgrade_checked(self, event: Finished) -> None:
         if self._upgrade is None or self._upgrade.check != event.command:
             return
         if event.status and not event.timed_out:
-            self._cancel_upgrade(event.output.rpartition("\n")[2] or f"it exited with status {event.status}")
+            last_line = event.output.rpartition("\n")[2]
+            self._cancel_upgrade(last_line or f"it exited with status {event.status}")
         else:
             self._upgrade.on_checked(self.context)
 
@@ -516,7 +533,8 @@ class Guard:
 
     def snapshot(self) -> Json:
         """Return the state from which a new guard continues in this process."""
-        context, requests = self.context, self._requests
+        context = self.context
+        requests = self._requests
         assert self._upgrade is not None
         assert not self._stops
         return {
@@ -537,18 +555,24 @@ class Guard:
 
     def resume(self, snapshot: Json, now: float) -> list[Effect]:
         """Continue from the snapshot of the guard that has executed this one. Raises ValueError."""
-        context, requests = self.context, self._requests
+        context = self.context
+        requests = self._requests
         if snapshot["format"] > upgrades.SNAPSHOT_FORMAT:
             raise ValueError("the running guard is newer than the installed one")
         for members in snapshot["resources"]:
             if (resource := records.resource_from(members)) is None:
                 raise ValueError(f"the installed guard cannot read the state of {members.get('component')}")
             context.add(resource)
-        context.now, context.last_id, context.is_dirty = now, snapshot["last_id"], True
+        context.now = now
+        context.last_id = snapshot["last_id"]
+        context.is_dirty = True
         context.ended = {component: Ended(*report) for component, report in snapshot["ended"].items()}
-        self.release, self._pause = snapshot["release"], AllowPause(*snapshot["pause"])
-        self._stops.plans, self._stops.reports_busy = records.plans_from(snapshot), snapshot["reports_busy"]
-        requests.keys, requests.numbers = dict(snapshot["keys"]), dict(snapshot["numbers"])
+        self.release = snapshot["release"]
+        self._pause = AllowPause(*snapshot["pause"])
+        self._stops.plans = records.plans_from(snapshot)
+        self._stops.reports_busy = snapshot["reports_busy"]
+        requests.keys = dict(snapshot["keys"])
+        requests.numbers = dict(snapshot["numbers"])
         context.named_units = records.member(snapshot, "named_units", dict)
         self._renew(Lease(*snapshot["lease"]))
         add_missing_disks(context)

@@ -30,7 +30,8 @@ class Handover:
         self._late_at = now + HANDOVER_TIMEOUT
 
     def keep(self, text: str, now: float) -> None:
-        self._text, self._until = text, now + HANDOVER_TIMEOUT
+        self._text = text
+        self._until = now + HANDOVER_TIMEOUT
 
     def take(self, now: float) -> str:
         """Return the text that is on offer, and withdraw the offer."""

@@ -55,10 +55,14 @@ def parse(text: bytes) -> list[Entry]:
     """Parse mountinfo. The kernel escapes only space, tab, newline and backslash, so names have other bytes.
     """
     table = []
-    for fields in (line.split(b" ") for line in text.split(b"\n") if line):
+    for line in filter(None, text.split(b"\n")):
+        fields = line.split(b" ")
+        # A dash ends the optional fields, whose number varies.
         kind, source = fields[fields.index(b"-", 6) + 1 :][:2]
         device, root, directory, name, type_name = map(_unescape, (*fields[2:5], source, kind))
-        mount_id, parent, is_read_only = int(fields[0]), int(fields[1]), fields[5].startswith(b"ro")
+        mount_id = int(fields[0])
+        parent = int(fields[1])
+        is_read_only = fields[5].startswith(b"ro")
         table.append(Entry(mount_id, parent, device, root, directory, name, type_name, is_read_only))
     return table
 
@@ -76,13 +80,15 @@ def find(table: Sequence[Entry], identity: MountIdentity) -> Entry | None:
 
 def mounts_on_path(table: Sequence[Entry], directory: str) -> list[Entry]:
     """Return the mounts that a lookup of a directory crosses. The last one holds the directory."""
-    known, inside = {mount.mount_id for mount in table}, f"{directory}/"
+    known = {mount.mount_id for mount in table}
+    inside = f"{directory}/"
     candidates = [mount for mount in table if inside.startswith(f"{mount.directory.rstrip('/')}/")]
     crossed: list[Entry] = []
     children = [mount for mount in candidates if mount.parent not in known or mount.parent == mount.mount_id]
     while children:
         # A mount nearer to the root hides the mounts below its directory that have the same parent.
-        crossed.append(last := min(reversed(children), key=lambda child: len(child.directory)))
+        last = min(reversed(children), key=lambda child: len(child.directory))
+        crossed.append(last)
         children = [mount for mount in candidates if mount.parent == last.mount_id and mount not in crossed]
     return crossed
 

@@ -114,10 +114,12 @@ class FileSystem(Resource):
         service = self.component.rpartition("=")[2]
         for other in context.resources.values():
             if isinstance(other, FileSystem) and other is not self and other.is_disk and other.device:
-                is_same = {other.device, other.node, other.node_number, other.dataset} & {*names} - {""}
+                other_names = {other.device, other.node, other.node_number, other.dataset} - {""}
+                is_same = not other_names.isdisjoint(names)
                 is_held = other.mount_id >= 0 or not other.is_lost
                 is_alike = self.agents_device and self.agents_device == other.agents_device
-                if is_same and is_held and (is_alike or other.component.rpartition("=")[2] == service):
+                is_of_service = other.component.rpartition("=")[2] == service
+                if is_same and is_held and (is_alike or is_of_service):
                     return other
         return None
 
@@ -133,24 +135,30 @@ class FileSystem(Resource):
         if entry is not None and self.is_lost and entry.directory != self.directory:
             entry = None  # while no guard watched, the whole identity may have passed to another mount
         if entry is None and self.mount_id >= 0:
-            self.mount_id, context.is_dirty = -1, True
+            self.mount_id = -1
+            context.is_dirty = True
         if entry is not None:
             self.directories = mount_points(table, self.device)
         if entry is not None and not self.dataset and entry.is_of_zfs(self.source, ""):
-            self.dataset, context.is_dirty = self.source, True  # the record of release 1.6.0 lacks it
+            self.dataset = self.source  # the record of release 1.6.0 lacks it
+            context.is_dirty = True
         return entry
 
     # Mounting.
 
     def _acquire(self, context: Context, event: Acquire) -> None:
         self.number, _, self.source, self.directory, kind, options, self.timeout = event.request
-        self.options = [*(["-t", kind] if kind else []), *(["-o", options] if options else [])]
-        self.state, self.give_up_at = ACQUIRING, context.now + self.timeout
+        type_arguments = ["-t", kind] if kind else []
+        option_arguments = ["-o", options] if options else []
+        self.options = type_arguments + option_arguments
+        self.state = ACQUIRING
+        self.give_up_at = context.now + self.timeout
         self._on_acquire_timeout(context)
 
     def _acquire_again(self, context: Context, event: Acquire) -> None:
         if self.state is HELD and event.request.device == self.source:
-            self.number, self.is_asked_again = event.request.number, True
+            self.number = event.request.number
+            self.is_asked_again = True
             self._look(context)
         else:
             context.send(Mounted(event.request.number, f"{self.directory} is not unmounted yet"))
@@ -177,7 +185,8 @@ class FileSystem(Resource):
             context.set_deadline(self, self.give_up_at)
 
     def _refuse(self, context: Context, problem: str) -> None:
-        self.state, context.is_dirty = ABSENT, True
+        self.state = ABSENT
+        context.is_dirty = True
         context.answer(Mounted(self.number, problem[:TEXT_MAX]))
 
     def _on_resolved(self, context: Context, event: MountResolved) -> None:
@@ -187,8 +196,13 @@ class FileSystem(Resource):
         elif context.now >= context.lease:
             context.set_deadline(self, context.now + LEASE_POLL_INTERVAL)
         else:
-            self.directory, self.node, self.node_number = event.directory, event.node, event.number
-            self.is_attempted, self.deadline, context.is_dirty = True, inf, True
+            self.directory = event.directory
+            self.node = event.node
+            self.node_number = event.number
+            self.deadline = inf  # the command has its own timeout
+            # The record is saved before mount(8) runs, so the next guard looks for the mount after a crash.
+            self.is_attempted = True
+            context.is_dirty = True
             mounter = Processes(
                 component=self.component, role=Role.MOUNTER, owner=self.id, keeps=True, timeout=self.timeout
             )
@@ -224,13 +238,12 @@ class FileSystem(Resource):
         return True
 
     def _adopt(self, context: Context, table: Sequence[Entry], entry: Entry) -> None:
-        self.is_lost, self.subvolumes = False, []
+        self.is_lost = False
+        self.subvolumes = []
         self.mount_id, self.device, self.root = entry.identity
         self.directories = mount_points(table, self.device)
-        is_only = _is_only(table, entry)
-        self.is_own = (is_only or entry.device == self.node_number) and not is_root_device(
-            table, entry.device
-        )
+        is_first_mount = _is_only(table, entry) or entry.device == self.node_number
+        self.is_own = is_first_mount and not is_root_device(table, entry.device)
         if self.is_own and not self.node and entry.source.startswith("/dev/loop"):
             self.node = entry.source
         self.dataset = self.source if entry.is_of_zfs(self.source, "") else ""
@@ -243,12 +256,14 @@ class FileSystem(Resource):
 
     def _check(self, context: Context, event: MountsChanged | MountsSeen) -> None:
         if self.is_asked_again:
-            self.is_asked_again, self.reason = False, self._take_back(context, event.table)
+            self.is_asked_again = False
+            self.reason = self._take_back(context, event.table)
             context.send(Mounted(self.number, self.reason))
         if self.reason or not self.device:
             return
         if (entry := self._find(context, event.table)) is None:
-            self.reason, self.is_lost = f"{self.directory} was unmounted outside cluster control", True
+            self.reason = f"{self.directory} was unmounted outside cluster control"
+            self.is_lost = True
         else:
             self.reason = _covered(event.table, entry)
         if self.reason:
@@ -262,10 +277,14 @@ class FileSystem(Resource):
             return
         evict_at = context.now if event.is_urgent else context.now + event.timeout
         give_up_at = context.now + event.timeout + (0.0 if event.is_urgent else EVICTION_TIME)
-        if self.state is RELEASING:
-            evict_at, give_up_at = min(evict_at, self.evict_at), min(give_up_at, self.give_up_at)
-        self.state, self.began_at, self.retry_at = RELEASING, context.now, context.now
-        self.evict_at, self.give_up_at = evict_at, max(give_up_at, context.now + RETRY_DELAYS[1])
+        if self.state is RELEASING:  # a second release does not restart the timeouts
+            evict_at = min(evict_at, self.evict_at)
+            give_up_at = min(give_up_at, self.give_up_at)
+        self.state = RELEASING
+        self.began_at = context.now
+        self.retry_at = context.now
+        self.evict_at = evict_at
+        self.give_up_at = max(give_up_at, context.now + RETRY_DELAYS[1])
         self.reason = ""
         self._continue(context)
 
@@ -289,13 +308,15 @@ class FileSystem(Resource):
     def _retry(self, context: Context, reason: str) -> None:
         self.reason = reason[:TEXT_MAX]
         since = self.began_at if context.now < self.evict_at else self.evict_at
-        delay = min(max((context.now - since) / 2, RETRY_DELAYS[0]), RETRY_DELAYS[1])
+        shortest, longest = RETRY_DELAYS
+        delay = min(max((context.now - since) / 2, shortest), longest)
         self.retry_at = min(self.retry_at, context.now + delay)
         if self.state is RELEASING:
             context.set_deadline(self, min(self.retry_at, self.give_up_at))
 
     def _forget(self, context: Context) -> None:
-        self.state, context.is_dirty = ABSENT, True
+        self.state = ABSENT
+        context.is_dirty = True
 
     def _on_resolved_for_release(self, context: Context, event: MountResolved) -> None:
         """Identify a mount whose mount(8) was killed or has lost its guard."""
@@ -303,7 +324,8 @@ class FileSystem(Resource):
         if event.directory:  # the answer to a lookup from before the release
             return
         if not self.device:
-            self.node, self.node_number = event.node or self.node, event.number or self.node_number
+            self.node = event.node or self.node
+            self.node_number = event.number or self.node_number
         if self.device or self._identify(context, event.table):
             self._attempt(context, MountsSeen(self.id, event.table))
         elif event.is_busy:
@@ -351,7 +373,9 @@ class FileSystem(Resource):
         if entry is None and self.is_disk and (sibling := self._sibling(context, self.device)) is not None:
             sibling.subvolumes = sorted({*sibling.subvolumes, *self.subvolumes, event.subvolume} - {""})
             # Only the helper that has detached a subvolume knows it, and a slower one may answer first.
-            if event.subvolume or not (self.helpers and self.node and self.device != self.node_number):
+            is_subvolume = self.node and self.device != self.node_number
+            awaits_helper = is_subvolume and self.helpers and not event.subvolume
+            if not awaits_helper:
                 self._forget(context)
         elif entry is None and not event.is_busy and not self._is_remounted(event.table):
             self._forget(context)
@@ -359,11 +383,9 @@ class FileSystem(Resource):
             self._retry(context, covered)
         elif entry is not None and (child := inner(event.table, entry)) is not None:
             self._retry(context, f"{child.directory} is mounted in {self.directory}")
-        elif entry is None and (
-            other := next((mount for mount in event.table if mount.device == self.device), None)
-        ):
+        elif entry is None and (elsewhere := mount_points(event.table, self.device)):
             # This comes before the users, because systemd copies such a mount into many namespaces.
-            self._retry(context, f"{self.source} is also mounted on {other.directory}")
+            self._retry(context, f"{self.source} is also mounted on {elsewhere[0]}")
         elif event.users:
             self._retry(context, f"{self.directory} is used by {event.users}")
         elif entry is None:

@@ -105,7 +105,9 @@ class Processes(Resource):
 
     @property
     def rank(self) -> Rank:
-        return Rank.FIRST if self.is_changing else Rank.LAST if self.role == Role.MOUNTER else Rank.PROCESSES
+        if self.is_changing:
+            return Rank.FIRST
+        return Rank.LAST if self.role == Role.MOUNTER else Rank.PROCESSES
 
     @property
     def ends_at_once(self) -> bool:
@@ -116,7 +118,8 @@ class Processes(Resource):
         self.number = self.owner = 0
 
     def _spawn(self, context: Context, event: Acquire) -> None:
-        self.state, self.began_at = ACQUIRING, context.now
+        self.state = ACQUIRING
+        self.began_at = context.now
         context.emit(event.request)
         delay = RELOAD_TIMEOUT if self.program == "systemctl" else 0.0
         context.set_deadline(self, context.now + self.timeout + delay)
@@ -129,7 +132,8 @@ class Processes(Resource):
                 owner.on_command_queued(context)
 
     def _on_executed(self, context: Context, event: Executed) -> None:
-        self.is_executed, self.exec_problem = True, event.problem[:TEXT_MAX]
+        self.is_executed = True
+        self.exec_problem = event.problem[:TEXT_MAX]
         if self.state in (ACQUIRING, FROZEN):
             context.set_deadline(self, inf if self.role == Role.SERVICE else context.now + self.timeout)
         if self.state is ACQUIRING:
@@ -172,12 +176,13 @@ class Processes(Resource):
             context.emit(LookAtProcesses(self.id))  # it may have finished while the guard did not run
 
     def _on_seen_at_timeout(self, context: Context, event: ProcessesSeen) -> None:
-        if not self.is_running or self.deadline < inf or (self.role == Role.SERVICE and self.is_executed):
+        has_new_deadline = self.deadline < inf
+        is_started_service = self.role == Role.SERVICE and self.is_executed
+        if not self.is_running or has_new_deadline or is_started_service:
             return
         if self.role != Role.SERVICE:
-            self._answer(
-                context, KILLED, event.output if self.is_executed else HUNG_BEFORE_EXEC, timed_out=True
-            )
+            output = event.output if self.is_executed else HUNG_BEFORE_EXEC
+            self._answer(context, KILLED, output, timed_out=True)
         elif self.number:
             context.send(Started(self.number, f"{self.program} timed out: {HUNG_BEFORE_EXEC}"))
         self.mute()
@@ -206,7 +211,8 @@ class Processes(Resource):
 
     def _kill(self, context: Context, event: object = None) -> None:
         if self.state is not RELEASING or self.killed_at == inf:
-            self.state, self.killed_at = RELEASING, context.now
+            self.state = RELEASING
+            self.killed_at = context.now
             context.set_deadline(self, context.now + HUNG_TIMEOUT)
             context.emit(Kill(self.id))
 

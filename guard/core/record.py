@@ -44,23 +44,21 @@ AFTER_CRASH: Final = {
 
 
 def for_crash(resources: Iterable[Resource]) -> list[Json]:
-    named = (
-        (_NAMES[type(resource)], resource) for resource in resources if not isinstance(resource, Processes)
-    )
-    return [
-        {"kind": kind, **{name: getattr(resource, name) for name in AFTER_CRASH[kind]}}
-        for kind, resource in named
-    ]
+    entries: list[Json] = []
+    for resource in resources:
+        if not isinstance(resource, Processes):  # the next guard adopts all processes as leftovers
+            kind = _NAMES[type(resource)]
+            members = {name: getattr(resource, name) for name in AFTER_CRASH[kind]}
+            entries.append({"kind": kind, **members})
+    return entries
 
 
 def for_upgrade(resources: Iterable[Resource]) -> list[Json]:
-    return [
-        {
-            "kind": _NAMES[type(resource)],
-            **{each.name: getattr(resource, each.name) for each in fields(resource)},
-        }
-        for resource in resources
-    ]
+    entries: list[Json] = []
+    for resource in resources:
+        members = {each.name: getattr(resource, each.name) for each in fields(resource)}
+        entries.append({"kind": _NAMES[type(resource)], **members})
+    return entries
 
 
 def resource_from(members: object) -> Resource | None:
@@ -68,7 +66,8 @@ def resource_from(members: object) -> Resource | None:
     if not isinstance(members, dict) or not isinstance(kind := members.get("kind"), str) or kind not in KINDS:
         return None
     resource = KINDS[kind]()
-    for name in {each.name for each in fields(resource)} & members.keys() - {"state"}:
+    known = {each.name for each in fields(resource)} - {"state"}
+    for name in known & members.keys():
         if not _is_like(members[name], getattr(resource, name)):
             return None
         setattr(resource, name, members[name])
@@ -89,9 +88,8 @@ def resources_after_crash(record: Json) -> Iterator[Resource]:
 
 def plans_from(record: Json) -> dict[str, StopPlan]:
     example = StopPlan("", "", 0, [], 0.0)
-    entries = (
-        plan for plan in member(record, "plans", list) if isinstance(plan, list) and len(plan) >= len(example)
-    )
+    lists = (entry for entry in member(record, "plans", list) if isinstance(entry, list))
+    entries = (entry for entry in lists if len(entry) >= len(example))  # a later release may add members
     plans = (StopPlan(*entry[: len(example)]) for entry in entries if all(map(_is_like, entry, example)))
     return {plan.component: plan for plan in plans}
 
@@ -127,15 +125,16 @@ def _before_release_1_6(record: Json) -> Iterator[Json]:
 
 def plans_before_release_1_6(record: Json, resources: Iterable[Resource], timeout: float) -> list[StopPlan]:
     """Return the order of an older guard: all commands, then all unmounts, then the commands marked last."""
+    if "resources" in record:  # only the records of later releases have this member
+        return []
     plans = []
-    for resource in resources if "resources" not in record else ():
-        position = (
-            1
-            if isinstance(resource, FileSystem)
-            else 0
-            if isinstance(resource, StopCommand) and resource.is_last
-            else 2
-        )
+    for resource in resources:
+        if isinstance(resource, FileSystem):
+            position = 1
+        elif isinstance(resource, StopCommand) and resource.is_last:
+            position = 0
+        else:
+            position = 2
         plans.append(StopPlan(resource.component, "", position, [], timeout))
     return plans
 
@@ -144,7 +143,8 @@ def _is_like(value: object, example: object) -> bool:
     if isinstance(example, list | dict):
         strings = value.values() if isinstance(value, dict) else value
         return isinstance(value, type(example)) and all(isinstance(string, str) for string in strings)  # type: ignore[attr-defined]
-    return isinstance(
-        value,
-        str if isinstance(example, str) else (int, float) if isinstance(example, float) else type(example),
-    )
+    if isinstance(example, str):  # the example may be a StrEnum, which JSON stores as a plain string
+        return isinstance(value, str)
+    if isinstance(example, float):
+        return isinstance(value, int | float)
+    return isinstance(value, type(example))

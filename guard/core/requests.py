@@ -92,14 +92,19 @@ class Requests:
 
     def clear(self) -> list[Request]:
         """Drop all waiting requests, and return them."""
-        waiting = [*(request for some in self._deferred.values() for request in some), *self.queue]
-        self.queue, self._deferred, self._start_timeouts, self._start_timeout = deque(), {}, {}, 0.0
+        deferred = [request for requests in self._deferred.values() for request in requests]
+        waiting = [*deferred, *self.queue]
+        self.queue = deque()
+        self._deferred = {}
+        self._start_timeouts = {}
+        self._start_timeout = 0.0
         self._prepared.clear()
         return waiting
 
     def resume(self) -> None:
         """Queue the deferred requests that may be executed by now."""
-        for component in [name for name in self._deferred if not self._must_wait(name)]:
+        ready = [component for component in self._deferred if not self._must_wait(component)]
+        for component in ready:
             self.queue.extendleft(reversed(self._deferred.pop(component)))
 
     def _must_wait(self, component: str) -> bool:
@@ -115,17 +120,18 @@ class Requests:
         return component in self._stops
 
     def _acquire(self, request: Acquisition) -> None:
-        context, component = self._context, request.component
+        context = self._context
+        component = request.component
         if isinstance(request, Start) and request.number not in self._start_timeouts:
-            self._start_timeouts[request.number], self._start_timeout = self._start_timeout, 0.0
-        if (
-            component not in self._deferred
-            and not self._must_wait(component)
-            and isinstance(request, Run | Start)
-        ):
+            # A StartTimeout applies to the next Start only, and stays with it while that is deferred.
+            self._start_timeouts[request.number] = self._start_timeout
+            self._start_timeout = 0.0
+        is_blocked = component in self._deferred or self._must_wait(component)
+        if not is_blocked and isinstance(request, Run | Start):
             self._record_ending(request)
             if request.ending:
                 watch_disk(context, component)
+        # Recording the cleanup command may have begun a unit's lookup, so the test is repeated.
         if component in self._deferred or self._must_wait(component):
             self._deferred.setdefault(component, []).append(request)
             return
@@ -157,11 +163,8 @@ class Requests:
         elif request.number in self._prepared:
             self._prepared.remove(request.number)
         else:
-            known = (
-                resource
-                for resource in context.components.get(request.component, ())
-                if isinstance(resource, units.Unit)
-            )
+            resources = context.components.get(request.component, ())
+            known = (resource for resource in resources if isinstance(resource, units.Unit))
             unit = next((resource for resource in known if resource.name == name), None)
             is_start = isinstance(request, Run) and request.keeps
             if unit is None or is_start or (_is_stop_of(unit, request) and not unit.is_plain):
@@ -170,7 +173,8 @@ class Requests:
                 context.deliver(unit, Acquire(request))
 
     def _run(self, request: Run) -> None:
-        context, component = self._context, request.component
+        context = self._context
+        component = request.component
         command = None if request.user else parse_command(request.argv)
         if command is not None and command.verb != "is-active":
             context.emit(SetDropIn(component, command.unit if command.verb == "start" else ""))
@@ -240,9 +244,8 @@ class Requests:
     @property
     def components(self) -> list[str]:
         """The components that are kept or have resources."""
-        return [
-            *{**self.keys, **{name: "" for name in self._context.components if self._stops.resources(name)}}
-        ]
+        with_resources = [name for name in self._context.components if self._stops.resources(name)]
+        return list(dict.fromkeys([*self.keys, *with_resources]))
 
     def inventory(self) -> Iterator[Report]:
         """Yield the reports that tell a restarted executive what the guard holds."""

@@ -144,7 +144,9 @@ class Resource:
     def fail(self, context: Context, problem: str) -> None:
         """Report that the release has failed."""
         assert problem
-        self.state, self.problem, self.deadline = STUCK, problem[:TEXT_MAX], inf
+        self.state = STUCK
+        self.problem = problem[:TEXT_MAX]
+        self.deadline = inf
         context.failures += 1
 
 
@@ -190,9 +192,8 @@ class Context:
         return resource
 
     def find(self, component: str, kind: type[R]) -> R | None:
-        return next(
-            (resource for resource in self.components.get(component, ()) if isinstance(resource, kind)), None
-        )
+        resources = self.components.get(component, ())
+        return next((resource for resource in resources if isinstance(resource, kind)), None)
 
     def deliver(self, resource: Resource, event: object) -> None:
         """Handle an event by the resource's table, and forget the resource once it is absent."""
@@ -238,6 +239,7 @@ class Context:
 
     @property
     def next_deadline(self) -> float:
+        # A replaced or cancelled deadline stays in the heap until it comes to the top.
         while self._timers:
             when, number = self._timers[0]
             if number in self.resources and self.resources[number].deadline == when:

@@ -97,19 +97,23 @@ class Stops:
         if component in self.plans:
             return self.plans[component]
         command = self._context.find(component, StopCommand)
-        position = 1 if command is None else 0 if command.is_last else 2
+        # The highest position stops first.
+        if command is None:
+            position = 1
+        elif command.is_last:
+            position = 0
+        else:
+            position = 2
         return StopPlan(component, component.rpartition("=")[2], position, [], DEFAULT_TIMEOUT)
 
     def request(self, request: StopRequest) -> None:
         """Stop a component for the executive, or join the stop that is in progress."""
         stop = self._begin(request.component)
         stop.requests.append(request)
-        stop.is_ordered |= not request.number
+        stop.is_ordered |= not request.number  # the guard's own requests have the number 0
         stop.timeout = DEFAULT_TIMEOUT if isinstance(request, RemoveAddress) else request.timeout
-        stop.until, stop.is_asked = (
-            self._context.now + stop.timeout,
-            isinstance(request, Stop) and request.asked,
-        )
+        stop.until = self._context.now + stop.timeout
+        stop.is_asked = isinstance(request, Stop) and request.asked
         self._context.emit(SetDropIn(request.component, ""))
 
     def stop_urgently(self, components: list[str]) -> None:
@@ -153,6 +157,7 @@ class Stops:
         finished: list[str] = []
         before = None
         changed, self._context.changed = self._context.changed, set()
+        # A release or a failure can give another stop its turn, so repeat until neither happens.
         while self._stops and before != (progress := (self._releases, self._context.failures)):
             before = progress
             # Only an ordered stop depends on other components.
@@ -188,13 +193,14 @@ class Stops:
         context = self._context
         # A file system comes first, because it must see its mount before an agent's stop removes that.
         for resource in sorted(self.resources(component), key=lambda held: not isinstance(held, FileSystem)):
+            is_first_attempt = resource.id not in stop.begun
             # A failure may be due to another resource, such as a process that has not died yet.
-            is_due = resource.id not in stop.begun or (
-                stop.is_urgent and resource.state is STUCK and stop.begun[resource.id] != self._releases
-            )
-            if is_due and self._may_release(stop, resource):
+            has_progressed = stop.begun.get(resource.id) != self._releases
+            may_retry = stop.is_urgent and resource.state is STUCK and has_progressed
+            if (is_first_attempt or may_retry) and self._may_release(stop, resource):
                 self._release(stop, resource)
-        for number in [number for number in stop.begun if number not in context.resources]:
+        released = [number for number in stop.begun if number not in context.resources]
+        for number in released:
             del stop.begun[number]
             self._releases += 1
         resources = self.resources(component)
@@ -249,20 +255,16 @@ class Stops:
         return not any(held.problem and held.rank < resource.rank for held in resources)
 
     def _report_busy(self, stop: _Stop, resources: list[Resource]) -> None:
-        reason = next(
-            (
-                resource.reason
-                for resource in resources
-                if isinstance(resource, FileSystem) and resource.id in stop.begun
-            ),
-            "",
-        )
+        file_systems = (resource for resource in resources if isinstance(resource, FileSystem))
+        reasons = (file_system.reason for file_system in file_systems if file_system.id in stop.begun)
+        reason = next(reasons, "")
         if reason and reason != stop.busy:
             stop.busy = reason
             if stop.is_urgent:
                 self._log_once(stop, f"{reason}; the guard keeps trying to unmount it")
-            for request in stop.requests if self.reports_busy else ():
-                self._context.answer(Busy(request.number, reason))
+            if self.reports_busy:
+                for request in stop.requests:
+                    self._context.answer(Busy(request.number, reason))
 
     def _log_once(self, stop: _Stop, text: str) -> None:
         if text not in stop.logged and len(stop.logged) < LOG_LINES_MAX:

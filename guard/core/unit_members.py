@@ -121,7 +121,8 @@ def _show_related(units: Sequence[str], spared: Collection[str]) -> _Search:
         properties, root = yield (*SHOW, unit, ROOT_SLICE)
         member = _member(unit, properties, root)
         is_missing = member.is_stopped and properties.get("LoadState") != "loaded"
-        if not (is_missing or any(name in spared for name in (unit, *_names(properties, "Names")))):
+        is_spared = any(name in spared for name in (unit, *_names(properties, "Names")))
+        if not (is_missing or is_spared):
             members.append(member)
     return members
 
@@ -141,7 +142,9 @@ def _show_instances(socket: str, spared: Collection[str]) -> _Search:
 
 
 def _member(name: str, properties: Properties, root: Properties | None = None) -> Member:
-    unit, state, cgroup = properties["Id"], properties["ActiveState"], properties.get("ControlGroup", "")
+    unit = properties["Id"]
+    state = properties["ActiveState"]
+    cgroup = properties.get("ControlGroup", "")
     if unit.endswith(TRIGGER_TYPES):
         cgroup = ""
     elif not cgroup and properties.get("Slice"):

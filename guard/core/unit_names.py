@@ -50,10 +50,10 @@ def unit_stopped_by(ending: Sequence[str]) -> str:
 def cgroup_of(unit: str, slice_name: str, root: str) -> str:
     """Return the cgroup that a unit gets when it starts. `root` is the cgroup of the root slice."""
     words = [] if slice_name == "-.slice" else slice_name.removesuffix(".slice").split("-")
-    names = [*(f"{'-'.join(words[: count + 1])}.slice" for count in range(len(words))), unit]
-    return "/".join(
-        [root.rstrip("/"), *(f"_{name}" if _LIKE_CGROUP_FILE.match(name) else name for name in names)]
-    )
+    # Each dash in the name of a slice is a level: a-b.slice lies in a.slice.
+    slices = ["-".join(words[: count + 1]) + ".slice" for count in range(len(words))]
+    escaped = [f"_{name}" if _LIKE_CGROUP_FILE.match(name) else name for name in (*slices, unit)]
+    return "/".join([root.rstrip("/"), *escaped])
 
 
 def mount_unit(directory: str) -> str:

@@ -97,7 +97,8 @@ class Unit(Resource):
 
     @property
     def is_awaiting_commands(self) -> bool:
-        return self.state is RELEASING and not (self.has_processes and self.cgroup and self.is_plain)
+        is_ended_by_kill = self.has_processes and self.cgroup and self.is_plain
+        return self.state is RELEASING and not is_ended_by_kill
 
     @property
     def stop_command(self) -> list[str]:
@@ -119,7 +120,10 @@ class Unit(Resource):
 
     def _show(self, context: Context, timeout: float) -> None:
         """Begin a lookup."""
-        self.outputs, self.spared, self.query_timeout, self.is_stopping = [], [], timeout, False
+        self.outputs = []
+        self.spared = []
+        self.query_timeout = timeout
+        self.is_stopping = False
         self._ask(context)
 
     def _find_spared(self, context: Context) -> None:
@@ -144,7 +148,9 @@ class Unit(Resource):
         self.outputs.append(event.output)
         members = [] if event.status else self._ask(context)
         if members is not None:
-            self.command, self.outputs, self.spared = 0, [], []
+            self.command = 0
+            self.outputs = []
+            self.spared = []
         if members:
             self._adopt(context, members)
         return members
@@ -166,7 +172,10 @@ class Unit(Resource):
     # A unit that is held.
 
     def _acquire(self, context: Context, event: Acquire) -> None:
-        self.state, self.was_populated, self.is_overdue, context.is_dirty = ACQUIRING, True, False, True
+        self.state = ACQUIRING
+        self.was_populated = True  # the unit counts as having processes until its cgroup has been seen
+        self.is_overdue = False  # the next stop gets its full time, even if the last one was late
+        context.is_dirty = True  # the record must list the unit before anything starts it
         self._show(context, event.request.timeout if isinstance(event.request, Run) else STUCK_TIMEOUT)
 
     def _on_shown_while_held(self, context: Context, event: Finished) -> None:
@@ -191,7 +200,10 @@ class Unit(Resource):
     def _release(self, context: Context, event: Release) -> None:
         self.is_urgent = event.is_urgent or (self.is_urgent and self.state is RELEASING)
         if self.state is not RELEASING:
-            self.state, self.command, self.ask_at, self.is_inactive = RELEASING, 0, context.now, False
+            self.state = RELEASING
+            self.command = 0  # the answer to an earlier query no longer counts
+            self.ask_at = context.now
+            self.is_inactive = False
             self.give_up_at = context.now + max(event.timeout, STUCK_TIMEOUT if self.has_processes else 0.0)
             self.reason = NO_ANSWER
         self._continue(context)
@@ -206,7 +218,9 @@ class Unit(Resource):
         self.is_inactive |= context.has_systemd_exited
         is_starting = is_changing(context, self.component)  # systemd may not know of that start yet
         if context.now >= self.give_up_at and self.was_populated and not self._is_killed:
-            self.is_overdue, self.give_up_at = True, context.now + STUCK_TIMEOUT  # others now take over
+            # Other nodes now take over, so the guard stops waiting for systemd and kills the processes.
+            self.is_overdue = True
+            self.give_up_at = context.now + STUCK_TIMEOUT
         if self._is_killed and self._cgroups:
             context.emit(KillCgroup(self.id, self._cgroups))
         if self.state is RELEASING and context.now >= self.give_up_at:
@@ -231,9 +245,11 @@ class Unit(Resource):
         elif (members := self._learn(context, event)) is None:
             return
         elif not members:
-            self.reason, self.ask_at = describe_failure(SHOW[:2], event), context.now + RETRY_DELAY
+            self.reason = describe_failure(SHOW[:2], event)
+            self.ask_at = context.now + RETRY_DELAY
         elif (left := next((member for member in members if not member.is_stopped), None)) is None:
-            self.is_inactive, self.reason = True, "processes are left in its cgroup"
+            self.is_inactive = True
+            self.reason = "processes are left in its cgroup"
             self._continue(context)
         elif context.now >= self.ask_at:
             is_alone = self.cgroup and len(members) == 1
@@ -241,11 +257,13 @@ class Unit(Resource):
             self.reason = f"{'it' if left.name == self.name else left.name} is {left.state}"
             self.ask_at = context.now + RETRY_DELAY
             timeout = max(self.give_up_at - context.now, RETRY_DELAY)
-            self.command, self.is_stopping = run_tool(context, self, stop, {}, timeout), True
+            self.command = run_tool(context, self, stop, {}, timeout)
+            self.is_stopping = True
 
     def _on_cgroup_seen_while_releasing(self, context: Context, event: CgroupSeen) -> None:
         if self.is_inactive and not event.is_populated:
-            self.state, context.is_dirty = ABSENT, True
+            self.state = ABSENT
+            context.is_dirty = True
 
     _ENDING: ClassVar[Row] = {
         Release: _release, Timeout: _continue, CgroupSeen: _on_cgroup_seen_while_releasing,

@@ -41,7 +41,8 @@ class PendingUpgrade:
     """The seconds that the last successful check has taken."""
 
     def on_checked(self, context: Context) -> None:
-        self.check, self.start_time = 0, context.now - self.check_at
+        self.check = 0
+        self.start_time = context.now - self.check_at
         self.check_at = context.now + RETRY_DELAY
 
     def has_time(self, context: Context, lease_length: float) -> bool:
