@@ -77,7 +77,8 @@ class _FenceCheck:
         """The node for which fence_kdump accepts a message from each `nodename`."""
 
     def run(self) -> None:
-        amf, problems = self._amf, self._problems
+        amf = self._amf
+        problems = self._problems
         errors = len(problems.errors)
         if command := amf.value("fence"):
             self._sections[DEFAULT_DEVICE] = amf
@@ -125,7 +126,9 @@ class _FenceCheck:
                 self._problems.warning(where, text, f"run '{program} -o metadata' to see why")
 
     def _check_section(self, section: Values) -> None:
-        error, name, command = self._problems.error, section.value("name"), section.value("agent")
+        error = self._problems.error
+        name = section.value("name")
+        command = section.value("agent")
         if name is None or command is None:  # the schema has reported that
             return
         if not _NAME.fullmatch(name):
@@ -160,7 +163,10 @@ class _FenceCheck:
 
     def _check_level_names(self, section: Values) -> None:
         written = section.value("fence_levels")
-        for name in (name for level in split_levels(written) for name in level) if written else ():
+        if not written:
+            return
+        names = (name for level in split_levels(written) for name in level)
+        for name in names:
             if name not in self._sections:
                 near = nearest(name, list(self._sections))
                 write = f"did you mean {near!r}?" if near else "write levels as in 'ipmi, pdu_a + pdu_b'"
@@ -168,7 +174,8 @@ class _FenceCheck:
                 self._problems.error(section.where_of("fence_levels"), text, write)
 
     def _check_node(self, topology: Topology, node: Values, target: Target) -> None:
-        problems, name = self._problems, target.name
+        problems = self._problems
+        name = target.name
         try:
             devices = topology.devices(target)
         except ValueError as error:
@@ -184,7 +191,8 @@ class _FenceCheck:
         if not devices and target.nodeid in self._exempt:
             return
         if len(devices) > 1 and not topology.written_levels(target):
-            both, either = " + ".join(devices), ", ".join(devices)
+            both = " + ".join(devices)
+            either = ", ".join(devices)
             write = f"write 'fence_levels: {both}' if all must succeed, or '{either}' to try them in turn"
             problems.error(node.where, f"node {name} has several fence devices, but no fence_levels", write)
         elif not levels and list(self._sections) == [DEFAULT_DEVICE]:
@@ -240,7 +248,8 @@ def _written(section: Values, target: Target) -> bool:
 
 def _mistakes(device: Device, metadata: str, is_plug_written: bool) -> Iterator[tuple[str, str]]:
     """Yield (problem, fix) for each mistake in a device's settings for one node."""
-    options, described = device.options or {}, read_parameters(metadata)
+    options = device.options or {}
+    described = read_parameters(metadata)
     has_secret = any(map(SECRET_OPTION.fullmatch, options))
     for name in options if described else ():
         if name in described or (name == "plug" and not is_plug_written) or name == "disable_timeout":

@@ -65,7 +65,8 @@ class DeviceTests:
     def follow(self, names: Mapping[int, str], assigned: Set[int]) -> None:
         """Take the other nodes, or none to stop testing, and those of them that this node would fence."""
         if (names, assigned) != (self._names, self._assigned):
-            self._names, self._assigned = names, assigned
+            self._names = names
+            self._assigned = assigned
             self._restart()
 
     def make_due(self, requested: Set[int] = frozenset()) -> None:
@@ -104,9 +105,9 @@ class DeviceTests:
             levels = Topology(self._context.map).levels(target)
         except ValueError:  # only a change of cmap can cause this, and fencing reports it
             levels = []
-        devices = list(
-            {device.name: device for level in levels for device in level if device.test_action}.values()
-        )
+        # A device that is part of several levels is tested once.
+        testable = {device.name: device for level in levels for device in level if device.test_action}
+        devices = list(testable.values())
         # A guard that is still connecting drops the command, and no result follows.
         longest = sum(2 * (device.timeout + self._pause) for device in devices)
         self._timer = self._context.call_later(longest + TEST_DELAY, self._restart)
@@ -114,10 +115,12 @@ class DeviceTests:
         self._task.resume()
 
     def _test(self, target: Target, devices: list[Device]) -> Steps:
-        failed, found = {failure.device for failure in self.failures.get(target.nodeid, ())}, []
+        failed_before = {failure.device for failure in self.failures.get(target.nodeid, ())}
+        found: list[Failure] = []
         for device in devices:
-            problem, name = (yield from self._ask(target, device)), one_line(device.name)
-            if problem and name not in failed and target.nodeid not in self._requested:
+            problem = yield from self._ask(target, device)
+            name = one_line(device.name)
+            if problem and name not in failed_before and target.nodeid not in self._requested:
                 yield Sleep(self._pause)  # the device may have been busy
                 problem = yield from self._ask(target, device)
             if problem:
@@ -125,8 +128,10 @@ class DeviceTests:
         yield Notify(partial(self._on_tested, target, tuple(found)))
 
     def _on_tested(self, target: Target, found: tuple[Failure, ...]) -> None:
-        log, (nodeid, name) = self._context.log, target
-        before, self.failures[nodeid] = self.failures.get(nodeid), found
+        log = self._context.log
+        nodeid, name = target
+        before = self.failures.get(nodeid)
+        self.failures[nodeid] = found
         for failure in found:
             if all(failure.device != old.device for old in before or ()):
                 text = f"The fence test for {name} failed: {failure.problem}"

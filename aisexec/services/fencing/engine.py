@@ -77,7 +77,7 @@ class FenceMonitor(Service):
     @property
     def is_quiet(self) -> bool:
         """True if this node has a term, and no member has reported that it is fencing a node."""
-        is_busy = self._is_fencing or any(one.is_fencing for one in self._reports.values())
+        is_busy = self._is_fencing or any(report.is_fencing for report in self._reports.values())
         return self._has_term and not (is_busy or self._is_ring_lost)
 
     # Inputs from the ledger.
@@ -85,10 +85,13 @@ class FenceMonitor(Service):
     def follow(self, names: Mapping[int, str], assigned: Set[int], *, has_term: bool) -> None:
         """Take the nodes whose devices may be tested now, and those that this node would fence."""
         had_term = self._has_term
-        self._names, self._assigned, self._has_term = names, assigned, has_term
+        self._names = names
+        self._assigned = assigned
+        self._has_term = has_term
         self._update_tests()
         if has_term and not had_term:
-            self._send_soon(SHARING_STEP * sum(one < self.context.nodeid for one in self.context.members))
+            position = sum(member < self.context.nodeid for member in self.context.members)
+            self._send_soon(SHARING_STEP * position)
 
     def set_fencing(self, is_fencing: bool) -> None:
         """Note whether this node is fencing another. No member tests a device meanwhile."""
@@ -172,10 +175,11 @@ class FenceMonitor(Service):
 
     def _report(self) -> Report | None:
         """Return this node's report, or None if the members know all that it would say."""
-        failures = tuple(one for found in self._tests.failures.values() for one in found)
+        failures = tuple(failure for found in self._tests.failures.values() for failure in found)
         passed = tuple(sorted(nodeid for nodeid, found in self._tests.failures.items() if not found))
         state = Report(self._is_fencing, tuple(sorted(failures)[:FENCE_FAILURES_MAX]), passed)
-        departures, actions = tuple(sorted(self.departures.items())), tuple(sorted(self.history.unshared))
+        departures = tuple(sorted(self.departures.items()))
+        actions = tuple(sorted(self.history.unshared))
         report = state._replace(departures=departures, actions=actions, wants_tests=self._wants_tests)
         is_news = actions or self._wants_tests or state != self._reports.get(self.context.nodeid, Report())
         return report if is_news or (self._has_newcomers and report != Report()) else None
@@ -203,7 +207,8 @@ class FenceMonitor(Service):
         }
 
     def _on_report(self, sender: int, data: bytes) -> None:
-        context, report = self.context, messages.decode(data)
+        context = self.context
+        report = messages.decode(data)
         if sender not in context.members:
             return
         self._reports[sender] = Report(report.is_fencing, report.failures, report.passed)

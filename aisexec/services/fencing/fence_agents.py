@@ -179,12 +179,14 @@ def read_agent(command: str) -> Agent | None:
 def read_options(words: Sequence[str], program: str = "") -> Iterator[tuple[str, str]]:
     """Yield the options in any of the forms `ip=192.0.2.1 lanplus=1`, `--ip=192.0.2.1` and `-a 192.0.2.1 -P`.
     """
-    rest, short = list(words), SHORT | OWN_SHORT.get(program.rpartition("/")[2], {})
+    rest = list(words)
+    short = SHORT | OWN_SHORT.get(program.rpartition("/")[2], {})
     while rest:
         word = rest.pop(0)
         name, has_value, value = word.lstrip("-").partition("=")
         if word.startswith("-") and not word.startswith("--"):
-            name, value = word[1:2], word[2:]
+            name = word[1:2]
+            value = word[2:]
             if name not in short and name in SHORT_ALONE and value[:1].isalpha():  # as in -vp PASSWORD
                 rest.insert(0, f"-{value}")
                 value = ""

@@ -173,7 +173,8 @@ class Topology:
 
     def devices(self, target: Target) -> dict[str, Device]:
         """Return the devices that can fence a node, by name. Raise ValueError for open quotes."""
-        values, found = self._values, {}
+        values = self._values
+        found: dict[str, Device] = {}
         if command := values.text("amf.fence"):
             own = self._node_setting(target, "fence")
             device = self._device(DEFAULT_DEVICE, command, target, own, "")
@@ -185,7 +186,8 @@ class Topology:
             names = (target.name, str(target.nodeid), self._node_setting(target, "ring0_addr"))
             listed = next((nodes[name] for name in names if name in nodes), None)
             if listed is not None or not lines:
-                name, command = values.text(prefix + "name"), values.text(prefix + "agent")
+                name = values.text(prefix + "name")
+                command = values.text(prefix + "agent")
                 found[name] = self._device(name, command, target, listed or "", prefix)
         return found
 
@@ -236,7 +238,8 @@ class Topology:
             del options["missing_as_off"]  # agents only test whether the option is there
         has_status = switch("status", kind not in fence_agents.WITHOUT_STATUS)
         if kind in fence_agents.POISON_PILL:  # no setting may make a message count as its effect
-            has_status, options["method"] = False, "cycle"
+            has_status = False
+            options["method"] = "cycle"
         wants_unfencing = agent.program in values.text(UNFENCING_AGENTS_KEY).splitlines()
         unfences = switch("unfence", kind in fence_agents.UNFENCING or (wants_unfencing and has_status))
         device = Device(name, target.name, (agent.program,), options, timeout, has_status, unfences)
@@ -260,7 +263,9 @@ class Topology:
 
 def split_node_line(line: str) -> tuple[str, str]:
     """Split the value of a `node` key in a `fence_device` section into the node and its options."""
-    node, options, *_ = *line.split(maxsplit=1), "", ""
+    words = line.split(maxsplit=1)
+    node = words[0] if words else ""
+    options = words[1] if len(words) > 1 else ""
     return node, options
 
 

@@ -99,11 +99,15 @@ class FenceConfig(Topology):
             levels = self.levels(self._target(nodeid))
         except ValueError:
             return False
-        return any(
-            not any(device.name in failed or device.needs_crash_dump for device in level)
-            and (_cuts_power(level) if must_power_off else not all(device.is_heuristic for device in level))
-            for level in levels
-        )
+
+        def is_usable(level: Level) -> bool:
+            if any(device.name in failed or device.needs_crash_dump for device in level):
+                return False
+            if must_power_off:
+                return _cuts_power(level)
+            return not all(device.is_heuristic for device in level)
+
+        return any(map(is_usable, levels))
 
     def _target(self, nodeid: int) -> Target:
         return Target(nodeid, self._context.options.names.get(nodeid) or str(nodeid))
@@ -144,7 +148,8 @@ class Fence:
         self._needs_proof = hooks.needs_proof
         self.progress = f"fencing of {target.name}"
         """What fencing is waiting for, as a phrase to follow "waiting for". Empty once the node is off."""
-        self.has_succeeded = self.has_failed = False
+        self.has_succeeded = False
+        self.has_failed = False
         self.is_requested = False
         """True if the node is fenced on request, and not because the ledger waits for it."""
         self.is_switching = False
@@ -154,7 +159,8 @@ class Fence:
         self.on_done: list[Callable[[str], None]] = []
         """The callbacks for the outcome of the current attempt: why it has failed, or an empty string."""
         self._restore = restore
-        self._is_powered_off = self._must_power_off = False
+        self._is_powered_off = False
+        self._must_power_off = False
         self._reason = "node lost"
         self._level: Level = ()
         """The level that has succeeded."""
@@ -165,7 +171,9 @@ class Fence:
 
     def start_requested(self, reason: str, *, must_power_off: bool) -> None:
         """Make one attempt to fence a node, which may be a member."""
-        self.is_requested, self._must_power_off, self._reason = True, must_power_off, reason
+        self.is_requested = True
+        self._must_power_off = must_power_off
+        self._reason = reason
         self._start(self._fence_on_request())
 
     def _start(self, steps: Steps) -> None:
@@ -198,7 +206,8 @@ class Fence:
         return "fencing succeeds" if needs_proof else "fencing succeeds or its lease expires"
 
     def _report(self, problem: str) -> None:
-        callbacks, self.on_done = self.on_done, []
+        callbacks = self.on_done
+        self.on_done = []
         for callback in callbacks:
             callback(problem)
 
@@ -206,7 +215,8 @@ class Fence:
         self._record(self._target.nodeid, what, f" ({self._reason}): {detail}")
 
     def _fence_lost_node(self, delay: float, give_up: Callable[[], None]) -> Steps:
-        log, name = self._context.log, self._target.name
+        log = self._context.log
+        name = self._target.name
         if delay:
             race = f"if {name} is alive, it fences this node first"
             self.progress = f"fence_delay before fencing {name}: {race}"
@@ -233,7 +243,8 @@ class Fence:
         yield from self._finish(is_proof=True)
 
     def _fence_on_request(self) -> Steps:
-        context, (nodeid, name) = self._context, self._target
+        context = self._context
+        nodeid, name = self._target
         context.log(LOG_NOTICE, f"Fencing {name} on request: {self._reason}")
         was_member = nodeid in context.members
         problem = yield from self._try_levels()
@@ -254,27 +265,28 @@ class Fence:
             yield from self._finish(is_proof=self._is_powered_off or not was_member)
 
     def _finish(self, *, is_proof: bool) -> Steps:
-        log, (nodeid, name) = self._context.log, self._target
-        self.progress, self.has_succeeded = "", True
+        log = self._context.log
+        nodeid, name = self._target
+        self.progress = ""
+        self.has_succeeded = True
         log(LOG_NOTICE, f"Fenced {name}")
         how = "powered off" if self._is_powered_off else "cut off"
-        self._add_to_history(
-            "fenced by", f"{how} with {' + '.join(level_device.label for level_device in self._level)}"
-        )
+        labels = " + ".join(device.label for device in self._level)
+        self._add_to_history("fenced by", f"{how} with {labels}")
         if is_proof:
             yield Notify(partial(self._on_fenced, nodeid, self._is_powered_off))
         yield Notify(partial(self._report, ""))
         # The devices of other levels may not answer, so they come last.
-        for device in sorted(
-            self._restore.devices.values(), key=lambda candidate: candidate not in self._level
-        ):
+        switched_off = sorted(self._restore.devices.values(), key=lambda device: device not in self._level)
+        for device in switched_off:
             if problem := problem_of(device, (yield from act(device, "on"))):
                 log(LOG_NOTICE, f"Could not power {name} on again after fencing: {problem}")
             del self._restore.devices[device.name]
 
     def _try_levels(self) -> Steps:
         """Make one attempt. Return why the node cannot be assumed to be fenced, or an empty string."""
-        name, problems = self._target.name, []
+        name = self._target.name
+        problems: list[str] = []
         try:
             levels = self._config.levels(self._target)
         except ValueError as error:
@@ -285,7 +297,8 @@ class Fence:
             elif self._must_power_off and not _cuts_power(level):
                 problem = "it only cuts off storage, which leaves a member in the cluster"
             elif not (problem := (yield from self._try_level(level))):
-                self._is_powered_off, self._level = _cuts_power(level), level
+                self._is_powered_off = _cuts_power(level)
+                self._level = level
                 return ""
             self.is_switching = False
             problems.append(problem)
@@ -340,7 +353,8 @@ class Fence:
 
         Any node may have begun the earlier attempt, at any time, so nothing is known about its progress.
         """
-        log, text = self._context.log, f"{device.label} has found an earlier attempt to fence {device.node}"
+        log = self._context.log
+        text = f"{device.label} has found an earlier attempt to fence {device.node}"
         if device.kind in POISON_PILL:
             log(LOG_NOTICE, f"{text}. Sending the message again, and waiting for msgwait")
             device = device._replace(timeout=max(device.timeout, POISON_PILL_TIMEOUT))
@@ -442,7 +456,9 @@ class Fencing:
                 self._fences[nodeid].finish_level()
             else:
                 self.cancel(nodeid)
-        for nodeid, name in names.items() if self.config.is_configured else ():
+        if not self.config.is_configured:
+            return
+        for nodeid, name in names.items():
             if self._is_fencing(nodeid):
                 self._fences[nodeid].is_awaited = True
             else:

@@ -42,7 +42,8 @@ class FenceHistory:
 
     def add(self, actions: Iterable[Action], *, is_shared: bool) -> None:
         """Merge actions. With `is_shared`, all members have got them."""
-        new, before = set(actions), self.actions
+        new = set(actions)
+        before = self.actions
         self.actions = sorted(new.union(self.actions))[-FENCE_HISTORY_MAX:]
         self.unshared = (self.unshared - new if is_shared else self.unshared | new).intersection(self.actions)
         if self.actions != before:

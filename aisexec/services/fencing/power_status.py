@@ -66,7 +66,8 @@ class PowerStatus:
             self._timer.cancel()
         for query in self._queries:
             query.cancel()
-        self._timer, self._queries = None, []
+        self._timer = None
+        self._queries = []
         self.ask_about({})
 
     def ask_about(self, names: Mapping[int, str]) -> None:
@@ -80,7 +81,8 @@ class PowerStatus:
             self._asked[nodeid] = self._fencing.ask_is_off(nodeid, names[nodeid], on_answer)
 
     def _ask(self) -> None:
-        context, names = self._context, self._candidates()
+        context = self._context
+        names = self._candidates()
         missing = context.awaited_nodes
         present = set(context.members) - missing
         # Devices accept few sessions, so only one member asks, and none of a minority.

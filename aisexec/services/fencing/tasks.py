@@ -14,7 +14,8 @@ from aisexec.services.fencing.fence_topology import Device
 FIRST_REQUEST: Final = 2**60
 """The lowest number of a guard request for fencing."""
 
-RETRY_MIN, RETRY_MAX = 2.0, 60.0
+RETRY_MIN = 2.0
+RETRY_MAX = 60.0
 """The bounds, in seconds, of the exponential back-off after a fence device has failed."""
 
 POLL_INTERVAL: Final = 0.1
@@ -84,7 +85,8 @@ class Task:
 
     def resume(self, result: Ran | None = None) -> None:
         """Start the coroutine, or continue it until it waits again."""
-        context, self.running = self._tasks.context, None
+        context = self._tasks.context
+        self.running = None
         while True:
             try:
                 step = self._steps.send(result)
@@ -97,7 +99,8 @@ class Task:
         if isinstance(step, Sleep):
             self._pause = context.call_later(step.seconds, self.resume)
             return
-        self._request, self.running = self._tasks.next_request(), step
+        self._request = self._tasks.next_request()
+        self.running = step
         self._tasks.awaiting[self._request] = self
         command = step.device.command(step.action)
         context.machine.programs.run(self._request, self._component, command, step.device.timeout)
@@ -110,7 +113,8 @@ class Task:
             self._pause.cancel()
         self._tasks.awaiting.pop(self._request, None)
         self._steps.close()
-        running, self.running = self.running, None
+        running = self.running
+        self.running = None
         if running is not None and (kills or running.action in ("off", "on", "reboot")):
             self._tasks.context.machine.programs.stop(self._tasks.next_request(), self._component, 0.0)
 

@@ -114,12 +114,15 @@ class Unfencing:
             levels = Topology(self._context.map).levels(self._here)
         except ValueError:  # only a change of cmap can cause this, and fencing reports it
             return
-        devices = list({one.name: one for level in levels for one in level if one.unfences}.values())
+        # A device that is part of several levels counts once.
+        by_name = {device.name: device for level in levels for device in level if device.unfences}
+        devices = list(by_name.values())
         if devices != self._devices:
             is_new = not _storage(devices) <= _storage(self._devices)
             if is_new and self._access in (Access.IN_DOUBT, Access.CONFIRMED):
                 self._access = if_new
-            self._devices, self._failure = devices, ""
+            self._devices = devices
+            self._failure = ""
             self._restart()
 
     def update(self, term: Term | None, obstacle: str = "") -> None:
@@ -129,8 +132,10 @@ class Unfencing:
         if term is not None and term is not self._term:
             if self._access is Access.CONFIRMED and not term.only_loses_members:
                 self._access = Access.IN_DOUBT
-            self._failure, self._term_began_at = "", self._context.now
-        self._term, self._obstacle = term, obstacle
+            self._failure = ""
+            self._term_began_at = self._context.now
+        self._term = term
+        self._obstacle = obstacle
         self._restart()
 
     def on_services_resumed(self) -> None:
@@ -159,7 +164,8 @@ class Unfencing:
             self.services.on_change()
 
     def _keep_unfenced(self) -> Steps:
-        log, pause = self._context.log, RETRY_MIN
+        log = self._context.log
+        pause = RETRY_MIN
         if self._access is Access.CONFIRMED:
             yield Sleep(CHECK_INTERVAL)
         while True:

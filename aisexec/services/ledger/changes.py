@@ -61,7 +61,8 @@ def _candidate_voters(facts: Facts) -> Iterator[Voters]:
     The first is the configured set, if all members agree on it. The second is the current set, if all
     charters of the term agree on it.
     """
-    ring, charters = facts.ring, facts.memory.charters
+    ring = facts.ring
+    charters = facts.memory.charters
     configured = {wish.voters for wish in ring.wishes}
     if expected := max(status.expected_nodes for status in ring.statuses.values()):
         # Without a nodelist, the voters are the nodes seen so far. The absent ones are dropped once the ring
@@ -114,12 +115,14 @@ def combined(wishes: Sequence[Charter], voters: Voters) -> Charter:
 
 def _scope(wishes: Sequence[Charter], voters: Voters) -> FenceScope:
     """Return the scope that exempts a node only if every wish does."""
-    scopes, nodes = {wish.scope for wish in wishes}, tuple(sorted(voters.nodes))
+    scopes = {wish.scope for wish in wishes}
+    nodes = tuple(sorted(voters.nodes))
 
     def fenced_for(use: Use) -> tuple[int, ...]:
         return tuple(nodeid for nodeid in nodes if any(use in scope.uses_of(nodeid) for scope in scopes))
 
-    hosts, fenceable = fenced_for(Use.SERVICES), fenced_for(Use.LOCKS)
+    hosts = fenced_for(Use.SERVICES)
+    fenceable = fenced_for(Use.LOCKS)
     return EVERY_NODE if hosts == fenceable == nodes else FenceScope(True, hosts, fenceable)
 
 
@@ -129,7 +132,8 @@ def _proven_off(decision: Decision) -> set[int]:
 
 def next_change(facts: Facts, decision: Decision) -> Charters | None:
     """Return the set of charters that the members should adopt next, or None if no change is due."""
-    charters, wanted = facts.memory.charters, wanted_charter(facts, decision)
+    charters = facts.memory.charters
+    wanted = wanted_charter(facts, decision)
     if wanted is None:
         return None
     if wanted not in charters.each:
@@ -183,7 +187,8 @@ def obeyed_at(facts: Facts, charter: Charter) -> float:
     The node's set of charters last changed at `facts.restricted_at`. Since then the node has obeyed all of
     them at once, but it may still hold resources that it acquired earlier under a more lenient one.
     """
-    here, charters = facts.nodeid, facts.memory.charters
+    here = facts.nodeid
+    charters = facts.memory.charters
     # This node may have held these uses without a lease, but `charter` lets time release them.
     newly_leased = charters.ever_unleased_for(here) & ~charter.proof_for(here)
     # A node that `charter` removes never reports that it obeys `charter`, because after the commit the other

@@ -44,8 +44,12 @@ class Voters:
 
     def has_most_votes(self, nodes: Set[int], *, with_device: bool) -> bool:
         """Return True if the nodes have more than half of the votes, or half including the tie breaker."""
-        present = sum(votes for nodeid, votes in self.votes if nodeid in nodes) + self.device * with_device
-        return 2 * present + (self.tie_breaker in nodes) > sum(votes for _, votes in self.votes) + self.device
+        total = sum(votes for _, votes in self.votes) + self.device
+        present = sum(votes for nodeid, votes in self.votes if nodeid in nodes)
+        if with_device:
+            present += self.device
+        wins_tie = 2 * present == total and self.tie_breaker in nodes
+        return 2 * present > total or wins_tie
 
     def is_majority(self, nodes: Set[int], *, with_device: bool) -> bool:
         """Return True if these nodes may have a term."""
@@ -77,7 +81,8 @@ class FenceScope:
     def uses_of(self, nodeid: int) -> Use:
         """Return the uses that a required fence protects on this node."""
         services = Use.SERVICES if nodeid in self.hosts or not self.is_limited else Use.NONE
-        return services | (Use.LOCKS if nodeid in self.fenceable or not self.is_limited else Use.NONE)
+        locks = Use.LOCKS if nodeid in self.fenceable or not self.is_limited else Use.NONE
+        return services | locks
 
 
 EVERY_NODE: Final = FenceScope()
@@ -193,13 +198,14 @@ class Charters(NamedTuple):
         return reduce(or_, (charter.unleased_for(nodeid) for charter in self.each))
 
     def proof_for(self, nodeid: int) -> Use:
-        return (
-            Use.ALL if self.is_doubted else reduce(or_, (charter.proof_for(nodeid) for charter in self.each))
-        )
+        if self.is_doubted:
+            return Use.ALL
+        return reduce(or_, (charter.proof_for(nodeid) for charter in self.each))
 
 
 def united(sets: Iterable[Charters]) -> Charters:
     """Return the union of one or more sets of charters. The union is doubted if any of the sets is."""
     first, *others = sets
     is_doubted = first.is_doubted or any(other.is_doubted for other in others)
-    return Charters(first.each, is_doubted).with_charters(each for other in others for each in other.each)
+    added = (charter for other in others for charter in other.each)
+    return Charters(first.each, is_doubted).with_charters(added)

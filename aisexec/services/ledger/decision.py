@@ -119,7 +119,10 @@ class Decision(NamedTuple):
 
 def decide(facts: Facts, now: float) -> Decision:
     """Return what this node may do."""
-    ring, memory, charters, here = facts.ring, facts.memory, facts.memory.charters, facts.nodeid
+    here = facts.nodeid
+    ring = facts.ring
+    memory = facts.memory
+    charters = memory.charters
     # This node holds a use without a lease only if its own configuration allows that too. Being stricter than
     # the charters is always safe. It is needed when the configuration adds nodes, because the new nodes may
     # know none of the agreed charters, and so may not know that this node holds without a lease.
@@ -145,19 +148,23 @@ def decide(facts: Facts, now: float) -> Decision:
     )
     if not (ring.has_term and facts.is_quorate):
         return decision
-    off = removed(facts, charters.removed)
-    waits = (wait.with_proof(Use.ALL) if wait.nodeid in off else wait for wait in memory.waits)
+    proven_off = removed(facts, charters.removed)
+    waits = (wait.with_proof(Use.ALL) if wait.nodeid in proven_off else wait for wait in memory.waits)
     absences = {wait.nodeid: _released(judge(facts, wait), now) for wait in waits}
+    # A use is clear once every absent node is released for it.
     clear = reduce(and_, (absence.wait.released for absence in absences.values()), Use.ALL)
     settled = memory.settled | clear
-    ends = (absence.ends_at(use) for absence in absences.values() for use in Use.ALL & ~absence.wait.released)
+    deadlines: list[float] = []
+    for absence in absences.values():
+        unreleased = Use.ALL & ~absence.wait.released
+        deadlines.extend(map(absence.ends_at, unreleased))
     decision = decision._replace(
         term=memory.term,
         clear=clear,
         settled=settled,
         is_sole=is_sole(charters, clear, settled),
         absences=absences,
-        expires_at=min(ends, default=inf),
+        expires_at=min(deadlines, default=inf),
     )
     assert ring.members.isdisjoint(absences), "a member reports what it holds, and no time releases it"
     assert all(absence.wait.proven in absence.wait.released for absence in absences.values())
@@ -190,7 +197,9 @@ def judge(facts: Facts, wait: Wait) -> Absence:
 
     This is the only place where the fence policy and the stop times adjust a wait.
     """
-    nodeid, times, needs_proof = wait.nodeid, wait.times, wait.needs_proof
+    nodeid = wait.nodeid
+    times = wait.times
+    needs_proof = wait.needs_proof
     if nodeid == UNLISTED:
         expected = max(status.expected_nodes for status in facts.ring.statuses.values())
         is_complete = len(facts.memory.charters.nodes | facts.ring.members) >= expected
@@ -202,9 +211,12 @@ def judge(facts: Facts, wait: Wait) -> Absence:
     else:
         needs_proof |= unfenced(facts, wait)
     stop_time = max(times.stop_ms / 1000, facts.services.stop_times.get(nodeid, 0.0))
-    return Absence(wait, needs_proof, wait.until + (times.reset_ms / 1000 or stop_time))
+    # A watchdog ends the node's services by its reset, however long they would take to stop.
+    services_end = wait.until + (times.reset_ms / 1000 or stop_time)
+    return Absence(wait, needs_proof, services_end)
 
 
 def _released(absence: Absence, now: float) -> Absence:
+    """Return the absence with those uses released whose wait has expired by `now`."""
     ended = Use(sum(use for use in Use.ALL if absence.ends_at(use) <= now))
     return absence._replace(wait=absence.wait._replace(released=absence.wait.released | ended))

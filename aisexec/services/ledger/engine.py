@@ -81,7 +81,14 @@ class Ledger(Service):
         self._is_proposing = False
         """True while a message that this node has sent as the coordinator is in flight."""
         self._is_broken = False
-        self._ended_at = self._vote_needed_since = 0.0
+        """True from a configuration change until the next ring begins to synchronise."""
+        self._ended_at = 0.0
+        """The time at which the last ring ended. The waits for its members count from then."""
+        self._vote_needed_since = 0.0
+        """The quorum device is a witness of the last term only if it has voted for this node since this time.
+
+        The value -inf means that the device cannot be a witness.
+        """
         self._timer: Alarm | None = None
         self._updates_due = 0
         self._handover: Handover | None = None
@@ -126,12 +133,14 @@ class Ledger(Service):
     # Events of this node.
 
     def start(self) -> None:
-        context, facts = self.context, self.facts
+        context = self.context
+        facts = self.facts
         self._wish = settings.configured_charter(context)
         self._storage.load(facts, self._wish)
         if self._handover is not None:
             self._resume(self._handover)
-        self._has_charter, facts.restricted_at = facts.memory.has_had_state, context.now
+        self._has_charter = facts.memory.has_had_state
+        facts.restricted_at = context.now
         if not context.machine.is_first_start:  # the clients of the previous daemon are still stopping
             self.wait_for_clients(inf)
         for key in (*settings.KEYS, RELOADING_KEY):  # votequorum changes some at the very end of a reload
@@ -148,7 +157,8 @@ class Ledger(Service):
         wish = settings.configured_charter(self.context)
         # If a reload shortens the quorum device's timeout, keep the old value: a timer that was started with
         # the old value may still be running.
-        self._wish = replace(wish, device_ms=max(wish.device_ms, self._wish.device_ms * bool(wish.device_ms)))
+        old_device_ms = self._wish.device_ms if wish.device_ms else 0
+        self._wish = replace(wish, device_ms=max(wish.device_ms, old_device_ms))
         ring = self.facts.ring
         self.facts.is_forced = quorum_view(self.context).overrides(ring.seq, ring.members)
         self.fences.configure()
@@ -156,7 +166,8 @@ class Ledger(Service):
 
     def on_device_voted(self, votes: bool) -> None:
         facts = self.facts
-        if votes != (facts.voted_since < inf):
+        had_vote = facts.voted_since < inf
+        if votes != had_vote:
             facts.voted_since = self.context.now if votes else inf
             if not (votes or facts.memory.charters.is_majority(facts.ring.members, with_device=False)):
                 self._vote_needed_since = -inf
@@ -176,15 +187,20 @@ class Ledger(Service):
     # An orderly restart of the daemon. The rules treat it like a broken ring.
 
     def hand_over(self, *, has_left_others: bool) -> object:
-        facts, fences = self.facts, self.fences
+        facts = self.facts
+        fences = self.fences
         waits = self._waits_after_ring(self._ended_at if self._is_broken else self.context.now)
         memory = facts.memory._replace(waits=waits, escorts=())
-        facts.ring, self._is_broken, self._unsent = Ring(), True, []  # no later message changes the term
+        # Forget the ring, so that no later message changes the term.
+        facts.ring = Ring()
+        self._is_broken = True
+        self._unsent = []
         if memory.term == NO_TERM or not terms.stays_witness(memory.charters, has_left_others):
             return None
         restarting = tuple(wait.nodeid for wait in waits if fences.is_restarting(wait.nodeid))
-        off, lost_at = tuple(sorted(fences.confirmed_off)), tuple(sorted(fences.lost_at.items()))
-        return plain(Handover(memory, off, restarting, lost_at))
+        confirmed_off = tuple(sorted(fences.confirmed_off))
+        lost_at = tuple(sorted(fences.lost_at.items()))
+        return plain(Handover(memory, confirmed_off, restarting, lost_at))
 
     def take_over(self, part: object) -> None:
         self._handover = codec.decode_handover(part)
@@ -194,7 +210,8 @@ class Ledger(Service):
 
         If the ledger file has older charters than that memory, the next update rewrites the file.
         """
-        self.facts.memory, self.facts.are_charters_current = handover.memory, True
+        self.facts.memory = handover.memory
+        self.facts.are_charters_current = True
         self.facts.is_intact |= not handover.memory.charters.is_doubted
         self._vote_needed_since = -inf  # the device may have voted for others meanwhile
         self.fences.confirmed_off.update(handover.confirmed_off)
@@ -237,7 +254,8 @@ class Ledger(Service):
             facts.memory = facts.memory._replace(charters=storage.doubted(facts.wish))
 
     def _carry_out(self, decision: Decision) -> None:
-        context, facts = self.context, self.facts
+        context = self.context
+        facts = self.facts
         if self._has_charter:
             self._storage.store(facts)
         status = self._status()
@@ -245,11 +263,16 @@ class Ledger(Service):
             self._sent_status = status
             self._send(status)
         self._coordinate(decision)
-        due = [decision.expires_at, self.fences.update(decision), *self._obeyed_at()]
+        next_fence_at = self.fences.update(decision)
+        deadlines = [decision.expires_at, next_fence_at, *self._obeyed_at()]
         if self._timer is not None:
             self._timer.cancel()
-        at = min((time for time in due if context.now < time < inf), default=None)
-        self._timer = None if at is None else context.call_later(at - context.now + 1e-6, self._update)
+        due_at = min((time for time in deadlines if context.now < time < inf), default=None)
+        if due_at is None:
+            self._timer = None
+        else:
+            # The extra microsecond keeps rounding from firing the timer just before the deadline.
+            self._timer = context.call_later(due_at - context.now + 1e-6, self._update)
         self.explain.publish(decision)
         self._announce(decision)
 
@@ -264,7 +287,8 @@ class Ledger(Service):
         return [changes.obeyed_at(self.facts, charter) for charter in charters.each if charters.is_changing]
 
     def _status(self) -> Status:
-        facts, options = self.facts, self.context.options
+        facts = self.facts
+        options = self.context.options
         assert facts.wish is not None
         status = Status(
             facts.wish,
@@ -278,8 +302,9 @@ class Ledger(Service):
         )
         if not (facts.ring.has_term and facts.memory.charters.is_changing):
             return status
-        obeys = tuple(place for place, at in enumerate(self._obeyed_at()) if at <= self.context.now)
-        return status._replace(stored=facts.ring.changes * self._storage.is_synced, obeys=obeys)
+        obeys = tuple(index for index, since in enumerate(self._obeyed_at()) if since <= self.context.now)
+        stored = facts.ring.changes if self._storage.is_synced else 0
+        return status._replace(stored=stored, obeys=obeys)
 
     def _record_times(self, nodeid: int, times: StopTimes) -> None:
         """Record a node's stop times.
@@ -296,7 +321,9 @@ class Ledger(Service):
 
         The coordinator is the member with the lowest id. It has at most one such message in flight.
         """
-        facts, ring, now = self.facts, self.facts.ring, self.context.now
+        facts = self.facts
+        ring = facts.ring
+        now = self.context.now
         if self._is_proposing or self._is_broken or not ring.is_synchronised:
             return
         if facts.nodeid != min(ring.statuses, default=None):
@@ -304,7 +331,9 @@ class Ledger(Service):
         message: LedgerMessage | None
         if not ring.has_term:
             term = TermId(ring.seq, max(self.context.wall_time, facts.memory.term.time + 1) % 2**64)
-            message = terms.begin_term(facts, term, now) or (None if ring.is_decided else EndTerm())
+            message = terms.begin_term(facts, term, now)
+            if message is None and not ring.is_decided:
+                message = EndTerm()  # the members wait for a decision, even if it is that there is no term
         elif not terms.keeps_term(facts):
             message = EndTerm()
         else:
@@ -312,7 +341,8 @@ class Ledger(Service):
             message = None if charters is None else Change(charters)
         if message is not None:
             self._is_proposing = True
-            facts.proposed_at = facts.proposed_at if isinstance(message, EndTerm) else now
+            if not isinstance(message, EndTerm):
+                facts.proposed_at = now
             self._send(message)
 
     # Messages.
@@ -337,7 +367,8 @@ class Ledger(Service):
 
     def _on_message(self, sender: int, data: bytes) -> None:
         ring_seq, message = codec.decode(data)
-        facts, ring = self.facts, self.facts.ring
+        facts = self.facts
+        ring = facts.ring
         if isinstance(message, Hello):
             # The hello says how long clients may still use locks that they have lost. Every member records
             # that time itself, because the sender may leave the ring before the time is over.
@@ -359,8 +390,10 @@ class Ledger(Service):
             case BeginTerm():
                 self._on_begin_term(message)
             case EndTerm():
-                self._vote_needed_since = -inf if ring.has_term else self._vote_needed_since
-                ring.has_term, ring.is_decided = False, not self._is_broken
+                if ring.has_term:
+                    self._vote_needed_since = -inf
+                ring.has_term = False
+                ring.is_decided = not self._is_broken
             case Change(charters) if facts.has_had_term:
                 self._adopt(charters)
             case ConfirmOff():
@@ -369,7 +402,8 @@ class Ledger(Service):
             self._update()
 
     def _on_begin_term(self, message: BeginTerm) -> None:
-        facts, ring = self.facts, self.facts.ring
+        facts = self.facts
+        ring = facts.ring
         if not ring.is_synchronised:
             # This node has not synchronised, so it misses the new term, in which the other members may act.
             # It forgets its previous term, because otherwise, as a witness, it would later claim that no term
@@ -377,11 +411,14 @@ class Ledger(Service):
             facts.memory = Memory(facts.memory.charters, facts.memory.has_had_state)
             return
         continues = message.previous == facts.memory.term != NO_TERM
-        facts.lineage += not continues
+        if not continues:
+            facts.lineage += 1
         waits = tuple(wait for wait in message.memory.waits if wait.nodeid not in ring.members)
         self._adopt(message.memory.charters)
         facts.memory = message.memory._replace(waits=waits).shifted(self.context.now)
-        ring.memories, self._has_charter = {}, True
+        ring.memories = {}  # all members now have the same memory
+        self._has_charter = True
+        # A ring that has already broken gives no term to act in, but this node still becomes a witness.
         ring.has_term = ring.is_decided = not self._is_broken
         self._vote_needed_since = inf if facts.is_quorate else -inf
         # Apply the operator's confirmations, which the coordinator may have missed when it sent `BeginTerm`.
@@ -395,11 +432,14 @@ class Ledger(Service):
         facts.ring.changes += 1
         if charters.each != facts.memory.charters.each:
             facts.restricted_at = self.context.now
-        facts.memory, facts.are_charters_current = facts.memory._replace(charters=charters), True
+        facts.memory = facts.memory._replace(charters=charters)
+        facts.are_charters_current = True
         facts.is_intact = not charters.is_doubted or facts.is_intact
 
     def _on_confirm_off(self, message: ConfirmOff) -> None:
-        facts, ring, (term, nodeid, is_running) = self.facts, self.facts.ring, message
+        facts = self.facts
+        ring = facts.ring
+        term, nodeid, is_running = message
         if term == NO_TERM and not ring.has_term:
             ring.off |= {nodeid} - ring.members
         elif term in (NO_TERM, facts.memory.term) and nodeid not in ring.members:
@@ -419,35 +459,44 @@ class Ledger(Service):
 
     def on_configuration(self, change: Configuration) -> None:
         """End the term, because members may deliver different messages in a transitional configuration."""
-        context, facts = self.context, self.facts
+        context = self.context
+        facts = self.facts
         if not self._is_broken:
-            self._ended_at, self._is_broken = context.ring_ended_at, True
+            self._ended_at = context.ring_ended_at
+            self._is_broken = True
         facts.ring.has_term = facts.ring.is_decided = False
         escorts = tuple(nodeid for nodeid in facts.memory.escorts if nodeid in change.members)
-        facts.memory, self._unsent = facts.memory._replace(escorts=escorts), []
+        facts.memory = facts.memory._replace(escorts=escorts)
+        self._unsent = []
         self.fences.on_configuration(change)
         # Subscribers are not notified, because each service stops acting in its own `on_configuration`.
         self.decision = self._decide()
         self.fences.update(self.decision)
 
     def _waits_after_ring(self, ended_at: float) -> tuple[Wait, ...]:
-        known, waits = self.facts.memory.charters.nodes, terms.after_ring(self.facts, ended_at)
-        return tuple(wait for wait in waits if wait.nodeid in known or wait.released != Use.ALL)
+        listed = self.facts.memory.charters.nodes
+        waits = terms.after_ring(self.facts, ended_at)
+        # A node that no charter lists is forgotten once it is known to hold nothing.
+        return tuple(wait for wait in waits if wait.nodeid in listed or wait.released != Use.ALL)
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
-        context, facts = self.context, self.facts
+        context = self.context
+        facts = self.facts
         if facts.has_had_term:
             self._vote_needed_since = min(self._vote_needed_since, context.last_rotation_at)
-        known = facts.memory.charters.nodes
+        known = {*facts.memory.charters.nodes, *members}
         facts.memory = facts.memory._replace(waits=self._waits_after_ring(self._ended_at))
         facts.ring = Ring(ring_id.seq, frozenset(members))
-        facts.times = {nodeid: times for nodeid, times in facts.times.items() if nodeid in {*known, *members}}
-        facts.is_forced = self._is_broken = self._is_proposing = False
+        facts.times = {nodeid: times for nodeid, times in facts.times.items() if nodeid in known}
+        facts.is_forced = False
+        self._is_broken = False
+        self._is_proposing = False
         self._sent_status = None
         self.fences.on_new_ring()
 
     def sync_process(self) -> bool:
-        context, facts = self.context, self.facts
+        context = self.context
+        facts = self.facts
         if self._sent_status is not None:
             return True
         self._read_wish()
@@ -455,8 +504,8 @@ class Ledger(Service):
         stopping_ms = ceil(1000 * max(0.0, self.clients_stop_at - context.now))
         # Send only the waits for absent nodes. A term ignores waits for members, and decoding them would be
         # costly in a large ring.
-        absent = tuple(wait for wait in memory.waits if wait.nodeid not in facts.ring.members)
-        hello = Hello(self._status(), memory._replace(waits=absent).shifted(-context.now), stopping_ms)
+        waits = tuple(wait for wait in memory.waits if wait.nodeid not in facts.ring.members)
+        hello = Hello(self._status(), memory._replace(waits=waits).shifted(-context.now), stopping_ms)
         facts.proposed_at = context.now
         if context.multicast([codec.encode(facts.ring.seq, hello)]):
             self._sent_status = hello.status
@@ -486,7 +535,9 @@ class NoLedger(Ledger):
     def _update(self) -> None:
         is_only_node = self.context.options.addresses.keys() == {self.context.nodeid}
         kept = Use.ALL if is_only_node else Use.NONE
-        decision = Decision(False, True, None, Use.ALL, Use.ALL, may_hold=True, kept=kept)
+        decision = Decision(
+            is_deciding=False, accepts_commands=True, clear=Use.ALL, settled=Use.ALL, may_hold=True, kept=kept
+        )
         unleased = kept | (Use.SERVICES if self.facts.services.wants_unleased else Use.NONE)
         lease = settings.configured_charter(self.context).lease_ms / 1000
         self._announce(decision._replace(lease=lease, unleased=unleased, inherited=unleased))

@@ -64,7 +64,8 @@ class Explanations:
 
     def publish(self, decision: Decision) -> None:
         """Update the cmap keys. If the ring has quorum but must wait, log the reason once."""
-        context, ring = self._context, self._facts.ring
+        context = self._context
+        ring = self._facts.ring
         names = " ".join(map(self._fences.name_of, decision.awaited(Use.ALL))) if decision.term else "quorum"
         for key, value in ((WAITING_KEY, text(names)), (LEVEL_KEY, u32(context.protocol_level))):
             if context.map.get(key) != value:
@@ -81,7 +82,8 @@ class Explanations:
             self._logged = ring.seq, None
             context.log(LOG_NOTICE, f"Starting and granting nothing: waiting for {lacking}")
         elif decision.term is not None and (Use.LOCKS not in decision.settled or self._lasts(decision)):
-            self._logged, waits = (ring.seq, decision.term), ", and for ".join(self.waiting_for(Use.LOCKS))
+            waits = ", and for ".join(self.waiting_for(Use.LOCKS))
+            self._logged = ring.seq, decision.term
             context.log(LOG_NOTICE, f"Absent nodes may hold locks or services: waiting for {waits}")
 
     def _lasts(self, decision: Decision) -> bool:
@@ -89,7 +91,9 @@ class Explanations:
 
         That is so if the node's locks need proof, but the node is in maintenance or has no fence device.
         """
-        facts, fences, absences = self._facts, self._fences, decision.absences
+        facts = self._facts
+        fences = self._fences
+        absences = decision.absences
         awaited = (
             nodeid for nodeid in decision.awaited(Use.LOCKS) if Use.LOCKS in absences[nodeid].needs_proof
         )
@@ -103,7 +107,9 @@ class Explanations:
 
     def obstacles(self, use: Use) -> list[Obstacle]:
         """Return the obstacles to a grant or takeover on this node."""
-        fences, decision, context = self._fences, self._fences.decision, self._context
+        fences = self._fences
+        decision = fences.decision
+        context = self._context
         if not context.options.votequorum:
             return []
         if decision.term is None:
@@ -119,7 +125,8 @@ class Explanations:
 
     def obstacle_to_term(self) -> Obstacle:
         """Describe what a ring without a term waits for."""
-        context, ring = self._context, self._facts.ring
+        context = self._context
+        ring = self._facts.ring
         if self._fences.decision.is_deciding:
             return Obstacle("quorum")
         absent = sorted({*context.options.addresses, *context.options.learned} - ring.members)
@@ -141,7 +148,9 @@ class Explanations:
 
     def _lacking(self) -> Obstacle | None:
         """Describe the nodes that a quorate ring still needs for a term, if it needs any."""
-        facts, ring, charters = self._facts, self._facts.ring, self._known_charters()
+        facts = self._facts
+        ring = facts.ring
+        charters = self._known_charters()
         has_vote = facts.voted_since <= self._context.now
         if has_majority(facts, charters):
             return None
@@ -153,15 +162,16 @@ class Explanations:
         if not unconfirmed:
             return Obstacle(what, self.bring_back(absent) | self._lower_votes(absent))
         suffices = charters.is_majority(charters.nodes.difference(unconfirmed), with_device=has_vote)
-        return Obstacle(what, self.bring_back(absent * suffices) | power_off(*self._names(unconfirmed)))
+        returns = self.bring_back(absent if suffices else [])
+        return Obstacle(what, returns | power_off(*self._names(unconfirmed)))
 
     def _lower_votes(self, absent: Iterable[int]) -> Advice:
         """Return the advice to let the members have quorum by themselves."""
-        facts, quorum = self._facts, quorum_view(self._context)
+        facts = self._facts
+        quorum = quorum_view(self._context)
         votes = dict(quorum.votes)
-        total = sum(votes.get(nodeid, 1) for nodeid in facts.ring.members) + quorum.device * (
-            facts.voted_since < inf
-        )
+        device_votes = quorum.device if facts.voted_since < inf else 0
+        total = sum(votes.get(nodeid, 1) for nodeid in facts.ring.members) + device_votes
         gone = (Condition(Fact.GONE, tuple(self._names(absent))),)
         step = Step(
             Act.RUN, argv=("corosync-quorumtool", "-e", str(total)), requires=gone, may_lose_data=True
@@ -170,7 +180,9 @@ class Explanations:
 
     def _awaited_by_wait_for_all(self) -> list[str]:
         """Name the absent nodes if only `wait_for_all` prevents quorum."""
-        context, ring, quorum = self._context, self._facts.ring, quorum_view(self._context)
+        context = self._context
+        ring = self._facts.ring
+        quorum = quorum_view(self._context)
         is_waiting = context.map.number(WAIT_FOR_ALL_KEY) and not (context.quorate or ring.has_term)
         if not (is_waiting and self._fences.accepts_confirmation):
             return []
@@ -187,10 +199,13 @@ class Explanations:
 
     def describe_wait(self, nodeid: int, use: Use) -> Obstacle:
         """Describe what will release an absent node."""
-        fences, now = self._fences, self._context.now
-        name, absence = fences.name_of(nodeid), fences.decision.absences.get(nodeid)
+        fences = self._fences
+        now = self._context.now
+        name = fences.name_of(nodeid)
+        absence = fences.decision.absences.get(nodeid)
         if nodeid == UNLISTED:
-            how, gone = "lower expected_votes in corosync.conf on all nodes, and reload", Condition(Fact.GONE)
+            how = "lower expected_votes in corosync.conf on all nodes, and reload"
+            gone = Condition(Fact.GONE)
             lower = Advice.of(Step(Act.CONFIGURE, subject=how, requires=(gone,), may_lose_data=True))
             what = "all nodes that expected_votes counts to join once"
             return Obstacle(what, Advice.of(act(Act.BRING_BACK)) | lower)
@@ -227,7 +242,8 @@ class Explanations:
 
     def describe_admission(self, nodeid: int) -> Obstacle:
         """Describe what a member waits for that may not yet hold locks or services."""
-        ring, name = self._facts.ring, self._fences.name_of(nodeid)
+        ring = self._facts.ring
+        name = self._fences.name_of(nodeid)
         what = f"all nodes to add {name} to their nodelist"
         if len({status.wish.voters for status in ring.statuses.values()}) > 1:
             return Obstacle(
@@ -245,22 +261,21 @@ class Explanations:
 
     def unadmitted(self) -> list[int]:
         """Return the members of the term that may not yet hold locks or services."""
-        facts, has_term = self._facts, self._fences.decision.term is not None
-        return [
-            nodeid
-            for nodeid in sorted(facts.ring.statuses)
-            if has_term and not facts.memory.charters.lists(nodeid)
-        ]
+        if self._fences.decision.term is None:
+            return []
+        charters = self._facts.memory.charters
+        return [nodeid for nodeid in sorted(self._facts.ring.statuses) if not charters.lists(nodeid)]
 
     def describe_unfencing(self) -> Obstacle:
         """Describe why this node has no access to fenced storage."""
-        fences, name = self._fences, self._fences.name_of(self._context.nodeid)
+        fences = self._fences
+        name = fences.name_of(self._context.nodeid)
         if not (problem := fences.unfencing.problem):
             return Obstacle(f"unfencing of {name}")
         repair = Advice.of(act(Act.REPAIR_FENCE, name))
-        return Obstacle(
-            f"unfencing of {name}: {problem}", next(map(self.way_out, fences.possible_fencers()), repair)
-        )
+        fencers = fences.possible_fencers()
+        advice = self.way_out(fencers[0]) if fencers else repair
+        return Obstacle(f"unfencing of {name}: {problem}", advice)
 
     def describe_durable_wait(self, absent: str, lost: str) -> tuple[str, Advice]:
         """Return why durable state waits, and what to do. See aisexec_ipc.status.durable."""
@@ -278,13 +293,15 @@ class Explanations:
 
     def is_removed(self, nodeid: int) -> bool:
         """Return True if no member's nodelist has an absent node, so that the node cannot return."""
-        listed, facts = self._context.options.addresses, self._facts
+        listed = self._context.options.addresses
+        facts = self._facts
         is_unlisted = bool(listed) and nodeid not in (UNLISTED, *listed, *facts.ring.members)
         return is_unlisted and bool(removed(facts, [nodeid]))
 
     def missed(self) -> set[int]:
         """Return the absent nodes that the ring waits for, whether or not a nodelist has them."""
-        decision, ring = self._fences.decision, self._facts.ring
+        decision = self._fences.decision
+        ring = self._facts.ring
         if decision.term is not None or decision.is_deciding or not self._context.options.votequorum:
             return {*decision.awaited(Use.ALL)} - {UNLISTED}
         charters = self._known_charters()
@@ -299,12 +316,14 @@ class Explanations:
 
         A takeover waits for all absent nodes, so the advice includes others that need an operator as well.
         """
-        fences, name = self._fences, self._fences.name_of(nodeid)
+        fences = self._fences
+        name = fences.name_of(nodeid)
         awaited = (node for node in fences.decision.awaited(Use.SERVICES) if node not in (nodeid, UNLISTED))
         manual = (node for node in islice(awaited, EXAMINED_MAX) if self.release_of(node) is Release.OPERATOR)
         nodes = [nodeid, *islice(manual, NAMED_MAX - 1)]
         repair = Advice.of(act(Act.REPAIR_FENCE, name)) if fences.is_failing(nodeid) else NO_ADVICE
-        confirmation = (power_off if any(map(self.is_removed, nodes)) else confirm_off)(*self._names(nodes))
+        names = self._names(nodes)
+        confirmation = power_off(*names) if any(map(self.is_removed, nodes)) else confirm_off(*names)
         is_booting = self.describe_boot(nodeid) and fences.with_device([nodeid])
         fence_now = Advice.of(aisctl("node", "fence", name, purpose="if it is not booting"))
         fence = repair or (fence_now if is_booting else NO_ADVICE)
@@ -319,7 +338,8 @@ class Explanations:
         Entering maintenance mode needs such a commit, because only a charter can exempt a node's services
         from their lease.
         """
-        facts, decision = self._facts, self._fences.decision
+        facts = self._facts
+        decision = self._fences.decision
         if not self._context.options.votequorum:
             return True
         wanted = changes.wanted_charter(facts, decision) if decision.term else None
@@ -330,9 +350,9 @@ class Explanations:
         """The absent nodes that may have quorum by themselves and fence this node, as with `two_node`."""
         decision = self._fences.decision
         is_exposed = decision.is_fenced_first and not decision.may_be_replaced(Use.SERVICES)
-        return (
-            [nodeid for nodeid in decision.awaited(Use.SERVICES) if nodeid != UNLISTED] if is_exposed else []
-        )
+        if not is_exposed:
+            return []
+        return [nodeid for nodeid in decision.awaited(Use.SERVICES) if nodeid != UNLISTED]
 
     def is_unleased(self, nodeid: int) -> bool:
         """Return True if the charters exempt a member's services from the lease, as in maintenance.
@@ -340,7 +360,8 @@ class Explanations:
         Also return True for a member without a ledger, so that the command to enter maintenance does not wait
         for that member.
         """
-        ring, charters = self._facts.ring, self._facts.memory.charters
+        ring = self._facts.ring
+        charters = self._facts.memory.charters
         is_known = ring.is_synchronised or not self._context.options.votequorum
         return (is_known and nodeid not in ring.statuses) or Use.SERVICES in charters.unleased_for(nodeid)
 
@@ -358,13 +379,16 @@ class Explanations:
         After a restart, the lease is renewed in time only if the next term continues the current term, or has
         no absent node to wait for.
         """
-        facts, decision, members = self._facts, self._fences.decision, self._facts.ring.members
+        facts = self._facts
+        decision = self._fences.decision
+        members = facts.ring.members
         if decision.term is None or Use.SERVICES in decision.unleased:
             return ""
         voters = [
             charter.voters for charter in (*facts.memory.charters.each, facts.wish) if charter is not None
         ]
-        others, has_vote = members - {facts.nodeid}, facts.voted_since <= self._context.now
+        others = members - {facts.nodeid}
+        has_vote = facts.voted_since <= self._context.now
         if others and all(voter_set.has_most_votes(others, with_device=has_vote) for voter_set in voters):
             return ""
         # The other members are too few witnesses to continue the term, so this node must stay a witness by
@@ -402,7 +426,9 @@ class Explanations:
         return self._release(judge(self._facts, Wait(nodeid, self._context.now, needs_proof, StopTimes())))
 
     def _release(self, absence: Absence) -> Release:
-        fences, facts, nodeid = self._fences, self._facts, absence.wait.nodeid
+        fences = self._fences
+        facts = self._facts
+        nodeid = absence.wait.nodeid
         if Use.SERVICES not in absence.needs_proof:
             return Release.TIME
         # A storage fence satisfies `fence_required`. If the charter itself demands proof, only a power fence
@@ -429,7 +455,9 @@ class Explanations:
         `stop_time` is the service's stop time, or None for the node's slowest service. For `digest`, see
         `Decision.stopped_at`.
         """
-        context, facts, charters = self._context, self._facts, self._facts.memory.charters
+        context = self._context
+        facts = self._facts
+        charters = facts.memory.charters
         survivors = frozenset(context.members) - lost
         keys = (f"runtime.config.totem.{name}" for name in ("token", "consensus", "hold"))
         token, consensus, hold = (context.map.number(key) / 1000 for key in keys)

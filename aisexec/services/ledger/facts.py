@@ -68,7 +68,9 @@ class Wait(NamedTuple):
         replaces the fence for services.
         """
         uses = reduce(or_, (charter.fenced_for(self.nodeid) for charter in charters), Use.NONE)
-        return Use.NONE if self.is_cut_off else uses & (~Use.SERVICES if self.times.reset_ms else Use.ALL)
+        if self.is_cut_off:
+            return Use.NONE
+        return uses & (~Use.SERVICES if self.times.reset_ms else Use.ALL)
 
     def with_proof(self, uses: Use) -> Wait:
         return self._replace(released=self.released | uses, proven=self.proven | uses)
@@ -278,12 +280,10 @@ class Facts:
         all_know = all(status.knows_maintenance for status in statuses.values())
         if self.services.knows_maintenance and all_know:
             return False
-        ended = self.services.maintenance_ended.union(
-            *(status.maintenance_ended for status in statuses.values())
-        )
-        return nodeid not in ended and any(
-            nodeid in charter.unleased for charter in self.memory.charters.each
-        )
+        has_ended_elsewhere = any(nodeid in status.maintenance_ended for status in statuses.values())
+        if nodeid in self.services.maintenance_ended or has_ended_elsewhere:
+            return False
+        return any(nodeid in charter.unleased for charter in self.memory.charters.each)
 
     @property
     def has_had_term(self) -> bool:

@@ -77,7 +77,8 @@ class Fences:
         self.on_powered_off: Callable[[], None] = lambda: None
         """Notifies the key-value store that `confirmed_off` has grown."""
         self.durable: DurableState | None = None
-        self.is_two_node = self.is_leaving = False
+        self.is_two_node = False
+        self.is_leaving = False
         self.known_off: set[int] = set()
         """The nodes that this node knows to be off, but whose `ConfirmOff` has not yet been delivered."""
         self.confirmed_off: set[int] = set()
@@ -111,13 +112,15 @@ class Fences:
 
     def find_node(self, name: str) -> int | None:
         """Return the id of the node with this name or id, if it is configured or may still be awaited."""
-        options, ring, memory = self._context.options, self._facts.ring, self._facts.memory
-        sets = (known.charters.nodes for known in (memory, *ring.memories.values()))
-        nodes = {*options.addresses, *options.learned, *(wait.nodeid for wait in memory.waits)}.union(*sets)
-        return min(
-            (nodeid for nodeid in nodes - {UNLISTED} if name in (self.name_of(nodeid), str(nodeid))),
-            default=None,
-        )
+        options = self._context.options
+        ring = self._facts.ring
+        memory = self._facts.memory
+        nodes = {*options.addresses, *options.learned}
+        nodes.update(wait.nodeid for wait in memory.waits)
+        for known in (memory, *ring.memories.values()):
+            nodes.update(known.charters.nodes)
+        matches = (nodeid for nodeid in nodes - {UNLISTED} if name in (self.name_of(nodeid), str(nodeid)))
+        return min(matches, default=None)
 
     def configure(self) -> None:
         """Read the settings again."""
@@ -172,7 +175,8 @@ class Fences:
 
         A fresh term discards them instead, because the fenced node may have run again in the meantime.
         """
-        facts, members = self._facts, self._facts.ring.members
+        facts = self._facts
+        members = facts.ring.members
         if not continues:
             self.known_off.clear()
             self.boot_wait.on_fresh_term()
@@ -180,7 +184,8 @@ class Fences:
             self.fencing.cancel_all()
         only_loses_members = continues and members <= self._term_members
         self._term = Term(only_loses_members and not facts.memory.charters.is_proof_only)
-        self._term_members, self._cut_off = members, set()
+        self._term_members = members
+        self._cut_off = set()
         self._member_fences.on_new_term()
         for nodeid in sorted(self.known_off):
             self._send(ConfirmOff(facts.memory.term, nodeid))
@@ -230,7 +235,8 @@ class Fences:
         and join another partition unnoticed. The confirmation is therefore accepted only if this ring has
         quorum, or lacks it only because of `wait_for_all`.
         """
-        context, ring = self._context, self._facts.ring
+        context = self._context
+        ring = self._facts.ring
         if not context.options.votequorum:
             return True
         if ring.has_term:
@@ -248,7 +254,9 @@ class Fences:
     @property
     def accepts_confirmation(self) -> bool:
         """True if `confirm_off` would succeed now."""
-        context, ring, quorum = self._context, self._facts.ring, quorum_view(self._context)
+        context = self._context
+        ring = self._facts.ring
+        quorum = quorum_view(self._context)
         if ring.has_term or not context.options.votequorum:
             return True
         votes = dict(quorum.votes)
@@ -282,7 +290,9 @@ class Fences:
 
     def update(self, decision: Decision) -> float:
         """Start or cancel fencing according to the decision. Return the time at which to call this again."""
-        self.decision, context, statuses = decision, self._context, self._facts.ring.statuses
+        self.decision = decision
+        context = self._context
+        statuses = self._facts.ring.statuses
         self._follow_quorum(decision)
         self.unfencing.update(self._term if decision.term else None, self._unfencing_obstacle())
         self._note_failed_stops(
@@ -294,18 +304,19 @@ class Fences:
         self._assign_tests(is_fence_due=bool(self._to_fence))
         is_fencer = context.nodeid == self._fencer(without=to_remove)
         candidates |= self._await_boots(candidates, is_fencer=is_fencer)
-        starts = candidates if is_fencer else None
+        # Only one member runs the devices. The others have no targets, which cancels their fences.
+        starts = candidates if is_fencer else {}
         if not decision.is_deciding:
-            self.power_status.ask_about(
-                {nodeid: self.name_of(nodeid) for nodeid in starts or () if self.grace(nodeid)}
-            )
-            due = (nodeid for nodeid, start in (starts or {}).items() if start <= context.now)
-            expired = set() if starts is None else self._unproven() - starts.keys()
-            self.fencing.set_targets({nodeid: self.name_of(nodeid) for nodeid in due}, self._delay, expired)
-        for nodeid in sorted(to_remove) if starts is not None else ():
-            if self.can_power_off(nodeid):
-                self._member_fences.ensure(nodeid, self.name_of(nodeid))
-        return min((start for start in (starts or {}).values() if start > context.now), default=inf)
+            in_grace = {nodeid: self.name_of(nodeid) for nodeid in starts if self.grace(nodeid)}
+            self.power_status.ask_about(in_grace)
+            expired = self._unproven() - starts.keys() if is_fencer else set()
+            due = {nodeid: self.name_of(nodeid) for nodeid, start in starts.items() if start <= context.now}
+            self.fencing.set_targets(due, self._delay, expired)
+        if is_fencer:
+            for nodeid in sorted(to_remove):
+                if self.can_power_off(nodeid):
+                    self._member_fences.ensure(nodeid, self.name_of(nodeid))
+        return min((start for start in starts.values() if start > context.now), default=inf)
 
     def _is_kept_off(self, nodeid: int) -> bool:
         """Return True if an unfinished fence must not power a node on again yet.
@@ -336,7 +347,8 @@ class Fences:
         """Return a later start for each fence that is due, but whose node may be booting."""
         now = self._context.now
         boot_wait = self.boot_wait
-        fenceable = filter(self.fencing.config.has_device, starts if self._fencer(without=set()) else ())
+        has_fencer = bool(self._fencer(without=set()))
+        fenceable = filter(self.fencing.config.has_device, starts if has_fencer else ())
         missing = {nodeid for nodeid in fenceable if not self.decision.absences[nodeid].wait.was_member}
         boot_wait.follow(self._facts.memory.term.time, missing)
         for nodeid in filter(self.power_status.is_reported_off, sorted(missing)):
@@ -439,9 +451,10 @@ class Fences:
         Between nodes of equal rank, the higher id always waits for one delay. The lower id goes before or
         after it. So the delays differ even if the nodes disagree about a catch-up.
         """
-        own, other = self._rank(fencer), self._rank(target)
-        if own != other:
-            return int(own < other)
+        fencer_rank = self._rank(fencer)
+        target_rank = self._rank(target)
+        if fencer_rank != target_rank:
+            return int(fencer_rank < target_rank)
         if fencer > target:
             return 1
         return 2 if self.durable is not None and self.durable.may_be_behind(fencer, target) else 0
@@ -477,26 +490,29 @@ class Fences:
 
         With `two_node`, both nodes have a term after a split, so each can fence the other.
         """
-        waits = (absence.wait for absence in self.decision.absences.values() if self.is_two_node)
+        if not self.is_two_node:
+            return []
+        waits = (absence.wait for absence in self.decision.absences.values())
         return [wait.nodeid for wait in waits if not (Use.SERVICES in wait.proven or wait.is_cut_off)]
 
     def _unfencing_obstacle(self) -> str:
         """Return why this node must not unfence itself, or "" if it may."""
-        return next(
-            (f"{self.name_of(fencer)} may have fenced this node" for fencer in self.possible_fencers()), ""
-        )
+        fencers = self.possible_fencers()
+        return f"{self.name_of(fencers[0])} may have fenced this node" if fencers else ""
 
     # Tests of the devices.
 
     def _assign_tests(self, *, is_fence_due: bool) -> None:
-        here, first = self._context.nodeid, self._fencer(without=frozenset())
+        here = self._context.nodeid
+        fencer = self._fencer(without=frozenset())
         # A term that does not continue this one has to fence the absent nodes again, so they are tested, too.
         absent = self.with_device(self.decision.absences.keys() & self._context.options.addresses.keys())
         nodes = (self._facts.ring.members | absent) - {here}
         names = {nodeid: self.name_of(nodeid) for nodeid in nodes if not is_fence_due}
-        assigned = set(names) if here == first else set()
-        if first is not None and here == self._fencer(without={first}):
-            assigned = {first}
+        # The fencer tests the devices of all other nodes. The member that would fence it tests its devices.
+        assigned = set(names) if here == fencer else set()
+        if fencer is not None and here == self._fencer(without={fencer}):
+            assigned = {fencer}
         self.monitor.follow(names, assigned, has_term=self.decision.term is not None)
 
     def is_tested(self, nodeid: int) -> bool:
@@ -509,7 +525,8 @@ class Fences:
         found = list(self.monitor.failures(nodeid))
         if not found:
             return None
-        fencer, charters = self._fencer(without={nodeid}), self._facts.memory.charters
+        fencer = self._fencer(without={nodeid})
+        charters = self._facts.memory.charters
         failed = {test.device for tester, test in found if tester == fencer}
         must_power_off = charters.is_proof_only or Use.SERVICES in charters.proof_for(nodeid)
         has_level = self.fencing.config.can_fence_without(nodeid, failed, must_power_off=must_power_off)
@@ -524,9 +541,11 @@ class Fences:
     # Members that cannot stop a service.
 
     def _note_failed_stops(self, failing: Set[int]) -> None:
-        before, self.failed_stops = self.failed_stops, failing
-        for nodeid in sorted(before - failing) if self.decision.term else ():
-            self._member_fences.cancel(nodeid)
+        before = self.failed_stops
+        self.failed_stops = failing
+        if self.decision.term:
+            for nodeid in sorted(before - failing):
+                self._member_fences.cancel(nodeid)
         for nodeid in sorted(failing - before):
             self._context.log(LOG_WARNING, f"Waiting for {self.describe_failed_stop(nodeid)}")
 
@@ -547,24 +566,27 @@ class Fences:
         Otherwise, fencing the member would stop their services, too.
         """
         facts = self._facts
-        others, has_vote = facts.ring.members - self.failed_stops - {nodeid}, facts.voted_since < inf
-        each = (charter.voters for charter in facts.memory.charters.each)
+        others = facts.ring.members - self.failed_stops - {nodeid}
+        has_vote = facts.voted_since < inf
+        voter_sets = (charter.voters for charter in facts.memory.charters.each)
         are_enough = (
             voter_set.stands_alone or voter_set.has_most_votes(others, with_device=has_vote)
-            for voter_set in each
+            for voter_set in voter_sets
         )
         return bool(others) and all(are_enough)
 
     def describe_failed_stop(self, nodeid: int) -> Obstacle:
         """Describe what must happen after a member's failed stop."""
-        name, is_removed = self.name_of(nodeid), self.is_to_be_removed(nodeid)
+        name = self.name_of(nodeid)
+        is_removed = self.is_to_be_removed(nodeid)
         repair = Advice.of(act(Act.REMOVE_CAUSE, name))
         # The confirmation needs quorum, and a node that is still running.
         others = sorted(self._facts.ring.statuses.keys() - self.failed_stops)
         elsewhere = [self.name_of(other_id) for other_id in others[:1] if nodeid == self._context.nodeid]
         advice = repair | power_off(name, on=elsewhere) if self._is_dispensable(nodeid) else repair
         if is_removed and self.can_power_off(nodeid):
-            what = f"{self.fencing.progress(nodeid) or f'fencing of {name}'} (it cannot stop a service)"
+            progress = self.fencing.progress(nodeid) or f"fencing of {name}"
+            what = f"{progress} (it cannot stop a service)"
             return Obstacle(what, advice) if self.is_failing(nodeid) else Obstacle(what)
         if is_removed and self._facts.ring.statuses[nodeid].times.reset_ms:
             return Obstacle(f"the watchdog to reset {name} (it cannot stop a service)")

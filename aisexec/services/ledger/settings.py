@@ -44,7 +44,8 @@ def configured_charter(context: Context) -> Charter:
 def with_services(configured: Charter, nodeid: int, services: Services) -> Charter:
     """Return a node's wish: its configured charter, with the hosts of services and its own maintenance."""
     scope = replace(configured.scope, hosts=tuple(sorted(services.hosts)))
-    return replace(configured, unleased=(nodeid,) * services.wants_unleased, scope=scope)
+    unleased = (nodeid,) if services.wants_unleased else ()
+    return replace(configured, unleased=unleased, scope=scope)
 
 
 def fence_policy(status: Status) -> set[str]:

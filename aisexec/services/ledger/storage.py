@@ -16,7 +16,8 @@ from aisexec.totem.types import LOG_ERR
 
 LEDGER_FILE: Final = "ledger"
 
-SYNC_POLL_MIN, SYNC_POLL_MAX = 0.005, 1.0
+SYNC_POLL_MIN: Final = 0.005
+SYNC_POLL_MAX: Final = 1.0
 """The bounds, in seconds, of the back-off between checks whether the file has reached the disk."""
 
 
@@ -36,8 +37,11 @@ class Storage:
 
     def load(self, facts: Facts, wish: Charter) -> None:
         """Load the ledger file into `facts`. A damaged file is treated like a lost disk."""
-        machine, here = self._context.machine, facts.nodeid
-        content, charters, stop_ms = machine.load(LEDGER_FILE), None, dict[int, int]()
+        machine = self._context.machine
+        here = facts.nodeid
+        content = machine.load(LEDGER_FILE)
+        charters: Charters | None = None
+        stop_ms: dict[int, int] = {}
         unleased: tuple[int, ...] = ()
         try:
             if content:
@@ -47,8 +51,10 @@ class Storage:
             self._context.log(LOG_ERR, f"{text}. This node will get a new one from the other nodes")
         if charters is not None and machine.is_synced(LEDGER_FILE):
             self._written = charters, stop_ms
-        first = Charters((replace(doubted(wish).each[0], unleased=unleased),), is_doubted=True)
-        facts.memory = Memory(charters or first, has_had_state=bool(content) or not machine.has_new_disk)
+        configured = replace(doubted(wish).each[0], unleased=unleased)
+        fallback = Charters((configured,), is_doubted=True)
+        has_had_state = bool(content) or not machine.has_new_disk
+        facts.memory = Memory(charters or fallback, has_had_state=has_had_state)
         facts.is_intact = not facts.memory.charters.is_doubted
         facts.times = {nodeid: StopTimes(ms) for nodeid, ms in stop_ms.items()}
 
@@ -59,10 +65,10 @@ class Storage:
 
     def store(self, facts: Facts) -> None:
         """Start writing the file, unless it is up to date. The file records only this disk's own doubt."""
-        nodes, times = facts.memory.charters.nodes, facts.times.items()
+        nodes = facts.memory.charters.nodes
         stop_ms = {
             nodeid: max(stop_times.stop_ms, stop_times.reset_ms)
-            for nodeid, stop_times in times
+            for nodeid, stop_times in facts.times.items()
             if nodeid in nodes
         }
         charters = facts.memory.charters._replace(is_doubted=not facts.is_intact)

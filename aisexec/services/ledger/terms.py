@@ -33,17 +33,21 @@ def begin_term(facts: Facts, term: TermId, now: float) -> BeginTerm | None:
         return None
     # After a first term in this ring, all members have the same memory.
     memories = ring.memories or dict.fromkeys(ring.statuses, facts.memory._replace(kept_device_vote=False))
-    old = _continued(facts, memories, now) or _fresh(facts, memories, now)
-    charters = old.charters
+    previous = _continued(facts, memories, now) or _fresh(facts, memories, now)
+    charters = previous.charters
     if not has_majority(facts, charters):
         if not facts.is_forced:
             return None
-        old = old._replace(waits=tuple(_keeping_fence(wait, charters) for wait in old.waits))
+        previous = previous._replace(waits=tuple(_keeping_fence(wait, charters) for wait in previous.waits))
         charters = _members_only(facts, charters)
-    absent = (wait for wait in old.waits if wait.nodeid not in ring.members)
+    absent = (wait for wait in previous.waits if wait.nodeid not in ring.members)
     waits = tuple(wait.with_proof(Use.ALL) if wait.nodeid in ring.off else wait for wait in absent)
     escorts = tuple(sorted(ring.members - ring.statuses.keys()))
-    return BeginTerm(Memory(charters, True, term, waits, old.settled, escorts).shifted(-now), old.term)
+    memory = Memory(
+        charters, has_had_state=True, term=term, waits=waits, settled=previous.settled, escorts=escorts
+    )
+    # The members' clocks differ, so the message carries deadlines relative to the time of sending.
+    return BeginTerm(memory.shifted(-now), previous.term)
 
 
 def has_majority(facts: Facts, charters: Charters) -> bool:
@@ -57,26 +61,27 @@ def _continued(facts: Facts, memories: Mapping[int, Memory], now: float) -> Memo
 
     A term can be continued if its witnesses, the members that remember it, rule out any later term.
     """
-    found = []
-    for term in sorted({memory.term for memory in memories.values()} - {NO_TERM}):
-        own = {nodeid: memory for nodeid, memory in memories.items() if memory.term == term}
-        witnesses = frozenset(own).union(*(memory.escorts for memory in own.values())) & facts.ring.members
-        charters = united(memory.charters for memory in own.values())
-        with_device = device_is_witness(facts, own.values())
-        is_whole = are_all(charters, witnesses, facts.ring.members) and keeps_disks(
-            facts, charters, witnesses
-        )
-        if is_whole and are_enough(charters, witnesses, with_device):
-            waits = _joined(wait for memory in own.values() for wait in memory.waits)
+    members = facts.ring.members
+    remembered_terms = {memory.term for memory in memories.values()} - {NO_TERM}
+    candidates = []
+    for term in sorted(remembered_terms):
+        of_term = {nodeid: memory for nodeid, memory in memories.items() if memory.term == term}
+        escorts = {nodeid for memory in of_term.values() for nodeid in memory.escorts}
+        witnesses = members & (of_term.keys() | escorts)
+        charters = united(memory.charters for memory in of_term.values())
+        with_device = device_is_witness(facts, of_term.values())
+        is_complete = are_all(charters, witnesses, members) and keeps_disks(facts, charters, witnesses)
+        if is_complete and are_enough(charters, witnesses, with_device):
+            waits = _joined(wait for memory in of_term.values() for wait in memory.waits)
             if not charters.is_majority(witnesses, with_device=False):
                 # The absent nodes may have renewed their leases until the quorum device voted for this ring.
-                restart = now + takeover_time(charters.awaited_lease)
-                waits = tuple(wait._replace(until=max(wait.until, restart)) for wait in waits)
-            settled = reduce(or_, (memory.settled for memory in own.values()))
-            found.append(Memory(charters, True, term, waits, settled))
+                earliest = now + takeover_time(charters.awaited_lease)
+                waits = tuple(wait._replace(until=max(wait.until, earliest)) for wait in waits)
+            settled = reduce(or_, (memory.settled for memory in of_term.values()))
+            candidates.append(Memory(charters, has_had_state=True, term=term, waits=waits, settled=settled))
     # Two terms can both qualify only if each counts the quorum device as its witness, so a break in the
     # device's vote went unnoticed. Neither term is continued then.
-    return found[0] if len(found) == 1 else None
+    return candidates[0] if len(candidates) == 1 else None
 
 
 def are_enough(charters: Charters, witnesses: Set[int], with_device: bool) -> bool:
@@ -149,15 +154,15 @@ def _fresh(facts: Facts, memories: Mapping[int, Memory], now: float) -> Memory:
     Absent nodes may have acted in terms that no member knows of, so each of them must be released before this
     term is clear.
     """
-    ring, charters = facts.ring, united(memory.charters for memory in memories.values())
+    ring = facts.ring
+    charters = united(memory.charters for memory in memories.values())
     charters = charters._replace(is_doubted=is_doubted(facts, memories, charters))
     until = now + takeover_time(charters.awaited_lease) + device_overlap(charters, ring.members)
-    known = {
-        wait.nodeid: wait.times for wait in _joined(w for memory in memories.values() for w in memory.waits)
-    }
+    remembered_waits = _joined(wait for memory in memories.values() for wait in memory.waits)
+    remembered_times = {wait.nodeid: wait.times for wait in remembered_waits}
 
     def longest_stop(nodeid: int) -> StopTimes:
-        return _longest(facts.times.get(nodeid, StopTimes()), known.get(nodeid, StopTimes()))
+        return _longest(facts.times.get(nodeid, StopTimes()), remembered_times.get(nodeid, StopTimes()))
 
     waits = [
         Wait(nodeid, until, charters.proof_for(nodeid), longest_stop(nodeid))
@@ -165,7 +170,7 @@ def _fresh(facts: Facts, memories: Mapping[int, Memory], now: float) -> Memory:
     ]
     if any(status.expected_nodes for status in ring.statuses.values()):
         waits.insert(0, Wait(UNLISTED, now, Use.NONE, StopTimes()))
-    return Memory(charters, True, NO_TERM, tuple(waits))
+    return Memory(charters, has_had_state=True, term=NO_TERM, waits=tuple(waits))
 
 
 def is_doubted(facts: Facts, memories: Mapping[int, Memory], charters: Charters) -> bool:
@@ -176,7 +181,8 @@ def is_doubted(facts: Facts, memories: Mapping[int, Memory], charters: Charters)
     has_state = any(memory.has_had_state for memory in memories.values())
     if not has_state and charters.covers(memories.keys()):
         return False  # the cluster is new
-    return (charters.is_doubted or memories.keys() != facts.ring.members) and not are_intact(facts, charters)
+    has_member_without_ledger = memories.keys() != facts.ring.members
+    return (charters.is_doubted or has_member_without_ledger) and not are_intact(facts, charters)
 
 
 def are_intact(facts: Facts, charters: Charters) -> bool:
@@ -235,7 +241,8 @@ def _members_only(facts: Facts, charters: Charters) -> Charters:
 
 def wait_for_member(facts: Facts, nodeid: int, ended_at: float) -> Wait:
     """Rule RELEASE: return the `Wait` for a member of the last term, whose ring ended at `ended_at`."""
-    memory, times = facts.memory, facts.times.get(nodeid, StopTimes())
+    memory = facts.memory
+    times = facts.times.get(nodeid, StopTimes())
     # Two cases make the node's announced times unreliable. Under a proof-only charter, the node may keep
     # quorum and feed its watchdog, so no reset can be assumed. If the term was not settled, the node may
     # still run services that its previous daemon started with other stop times, so only the longest time is
@@ -253,7 +260,8 @@ def after_ring(facts: Facts, ended_at: float) -> tuple[Wait, ...]:
 
     The new waits count from `ended_at`, because no member can renew its lease in a broken ring.
     """
-    ring, memory = facts.ring, facts.memory
+    ring = facts.ring
+    memory = facts.memory
     waits = {wait.nodeid: wait for wait in memory.waits}
     if facts.has_had_term:
         for nodeid in (ring.members & memory.charters.nodes) - {facts.nodeid}:
