@@ -117,10 +117,11 @@ class Agreement:
     @property
     def may_return(self) -> frozenset[int]:
         """The nodes whose return may end the wait. Any voter's disk can stand in for one that is lost."""
-        voters = (
-            NO_NODES.union(*(voter_set.nodes for voter_set in self._configured)) if self.lost else NO_NODES
-        )
-        return self.awaited.union(voters - self.present).difference(self.statuses)
+        candidates = self.awaited
+        if self.lost:
+            voters = NO_NODES.union(*(voter_set.nodes for voter_set in self._configured))
+            candidates = candidates.union(voters - self.present)
+        return candidates.difference(self.statuses)
 
     @property
     def _configured(self) -> frozenset[VoterSet]:
@@ -137,10 +138,12 @@ class Agreement:
     def choose_sources(self) -> None:
         """Choose the state that the ring takes over. If it may not resume, take the newest complete one."""
         decision = self.decide()
-        self.sources, self.awaited = decision.sources, decision.awaited
+        self.sources = decision.sources
+        self.awaited = decision.awaited
         if not decision.may_resume:
             states = {nodeid: status.states for nodeid, status in self.statuses.items()}
-            self.newer_on_disk, holders = node_to_reload(states), newest_holders(states)
+            self.newer_on_disk = node_to_reload(states)
+            holders = newest_holders(states)
             if holders and not holders & self.sources:
                 self.sources = holders
 
@@ -178,7 +181,8 @@ class Agreement:
         if self.loading and not self._needs_no_loading_votes:
             return
         replicas = {nodeid: status.replica for nodeid, status in self.statuses.items()}
-        sources = self.sources & decision.sources or self.sources or decision.sources
+        # The ring has already taken over the state of `self.sources`, so those nodes take precedence.
+        sources = (self.sources & decision.sources) or self.sources or decision.sources
         decision = decision._replace(sources=sources)
         self.position += 1
         view = next_view(self._next_number(), replicas, decision, self._configured)
@@ -202,23 +206,26 @@ class Agreement:
     def _next_number(self) -> ViewNumber:
         statuses = self.statuses.values()
         known = [status.replica.view.number for status in statuses if status.replica.view is not None]
-        number = ViewNumber(
-            max([self.ring_seq, *(view.ring_seq for view in known)]),
-            max([*(status.time for status in statuses), *(view.time + 1 for view in known)]),
-        )
-        return number_in_epoch(number, self.ring_seq, begins=self._forced)
+        ring_seq = max([self.ring_seq, *(number.ring_seq for number in known)])
+        clocks = [status.time for status in statuses]
+        time = max([*clocks, *(number.time + 1 for number in known)])
+        return number_in_epoch(ViewNumber(ring_seq, time), self.ring_seq, begins=self._forced)
 
     def _stop(self, view: View) -> None:
+        """End the view, and note in the statuses what each node has of it, for the next decision."""
         for nodeid, status in self.statuses.items():
             if nodeid in view.members or nodeid in self.recorded_by:
                 replica = ReplicaStatus(view, nodeid in view.members, self.position, off=status.replica.off)
                 self.statuses[nodeid] = status._replace(replica=replica)
-        self.sources, self.view, self.view_committed = view.members, None, False
+        self.sources = view.members
+        self.view = None
+        self.view_committed = False
         self.awaits_second_disk = False
         self.left_out = frozenset(self.statuses)
         self._update_disk_quorum()
 
     def _begin(self, view: View) -> None:
+        """Make this the current view. It is not committed until enough nodes have recorded it."""
         if self.view is not None and not self.view_committed:
             assert view == with_members(self.view, view.members), "only a committed view is renewed"
         self.resigned = NO_NODES
@@ -226,11 +233,14 @@ class Agreement:
         if len(view.members) == 1:
             may_be_alone = suffices_in_pair(min(view.members), self.present, view.voter_sets)
             self.alone = view.members if may_be_alone else NO_NODES
-        self.left_out |= self.statuses.keys() - view.members
-        behind = self.loading | self.statuses.keys() - view.members
-        awaits = needs_second_disk(view, self.present, behind, self._configured)
-        resumes = self.view is None or (self.awaits_second_disk and not awaits)
-        self.view, self.view_committed, self.awaits_second_disk = view, False, awaits
+        non_members = self.statuses.keys() - view.members
+        self.left_out |= non_members
+        behind = self.loading | non_members
+        awaits_second_disk = needs_second_disk(view, self.present, behind, self._configured)
+        resumes = self.view is None or (self.awaits_second_disk and not awaits_second_disk)
+        self.view = view
+        self.view_committed = False
+        self.awaits_second_disk = awaits_second_disk
         self.newer_on_disk = None
         self._update_disk_quorum()
         self.on_view(view, resumes)
@@ -246,9 +256,13 @@ class Agreement:
         view = self.view
         if view is None or nodeid not in self.statuses:
             return
-        before, self.saved[nodeid] = self.saved.get(nodeid), saved
-        if self.view_committed and before is not None and before[::2] == saved[::2]:
-            if saved.position > self.stored:  # the common case: only the position has advanced
+        known = self.saved.get(nodeid)
+        self.saved[nodeid] = saved
+        is_only_position = (
+            known is not None and saved.number == known.number and saved.complete == known.complete
+        )
+        if self.view_committed and is_only_position:  # the common case
+            if saved.position > self.stored:
                 self._advance_stored()
             return
         if saved.complete:
@@ -334,7 +348,7 @@ class Agreement:
         if view.members != self.alone and view.members <= self.recorded_by:
             self.alone = NO_NODES
         joined = {
-            n for n, replica in self.saved.items() if replica.complete and replica.number == view.number
+            nodeid for nodeid, saved in self.saved.items() if saved.complete and saved.number == view.number
         }
         joined -= self.may_resign  # the next view would only remove them again
         if not joined <= view.members or needs_renewal(view, self._configured):
@@ -348,7 +362,7 @@ class Agreement:
         """The nodes that have the current view on disk."""
         if self.view is None:
             return NO_NODES
-        return frozenset(n for n, replica in self.saved.items() if replica.number == self.view.number)
+        return frozenset(nodeid for nodeid, saved in self.saved.items() if saved.number == self.view.number)
 
     @property
     def first_to_record(self) -> frozenset[int]:
@@ -361,8 +375,8 @@ class Agreement:
     @property
     def members_recorded(self) -> bool:
         """True if every working disk of `first_to_record` has the view, and at least one."""
-        able = self.first_to_record - self.failing
-        return bool(able) and able <= self.recorded_by
+        working = self.first_to_record - self.failing
+        return bool(working) and working <= self.recorded_by
 
     @property
     def holders(self) -> frozenset[int]:
@@ -379,7 +393,8 @@ class Agreement:
         """The nodes that are loading, or that are copying the view's state to a disk that works."""
         if self.view is None:
             return self.loading
-        return self.loading | self.statuses.keys() - self.holders - self.failing - self.blocked
+        copying = self.statuses.keys() - self.holders - self.failing - self.blocked
+        return self.loading | copying
 
     @property
     def blocked(self) -> frozenset[int]:
@@ -395,14 +410,14 @@ class Agreement:
         assert self.view_committed
         if self.awaits_second_disk:
             return
-        stored, having = self.stored, NO_NODES
         ahead = []
-        for nodeid, replica in self.saved.items():
-            if replica.position > stored and replica.complete:
-                ahead.append((replica.position, nodeid))
+        for nodeid, saved in self.saved.items():
+            if saved.position > self.stored and saved.complete:
+                ahead.append((saved.position, nodeid))
         if len(ahead) == 1 and len(self.view.members) > 1:
             return  # the first disk of each round, which is never enough
         ahead.sort()
+        having = NO_NODES  # a disk that has one position also has all lower ones
         for position, nodeid in reversed(ahead):
             having |= {nodeid}
             if is_change_committed(self.view, having):

@@ -84,16 +84,20 @@ def unpack_reply(message: bytes) -> tuple[int, ViewNumber]:
 
 def pack_status(ring_seq: int, status: Status) -> bytes:
     """Encode a STATUS message: a header followed by 64-bit numbers."""
-    replica, wanted = status.replica, WAS_WRITABLE if status.was_writable else status.wanted
+    replica = status.replica
+    wanted = WAS_WRITABLE if status.was_writable else status.wanted
+    complete = DAMAGED if replica.is_damaged else replica.complete
     numbers = [
         status.time, status.quorate, wanted, status.forced, status.failing,
-        DAMAGED if replica.is_damaged else replica.complete, replica.position, replica.kept_quorum,
+        complete, replica.position, replica.kept_quorum,
         *_listed(sorted(replica.off | {VERSION_MARKER})),
         *_voter_numbers(status.voters),
         *(() if replica.view is None else _view_numbers(replica.view)),
     ]  # fmt: skip
-    if replica.view is not None and (status.states, status.contents) != (CompleteStates(), Contents()):
-        numbers += [number for state in status.states for number in (*state.view, state.position)]
+    has_state = status.states != CompleteStates() or status.contents != Contents()
+    if replica.view is not None and has_state:
+        for state in status.states:
+            numbers += [*state.view, state.position]
         numbers += status.contents
     body = _packed(numbers)
     header = ExecHeader(exec_id(SERVICE, Function.STATUS), DURABLE_STATUS.size + len(body))
@@ -190,6 +194,8 @@ def _view_numbers(view: View) -> Iterator[int]:
 
 def _read_view(read: _Reader) -> View:
     ring_seq, time, is_first = read.some(3)
-    members, previous = frozenset(read.list()), frozenset(read.list())
-    voter_sets = tuple(_read_voters(read) for _ in range(min(read.some(1)[0], VOTER_SETS_MAX)))
+    members = frozenset(read.list())
+    previous = frozenset(read.list())
+    count = min(read.some(1)[0], VOTER_SETS_MAX)
+    voter_sets = tuple(_read_voters(read) for _ in range(count))
     return View(ViewNumber(ring_seq, time), members, previous, voter_sets, bool(is_first))

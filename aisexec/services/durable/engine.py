@@ -87,7 +87,9 @@ class Durable(Service):
         self._lineage: int | None = None
         """The ledger's lineage when this node last was a member of a committed view."""
         self._status_in_flight = 0
-        self._wanted = self._forced = False
+        self._wanted = False
+        self._forced = False
+        """True from `aisctl state go-on` on this node until the next view or ring change."""
         self._sent_status: Status | None = None
         """The last status that this node multicast."""
         self._status_pending = False
@@ -105,7 +107,8 @@ class Durable(Service):
         self.reported_wait = "", ""
         """The arguments of `describe_wait` that go with AWAITED_KEY. Both are empty if nothing is awaited."""
         self._writable_until = 0.0
-        self._synchronised = self._is_leaving = False
+        self._synchronised = False
+        self._is_leaving = False
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service | None:
@@ -183,7 +186,7 @@ class Durable(Service):
         """
         view = self._agreement.view
         assert view is not None
-        return view.members if len(view.members) > 1 else view.members | view.previous & self.nodes
+        return view.members if len(view.members) > 1 else view.members | (view.previous & self.nodes)
 
     @property
     def has_loading_members(self) -> bool:
@@ -226,7 +229,8 @@ class Durable(Service):
     def changed(self) -> int:
         """Count a durable change that the owner has applied and written to the journal. Return its position.
         """
-        position = self._agreement.position = self._agreement.position + 1
+        self._agreement.position += 1
+        position = self._agreement.position
         if not self.is_loading:
             self._writer.changed(position)
         return position
@@ -292,8 +296,8 @@ class Durable(Service):
 
     def _rejoin(self) -> None:
         """Ask for a new ring if this node can take part in more than it does in this one."""
-        loader = self._loader
-        if self._synchronised and (loader.has_reloaded or (self.is_loading and not loader.is_loading)):
+        has_finished_loading = self.is_loading and not self._loader.is_loading
+        if self._synchronised and (self._loader.has_reloaded or has_finished_loading):
             self.context.form_new_ring()
 
     @property
@@ -318,10 +322,14 @@ class Durable(Service):
         # A node whose disk fails never becomes a member, but serves its clients from memory.
         is_copying = is_behind and not (self._disk_error and self._has_state)
         is_loading = self.is_loading or self._agreement.reloading == self.context.nodeid
-        state = LOADING if is_loading else COPYING if is_copying else ""
-        if state == COPYING and self._has_blocked_copy:
-            state = WAITING_TO_WRITE
-        if self.context.map.text(CATCHING_UP_KEY) == LOADING != state:
+        if is_loading:
+            state = LOADING
+        elif is_copying:
+            state = WAITING_TO_WRITE if self._has_blocked_copy else COPYING
+        else:
+            state = ""
+        was_loading = self.context.map.text(CATCHING_UP_KEY) == LOADING
+        if was_loading and not is_loading:
             self.context.log(LOG_NOTICE, "Durable state has been loaded")
         self._publish(CATCHING_UP_KEY, state)
 
@@ -369,12 +377,12 @@ class Durable(Service):
         return (awaits_view or nodeid in self.behind) and peer not in self.behind
 
     def counters(self) -> Mapping[str, int]:
-        agreement, writer = self._agreement, self._writer
+        agreement = self._agreement
         return {
             "waits_for_nodes": int(agreement.waits),
             "disk_failing": int(bool(self._disk_error)),
             "changes_unsaved": max(0, agreement.position - agreement.stored) if self.is_writable else 0,
-            "bytes": writer.size,
+            "bytes": self._writer.size,
         }
 
     def on_leaving(self) -> bool:
@@ -401,7 +409,8 @@ class Durable(Service):
     # ------------------------------------------------------------- sending
 
     def _own_status(self) -> Status:
-        writer, decision = self._writer, self._ledger.decision
+        writer = self._writer
+        decision = self._ledger.decision
         # No other node can have formed a view since this node's, and none can do so now.
         is_current = self._lineage == decision.lineage and decision.is_sole
         is_current &= not self._is_leaving  # the others may have resumed without this node
@@ -409,16 +418,16 @@ class Durable(Service):
         is_damaged = self._loader.found_damage and writer.view is None
         replica = ReplicaStatus(writer.view, writer.complete, writer.position, is_current, off, is_damaged)
         return Status(
-            replica,
-            current_voters(self.context),
-            self.context.wall_time // 1_000_000_000,
-            self.context.quorate,
-            self._wanted or is_damaged or any(owner.needs_journal for owner in self._owners),
-            self._forced,
-            bool(self._disk_error),
-            self._was_writable,
-            writer.states,
-            Contents(**{owner.counted: owner.count for owner in self._owners}),
+            replica=replica,
+            voters=current_voters(self.context),
+            time=self.context.wall_time // 1_000_000_000,
+            quorate=self.context.quorate,
+            wanted=self._wanted or is_damaged or any(owner.needs_journal for owner in self._owners),
+            forced=self._forced,
+            failing=bool(self._disk_error),
+            was_writable=self._was_writable,
+            states=writer.states,
+            contents=Contents(**{owner.counted: owner.count for owner in self._owners}),
         )
 
     def _send_status(self) -> None:
@@ -428,7 +437,8 @@ class Durable(Service):
         own = self._own_status()
         self._status_pending = self._sent_status is None or _comparable(own) != _comparable(self._sent_status)
         if self._status_pending and self.context.multicast([codec.pack_status(self._ring_seq, own)]):
-            self._status_pending, self._sent_status = False, own
+            self._status_pending = False
+            self._sent_status = own
             self._status_in_flight += 1
         elif self._status_pending:
             self.context.want_token()
@@ -446,7 +456,8 @@ class Durable(Service):
 
     def _reply_to(self, view: View, *, has_waited: bool = True) -> None:
         """While the view leaves this node out, send READY, RESIGN or COPIED as a bad disk requires."""
-        agreement, nodeid = self._agreement, self.context.nodeid
+        agreement = self._agreement
+        nodeid = self.context.nodeid
         if agreement.view is not view or not self._synchronised:
             return
         if not agreement.view_committed and nodeid in agreement.may_resign - agreement.resigned:
@@ -472,12 +483,14 @@ class Durable(Service):
             machine.probe_disk()
 
     def _send_progress(self) -> None:
-        saved, agreement = self._unsent_progress, self._agreement
+        saved = self._unsent_progress
         if saved is None or not self._synchronised:
             return
-        known = agreement.saved.get(self.context.nodeid)
-        is_only_position = known is not None and saved[::2] == known[::2]
-        if is_only_position and saved.position <= agreement.stored:
+        known = self._agreement.saved.get(self.context.nodeid)
+        is_only_position = (
+            known is not None and saved.number == known.number and saved.complete == known.complete
+        )
+        if is_only_position and saved.position <= self._agreement.stored:
             self._unsent_progress = None  # no client is waiting for it
         elif self.context.multicast([message := codec.pack_saved(self._ring_seq, saved)]):
             self._unsent_progress = None
@@ -487,8 +500,11 @@ class Durable(Service):
 
     def _cancel_progress(self) -> None:
         """Take back disk progress that still waits for the token, if other disks have committed as much."""
-        if self._redundant_at is not None and self._redundant_at[0] <= self._agreement.stored:
-            self.context.cancel_multicast([self._redundant_at[1]])
+        if self._redundant_at is None:
+            return
+        position, message = self._redundant_at
+        if position <= self._agreement.stored:
+            self.context.cancel_multicast([message])
             self._redundant_at = None
 
     @property
@@ -507,7 +523,8 @@ class Durable(Service):
         if ring_seq != self._ring_seq:
             return
         if self._synchronised:
-            self._status_in_flight -= nodeid == self.context.nodeid and self._status_in_flight > 0
+            if nodeid == self.context.nodeid and self._status_in_flight > 0:
+                self._status_in_flight -= 1
             self._note_writable()
             self._apply(self._agreement.on_status, nodeid, ring_seq, status)
             if self._agreement.failing:
@@ -536,12 +553,14 @@ class Durable(Service):
         if ring_seq != self._ring_seq or not self._synchronised:
             return
         agreement = self._agreement
-        before, known = agreement.stored, agreement.view_committed
-        had_disk_quorum, promoted = agreement.has_disk_quorum, agreement.promoted
+        stored_before = agreement.stored
+        promoted_before = agreement.promoted
+        was_view_committed = agreement.view_committed
+        had_disk_quorum = agreement.has_disk_quorum
         handler(nodeid, content)
-        if promoted:
+        if promoted_before:  # a promoted node may have finished writing its copy
             self._publish_catching_up()
-        if agreement.view_committed and not known:
+        if agreement.view_committed and not was_view_committed:
             self._on_view_committed()
             if agreement.failing:
                 self._send_status()  # rule SURVIVOR asks whether this node has kept quorum
@@ -549,7 +568,7 @@ class Durable(Service):
         if not self._writer.members_recorded:
             self._check_members_recorded()
         # Calls that have waited for working disks are sent now, even if no change was outstanding.
-        if agreement.stored > before or (agreement.has_disk_quorum and not had_disk_quorum):
+        if agreement.stored > stored_before or (agreement.has_disk_quorum and not had_disk_quorum):
             self._cancel_progress()
             for owner in self._owners:
                 owner.on_committed()
@@ -560,9 +579,10 @@ class Durable(Service):
 
     def _on_view_committed(self) -> None:
         """Remember the ledger's lineage if this node is a member of the committed view."""
-        view, is_committed = self._agreement.view, self._agreement.view_committed
+        view = self._agreement.view
         decision = self._ledger.decision
-        if view is not None and is_committed and self.context.nodeid in view.members and decision.term:
+        is_member = view is not None and self.context.nodeid in view.members
+        if is_member and self._agreement.view_committed and decision.term:
             self._lineage = decision.lineage
 
     def _on_view(self, view: View, resumes: bool) -> None:
@@ -613,16 +633,18 @@ class Durable(Service):
         if self._ledger.decision.is_deciding or self._status_in_flight:
             return  # the ledger's decision may make the wait unnecessary
         self._publish_catching_up()
-        agreement, nodes = self._agreement, self._awaited
-        lost = _listed(agreement.lost) if nodes else ""
+        agreement = self._agreement
+        awaited = self._awaited
+        lost = _listed(agreement.lost) if awaited else ""
         if agreement.reloading == self.context.nodeid:
             self._loader.reload()
         loaders = self._awaited_loaders
-        self._publish(KEPT_KEY, json.dumps(self._kept_state()._asdict()) if nodes or loaders else "")
+        self._publish(KEPT_KEY, json.dumps(self._kept_state()._asdict()) if awaited or loaders else "")
         self._publish(LOST_KEY, lost)
-        self._publish(AWAITED_KEY, nodes)
-        self.reported_wait = "" if nodes == lost else nodes, lost
-        if nodes:
+        self._publish(AWAITED_KEY, awaited)
+        may_return = "" if awaited == lost else awaited
+        self.reported_wait = may_return, lost
+        if awaited:
             reason, advice = self._ledger.explain.describe_durable_wait(*self.reported_wait)
             warning = f"{reason} {advice.text}"
         elif agreement.unconfigured and agreement.wanted:
@@ -649,7 +671,8 @@ class Durable(Service):
         self._note_writable()
         if self._synchronised:
             self._was_writable = self.is_writable
-        self._synchronised = self._forced = False
+        self._synchronised = False
+        self._forced = False  # the operator gave up the nodes that the old ring was waiting for
         self._writer.stop()
         if not change.transitional:
             self.is_loading = self._loader.is_loading
@@ -659,8 +682,13 @@ class Durable(Service):
         if self._loader.has_reloaded:
             self._lineage = None  # like a restarted node, this one knows only what is on its disk
         self._loader.end_reload(applies=True)
-        self._status_in_flight, self._redundant_at = 0, None
-        self._statuses, self._sync_sent, self._unsent_progress, self._sent_status = {}, False, None, None
+        # Statuses and disk progress count only in the ring in which they were sent.
+        self._statuses = {}
+        self._sync_sent = False
+        self._sent_status = None
+        self._status_in_flight = 0
+        self._unsent_progress = None
+        self._redundant_at = None
         self._pause_retention()
 
     def sync_process(self) -> bool:
@@ -669,18 +697,20 @@ class Durable(Service):
             return True
         own = self._own_status()
         if not self._sync_sent and self.context.multicast([codec.pack_status(self._ring_seq, own)]):
-            self._sync_sent, self._sent_status = True, own
+            self._sync_sent = True
+            self._sent_status = own
         return self._sync_sent
 
     def sync_activate(self) -> None:
         """Decide whose state is authoritative. The services that synchronise after this one depend on it."""
         position = max((status.replica.position for status in self._statuses.values()), default=0)
-        context, with_service = self.context, self.context.members_with(SERVICE)
-        unconfigured, loading = context.aisexec_members - with_service, with_service - self._statuses.keys()
+        with_service = self.context.members_with(SERVICE)
+        unconfigured = self.context.aisexec_members - with_service
+        loading = with_service - self._statuses.keys()  # a loading node sends no status
+        present = frozenset(self.context.members) - loading
         self._agreement = Agreement(
-            self._ring_seq, frozenset(context.members) - loading, self._statuses, position, self._on_view,
-            unconfigured, loading,
-        )  # fmt: skip
+            self._ring_seq, present, self._statuses, position, self._on_view, unconfigured, loading
+        )
         self.behind |= loading
         self._agreement.choose_sources()
         if not (self.is_source or self.is_loading):

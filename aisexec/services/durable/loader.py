@@ -71,7 +71,8 @@ class Loader:
         files = machine.journal()
         if machine.load(EPOCH_FILE):
             machine.store(EPOCH_FILE, b"")
-        self._steps, self.is_loading = self._load(Recovery(files.sizes, files.salt)), True
+        self._steps = self._load(Recovery(files.sizes, files.salt))
+        self.is_loading = True
         at_once = machine.pace.slices_at_start if files.sizes else None
         if at_once is not None and sum(files.sizes.values()) > at_once * READ_BYTES:
             return  # it would not finish
@@ -93,7 +94,9 @@ class Loader:
     def end_reload(self, *, applies: bool) -> None:
         """Apply or discard the result of `reload`. A reload that has not finished is abandoned."""
         if not self.is_loading:
-            install, self._reloaded, self._steps = self._reloaded, None, None
+            install = self._reloaded
+            self._reloaded = None
+            self._steps = None
             if applies and install is not None:
                 install()
 
@@ -104,10 +107,10 @@ class Loader:
 
     def _advance(self, steps: Steps) -> None:
         if steps is not self._steps:
-            return
+            return  # this reload has been abandoned
         if (step := next(steps, None)) is not None:
             self._read(steps, step)
-        elif steps is self._steps:
+        elif steps is self._steps:  # the last slice clears `_steps`
             self.continue_later()
         else:
             self._on_loaded()
@@ -151,7 +154,8 @@ class Loader:
             )
         yield from self._clean(journal, keys, RECORDS_PER_SLICE)
         self._writer.take_over(journal, own, record)
-        self.is_loading, self._steps = False, None
+        self.is_loading = False
+        self._steps = None
 
     def _reload(self) -> Steps:
         while (old := self._writer.idle_journal) is None:
@@ -187,10 +191,12 @@ class Loader:
         """Empty the entries. Return the journal's record, the writer's entries, and the owners' states."""
         if found.damage:
             self._log(f"The journal is damaged: {found.damage}")
-        entries, installs = found.entries, []
+        entries = found.entries
         record = Record() if found.damage else record_of(entries)
         own = {key: bytes(entries[key]) for key in OWN_KEYS if key in entries and record.view is not None}
-        for owner in self._owners if record.state != NO_STATE else ():
+        owners = self._owners if record.state != NO_STATE else ()  # an incomplete state is not loaded
+        installs: list[Install] = []
+        for owner in owners:
             try:
                 installs.append((yield from _load_owner(owner, entries, keys)))
             except IncompleteError as error:
@@ -226,7 +232,7 @@ def _load_owner(owner: Owner, entries: dict[bytes, Value], keys: list[bytes]) ->
     """Move the entries of an owner to it."""
     taken: dict[bytes, Value] = {}
     for first in range(0, len(keys), 4 * RECORDS_PER_SLICE):
-        some = keys[first : first + 4 * RECORDS_PER_SLICE]
-        taken |= {key: entries.pop(key) for key in some if key.startswith(owner.prefix)}
+        batch = keys[first : first + 4 * RECORDS_PER_SLICE]
+        taken |= {key: entries.pop(key) for key in batch if key.startswith(owner.prefix)}
         yield
     return (yield from owner.load(taken))

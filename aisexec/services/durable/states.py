@@ -41,7 +41,9 @@ class CompleteStates(NamedTuple):
 def newest_holders(states: Mapping[int, CompleteStates]) -> frozenset[int]:
     """Return the nodes with the newest complete state in memory. There may be none."""
     newest = max((state.in_memory for state in states.values()), default=NO_STATE)
-    return frozenset(nodeid for nodeid, state in states.items() if NO_STATE != state.in_memory == newest)
+    if newest == NO_STATE:
+        return frozenset()
+    return frozenset(nodeid for nodeid, state in states.items() if state.in_memory == newest)
 
 
 def node_to_reload(states: Mapping[int, CompleteStates]) -> int | None:

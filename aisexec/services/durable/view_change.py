@@ -97,36 +97,38 @@ def decide(
     """
     views = [replica.view for replica in replicas.values() if replica.view is not None]
     newest = max((view.number for view in views), default=None)
-    recorded = {voter_set for view in views if view.number == newest for voter_set in view.voter_sets}
+    newest_views = [view for view in views if view.number == newest]
+    recorded = {voter_set for view in newest_views for voter_set in view.voter_sets}
     voter_sets = recorded | set(configured)
     if newest is None:
         return _first_view(replicas, present, voter_sets)
-    members = frozenset[int]().union(*(view.members for view in views if view.number == newest))
-    previous = frozenset[int]().union(*(view.previous for view in views if view.number == newest))
+    members = NO_NODES.union(*(view.members for view in newest_views))
+    previous = NO_NODES.union(*(view.previous for view in newest_views))
+
+    # The sources have the complete state of the newest view, and the most changes.
     current = {
-        n: replica
-        for n, replica in replicas.items()
+        nodeid: replica
+        for nodeid, replica in replicas.items()
         if replica.view is not None and replica.view.number == newest
     }
-    best = max((replica.position for replica in current.values() if replica.complete), default=-1)
-    sources = frozenset(n for n, replica in current.items() if replica.complete and replica.position == best)
-    with_view = frozenset(n for n, replica in replicas.items() if replica.view is not None)
+    positions = {nodeid: replica.position for nodeid, replica in current.items() if replica.complete}
+    best = max(positions.values(), default=-1)
+    sources = frozenset(nodeid for nodeid, position in positions.items() if position == best)
+    with_view = frozenset(nodeid for nodeid, replica in replicas.items() if replica.view is not None)
     missing = (members | previous) - with_view
+
     # A committed change may exist only on absent members, or on members that had begun to fetch newer state.
     ahead = {nodeid for nodeid, replica in current.items() if replica.position > best}
     behind = members - (with_view - ahead)
+    may_lack_changes = bool(behind) and all(voter_set.covers(behind) for voter_set in recorded)
+
     # Rule ABANDON: absent nodes go by the voters on their own disks, which may be any of the recorded ones.
-    others_may_resume = any(voter_set.covers(missing | voter_set.nodes - present) for voter_set in recorded)
+    others_may_resume = any(voter_set.covers(missing | (voter_set.nodes - present)) for voter_set in recorded)
     is_newest = any(_rules_out_newer_view(replica, missing, voter_sets) for replica in current.values())
-    may_resume = (
-        bool(sources)
-        and (not behind or not all(voter_set.covers(behind) for voter_set in recorded))
-        and (
-            not missing
-            or all(voter_set.covers(with_view) for voter_set in voter_sets)
-            or (is_newest and not others_may_resume)
-        )
-    )
+    meets_every_quorum = all(voter_set.covers(with_view) for voter_set in voter_sets)
+    knows_newest_view = not missing or meets_every_quorum or (is_newest and not others_may_resume)
+
+    may_resume = bool(sources) and not may_lack_changes and knows_newest_view
     if not may_resume and all(view.is_first for view in views):
         return _first_view(replicas, present, voter_sets)
     return Decision(sources, NO_NODES if may_resume else missing, may_resume)
@@ -139,16 +141,18 @@ def _first_view(
 
     A damaged journal may have had some, too, and only an operator can give that up.
     """
-    complete = all(voter_set.total - voter_set.device <= voter_set.of(present) for voter_set in configured)
-    missing = frozenset[int]().union(*(voter_set.nodes for voter_set in configured)) - present
+    all_present = all(voter_set.total - voter_set.device <= voter_set.of(present) for voter_set in configured)
+    missing = NO_NODES.union(*(voter_set.nodes for voter_set in configured)) - present
     damaged = frozenset(nodeid for nodeid, replica in replicas.items() if replica.is_damaged)
-    return Decision(frozenset(replicas), damaged if complete else missing | damaged, complete and not damaged)
+    awaited = damaged if all_present else missing | damaged
+    return Decision(frozenset(replicas), awaited, may_resume=all_present and not damaged)
 
 
 def _rules_out_newer_view(replica: ReplicaStatus, missing: Nodes, voter_sets: Iterable[VoterSet]) -> bool:
     """Return True if this replica proves that no other partition has used a quorum since its view."""
-    alone = any(voters.two_node for voters in voter_sets)
-    return replica.kept_quorum and replica.complete and (not alone or missing <= replica.off)
+    # With `two_node`, the peer may have had quorum at the same time, unless it is known to be off.
+    is_two_node = any(voters.two_node for voters in voter_sets)
+    return replica.kept_quorum and replica.complete and (not is_two_node or missing <= replica.off)
 
 
 def is_view_committed(view: View, recorded_by: Nodes, present: Nodes) -> bool:
@@ -208,11 +212,11 @@ def next_view(
     """Return the view with which a ring resumes. `number` must be above all view numbers that it knows."""
     views = [replica.view for replica in replicas.values() if replica.view is not None]
     newest = max((view.number for view in views), default=None)
-    before = [view for view in views if view.number == newest]
+    newest_views = [view for view in views if view.number == newest]
     previous = NO_NODES
     if not any(replicas[nodeid].kept_quorum for nodeid in decision.sources):
-        previous = previous.union(*(view.members | view.previous for view in before))
-    voter_sets = {*by, *(voter_set for view in before for voter_set in view.voter_sets)}
+        previous = previous.union(*(view.members | view.previous for view in newest_views))
+    voter_sets = {*by, *(voter_set for view in newest_views for voter_set in view.voter_sets)}
     is_first = all(view.is_first for view in views)
     return View(number, decision.sources, previous, tuple(sorted(voter_sets)), is_first)
 
@@ -223,8 +227,10 @@ def renewed(view: View, members: frozenset[int], by: Iterable[VoterSet]) -> View
     Rule JOINT: it drops the old voters only if `view` has all the new ones, and so both have committed those.
     """
     number = view.number._replace(time=view.number.time + 1)
-    wanted, known = set(by), set(view.voter_sets)
-    return View(number, members, NO_NODES, tuple(sorted(wanted if wanted <= known else wanted | known)))
+    configured = set(by)
+    recorded = set(view.voter_sets)
+    voter_sets = configured if configured <= recorded else configured | recorded
+    return View(number, members, NO_NODES, tuple(sorted(voter_sets)))
 
 
 def with_members(view: View, members: frozenset[int]) -> View:
@@ -233,7 +239,8 @@ def with_members(view: View, members: frozenset[int]) -> View:
     Rule REMEMBER: a member that it removes may never learn of that, and so becomes a previous one.
     """
     number = view.number._replace(time=view.number.time + 1)
-    return view._replace(number=number, members=members, previous=view.previous | view.members - members)
+    removed = view.members - members
+    return view._replace(number=number, members=members, previous=view.previous | removed)
 
 
 def suffices_in_pair(nodeid: int, ring: Nodes, voter_sets: Iterable[VoterSet]) -> bool:

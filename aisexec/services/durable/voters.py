@@ -47,8 +47,11 @@ class VoterSet(NamedTuple):
         """Return True if all other votes together cannot have quorum, so that every quorum has one of these.
         """
         listed = self.nodes
-        unlisted = min(len(nodes - listed), self.total - self.of(listed) - self.device)  # expected ones only
-        return self.total - self.of(nodes & listed) - unlisted < self.needed
+        # A node that is not in the nodelist counts only as far as the expected votes leave room for it.
+        spare_votes = self.total - self.of(listed) - self.device
+        unlisted_votes = min(len(nodes - listed), spare_votes)
+        other_votes = self.total - self.of(nodes & listed) - unlisted_votes
+        return other_votes < self.needed
 
 
 def is_two_node_set(context: Context) -> bool:
@@ -58,14 +61,16 @@ def is_two_node_set(context: Context) -> bool:
 
 def voters(context: Context) -> VoterSet:
     """Return the voters according to this node's configuration, and any votes added at run time."""
-    options, addresses = context.options.quorum, context.options.addresses
+    options = context.options.quorum
+    addresses = context.options.addresses
     votes = tuple((nodeid, _votes_of(context, nodeid, place)) for place, nodeid in enumerate(addresses))
     two_node = is_two_node(is_two_node_set(context), max(len(votes), len(context.members)))
     counted = context.map.number(f"{VOTES_PREFIX}{QDEVICE}", 0)  # a rolling restart keeps the old votes
     device = max(options.device.votes, counted) if options.device is not None else 0
     needed = _minimum_quorum(options, two_node=two_node)
     if context.map.number(MASTER_WINS_KEY):  # one node with the device's vote has quorum
-        needed = min(needed, max(1, device + min((count for _, count in votes), default=1)))
+        fewest_of_a_node = min((count for _, count in votes), default=1)
+        needed = min(needed, max(1, device + fewest_of_a_node))
     if is_two_node_set(context):  # votequorum counts the nodes that are present, and not the nodelist
         needed = 1
     return VoterSet(tuple(sorted(votes)), options.expected_votes, needed, device, two_node)

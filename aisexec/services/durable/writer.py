@@ -97,9 +97,11 @@ class Writer:
         self._only_drops = False
         """True if the step in flight only deletes files. That also works on a full disk."""
         self._read: tuple[ReadSegment, Callable[[str | None], None]] | None = None
+        """A read that waits for the disk, and its callback."""
         self._on_read: Callable[[str | None], None] | None = None
-        """A read that waits for the disk, and the callback of the one in flight."""
-        self._in_memory = self._on_disk = NO_STATE
+        """The callback of the read in flight."""
+        self._in_memory = NO_STATE
+        self._on_disk = NO_STATE
         self._has_ring_state = False
         """True once the owners have all of this ring's state in memory, whatever the journal has."""
         self._urgent_progress: tuple[int, DiskProgress] | None = None
@@ -107,6 +109,7 @@ class Writer:
         self._progress_queue: deque[tuple[int, DiskProgress]] = deque(maxlen=PROGRESS_MAX)
         """Pairs of a journal LSN and the progress to report once that LSN is synced."""
         self._recorded: tuple[View, bool] | None = None
+        """The target view once its record has been written, and True if that record is complete."""
         self.members_recorded = False
         """True once the members of the target view have recorded it."""
         self._waits = False
@@ -122,17 +125,21 @@ class Writer:
         `cleaning` deletes the entries that no owner knows. It runs before the first comparison.
         """
         assert not self.writes
-        self._journal, self._own_entries, self._cleaning = journal, own, iter(cleaning)
+        self._journal = journal
+        self._own_entries = own
+        self._cleaning = iter(cleaning)
         for key in OWN_KEYS:
             if key in own:
                 journal.put(key, own[key])
             else:
                 journal.delete(key)
-        self.view, self.position = record.view, record.position
+        self.view = record.view
+        self.position = record.position
         # Rule MEMBER: until a view has a node as a member, changes are committed without it.
         is_member = record.view is not None and self._context.nodeid in record.view.members
         self.complete = record.complete and is_member
-        self._in_memory = self._on_disk = record.state
+        self._in_memory = record.state
+        self._on_disk = record.state
         self._progress_queue.clear()
 
     @property
@@ -250,14 +257,17 @@ class Writer:
     def stop(self) -> None:
         """Pause writing at a ring change, because later changes may be rolled back."""
         self._end_view()
-        self.writes = self._has_ring_state = False
-        self._target, self._comparing = None, None
+        self.writes = False
+        self._has_ring_state = False
+        self._target = None
+        self._comparing = None
 
     def _end_view(self) -> None:
         self._finish_batch()
         if self._has_ring_state and self._target is not None:
             self._in_memory = StateVersion(self._target.number, self._latest)
-        self._recorded = self._urgent_progress = None
+        self._recorded = None
+        self._urgent_progress = None
 
     def begin(self, view: View, position: int, *, waits: bool = False) -> None:
         """Start recording a view that begins at `position`. A member that `waits` does so after the others.
@@ -275,7 +285,9 @@ class Writer:
 
     def replaced(self, position: int) -> None:
         """Mark this node's state as incomplete: state that has reached `position` is replacing it."""
-        self.complete, self.position, self._in_memory = False, position, NO_STATE
+        self.complete = False
+        self.position = position
+        self._in_memory = NO_STATE
 
     def merged(self) -> None:
         """Note that the state in memory is being merged with other nodes' incomplete states."""
@@ -296,7 +308,8 @@ class Writer:
         if self._waits and not self.members_recorded:
             return
         if self._context.nodeid not in view.members and self._recorded is None:
-            self.view, self.position = view, self._latest
+            self.view = view
+            self.position = self._latest
             self._record(view, complete=False)
         if has_state:
             self._catch_up(view)
@@ -305,23 +318,29 @@ class Writer:
         self._pump()
 
     def _catch_up(self, view: View) -> None:
-        journal, pace = self._journal, self._context.machine.pace
+        """Write the next part of the difference between memory and journal. After the last, record the view.
+        """
+        journal = self._journal
+        pace = self._context.machine.pace
         assert journal is not None
         if not self.writes:
             journal.begin_transaction()
-            self.writes, self._comparing = True, self._compare()
+            self.writes = True
+            self._comparing = self._compare()
         is_member = self._context.nodeid in view.members
         for steps, _ in enumerate(self._comparing or (), 1):
             if journal.bytes_waiting > pace.step_bytes:
                 journal.end_batch()
-                return
+                return  # `_on_step_done` continues when the disk has taken this batch
             if steps == COMPARE_STEPS:
                 if self._pause is None or not self._pause.pending:
                     self._pause = self._context.call_later(pace.part_pause, self.advance)
                 return
         journal.end_transaction()
         self._comparing = None
-        self.view, self.complete, self.position = view, self.complete or is_member, self._latest
+        self.view = view
+        self.complete = self.complete or is_member  # rule MEMBER
+        self.position = self._latest
         self._record(view, complete=True)
 
     def _compare(self) -> Iterator[None]:
@@ -334,7 +353,8 @@ class Writer:
     def _record(self, view: View, *, complete: bool) -> None:
         assert self._journal is not None
         self._recorded = view, complete
-        record = self._own_entries[VIEW] = pack_record(view, self.position, complete=complete)
+        record = pack_record(view, self.position, complete=complete)
+        self._own_entries[VIEW] = record
         if complete:
             self._journal.put(VIEW, record)
             self._put_own(STATE, record)
@@ -350,6 +370,7 @@ class Writer:
         assert self._journal is not None
         assert self._recorded is not None
         view, complete = self._recorded
+        # This runs for every commit, and `tuple.__new__` saves the call of the NamedTuple's constructor.
         progress = tuple.__new__(DiskProgress, (view.number, self.position, complete))
         self._progress_queue.append((self._journal.lsn, progress))
 
@@ -368,19 +389,22 @@ class Writer:
     def _next_step(self) -> Step | None:
         """Return the next disk step. Compaction waits while the owners may differ from the journal."""
         if self._read is not None:
-            (read, self._on_read), self._read = self._read, None
+            read, self._on_read = self._read
+            self._read = None
             return read
         self._finish_batch()
         journal = self._journal if self.writes or self._recorded is not None else None
         step = None if journal is None else journal.take(may_copy=self.writes and self._comparing is None)
-        self._busy, self._only_drops = step is not None, isinstance(step, DropSegments)
+        self._busy = step is not None
+        self._only_drops = isinstance(step, DropSegments)
         return step
 
     def _on_step_done(self, error: str | None) -> None:
         self._busy = False
         self._steps_ended += 1
         if self._on_read is not None:
-            on_read, self._on_read = self._on_read, None
+            on_read = self._on_read
+            self._on_read = None
             on_read(error)
             self._pump()
             return
@@ -404,11 +428,14 @@ class Writer:
         """Return the newest progress that has reached the disk since the last call."""
         saved: DiskProgress | None = None
         while self._progress_queue and self._progress_queue[0][0] <= journal.synced:
-            saved = self._progress_queue.popleft()[1]
+            _, saved = self._progress_queue.popleft()
             if saved.complete:
-                self._on_disk = tuple.__new__(StateVersion, saved[:2])
-        if self._urgent_progress is not None and self._urgent_progress[0] <= journal.urgent_synced:
-            (_, saved), self._urgent_progress = self._urgent_progress, None
+                self._on_disk = tuple.__new__(StateVersion, (saved.number, saved.position))
+        if self._urgent_progress is not None:
+            lsn, urgent = self._urgent_progress
+            if lsn <= journal.urgent_synced:
+                saved = urgent
+                self._urgent_progress = None
         return saved
 
     def _on_failure_changed(self, journal: Journal) -> None:

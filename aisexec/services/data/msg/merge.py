@@ -10,12 +10,21 @@ This is an observed-remove set without tombstones (A. Bieniusa et al., An optimi
 set, 2012).
 
 Where order matters, the partition with more nodes comes first, and then the one with the lowest node id.
+
+A merge has these steps. The node's table is replaced only in the last one.
+
+1. `Merger` orders the partitions, and lets each follow the queues that earlier merges have combined.
+2. `_surviving_queues` decides which queues remain, which keep their names, and which client has each open.
+3. `one_for_each_name` combines the queues that different partitions have created under one name.
+4. `Merger.steps` fills the queues with their messages (merge_messages) and delayed messages (merge_delays).
+5. `Merger.install` merges the groups, the awaited replies and the version vectors, and replaces the table.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain
+from typing import TypeVar
 
 from aisexec.services.base.serials import Key
 from aisexec.services.data.msg.blocks import Blocks
@@ -26,8 +35,10 @@ from aisexec.services.data.msg.merge_messages import MessageMerge
 from aisexec.services.data.msg.messages import GroupEntry
 from aisexec.services.data.msg.partitions import Partition, resolve_durable_queues, unions
 from aisexec.services.data.msg.queue import Opener, Queue
-from aisexec.services.data.msg.table import Table, age
+from aisexec.services.data.msg.table import AwaitedReply, Table, age
 from aisexec.services.data.msg.transfer import Missing
+
+_Item = TypeVar("_Item")
 
 
 class Merger:
@@ -37,19 +48,17 @@ class Merger:
         self, partitions: Iterable[Partition], table: Table, here: int, now: float, blocks: Blocks
     ) -> None:
         """Prepare a merge into this node's `table`. `here` is this node's id, `now` the monotonic time."""
-        self._partitions = sorted(
-            partitions, key=lambda partition: (-len(partition.members), min(partition.members))
-        )
+        self._partitions = sorted(partitions, key=_precedence)
         known_as = unions(pair for partition in self._partitions for pair in partition.moved.items())
         for partition in self._partitions:
             partition.follow(known_as)
         self._table = table
         self._now = now
-        self._own = own = next(partition for partition in self._partitions if here in partition.members)
-        self.is_authoritative = own.is_authoritative
+        self._own = next(partition for partition in self._partitions if here in partition.members)
+        self.is_authoritative = self._own.is_authoritative
         """True if this node's durable queues are up to date, so that the merge uses them."""
         self._queues, self._moved = one_for_each_name(_surviving_queues(self._partitions, now))
-        self._messages = MessageMerge(self._partitions, own, here, table.queues, known_as, blocks)
+        self._messages = MessageMerge(self._partitions, self._own, here, table.queues, known_as, blocks)
 
     @property
     def to_send(self) -> Sequence[Missing]:
@@ -97,38 +106,53 @@ class Merger:
 
     def install(self) -> None:
         """Replace this node's table with the merged one."""
-        partitions, table = self._partitions, self._table
-        # Only a node's own partition knows which replies the node awaits and which daemon run is current.
-        awaited = {
-            sender_id: reply
-            for partition in partitions
-            for sender_id, reply in partition.awaited.items()
-            if reply.nodeid in partition.members
-        }
-        current = frozenset[int]().union(*(partition.current & partition.members for partition in partitions))
+        partitions = self._partitions
+        table = self._table
         groups = _groups(partitions, self._queues, self._moved)
-        table.replace(self._queues.values(), groups, awaited)
-        table.set_applied(united(partition.incarnations for partition in partitions), current)
+        table.replace(self._queues.values(), groups, _awaited_replies(partitions))
+
+        version_vector = united(partition.incarnations for partition in partitions)
+        # Only a node's own partition knows which run of the node's daemon is current.
+        current = frozenset[int]().union(*(partition.current & partition.members for partition in partitions))
+        table.set_applied(version_vector, current)
+
         table.moves = max(partition.moves for partition in partitions)
         table.refused.clear()
         table.refused.extend(self._refused())
-        table.remember_moved(
-            chain(*(partition.moved.items() for partition in partitions), self._moved.items())
-        )
+        moved_earlier = [partition.moved.items() for partition in partitions]
+        table.remember_moved(chain(*moved_earlier, self._moved.items()))
         table.remember_unlinked(chain.from_iterable(partition.unlinked for partition in partitions))
 
     def _refused(self) -> Iterator[Key]:
         """Yield the keys of messages that no partition accepted or that were in an outdated queue."""
         partitions = self._partitions
-        yield from (
-            k
-            for partition in partitions
-            for k in partition.discarded_messages
-            if not self.authority_applied(*k)
-        )
-        for key in dict.fromkeys(chain.from_iterable(partition.refused for partition in partitions)):
+        for partition in partitions:
+            for key in partition.discarded_messages:
+                if not self.authority_applied(*key):
+                    yield key
+        for key in _distinct(partition.refused for partition in partitions):
             if all(key in partition.refused or not partition.has_applied(*key) for partition in partitions):
                 yield key
+
+
+def _precedence(partition: Partition) -> tuple[int, int]:
+    """Return a sort key that puts larger partitions first, and then the one with the lowest node id."""
+    return -len(partition.members), min(partition.members)
+
+
+def _distinct(collections: Iterable[Iterable[_Item]]) -> Iterable[_Item]:
+    """Return each item once, in the order of first appearance, which is the same on every node."""
+    return dict.fromkeys(chain.from_iterable(collections))
+
+
+def _awaited_replies(partitions: Sequence[Partition]) -> dict[int, AwaitedReply]:
+    """Return the replies that clients await, by sender id. Only a client's own partition knows them."""
+    return {
+        sender_id: reply
+        for partition in partitions
+        for sender_id, reply in partition.awaited.items()
+        if reply.nodeid in partition.members
+    }
 
 
 # Queues.
@@ -141,25 +165,44 @@ def _surviving_queues(partitions: Sequence[Partition], now: float) -> Iterator[Q
     sent to it in the meantime. A queue that is still open always survives, but may lose its name.
     """
     durable, stale = resolve_durable_queues(partitions)
-    for key in dict.fromkeys(chain.from_iterable(side.queues for side in partitions)):
+    for key in _distinct(partition.queues for partition in partitions):
         if key in stale:
             continue
-        having = [side for side in partitions if key in side.queues]
-        holders = [side for side in having if key not in side.discarded]
+        with_queue = [partition for partition in partitions if key in partition.queues]
+        holders = [partition for partition in with_queue if key not in partition.discarded]
         queue = _merged_queue(key, holders, now)
         queue.durable = key in durable
-        for partition in having:
-            opener = partition.queues[key].opener
-            if opener is not None and opener.key.nodeid in partition.members:
-                queue.opener = _first_opener(queue.opener, opener)
-        deciding = [side for side in partitions if side.is_authoritative or not queue.durable]
-        dropped = [side for side in deciding if side.has_dropped(key)]
-        unlinked = [side for side in holders if not side.queues[key].linked]
-        unlinked += [side for side in dropped if key in side.unlinked]
-        linked = [side for side in holders if side not in unlinked]
+        queue.opener = _first_opener(*_openers(key, with_queue))
+
+        # A partition with outdated durable state has no say in whether a durable queue was deleted.
+        deciding = [partition for partition in partitions if partition.is_authoritative or not queue.durable]
+        dropped = [partition for partition in deciding if partition.has_dropped(key)]
+        linked, unlinked = _split_by_link(key, holders, dropped)
         queue.linked = bool(linked) and _has_unseen_change(key, linked, unlinked)
-        if queue.opener is not None or (queue.linked and _has_unseen_change(key, linked, dropped)):
+        is_open = queue.opener is not None
+        if is_open or (queue.linked and _has_unseen_change(key, linked, dropped)):
             yield queue
+
+
+def _openers(key: Key, partitions: Sequence[Partition]) -> Iterator[Opener]:
+    """Yield the clients that have queue `key` open. Only a client's own partition knows that."""
+    for partition in partitions:
+        opener = partition.queues[key].opener
+        if opener is not None and opener.key.nodeid in partition.members:
+            yield opener
+
+
+def _split_by_link(
+    key: Key, holders: Sequence[Partition], dropped: Sequence[Partition]
+) -> tuple[list[Partition], list[Partition]]:
+    """Return the partitions in which queue `key` still has its name, and those that have unlinked it.
+
+    `holders` still have the queue. The `dropped` partitions have deleted it, by an unlink or by its expiry.
+    """
+    unlinked = [partition for partition in holders if not partition.queues[key].linked]
+    unlinked += [partition for partition in dropped if key in partition.unlinked]
+    linked = [partition for partition in holders if partition not in unlinked]
+    return linked, unlinked
 
 
 def _has_unseen_change(key: Key, holders: Sequence[Partition], others: Sequence[Partition]) -> bool:
@@ -196,20 +239,21 @@ def one_for_each_name(queues: Iterable[Queue]) -> tuple[dict[Key, Queue], dict[K
     over that queue's creation flags and retention time, so that durable messages do not expire earlier than
     promised.
     """
-    found: dict[Key, Queue] = {}
-    names: dict[bytes, Queue] = {}
+    remaining: dict[Key, Queue] = {}
+    oldest_by_name: dict[bytes, Queue] = {}
     moved: dict[Key, Key] = {}
     for queue in sorted(queues, key=lambda queue: age(queue.key)):
-        oldest = names.setdefault(queue.name, queue) if queue.linked else queue
+        oldest = oldest_by_name.setdefault(queue.name, queue) if queue.linked else queue
         if oldest is queue:
-            found[queue.key] = queue
+            remaining[queue.key] = queue
             continue
         moved[queue.key] = oldest.key
         if queue.durable and not oldest.durable:
-            oldest.flags, oldest.retention = queue.flags, queue.retention
+            oldest.flags = queue.flags
+            oldest.retention = queue.retention
         oldest.absorb(queue)
         oldest.opener = _first_opener(oldest.opener, queue.opener)
-    return found, moved
+    return remaining, moved
 
 
 # Groups.
@@ -223,28 +267,39 @@ def _groups(
     Groups of the same name become one group, with the policy of the oldest and the members of all. A group or
     member that any partition has deleted stays deleted.
     """
-    found: dict[bytes, Group] = {}
-    for name in dict.fromkeys(chain.from_iterable(partition.groups for partition in partitions)):
-        holders = [p for p in partitions if name in p.groups and not _is_deleted(partitions, p.groups[name])]
+    groups: dict[bytes, Group] = {}
+    for name in _distinct(partition.groups for partition in partitions):
+        with_group = [partition for partition in partitions if name in partition.groups]
+        holders = [holder for holder in with_group if not _is_deleted(partitions, holder.groups[name])]
         if not holders:
             continue
         oldest = min((partition.groups[name] for partition in holders), key=lambda entry: age(entry.key))
-        group = found[name] = Group(oldest.key, name, oldest.policy)
-        for holder in holders:
-            for key, inserted in holder.inserted[name].items():
-                queue = queues.get(moved.get(key, key))
-                if queue is None or not queue.linked or queue.key in group.members:
-                    continue
-                informed = (partition for partition in partitions if partition.has_applied(*inserted))
-                if all(key in partition.inserted.get(name, ()) for partition in informed):
-                    group.insert(inserted, queue)
-        if group.members:
+        group = Group(oldest.key, name, oldest.policy)
+        for key, insertion in _surviving_members(partitions, holders, name):
+            queue = queues.get(moved.get(key, key))
+            if queue is not None and queue.linked and queue.key not in group.members:
+                group.insert(insertion, queue)
+        if group.members:  # the round robin continues from where the first partition has left it
             group.next = holders[0].groups[name].next % len(group.members)
-    return found
+        groups[name] = group
+    return groups
+
+
+def _surviving_members(
+    partitions: Sequence[Partition], holders: Sequence[Partition], name: bytes
+) -> Iterator[tuple[Key, Key]]:
+    """Yield each queue that no partition has removed from group `name`, and the operation that inserted it.
+    """
+    for holder in holders:
+        for key, insertion in holder.inserted[name].items():
+            informed = (partition for partition in partitions if partition.has_applied(*insertion))
+            if all(key in partition.inserted.get(name, ()) for partition in informed):
+                yield key, insertion
 
 
 def _is_deleted(partitions: Sequence[Partition], group: GroupEntry) -> bool:
     """Return True if some partition has created this group and deleted it since."""
-    name, key = group.name, group.key
+    name = group.name
+    key = group.key
     informed = (partition for partition in partitions if partition.has_applied(*key))
     return any(name not in partition.groups or partition.groups[name].key != key for partition in informed)

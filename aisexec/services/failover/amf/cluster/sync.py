@@ -1,4 +1,23 @@
-"""The state exchange after a membership change, which decides whose table and whose amf.conf apply."""
+"""The state exchange after a membership change, which decides whose table and whose amf.conf apply.
+
+All nodes that run services must have the same table. Each new ring establishes that in four steps:
+
+1. `start` prepares this node's announcement: the digest of its amf.conf, the newest quorate ring that it
+   knows, and the origin of its table. Nodes with the same origin have the same *version* of the table.
+2. `send_state` and `on_state` exchange the announcements, and the snapshots of the versions.
+3. `agree` chooses the winning version, alike on every node. The members that have the winner's amf.conf
+   participate. The others are mismatched, and run no services.
+4. `finish` resets the records of the old ring, after the caller has adopted the winner.
+
+Between exchanges, the tables stay equal as long as all nodes apply the same messages. A reload of amf.conf
+can break that, because a node drops the messages that were sent under another file:
+
+1. `on_delivered` counts the messages, which gives each reload a position among them.
+2. `on_reload` adds the position and the new digest to a checksum, which the node multicasts.
+3. `on_reload_position` compares a member's checksum with this node's. `is_consistent` is false until all
+   participating members have sent the same one.
+4. If the nodes differ, `request_comparison` forces a new ring, and with it a new exchange.
+"""
 
 from __future__ import annotations
 
@@ -53,7 +72,9 @@ class TableSync:
         """The sequence number of the newest quorate ring that this node knows of."""
         self._compare_timer: Alarm | None = None
         self._origin = Origin(0, context.nodeid)
+        """The ring in which this node's table was last synchronised. Ring 0 means that it is not shared."""
         self._has_diverged = False
+        """True if the members' tables may differ until the next exchange."""
         self._unconfirmed: set[int] = set()
         """The members that have not yet shown that they have made this node's latest reload."""
         self.position = 0
@@ -63,6 +84,7 @@ class TableSync:
         self._recent_reloads: deque[int] = deque(maxlen=RECENT_RELOADS_MAX)
         """The latest values of `_reloads` in this ring."""
         self._ring = 0
+        """The sequence number of the ring whose exchange started last, or 0 before the first."""
         self._trans: Sequence[int] | None = None
         """The members that come from this node's old ring, or None if no exchange is in progress."""
         self._exchange = self._new_exchange(0, self._origin)
@@ -75,10 +97,10 @@ class TableSync:
         def entries() -> Iterator[bytes]:
             return map(pack_entry, snapshot(self._status.table))
 
-        self._sent_digest = self._digest
-        state = State(ring_seq, self.quorate_ring, self._digest, origin)
-        ident = exec_id(SERVICE, Function.STATE)
-        return Exchange(self._context.nodeid, ident, state, entries, unpack_entries)
+        self._sent_digest = self._digest  # lets `finish` notice a reload during the exchange
+        announcement = State(ring_seq, self.quorate_ring, self._digest, origin)
+        message_id = exec_id(SERVICE, Function.STATE)
+        return Exchange(self._context.nodeid, message_id, announcement, entries, unpack_entries)
 
     # During synchronisation.
 
@@ -94,17 +116,18 @@ class TableSync:
         The definitions service synchronises before AMF, and may replace the table after the exchange was set
         up.
         """
-        trans = self._trans
+        if self._trans is not None:
+            self._exchange = self._new_exchange(self._ring, self._announced_origin(self._trans))
+
+    def _announced_origin(self, trans: Sequence[int]) -> Origin:
+        """Return an origin that this node shares only with the members that have the same table."""
         here = self._context.nodeid
-        if trans is None:
-            return
-        origin = Origin(0, here)
-        if self._origin.ring_seq:
-            # An origin names the ring in which a table was last synchronised, and the exchange assumes that
-            # nodes with the same origin have the same table. But nodes from one ring have different tables if
-            # they have reloaded differently, so the digest and the reloads are mixed into the origin.
-            origin = Origin(self._origin.ring_seq ^ self._digest ^ self._reloads, min({*trans, here}))
-        self._exchange = self._new_exchange(self._ring, origin)
+        if not self._origin.ring_seq:
+            return Origin(0, here)
+        # Nodes from one ring have different tables if they have reloaded differently, so the digest and the
+        # reloads are mixed into the ring's number.
+        history = self._origin.ring_seq ^ self._digest ^ self._reloads
+        return Origin(history, min({*trans, here}))
 
     def send_state(self) -> bool:
         """Send the next part of this node's state. Return True when everything has been sent."""
@@ -120,13 +143,19 @@ class TableSync:
         versions = self._exchange.versions()
         candidates = self._candidates(versions, digests)
         winner = min(candidates, key=lambda version: _precedence(version, digests), default=None)
-        agreed = digests[min(winner.members)] if winner is not None else self._digest
-        present = frozenset(
-            nodeid for nodeid in self._context.members_with(SERVICE) if digests.get(nodeid) == agreed
-        )
-        mismatched = frozenset(nodeid for nodeid, digest in digests.items() if digest != agreed)
+        agreed_digest = self._digest if winner is None else _digest_of(winner, digests)
+
+        members = self._context.members_with(SERVICE)
+        present = frozenset(nodeid for nodeid in members if digests.get(nodeid) == agreed_digest)
+        mismatched = frozenset(nodeid for nodeid, digest in digests.items() if digest != agreed_digest)
         self._log_mismatches(digests, mismatched)
-        return Agreement(winner, len(versions) > 1, present, mismatched, self._digest == agreed)
+        return Agreement(
+            winner=winner,
+            merged=len(versions) > 1,
+            present=present,
+            mismatched=mismatched,
+            participates=self._digest == agreed_digest,
+        )
 
     def _candidates(
         self, versions: Sequence[Version[SnapshotEntry]], digests: Mapping[int, int]
@@ -137,23 +166,32 @@ class TableSync:
         operator has removed on purpose: the definitions service synchronises first, so by now such a removal
         has emptied the table on every member.
         """
-        return [
-            version for version in versions if digests[min(version.members)] != NOTHING.digest
-        ] or versions
+        with_services = [version for version in versions if _digest_of(version, digests) != NOTHING.digest]
+        return with_services or versions
 
     def finish(self) -> None:
         """End the exchange. A participating node now has the same table as the rest of the ring."""
         status = self._status
         events.on_protocol_level(status.table, self._context.protocol_level)
-        self.quorate_ring = self._exchange.quorate_ring if status.participates else 0
-        self.position = self._reloads = 0
-        self._recent_reloads.clear()
         self._trans = None
-        self._has_diverged = False
-        self._unconfirmed = set()
+        if status.participates:
+            self.quorate_ring = self._exchange.quorate_ring
+            self._origin = Origin(status.ring_seq, 0)
+        else:
+            # This node's table will not follow the ring, so it must not pass for the ring's table later.
+            self.quorate_ring = 0
+            self._origin = Origin(0, status.nodeid)
+        self._reset_reload_tracking()
         if self._sent_digest != self._digest:  # a reload happened during the exchange
             self.request_comparison()
-        self._origin = Origin(status.ring_seq, 0) if status.participates else Origin(0, status.nodeid)
+
+    def _reset_reload_tracking(self) -> None:
+        """Count messages and reloads from zero, since the exchange has made the tables equal."""
+        self.position = 0
+        self._reloads = 0
+        self._recent_reloads.clear()
+        self._has_diverged = False
+        self._unconfirmed = set()
 
     def _log_mismatches(self, digests: Mapping[int, int], others: frozenset[int]) -> None:
         def list_names(nodes: Set[int]) -> str:
@@ -210,6 +248,7 @@ class TableSync:
         """Check that this node has made the same reloads as a member, and so dropped the same messages."""
         if message.ring != self._ring or nodeid not in self._status.table.present:
             return
+        # A recent checksum that is not the latest proves nothing: the member's next one may be in flight.
         if message.checksum not in self._recent_reloads:
             self.request_comparison()
         elif message.checksum == self._reloads:
@@ -241,12 +280,17 @@ class TableSync:
             self._context.map.set(FORCE_GATHER, icmap.text("yes"))
 
 
+def _digest_of(version: Version[SnapshotEntry], digests: Mapping[int, int]) -> int:
+    """Return the digest of the amf.conf that belongs to a version of the table."""
+    return digests[min(version.members)]
+
+
 def _precedence(version: Version[SnapshotEntry], digests: Mapping[int, int]) -> tuple[int, int, int, int]:
     """Return a sort key for versions of the table, by which the winner sorts first.
 
     The newest quorate ring wins. Ties go to the most common amf.conf, and then to the version with more
     members.
     """
-    lowest = min(version.members)
-    same_file = sum(digest == digests[lowest] for digest in digests.values())
-    return -version.quorate_ring, -same_file, -len(version.members), lowest
+    own_digest = _digest_of(version, digests)
+    nodes_with_same_file = sum(digest == own_digest for digest in digests.values())
+    return -version.quorate_ring, -nodes_with_same_file, -len(version.members), min(version.members)
