@@ -27,6 +27,8 @@ from tests.harness.rings import Rings
 from tests.harness.scheduling import Scheduling, WorkerLock, arrange
 from tests.harness.tiers import TIERS, rank_of_file, ranks, seed_of
 
+pytest.register_assert_rewrite("tests.harness.shared")
+
 GC_THRESHOLDS = 20_000, 10, 10
 """Garbage is collected rarely, because a simulated cluster keeps its records until they are checked."""
 

@@ -3,23 +3,16 @@
 from __future__ import annotations
 
 import json
-import shlex
-import subprocess
-import sys
 import tarfile
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
-from tests.harness.node import Node
+from tests.harness.shared.cluster.aisctl import COMMAND, TIMEOUT, aisctl, ask
 from tests.harness.wait import wait_until
-
-TIMEOUT = 60.0
-COMMAND = Path(sys.executable).with_name("aisctl")
 
 AMF = """
 service web {
@@ -32,18 +25,6 @@ service off {
     enabled = no
 }
 """
-
-
-def aisctl(node: Node, words: str, status: int | None = 0) -> str:
-    """Run aisctl, check its exit status unless that is None, and return its standard output."""
-    program = node.popen([COMMAND, *shlex.split(words)], stderr=subprocess.PIPE)
-    shown, errors = program.communicate(timeout=2 * TIMEOUT)
-    assert status in (None, program.returncode), f"{words}: {program.returncode}\n{shown}{errors}"
-    return shown
-
-
-def ask(node: Node, words: str, status: int | None = 0) -> Any:
-    return json.loads(aisctl(node, f"--json {words}", status))
 
 
 @pytest.mark.timeout(300)  # it starts about 30 commands, which is slow on a busy machine

@@ -6,112 +6,19 @@ The virtual IP and the nodes' own addresses are polled every 10 ms, so two activ
 from __future__ import annotations
 
 import os
-import shlex
 import signal
 import sys
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from aisexec_tools.lab import Network
 from tests.conftest import need
-from tests.harness.answers import Answer, Observer, active_nodes, longest_outage, without_stalls
-from tests.harness.cluster import Cluster, prefix
-from tests.harness.config_file import Settings
+from tests.harness.answers import Answer, active_nodes
 from tests.harness.fence import Fence
-from tests.harness.power import lose_power
+from tests.harness.shared.cluster.amf import SERVICE, TAKEOVER, TIMEOUT, WebCluster, guard_of
 from tests.harness.stalls import bound
 from tests.harness.wait import wait_until
-
-PORT = 8000
-WEB = shlex.join([sys.executable, "-I", "-S", str(Path(__file__).parents[1] / "harness/web.py")])
-VIRTUAL = "10.77.0.100"
-TIMEOUT = 30.0
-
-SERVICE = f"""
-service web {{
-    run = {WEB} serve {PORT}
-    check = {WEB} check {PORT} CHECKED
-    every = 500ms
-    start = 10s
-    address = {VIRTUAL}/24
-}}
-"""
-
-TAKEOVER = 4.2
-"""The failover time after a node failure with a 1 s token timeout, in seconds, as the manual guarantees."""
-
-
-class WebCluster:
-    """A cluster with a web service, and a client host. The ring uses only the first of two networks."""
-
-    def __init__(
-        self,
-        directory: Path,
-        extra: str = "",
-        mix: str = "aaa",
-        quorum: dict[str, object] | None = None,
-        token: int = 1000,
-    ) -> None:
-        settings = Settings(
-            totem={"token": token, "token_coefficient": 0}, quorum=quorum or {}, extra=extra
-        )
-        self.cluster = Cluster(mix, directory, settings, Network(prefix(), links=2))
-        self.nodes = self.cluster.nodes
-        host = self.cluster.network.add_host(9)
-        self._direct = [node.host.addresses[1] for node in self.nodes.values()]
-        self._observer = Observer(host, [VIRTUAL, *self._direct], PORT, directory / "answers")
-        self.checked = directory / "checked"
-        """This file holds the process id of the server that last passed its health check."""
-        self.checked.touch()
-        for node in self.nodes.values():
-            (node.directory / "amf.conf").write_text(SERVICE.replace("CHECKED", str(self.checked)))
-
-    def close(self) -> None:
-        self._observer.close()
-        self.cluster.close()
-
-    def wait_for(self, good: Callable[[Answer], bool] = lambda answer: True) -> Answer:
-        """Return the next answer from the virtual IP that satisfies `good`.
-
-        Each address is polled separately. The server must also have answered on its node's own address, or
-        a test could stop it before `assert_answered` has a record of it there.
-        """
-
-        def wanted(answer: Answer) -> bool:
-            is_match = answer.address == VIRTUAL and good(answer)
-            return is_match and any(direct.pid == answer.pid for direct in self._direct_answers())
-
-        return self._observer.wait_for(wanted, TIMEOUT, lambda: f"a matching answer\n{self.logs()}")
-
-    def answers_now(self) -> bool:
-        """Return true if any node has answered in the last half second."""
-        return any(one.asked > time.monotonic() - 0.5 for one in self._observer.answers())
-
-    def logs(self) -> str:
-        return "\n".join(f"--- {node}\n{node.log.text(0)[-3000:]}" for node in self.nodes.values())
-
-    def assert_answered(self, *nodes: str) -> None:
-        """Assert that exactly these nodes answered, in this order and never two at once."""
-        # Each address is polled separately, so a node's own address may lag behind.
-        wait_until(lambda: active_nodes(self._direct_answers())[-1:] == [nodes[-1]], TIMEOUT, self.logs)
-        answers = self._observer.answers()
-        assert active_nodes([one for one in answers if one.address == VIRTUAL]) == [*nodes], self.logs()
-        assert active_nodes(self._direct_answers()) == [*nodes], self.logs()
-
-    def _direct_answers(self) -> list[Answer]:
-        return [one for one in self._observer.answers() if one.address != VIRTUAL]
-
-    def outage(self) -> float:
-        """Return the longest outage of the virtual IP, in seconds, not counting stalls of this machine."""
-        return longest_outage(without_stalls(self._observer.answers(VIRTUAL)))
-
-    def lose_power(self, nodeid: int) -> None:
-        """Unplug the node from both networks and kill all its processes."""
-        self.cluster.network.unplug(nodeid, 1)
-        lose_power(self.cluster, self.nodes[nodeid])
 
 
 @pytest.mark.parametrize(("asked", "nodes"), [(2.0, ["a", "b"]), (5.0, ["a", "b", "a", "b"])])
@@ -238,12 +145,6 @@ def test_failover_when_the_guard_is_killed(env: WebCluster) -> None:
     env.wait_for(lambda answer: answer.node == "node2")
     env.assert_answered("node1", "node2")
     assert env.outage() < 2
-
-
-def guard_of(executive: int) -> int:
-    children = Path(f"/proc/{executive}/task/{executive}/children").read_text().split()
-    (guard,) = (pid for pid in children if Path(f"/proc/{pid}/comm").read_text() == "aisexec-guard\n")
-    return int(guard)
 
 
 @pytest.mark.tier("all")

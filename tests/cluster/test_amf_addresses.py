@@ -6,8 +6,8 @@ import pytest
 
 from tests.bench import virtual_ips
 from tests.bench.plan import OURS
-from tests.cluster.test_amf_fitness import Pair, pair
 from tests.conftest import need
+from tests.harness.shared.cluster.amf_fitness import Pair, pair
 
 __all__ = ["pair"]
 

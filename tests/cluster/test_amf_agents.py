@@ -12,9 +12,8 @@ from pathlib import Path
 import pytest
 
 from tests.conftest import need
-from tests.harness.cluster import Cluster
-from tests.harness.config_file import Settings
 from tests.harness.disk import made_disk
+from tests.harness.service_cluster import ServiceCluster
 from tests.harness.wait import wait_until
 
 AGENTS = Path("/usr/lib/ocf/resource.d/heartbeat")
@@ -40,14 +39,11 @@ service db {
 """
 
 
-class ServiceCluster:
+class AgentCluster(ServiceCluster):
     def __init__(self, directory: Path, device: str) -> None:
         self.place = directory / "place"
         self.place.mkdir()
-        self.cluster = Cluster("aaa", directory, Settings(totem={"token": 1000, "token_coefficient": 0}))
-        for node in self.cluster.nodes.values():
-            text = SERVICE.replace("DEVICE", device).replace("PLACE", str(self.place))
-            (node.directory / "amf.conf").write_text(text)
+        super().__init__(directory, SERVICE.replace("DEVICE", device).replace("PLACE", str(self.place)))
 
     def state(self, nodeid: int) -> Path:
         """Return the path of the Dummy agent's state file in this node's mount namespace."""
@@ -62,15 +58,12 @@ class ServiceCluster:
             self.logs,
         )
 
-    def logs(self) -> str:
-        return "\n".join(f"--- {node}\n{node.log.text(0)[-3000:]}" for node in self.cluster.nodes.values())
-
 
 @pytest.fixture
-def env(tmp_path: Path) -> Iterator[ServiceCluster]:
+def env(tmp_path: Path) -> Iterator[AgentCluster]:
     need("aaa")
     with made_disk(tmp_path) as device:
-        env = ServiceCluster(tmp_path, device)
+        env = AgentCluster(tmp_path, device)
         try:
             env.cluster.start()
             env.wait_for(1)
@@ -80,7 +73,7 @@ def env(tmp_path: Path) -> Iterator[ServiceCluster]:
             env.cluster.close()
 
 
-def test_agents_are_monitored_restarted_and_moved(env: ServiceCluster) -> None:
+def test_agents_are_monitored_restarted_and_moved(env: AgentCluster) -> None:
     env.state(1).unlink()
     env.wait_for(1)
     env.cluster[1].log.wait_for(

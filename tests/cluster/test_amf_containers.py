@@ -13,13 +13,13 @@ import pytest
 
 from aisexec.host.guard_files import record_of
 from aisexec_guard.protocol import STOP_SETTINGS
-from tests.cluster.test_amf import guard_of
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.container_runtime import Runtime
 from tests.harness.node import AisexecNode
 from tests.harness.released import BUILD_TIMEOUT, OLD_GUARD, released
+from tests.harness.shared.cluster.amf import guard_of
 from tests.harness.wait import wait_until
 
 TIMEOUT = 60.0

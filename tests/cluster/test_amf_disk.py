@@ -13,10 +13,9 @@ from pathlib import Path
 import pytest
 
 from tests.conftest import need
-from tests.harness.cluster import Cluster
-from tests.harness.config_file import Settings
 from tests.harness.disk import is_free, made_disk
 from tests.harness.power import lose_power
+from tests.harness.service_cluster import ServiceCluster
 from tests.harness.wait import wait_until
 
 pytestmark = [
@@ -44,16 +43,13 @@ service reader {
 """
 
 
-class ServiceCluster:
+class DiskCluster(ServiceCluster):
     def __init__(self, directory: Path, device: str) -> None:
         self.place, self.gone = directory / "place", directory / "gone"
         self.place.mkdir()
         self.device = device
-        self.cluster = Cluster("aaa", directory, Settings(totem={"token": 1000, "token_coefficient": 0}))
         text = SERVICE.replace("DEVICE", device).replace("PLACE", str(self.place))
-        text = text.replace("GONE", str(self.gone))
-        for node in self.cluster.nodes.values():
-            (node.directory / "amf.conf").write_text(text)
+        super().__init__(directory, text.replace("GONE", str(self.gone)))
 
     def writers(self) -> list[str]:
         """Return the sequence of nodes that wrote to the disk, read where it is mounted."""
@@ -80,15 +76,12 @@ class ServiceCluster:
         assert not self.writers()
         assert "counts as powered off" in self.aisctl(at, "node", "confirm-off", "--yes", f"node{lost}")
 
-    def logs(self) -> str:
-        return "\n".join(f"--- {node}\n{node.log.text(0)[-3000:]}" for node in self.cluster.nodes.values())
-
 
 @pytest.fixture
-def env(tmp_path: Path) -> Iterator[ServiceCluster]:
+def env(tmp_path: Path) -> Iterator[DiskCluster]:
     need("aaa")
     with made_disk(tmp_path) as device:
-        env = ServiceCluster(tmp_path, device)
+        env = DiskCluster(tmp_path, device)
         try:
             env.cluster.start()
             env.wait_for("node1")
@@ -97,7 +90,7 @@ def env(tmp_path: Path) -> Iterator[ServiceCluster]:
             env.cluster.close()
 
 
-def test_mount_follows_the_service(env: ServiceCluster) -> None:
+def test_mount_follows_the_service(env: DiskCluster) -> None:
     """After a move, a partition and a killed daemon, the next node finds all earlier writes."""
     nodes = env.cluster.nodes
     nodes[3].run([sys.executable, "-m", "aisexec_tools.amf.command", "move", "db", "node2"])
@@ -117,7 +110,7 @@ def test_mount_follows_the_service(env: ServiceCluster) -> None:
 
 
 @pytest.mark.tier("ci")
-def test_disk_of_a_lost_node_is_mounted_only_after_confirm_off(env: ServiceCluster) -> None:
+def test_disk_of_a_lost_node_is_mounted_only_after_confirm_off(env: DiskCluster) -> None:
     assert "self_fence" in env.aisctl(3, "service", "why", "db")
     assert "No automatic failover: db mounts a disk" in env.aisctl(3, "config", "check", "--local")
     lose_power(env.cluster, env.cluster.nodes[1])

@@ -12,29 +12,16 @@ from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.power import lose_power
+from tests.harness.service_cluster import ServiceCluster
+from tests.harness.shared.cluster.amf_promotion import AGENT, SERVICE, TIMEOUT
 from tests.harness.wait import wait_until
-
-AGENT = Path("/usr/lib/ocf/resource.d/pacemaker/Stateful")
 
 pytestmark = pytest.mark.skipif(not AGENT.exists(), reason="needs the package pacemaker-resource-agents")
 
-TIMEOUT = 40.0
 
-SERVICE = """
-service db {
-    agent = ocf:pacemaker:Stateful state=/run/state envfile=/run/environment
-    every = 500ms
-    stop = 4s
-    standby = all
-}
-"""
-
-
-class ServiceCluster:
+class ReplicaCluster(ServiceCluster):
     def __init__(self, directory: Path) -> None:
-        self.cluster = Cluster("aaa", directory, Settings(totem={"token": 1000, "token_coefficient": 0}))
-        for node in self.cluster.nodes.values():
-            (node.directory / "amf.conf").write_text(SERVICE)
+        super().__init__(directory, SERVICE)
 
     def file(self, nodeid: int, name: str) -> str:
         """Return the content of a file in the node's /run, or "" if it does not exist."""
@@ -53,14 +40,11 @@ class ServiceCluster:
         wanted = {promoted: "Promoted", **dict.fromkeys(others, "Unpromoted")}
         wait_until(lambda: self.states() == wanted, TIMEOUT, lambda: f"{self.states()}\n{self.logs()}")
 
-    def logs(self) -> str:
-        return "\n".join(f"--- {node}\n{node.log.text(0)[-3000:]}" for node in self.cluster.nodes.values())
-
 
 @pytest.fixture
-def env(tmp_path: Path) -> Iterator[ServiceCluster]:
+def env(tmp_path: Path) -> Iterator[ReplicaCluster]:
     need("aaa")
-    env = ServiceCluster(tmp_path)
+    env = ReplicaCluster(tmp_path)
     try:
         env.cluster.start()
         yield env
@@ -68,7 +52,7 @@ def env(tmp_path: Path) -> Iterator[ServiceCluster]:
         env.cluster.close()
 
 
-def test_promoted_role_moves_and_fails_over(env: ServiceCluster) -> None:
+def test_promoted_role_moves_and_fails_over(env: ReplicaCluster) -> None:
     env.wait_for(1, 2, 3)
     nodes = env.cluster.nodes
     amf = [sys.executable, "-m", "aisexec_tools.amf.command"]
@@ -83,7 +67,7 @@ def test_promoted_role_moves_and_fails_over(env: ServiceCluster) -> None:
 
 
 @pytest.mark.tier("all")
-def test_isolated_primary_is_demoted_although_its_agent_refuses_to_stop_it(env: ServiceCluster) -> None:
+def test_isolated_primary_is_demoted_although_its_agent_refuses_to_stop_it(env: ReplicaCluster) -> None:
     env.wait_for(1, 2, 3)
     env.cluster.network.unplug(1)
     wait_until(lambda: env.states().get(2) == "Promoted", TIMEOUT, env.logs)

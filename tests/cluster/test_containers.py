@@ -10,14 +10,7 @@ from aisexec_ipc.addresses import CONTAINER_DIRECTORY, DIRECTORY_VARIABLE
 from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
 from tests.harness.node import ROOT, START_TIMEOUT, Node
-
-USER = 54321
-
-# The capability lets the user read an interpreter and a checkout that are in root's home directory.
-AS_USER = (
-    "setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups", "--pdeathsig=KILL",
-    "--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search",
-)
+from tests.harness.shared.cluster.containers import AS_USER, USER
 
 MOUNTS = f"""
 set -e

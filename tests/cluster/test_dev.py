@@ -18,14 +18,10 @@ from libais import msg
 from tests.conftest import NewCluster, need
 from tests.harness.node import ROOT, START_TIMEOUT
 from tests.harness.pages import blocks
+from tests.harness.shared.cluster.dev import AS_NOBODY
 
 pytestmark = pytest.mark.executed
 
-# The capability lets the user read an interpreter and a checkout that are in root's home directory.
-AS_NOBODY = (
-    "setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "--pdeathsig=KILL",
-    "--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search",
-)
 DEV = (sys.executable, "-m", "aisexec.main", "--dev")
 
 CLUSTER_NAME = "from libais import cmap; print(cmap.Handle(retry_for=60).get_string('totem.cluster_name'))"

@@ -7,13 +7,13 @@ import shutil
 import sys
 import time
 
-from tests.cluster.test_amf import TIMEOUT
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.power import lose_power
+from tests.harness.shared.cluster.amf import TIMEOUT
+from tests.harness.shared.unit.libais_dlm_agents import CONTROLD, STATUS
 from tests.harness.wait import wait_until
-from tests.unit.libais.test_dlm_agents import CONTROLD, STATUS
 
 SERVICE = "service locking {\ncopies = all\nagent = ocf:aisexec:dlm\n}\n"
 

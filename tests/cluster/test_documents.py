@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import signal
 import subprocess
 import sys
@@ -16,6 +15,7 @@ from libais import linking
 from tests.conftest import NewCluster
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.pages import PAGES, Block, blocks
+from tests.harness.shared.cluster.documents import python
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.tier("ci")
@@ -23,42 +23,9 @@ pytestmark = pytest.mark.tier("ci")
 RUN_TIME = 2.0
 """Seconds for which a program that never exits must run without an error, not counting its imports."""
 
-PRELUDE = """
-import asyncio, time
-from libais import cfg, ckpt, cmap, cpg, evs, evt, lck, msg, votequorum
-
-def work(*arguments, **named):
-    time.sleep(0.01)
-    return b"done"
-
-async def publish(*arguments, **named):
-    pass
-
-schedule = work_on = work
-working = False
-parts = range(3)
-"""
-
-PAGE_SETUP = {
-    "cmap": "handle = cmap.Handle()",
-    "cpg": "handle = cpg.Handle(); handle.join('letters')",
-}
-"""Setup code, by page, for snippets that continue an earlier example."""
 
 AMF_HEADER = "saAmf.h"
 """Examples with this header must be started by AMF; tests/cluster/test_amf_story.py runs them."""
-
-
-def python(block: Block, directory: Path, prelude: str = PRELUDE) -> list[str | Path]:
-    text = block.text
-    if text.startswith("async def main():"):
-        text += "\nasyncio.run(main())\n"
-    elif "asyncio.run(" not in text and re.search(r"^(async|await|.*\bawait) ", text, re.M):
-        text = "async def main():\n" + re.sub("^", "    ", text, flags=re.M) + "\nasyncio.run(main())\n"
-    setup = "" if "from libais import" in text else PAGE_SETUP.get(block.page.stem, "")
-    program = directory / f"{block.page.stem}{block.line}.py"
-    program.write_text(f"{prelude}\nopen(__file__ + '.loaded', 'w').close()\n{setup}\n{text}")
-    return [sys.executable, program]
 
 
 def compiled(block: Block, directory: Path) -> list[str | Path]:

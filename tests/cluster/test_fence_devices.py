@@ -9,31 +9,12 @@ from subprocess import PIPE
 
 import pytest
 
-from tests.cluster.test_aisctl import aisctl
-from tests.cluster.test_amf import TIMEOUT, WebCluster
 from tests.conftest import need
-from tests.harness.cluster import Cluster
-from tests.harness.config_file import Settings
 from tests.harness.node import Node
+from tests.harness.shared.cluster.aisctl import aisctl
+from tests.harness.shared.cluster.amf import TIMEOUT, WebCluster
+from tests.harness.shared.cluster.fence_devices import AGENT, pair_with_one_device
 from tests.harness.wait import wait_until
-
-AGENT = """#!/bin/sh
-while IFS='=' read -r name value; do eval "$name=\\$value"; done
-[ "$action" != metadata ] || exit 0
-state=$dir/$device.$nodename
-[ ! -e "$dir/broken" ] || { echo "Unable to connect/login to fencing device" >&2; exit 1; }
-[ "$action" = status ] || echo "$device $nodename $action" >>"$dir/calls"
-case $device:$action in
-    board:*) echo "login with $password failed"; exit 1 ;;
-    crash:monitor) ;;
-    crash:*) exit 1 ;;
-    disk:status) [ -e "$state" ] || exit 2 ;;
-    disk:on) touch "$state" ;;
-    disk:off) rm -f "$state" ;;
-    *:status) [ ! -e "$state" ] || exit 2 ;;
-    *:off) touch "$state" ;;
-esac
-"""
 
 DEVICES = {
     "crash": "fence_kdump",
@@ -98,14 +79,6 @@ def test_levels_unfencing_and_commands(tmp_path: Path) -> None:
         assert "hunter2" not in second.log.text(0)
     finally:
         env.close()
-
-
-def pair_with_one_device(directory: Path) -> Cluster:
-    agent = directory / "fence_mock"
-    agent.write_text(AGENT)
-    agent.chmod(0o755)
-    extra = f"amf {{\nfence_device {{\nname: pdu\nagent: {agent} dir={directory} device=pdu\n}}\n}}\n"
-    return Cluster("aa", directory, Settings(totem={"token": 3000}, quorum={"two_node": 1}, extra=extra))
 
 
 @pytest.mark.tier("all")

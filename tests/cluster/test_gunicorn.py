@@ -10,8 +10,8 @@ from contextlib import chdir, closing
 
 import pytest
 
-from tests.cluster.test_containers import AS_USER, USER
 from tests.harness.config_file import Settings
+from tests.harness.shared.cluster.containers import AS_USER, USER
 from tests.harness.wait import wait_until
 
 TIMEOUT = 60.0

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.test_amf import TIMEOUT, WebCluster
 from tests.conftest import need
 from tests.harness.fence import Fence
+from tests.harness.shared.cluster.amf import TIMEOUT, WebCluster
 from tests.harness.wait import wait_until
 
 SLOW = """#!/bin/sh

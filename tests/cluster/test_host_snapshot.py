@@ -11,8 +11,8 @@ import pytest
 
 from aisexec.config.types.lease_length import STOPPING, lease_length
 from aisexec.host.guard_files import name_of
-from tests.cluster.test_amf import TIMEOUT, WebCluster
 from tests.conftest import need
+from tests.harness.shared.cluster.amf import TIMEOUT, WebCluster
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import processes_with
 

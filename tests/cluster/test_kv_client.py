@@ -21,8 +21,8 @@ from aisexec_ipc import kv as wire
 from aisexec_tools.testing import Cluster, dev_node, why_no_cluster
 from libais import kv
 from libais.connection import kv_watches
-from tests.cluster.test_dev import AS_NOBODY
 from tests.harness.config_file import Settings
+from tests.harness.shared.cluster.dev import AS_NOBODY
 from tests.harness.wait import wait_until
 
 TIMEOUT = 60.0

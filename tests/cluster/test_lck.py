@@ -10,36 +10,22 @@ import sys
 import threading
 import time
 import uuid
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
-from aisexec.config.types.lease_length import STOPPING, lease_length
+from aisexec.config.types.lease_length import STOPPING
 from aisexec_tools.common.lck_job import JobRecord
 from libais import lck, linking
 from tests.conftest import NewCluster
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
-from tests.harness.inside import bound_to, inside
+from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT, Node
+from tests.harness.shared.cluster.lck import COMMAND, LEASE, PROVIDER, TOTEM, connect, run, wait_for, waits
 from tests.harness.stalls import lower_bound
-from tests.harness.wait import POLL, wait_until
+from tests.harness.wait import POLL
 from tests.unit.guard.client import processes_with
-
-TOTEM = {"token": 1000, "token_coefficient": 0}
-LEASE = lease_length(1.0, 1.2)
-PROVIDER = {"provider": "corosync_votequorum"}
-COMMAND = Path(sys.executable).with_name("aisexec-lck")
-
-
-def wait_for(condition: Callable[[], bool]) -> None:
-    wait_until(condition, TIMEOUT, "a lock, or its loss")
-
-
-def connect(node: Node) -> lck.Handle:
-    with inside(node):
-        return bound_to(node, lck.Handle(retry_for=TIMEOUT))
 
 
 class Waiter(threading.Thread):
@@ -63,10 +49,6 @@ class Waiter(threading.Thread):
         self.join(2 * TIMEOUT)
         assert self.lock is not None, self.error
         return self.lock
-
-
-def waits(handle: lck.Handle) -> bool:
-    return any(taken.waits for taken in handle.taken())
 
 
 def test_exclusive_lock_has_one_holder_in_the_cluster(ring: Cluster) -> None:
@@ -275,15 +257,6 @@ def test_two_node_survivor_keeps_its_locks(new_cluster: NewCluster) -> None:
         Waiter(cluster[1], one, "database").wait()
         cluster[1].run([COMMAND.with_name("aisexec-amf"), "gone", "2"])
         assert Waiter(cluster[1], one, "report").wait().number > lock.number
-
-
-def run(node: Node, *arguments: str) -> subprocess.Popen[str]:
-    return subprocess.Popen(
-        ["ip", "netns", "exec", node.host.name, str(COMMAND), *arguments],
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        text=True,
-    )
 
 
 def test_command_started_on_all_nodes_runs_on_one(ring: Cluster, tmp_path: Path) -> None:

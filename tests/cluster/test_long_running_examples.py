@@ -11,9 +11,9 @@ import time
 import pytest
 
 from libais.limits import ANSWER_MARGIN
-from tests.cluster.test_documents import python
 from tests.harness.config_file import Settings
 from tests.harness.pages import blocks
+from tests.harness.shared.cluster.documents import python
 from tests.harness.wait import wait_until
 
 TIMEOUT = 90.0

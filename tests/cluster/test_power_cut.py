@@ -3,24 +3,22 @@
 from __future__ import annotations
 
 import signal
-import sys
 from functools import partial
 from pathlib import Path
 
 import pytest
 
 from libais.errors import TryAgainError
-from tests.cluster.test_stored_state import run
 from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
-from tests.harness.node import TIMEOUT, Node
+from tests.harness.node import TIMEOUT
 from tests.harness.outage import CONFIGURATION, NAME, Writer, check, connect
+from tests.harness.shared.cluster.power_cut import TOTEM, state
+from tests.harness.shared.cluster.stored_state import run
 from tests.harness.wait import wait_until
 
 WRITTEN = 20
 """Minimum number of writes of each client before the nodes are killed."""
-COMMAND = Path(sys.executable).with_name("aisexec-state")
-TOTEM = {"token": 1000, "token_coefficient": 0}
 
 
 def all_have_written(writers: list[Writer]) -> bool:
@@ -84,9 +82,3 @@ def test_durable_state_waits_for_the_node_that_ran_alone(new_cluster: NewCluster
     assert "may be stale: this node is waiting for node 2" in run(alone, "backup", tmp_path / "backup")
     assert state(alone, "go-on") == (0, "Durable state resumed without node 2.\n")
     assert check({"total": writer.acknowledged}, alone)
-
-
-def state(node: Node, *words: str) -> tuple[int, str]:
-    program = node.popen([COMMAND, *words])
-    output, _ = program.communicate(timeout=TIMEOUT)
-    return program.returncode, output

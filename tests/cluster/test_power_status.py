@@ -6,8 +6,8 @@ import re
 from contextlib import closing
 from pathlib import Path
 
-from tests.cluster.test_amf import TIMEOUT, WebCluster
 from tests.conftest import need
+from tests.harness.shared.cluster.amf import TIMEOUT, WebCluster
 
 AGENT = """\
 #!/bin/sh

@@ -15,10 +15,10 @@ from aisexec.services.durable.codec import pack_record, unpack_record
 from aisexec.services.durable.writer import VIEW
 from aisexec_ipc import kv as wire
 from libais import ckpt, kv, msg
-from tests.cluster.test_stored_state import run
 from tests.harness.full_store import served
 from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT, wait_until
+from tests.harness.shared.cluster.stored_state import run
 from tests.released.stored import BACKUP, RELEASES, archive_of
 from tests.released.stored_client import LARGE, LEASE, TTL
 

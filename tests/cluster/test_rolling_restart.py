@@ -7,10 +7,10 @@ from select import select
 import pytest
 
 from libais import ckpt, kv, msg
-from tests.cluster.test_fence_devices import pair_with_one_device
 from tests.conftest import need
 from tests.harness import full_store
 from tests.harness.inside import inside
+from tests.harness.shared.cluster.fence_devices import pair_with_one_device
 
 KEYS = 60_000
 """A daemon loads a store of this size in the background."""

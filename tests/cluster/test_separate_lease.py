@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from aisexec_tools.aisctl.init import TIMING
-from tests.cluster.test_amf import TIMEOUT, WebCluster
-from tests.cluster.test_lck import run
 from tests.conftest import need
 from tests.harness.fence import Fence
+from tests.harness.shared.cluster.amf import TIMEOUT, WebCluster
+from tests.harness.shared.cluster.lck import run
 
 OUTAGE = 4.0
 SWITCH_REBOOT = 20.0

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.test_aisctl import COMMAND, TIMEOUT, aisctl, ask
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
+from tests.harness.shared.cluster.aisctl import COMMAND, TIMEOUT, aisctl, ask
 from tests.harness.wait import wait_until
 
 DUMMY = Path("/usr/lib/ocf/resource.d/heartbeat/Dummy")

@@ -16,11 +16,11 @@ import pytest
 
 from aisexec_tools.aisctl.init import configuration
 from aisexec_tools.aisctl.new_nodes import parse_node
-from tests.cluster.test_amf import PORT, TIMEOUT, VIRTUAL, WEB
 from tests.conftest import need
 from tests.harness.answers import Observer
 from tests.harness.cluster import Cluster
 from tests.harness.node import Node
+from tests.harness.shared.cluster.amf import PORT, TIMEOUT, VIRTUAL, WEB
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.timeout(300)

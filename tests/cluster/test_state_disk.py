@@ -1,12 +1,9 @@
 """Tests a real node whose state directory is on a disk that hangs or fills up."""
 
-import fcntl
-import json
 import os
 import signal
 import subprocess
-import sys
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 
 import pytest
 
@@ -14,6 +11,7 @@ from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.disk import made_disk
+from tests.harness.shared.cluster.state_disk import TIMEOUT, frozen, status
 from tests.harness.wait import wait_until
 
 pytestmark = [
@@ -22,8 +20,6 @@ pytestmark = [
     pytest.mark.needs("loop devices"),
 ]
 
-TIMEOUT = 40.0
-FIFREEZE, FITHAW = 0xC0045877, 0xC0045878
 SERVICE = "service web {\n    run = /bin/sleep 100000\n    nodes = node1 node2 node3\n}\n"
 
 
@@ -48,26 +44,6 @@ def cluster(tmp_path, device):
     finally:
         made.close()
         subprocess.run(["umount", "--lazy", made[1].state_dir], check=True)
-
-
-@contextmanager
-def frozen(directory, device):
-    """Block all writes to the file system, which must be the one on the test's own device."""
-    descriptor = os.open(directory, os.O_RDONLY)
-    try:
-        assert os.fstat(descriptor).st_dev == os.stat(device).st_rdev
-        fcntl.ioctl(descriptor, FIFREEZE, 0)
-        try:
-            yield
-        finally:
-            fcntl.ioctl(descriptor, FITHAW, 0)
-    finally:
-        os.close(descriptor)
-
-
-def status(node):
-    command = [sys.executable, "-m", "aisexec_tools.aisctl", "status", "--json"]
-    return json.loads(node.popen(command, stdout=subprocess.PIPE).communicate(timeout=TIMEOUT)[0])
 
 
 def wait_for_summary(cluster, summary):

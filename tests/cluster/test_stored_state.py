@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import shutil
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -13,20 +10,10 @@ import pytest
 from aisexec.host.state import JOURNAL_FOLDER
 from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
-from tests.harness.node import TIMEOUT, Node
+from tests.harness.node import TIMEOUT
 from tests.harness.outage import CONFIGURATION, NAME, Writer, check, connect
+from tests.harness.shared.cluster.stored_state import run
 from tests.harness.wait import wait_until
-
-COMMAND = Path(sys.executable).with_name("aisexec-state")
-
-
-def run(node: Node, *arguments: str | Path, status: int = 0) -> str:
-    """Run aisexec-state on a node, check its exit status, and return its output."""
-    command = [*node.host.enter([str(COMMAND)]), *map(str, arguments)]
-    environment = {**os.environ, "COROSYNC_MAIN_CONFIG_FILE": str(node.configuration)}
-    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, env=environment)
-    assert done.returncode == status, done.stdout + done.stderr
-    return done.stdout + done.stderr
 
 
 @pytest.mark.timeout(300)

@@ -15,10 +15,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.test_amf import TAKEOVER, TIMEOUT, WebCluster
 from tests.conftest import need
 from tests.harness.fence import Fence
 from tests.harness.node import Node
+from tests.harness.shared.cluster.amf import TAKEOVER, TIMEOUT, WebCluster
 from tests.harness.stalls import bound
 from tests.harness.wait import wait_until
 

@@ -28,6 +28,7 @@ from tests.harness.inside import inside
 from tests.harness.node import RESTART_TOKEN, TIMEOUT, AisexecNode, Node, python_of
 from tests.harness.power import lose_power
 from tests.harness.released import BUILD_TIMEOUT, FIRST, PREVIOUS, REFUSED, released
+from tests.harness.shared.cluster.upgrade import upgrade_node
 from tests.harness.wait import wait_until
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.executed]
@@ -278,17 +279,6 @@ def old_pair(new_cluster: NewCluster, notes: Path, fence: Fence) -> Cluster:
     cluster = new_cluster("aa", Settings("knet", totem, quorum, extra=fence.section, checkout=released()))
     start_with_service(cluster, notes)
     return cluster
-
-
-def upgrade_node(cluster: Cluster, nodeid: int) -> None:
-    """Stop a node cleanly, start it with this release, and check that all nodes get locks."""
-    cluster[nodeid].signal(signal.SIGTERM)
-    cluster[nodeid].wait()
-    cast(AisexecNode, cluster[nodeid]).install(None)
-    cluster.start()
-    for node in cluster.nodes.values():
-        with inside(node), lck.Handle(retry_for=TIMEOUT) as locks, locks.exclusive("free", TIMEOUT):
-            pass
 
 
 def starts(notes: Path) -> list[str]:

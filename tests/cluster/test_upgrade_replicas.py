@@ -5,11 +5,11 @@ import sys
 
 import pytest
 
-from tests.cluster.test_amf_promotion import AGENT, SERVICE, TIMEOUT
-from tests.cluster.test_upgrade import upgrade_node
 from tests.harness.config_file import Settings
 from tests.harness.node import RESTART_TOKEN
 from tests.harness.released import BUILD_TIMEOUT, released
+from tests.harness.shared.cluster.amf_promotion import AGENT, SERVICE, TIMEOUT
+from tests.harness.shared.cluster.upgrade import upgrade_node
 from tests.harness.wait import wait_until
 
 RELOAD = [sys.executable, "-m", "aisexec_tools.corosync.cfgtool", "-R"]

@@ -11,9 +11,9 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from aisexec_tools.lab import Host, command
-from tests.cluster.test_amf import VIRTUAL
 from tests.harness.cluster import Cluster
 from tests.harness.node import Node
+from tests.harness.shared.cluster.amf import VIRTUAL
 
 PROGRAMS = next(iter(sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True)), Path("/nowhere"))
 PSQL = str(PROGRAMS / "psql")

@@ -19,9 +19,9 @@ from aisexec.config.types.cluster import EventKind
 from aisexec.services.failover.alerts.commands import Destination, Origin
 from aisexec.services.failover.alerts.messages import Event
 from aisexec_tools.aisctl.alert import _deliver
+from tests.harness.shared.unit.tools_alert_formats import documented
 from tests.harness.wait import wait_until
 from tests.harness.webhook import serving
-from tests.unit.tools.test_alert_formats import documented
 
 CONFIGURATION = """
 global: {resolve_timeout: 3s}

@@ -15,9 +15,9 @@ import pytest
 from aisexec_tools.lab import Host, Network
 from tests.drop_in import debian
 from tests.drop_in.package_root import clean_environment
-from tests.drop_in.test_wheels import INDEX, wheel_for
 from tests.harness import abilities
 from tests.harness.cluster import prefix
+from tests.harness.shared.drop_in.wheels import INDEX, wheel_for
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.timeout(3000)
@@ -168,7 +168,7 @@ def test_unit_tests(root: Path, tmp_path: Path) -> None:
     for path in (own / "tests").rglob("*.py"):  # `tools` is installed as `aisexec_tools`.
         text = re.sub(r"^(\s*(?:from|import) )tools\b", r"\1aisexec_tools", path.read_text(), flags=re.M)
         path.write_text(text)
-    pytest_words = ("-q", "-p", "no:cacheprovider", "--timeout=1000", *QUICK)
+    pytest_words = ("-q", "-p", "no:cacheprovider", "--timeout=1000", "--only-tier", *QUICK)
     done = subprocess.run(
         command(root, own, "sh", "-c", f"cd /own && exec python3 -m pytest {' '.join(pytest_words)}"),
         capture_output=True,

@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.test_amf import TIMEOUT, VIRTUAL
 from tests.conftest import need
 from tests.drop_in.database import PROGRAMS, SERVICE, Writer, shared_disk, switch_on
 from tests.drop_in.start_checks import assert_stays_healthy
@@ -21,6 +20,7 @@ from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
 from tests.harness.pages import ROOT, blocks
 from tests.harness.power import lose_power
+from tests.harness.shared.cluster.amf import TIMEOUT, VIRTUAL
 from tests.harness.wait import wait_until
 
 FAILOVERS = int(os.environ.get("AISEXEC_FAILOVERS", "2"))

@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.test_amf import TIMEOUT, VIRTUAL
 from tests.conftest import need
 from tests.drop_in.start_checks import assert_stays_healthy
 from tests.harness.agents import replace_agent, seen_by
@@ -22,6 +21,7 @@ from tests.harness.disk import made_disk
 from tests.harness.fence import Fence
 from tests.harness.node import ROOT
 from tests.harness.power import lose_power
+from tests.harness.shared.cluster.amf import TIMEOUT, VIRTUAL
 
 AGENT = Path("/usr/lib/ocf/resource.d/linbit/drbd")
 

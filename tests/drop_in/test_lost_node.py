@@ -22,23 +22,14 @@ from tests.drop_in import debian
 from tests.drop_in.deb import package_for
 from tests.drop_in.readers import Site
 from tests.harness.disk import is_free
-from tests.harness.reader import SUBNET, init_cluster
+from tests.harness.reader import SUBNET
+from tests.harness.shared.drop_in.lost_node import NAMES, TIMEOUT, WRITER, install_and_init, see
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.timeout(1800)
 """The timeout includes building the package."""
 
-NAMES = ("alpha", "beta", "gamma")
-TIMEOUT = 90.0
 
-# It keeps changing metadata, so that an unmount always has something to write.
-WRITER = """\
-#!/bin/sh
-cd /srv/data
-for number in $(seq 20); do echo $SA_AMF_NODE >$SA_AMF_NODE.$number; sync $SA_AMF_NODE.$number .; done
-touch /run/written
-while :; do mkdir -p scratch; rmdir scratch; sleep 0.05; done
-"""
 FILES = """\
 service files {
     mount = /dev/sdb /srv/data
@@ -54,12 +45,6 @@ service slow {
     nodes = alpha gamma
 }
 """
-
-
-def install_and_init(site):
-    for machine in site.machines.values():
-        machine.run("apt-get install --yes --no-install-recommends /root/aisexec_*.deb", 300)
-    init_cluster(site.machines)
 
 
 @pytest.fixture(scope="module")
@@ -99,18 +84,6 @@ def start(site):
         machine.boot()
         machine.run("systemctl stop corosync")
     assert not re.findall(".*(?:Traceback|cannot handle|has failed to carry out).*", "".join(logs))
-
-
-def see(machine, script, text=""):
-    def explain():
-        log = machine.call("aisctl status || true; journalctl -n 30 --no-pager -u corosync")[1]
-        return f"{script} on {machine} does not say {text!r}:\n{machine.call(script)[1]}\n{log}"
-
-    def is_seen():
-        status, output = machine.call(script)
-        return text in output if text else status == 0
-
-    wait_until(is_seen, TIMEOUT, explain, poll=0.2)
 
 
 class Disk:

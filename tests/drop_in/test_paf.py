@@ -15,7 +15,6 @@ from pathlib import Path
 import pytest
 
 from aisexec_tools.lab import command
-from tests.cluster.test_amf import VIRTUAL
 from tests.conftest import need
 from tests.drop_in.database import AS_POSTGRES, PROGRAMS, Writer, switch_on
 from tests.drop_in.start_checks import assert_stays_healthy
@@ -25,6 +24,7 @@ from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
 from tests.harness.node import ROOT, Node
 from tests.harness.power import lose_power
+from tests.harness.shared.cluster.amf import VIRTUAL
 from tests.harness.wait import wait_until
 
 AGENT = Path("/usr/lib/ocf/resource.d/heartbeat/pgsqlms")

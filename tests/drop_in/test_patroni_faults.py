@@ -12,16 +12,6 @@ from random import Random
 import pytest
 
 from tests.drop_in.patroni import page_timeouts
-from tests.drop_in.test_patroni_supervised import (
-    DETECTION,
-    no_hang,
-    outage,
-    patroni_pid,
-    patronictl,
-    primaries,
-    wait_for_primary,
-    wait_for_text,
-)
 from tests.drop_in.year import network_faults
 from tests.drop_in.year.acts import FAILURE, NO_PAUSE, PLANNED
 from tests.drop_in.year.cluster import running_cluster
@@ -33,6 +23,16 @@ from tests.drop_in.year.patroni_setups import TwoServers
 from tests.drop_in.year.recipe import ask
 from tests.drop_in.year.servers import PAIR
 from tests.harness.pages import ROOT
+from tests.harness.shared.drop_in.patroni_supervised import (
+    DETECTION,
+    no_hang,
+    outage,
+    patroni_pid,
+    patronictl,
+    primaries,
+    wait_for_primary,
+    wait_for_text,
+)
 
 pytestmark = pytest.mark.timeout(1200)
 

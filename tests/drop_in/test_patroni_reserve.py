@@ -6,12 +6,17 @@ from pathlib import Path
 import pytest
 
 from aisexec_ipc.limits import CLIENTS_MAX, MESSAGE_SIZE, MESSAGE_SIZE_MIN
-from tests.drop_in.test_patroni_supervised import PLANNED_OUTAGE_MAX, outage, wait_for_primary, wait_for_text
 from tests.drop_in.year.cluster import running_cluster
 from tests.drop_in.year.forecast import single_fault
 from tests.drop_in.year.patroni_recipe import PATRONICTL
 from tests.drop_in.year.patroni_setups import TwoServers
 from tests.drop_in.year.servers import PAIR
+from tests.harness.shared.drop_in.patroni_supervised import (
+    PLANNED_OUTAGE_MAX,
+    outage,
+    wait_for_primary,
+    wait_for_text,
+)
 
 pytestmark = pytest.mark.timeout(1200)
 

@@ -5,7 +5,6 @@ The tests share one cluster, and each leaves it healthy. With -rP, they print th
 
 import shutil
 import time
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -13,17 +12,24 @@ import pytest
 from tests.drop_in.patroni import page_timeouts
 from tests.drop_in.year.cluster import running_cluster
 from tests.drop_in.year.events import undisturbed
-from tests.drop_in.year.patroni_recipe import PATRONICTL, PatroniRecipe
+from tests.drop_in.year.patroni_recipe import PatroniRecipe
 from tests.drop_in.year.recipe import AS_POSTGRES, PROGRAMS, ask
 from tests.drop_in.year.servers import OUTLETS, PAIR
+from tests.harness.shared.drop_in.patroni_supervised import (
+    DETECTION,
+    PLANNED_OUTAGE_MAX,
+    no_hang,
+    outage,
+    patroni_pid,
+    patronictl,
+    primaries,
+    wait_for_primary,
+    wait_for_text,
+)
 
 pytestmark = pytest.mark.timeout(1200)
 
 TTL = page_timeouts()["ttl"]
-DETECTION = 12
-"""The seconds within which the page's check notices a hang."""
-PLANNED_OUTAGE_MAX = 10
-"""This leaves room for a busy machine, and is far below the wait for the leader key to expire."""
 
 ADDITIONS = """
 service app {
@@ -62,52 +68,9 @@ def runs_application(cluster, name):
     return cluster.servers[name].call("pgrep -fx 'sleep 1000000'")[0] == 0
 
 
-def patroni_pid(cluster, name):
-    return int(cluster.servers[name].run("systemctl show --property=MainPID --value patroni"))
-
-
-def primaries(cluster):
-    running = cluster.servers.running()
-    return [name for name in running if ask(cluster.servers[name], "select pg_is_in_recovery()") == "f"]
-
-
-def patronictl(cluster, arguments):
-    return cluster.run("alpha", f"{PATRONICTL} {arguments}")
-
-
-def wait_for_text(cluster, name, command, text):
-    def output():
-        return " ".join(cluster.servers[name].call(command)[1].split())
-
-    cluster.wait(lambda: text in output(), lambda: f"{command} shows {text!r}: {output()}")
-
-
 def wait_for_alert(cluster, event):
     files = [cluster.servers[name].path("/root/alerts") for name in PAIR]
     cluster.wait(lambda: any(event in file.read_text() for file in files), f"the alert {event}")
-
-
-def wait_for_primary(cluster, name):
-    cluster.wait(lambda: primaries(cluster) == [name], f"{name} is the primary")
-
-
-@contextmanager
-def outage(cluster, event, limit):
-    began = time.time()
-    yield
-    cluster.wait_for_write()
-    seconds = max(pause.seconds for pause in cluster.client.pauses(began))
-    print(f"{event}: no writes for {seconds:.1f} s")
-    assert seconds <= limit
-
-
-@contextmanager
-def no_hang(cluster, *names):
-    before = [patroni_pid(cluster, name) for name in names]
-    assert all(before)
-    yield
-    cluster.wait_until_healthy()
-    assert [patroni_pid(cluster, name) for name in names] == before, "Patroni has been restarted"
 
 
 def test_planned_switchover(cluster):

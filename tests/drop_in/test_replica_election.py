@@ -6,17 +6,14 @@ bars the other replicas, because the new primary commits alone at first. A late 
 
 from __future__ import annotations
 
-import pytest
-
-from tests.cluster.test_amf import TIMEOUT
-from tests.drop_in import test_replica
 from tests.drop_in.database import PROGRAMS, Writer
-from tests.drop_in.test_replica import Pair, amf, primary_of
 from tests.harness.power import lose_power
+from tests.harness.shared.cluster.amf import TIMEOUT
+from tests.harness.shared.drop_in.replica import REPLICA_MARKS, Pair, amf, primary_of
+from tests.harness.shared.drop_in.replica import directory as directory
 from tests.harness.wait import wait_until
 
-directory = test_replica.directory
-pytestmark = [*test_replica.pytestmark, pytest.mark.tier("all")]
+pytestmark = REPLICA_MARKS
 
 # This psql only delays the agent's queries. An election takes four monitor actions. In the last one, the file
 # xlog_note.2 exists, and the agent asks for the WAL location after it has read that it is not barred.

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.test_amf_promotion import AGENT, SERVICE
 from tests.drop_in.cluster import DropInCluster
 from tests.drop_in.needs import missing
 from tests.drop_in.qdevice import ADDRESS, QuorumDevice
+from tests.harness.shared.cluster.amf_promotion import AGENT, SERVICE
 from tests.harness.wait import wait_until
 
 TIMEOUT = 60.0

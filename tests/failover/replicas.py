@@ -12,11 +12,11 @@ from pathlib import Path
 from aisexec_tools.lab import command
 from tests.drop_in.cluster import ClusterNode
 from tests.drop_in.database import AS_POSTGRES, PROGRAMS, Writer
-from tests.drop_in.test_replica import copied_recipe, examples
 from tests.failover.pair import GROUP, VIRTUAL, Ours, Pacemakers, Pair
 from tests.failover.rows import SHORT, Row
 from tests.harness.answers import Answer
 from tests.harness.node import ROOT
+from tests.harness.shared.drop_in.replica import copied_recipe, examples
 
 SIZE = 1 << 30
 """The size of each disk, in bytes."""

@@ -3,7 +3,6 @@
 import codecs
 import os
 import socket
-import ssl
 import stat
 from contextlib import closing, contextmanager, suppress
 
@@ -16,10 +15,9 @@ from aisexec_tools.aisctl.main import main as aisctl
 from aisexec_tools.gateway import access, command
 from tests.gateway.clients import GrpcClient, JsonClient
 from tests.gateway.servers import LOOPBACK, ROOT, TIMEOUT, gateway, port_of
+from tests.harness.shared.gateway.access import KEY, TLS_FILES, make_certificates, tls
 
-KEY = {"key": "YQ=="}
 NAMED, UNNAMED = 61001, 61002
-TLS_FILES = "tls_certificate: {0}/server.crt\ntls_key: {0}/server.key\ntls_client_ca: {0}/ca.crt\n"
 
 
 def errors_of(tmp_path, section):
@@ -122,20 +120,6 @@ def test_closed_socket_has_no_owner(family, address):
 def test_web_pages_are_refused(url, headers, status):
     with closing(JsonClient(url)) as client:
         assert client.request("POST", "/v3/kv/range", '{"key":"YQ=="}', headers)[0] == status
-
-
-def make_certificates(directory):
-    for words in (["server-cert", "db.example.invalid"], ["client-cert", "app"]):
-        assert aisctl(["gateway", *words, "--dir", str(directory)]) == 0
-    return directory
-
-
-def tls(trusted, certificate=None):
-    context = ssl.create_default_context(cafile=trusted / "ca.crt")
-    context.verify_flags |= ssl.VERIFY_X509_STRICT
-    if certificate is not None:
-        context.load_cert_chain(f"{certificate}.crt", f"{certificate}.key")
-    return context
 
 
 def test_tls_admits_only_client_certificates_of_its_authority(node, tmp_path):

@@ -7,7 +7,7 @@ import pytest
 from aisexec_ipc import kv
 from tests.gateway.clients import JsonClient
 from tests.gateway.servers import gateway, need_program
-from tests.gateway.test_etcdctl import Etcdctl
+from tests.harness.shared.gateway.etcdctl import Etcdctl
 
 ONE_ITEM_FILLS = {
     "keys": f"kv.KEYS_MAX = {kv.ITEMS_MAX}",

@@ -13,9 +13,9 @@ from aisexec_tools.aisctl.main import main as aisctl
 from tests.gateway.clients import GrpcClient, JsonClient
 from tests.gateway.random_calls import b64
 from tests.gateway.servers import TIMEOUT
-from tests.gateway.test_access import TLS_FILES, tls
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
+from tests.harness.shared.gateway.access import TLS_FILES, tls
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.tier("ci")

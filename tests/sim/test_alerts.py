@@ -13,32 +13,12 @@ from aisexec.services.failover.alerts.messages import SERVICE
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.notifier import BEGINS, ENDS
-from tests.harness.failover import NAMES, Failover
+from tests.harness.failover import NAMES
+from tests.harness.shared.sim.alerts import ALERT, PAGER, WEB, records, sent, started
 
-WEB = "service web {\n run = /usr/sbin/nginx\n%s}\n"
-ALERT = "alert = /bin/page\n"
-PAGER = "alert a {\n run = /bin/page\n events = service_failed\n}\n"
 HOOKS = "".join(f"on_{state} = /bin/{state}\n" for state in ("active", "standby", "failed", "stopped"))
 QUIET = 6.0
 """The seconds after which everything that has happened has been reported."""
-
-
-def started(conf=ALERT + WEB % "", nodes=3, keys=(), **more):
-    cluster = Failover(conf, nodes, keys, **more).start()
-    assert cluster.runs("web", "alpha")
-    cluster.pass_time(3)
-    return cluster
-
-
-def records(cluster, component, event=BEGINS):
-    found = (one for one in cluster.history.records if isinstance(one, Notified) and one.event == event)
-    return [one for one in found if one.content[0] == component]
-
-
-def sent(cluster, name="alert-1"):
-    """Return the sender, the kind and the node of each alert that has begun."""
-    found = records(cluster, f"alert={name}")
-    return [(NAMES[one.incarnation[0] - 1], one.content[2], one.content[4]) for one in found]
 
 
 def hooks(cluster, name):

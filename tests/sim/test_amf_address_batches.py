@@ -10,7 +10,7 @@ from aisexec.services.failover.amf.limits import ADDRESSES_AT_ONCE_MAX
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.guard.machine import Kind
 from tests.harness.failover import described
-from tests.sim.test_distribution import apply, make, request, write
+from tests.harness.shared.sim.distribution import apply, make, request, write
 
 PROBE_TIME = 0.12
 DB, WEB = "run = /bin/db", "run = /bin/web"

@@ -16,7 +16,8 @@ from aisexec_ipc.layouts.amf import Entity, Operation
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.world import draw_world
 from tests.harness.failover import Failover, described
-from tests.sim.test_amf_two_servers import DB, KEYS, TWO, on_beta, partition
+from tests.harness.shared.sim.amf_two_servers import KEYS, on_beta, partition
+from tests.harness.shared.sim.common import DB, TWO
 
 WEB = DB.replace("db", "web")
 

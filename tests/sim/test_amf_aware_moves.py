@@ -8,7 +8,7 @@ from aisexec.config.types.cluster import DEFAULT_TIMES
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
-from tests.sim.test_amf_aware_services import AWAY, INTERRUPTIONS, SHOP, roles, serving, started
+from tests.harness.shared.sim.amf_aware_services import AWAY, INTERRUPTIONS, SHOP, roles, serving, started
 
 PLANNED = ["alpha is told", "alpha stops working", "alpha removes", "beta adds", "beta works"]
 STEPS = {

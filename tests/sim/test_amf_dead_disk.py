@@ -2,16 +2,15 @@
 
 import pytest
 
-from aisexec.icmap import text
 from aisexec_guard.core.effects import ReadDevice
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.guard.processes import Process
 from tests.harness.failover import Failover, QuorumOptions
-from tests.sim.test_amf_held import TWO, without_quorum
+from tests.harness.shared.sim.amf_held import without_quorum
+from tests.harness.shared.sim.common import FENCE, TWO
 
 DB = "service db {\nmount = /dev/sdb /srv\nrun = /bin/db\n}\n"
-FENCE = {"amf.fence": text("/usr/local/sbin/power-off")}
 FOREVER = 3600.0
 ERROR = "mount cannot read /dev/sdb: Input/output error"
 

@@ -3,7 +3,7 @@
 
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover
-from tests.sim.test_amf_restarted_daemons import service
+from tests.harness.shared.sim.amf_restarted_daemons import service
 
 FIRST = "mount = /dev/sdb /srv"
 BOTH = f"{FIRST}\n mount = /dev/sdc /logs"

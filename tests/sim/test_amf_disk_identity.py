@@ -10,8 +10,9 @@ from aisexec.services.configuration.distribution.messages import Result
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health
 from tests.harness.failover import NAMES, Failover
-from tests.sim.test_amf_disks import FENCE, confirm_off, health, waits
-from tests.sim.test_distribution import apply, make, started, write
+from tests.harness.shared.sim.amf_disks import confirm_off, health, waits
+from tests.harness.shared.sim.common import FENCE
+from tests.harness.shared.sim.distribution import apply, make, started, write
 
 DISK = "mount = /dev/sdb /srv"
 

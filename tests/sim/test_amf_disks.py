@@ -11,13 +11,10 @@ from aisexec_ipc.status.health import Health, Release
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.services.amf.fenced import device_keys
 from tests.harness.failover import NAMES, Failover
+from tests.harness.shared.sim.amf_disks import FILES, LONG, confirm_off, health, power_cycle, waits
+from tests.harness.shared.sim.common import FENCE, WEB
 
-FILES = "service files {\n mount = /dev/sdb /srv\n run = /usr/sbin/smbd\n}\n"
-WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
-FENCE = {"amf.fence": text("/usr/local/sbin/power-off")}
 WATCHDOG = {"amf.self_fence": text("yes"), "resources.watchdog_device": text("/dev/watchdog")}
-LONG = 45
-"""Seconds after which every lease, stop timeout and watchdog has expired."""
 
 
 def with_line(line):
@@ -31,32 +28,11 @@ def started(conf=FILES + WEB, nodes=3, keys=(), **more):
     return cluster
 
 
-def health(cluster, at="beta", service="files"):
-    return next(one for one in cluster.health(at).services if one.name == service)
-
-
-def waits(cluster, service="files"):
-    cluster.pass_time(LONG)
-    return cluster.running(service, "mount") == cluster.running(service) == []
-
-
-def confirm_off(cluster, name, at="beta"):
-    assert cluster.order(Operation.GONE, str(NAMES.index(name) + 1), at=at) == "OK"
-
-
 def without_alpha(conf=FILES + WEB):
     cluster = started(conf)
     cluster.node("alpha").power_off()
     assert waits(cluster)
     return cluster
-
-
-def power_cycle(cluster, *names):
-    for name in names:
-        cluster.node(name).power_off()
-    cluster.pass_time(10)
-    for name in names:
-        cluster.node(name).start()
 
 
 @pytest.mark.tier("test")

@@ -5,53 +5,29 @@ Each case also runs as a control, without the ingredient that makes it hard.
 
 import pytest
 
-from aisexec.icmap import text
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
 from tests.conftest import variant
-from tests.harness.failover import NAMES, Failover
+from tests.harness.failover import NAMES
+from tests.harness.shared.sim.amf_edits import (
+    DEVICE,
+    UUID,
+    kernel,
+    order,
+    restart_daemon,
+    service,
+    slow_down,
+    started,
+)
+from tests.harness.shared.sim.common import FENCE
 
 with_control = pytest.mark.parametrize("is_control", [False, variant(True)], ids=["case", "control"])
-
-FENCE = {"amf.fence": text("/usr/local/sbin/power-off")}
-DEVICE, UUID = "/dev/sdb", "UUID=0000-0001"
-
-
-def service(name, *lines):
-    return f"service {name} {{\n" + "".join(f" {line}\n" for line in lines if line) + "}\n"
 
 
 DB, CHANGED_DB = service("db", "unit = db.service"), service("db", "unit = pg.service")
 WEB = service("web", "nodes = gamma beta", "run = /bin/web")
 BASE, CHANGED_BASE = service("base", "run = /bin/base"), service("base", "run = /bin/base -v")
-
-
-def started(conf, keys=()):
-    cluster = Failover(conf, 3, keys)
-    for node in cluster.nodes.values():
-        node.guard.kernel.mounts.add_alias(UUID, DEVICE)
-    cluster.start().pass_time(8)
-    return cluster
-
-
-def order(cluster, operation, entity):
-    assert cluster.order(operation, entity) == "OK"
-    cluster.pass_time(1)
-
-
-def kernel(cluster, name="alpha"):
-    return cluster.node(name).guard.kernel
-
-
-def slow_down(cluster, command):
-    execute = cluster.node("alpha").guard.software._run
-    kernel(cluster).programs[command] = lambda process: process.after(5.0, lambda: execute(process))
-
-
-def restart_daemon(cluster, name):
-    cluster.node(name).guard.restart("upgrade")
-    cluster.pass_time(20)
 
 
 def stop_db_in_maintenance(cluster):

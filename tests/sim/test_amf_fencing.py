@@ -6,43 +6,15 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.config.types.quorum import QuorumOptions
-from aisexec.icmap import text, u32
+from aisexec.icmap import text
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.advice import confirm_off
 from aisexec_tools.sim.cluster.history import Ended
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import Failover
-
-WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
-TWO = QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True)
-FENCE = {"amf.fence": text("/usr/local/sbin/power-off")}
-AGENT = {
-    "amf.fence": text("fence_ipmilan username=admin -P"),
-    **{f"nodelist.node.{place}.nodeid": u32(place + 1) for place in range(3)},
-    **{f"nodelist.node.{place}.fence": text(f"ip=192.0.2.10{place}") for place in range(3)},
-}
-
-
-def two(keys, **more):
-    cluster = Failover(WEB, 2, {**keys, **more}, quorum=TWO).start()
-    assert cluster.runs("web", "alpha")
-    cluster.pass_time(1)
-    return cluster
-
-
-def three(keys, **more):
-    cluster = Failover(WEB, 3, {**keys, **more}).start()
-    assert cluster.runs("web", "alpha")
-    cluster.pass_time(1)
-    return cluster
-
-
-def events(cluster, since):
-    """Return the records of components that have started or stopped since `since`."""
-    records = [one for one in cluster.history.records if getattr(one, "event", "") in ("runs", "ended")]
-    return [one for one in records if one.at > since]
+from tests.harness.shared.sim.amf_fencing import AGENT, events, three, two
+from tests.harness.shared.sim.common import FENCE, TWO, WEB
 
 
 @pytest.mark.parametrize("keys", [FENCE, AGENT], ids=["command", "agent"])

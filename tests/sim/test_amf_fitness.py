@@ -7,10 +7,10 @@ from aisexec_guard.core.events import AddressProbed
 from aisexec_guard.protocol import NO_DEVICE
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health
-from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.software import Software
 from aisexec_tools.sim.guard.network import Network
 from tests.harness.failover import NAMES, Failover
+from tests.harness.shared.sim.amf_fitness import software, starts
 
 WEB = """
 service web {
@@ -35,16 +35,6 @@ service web {
 }
 """
 GATEWAY = CHECKED.replace("OPTION", "")
-
-
-def software(cluster, name):
-    return cluster.node(name).guard.software
-
-
-def starts(cluster, component="program"):
-    """Return the nodes on which a component has been started, in order."""
-    records = (one for one in cluster.history.records if isinstance(one, Notified) and one.event == "runs")
-    return [NAMES[one.incarnation[0] - 1] for one in records if f"safComp={component}," in one.content[0]]
 
 
 def started(text):

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.config.types.quorum import QuorumOptions
-from aisexec.icmap import text
 from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX
 from aisexec.services.ledger.engine import Ledger
 from aisexec_guard.protocol import HANDOVER_TIMEOUT
@@ -13,10 +11,9 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.notifier import BEGINS
 from tests.harness.failover import Failover
+from tests.harness.shared.sim.amf_held import FENCE, events, without_quorum
+from tests.harness.shared.sim.common import TWO
 
-TWO = QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True)
-FENCE = {"amf.fence": text("/bin/off"), "amf.fence_failed_stop": text("no")}
-"""A slow stop is simulated as one that fails for a while, which must not get its node fenced."""
 WEB = "service web {\n run = /usr/sbin/nginx\n check = /bin/check\n every = 1s\n address = 192.0.2.10/24\n}\n"
 SLOW = "service slow {\n run = /bin/slow\n stop = 40s\n}\n"
 DB = "service db {\n agent = ocf:heartbeat:pgsql\n standby = all\n}\n"
@@ -27,26 +24,6 @@ def pair(conf=WEB, keys=FENCE):
     assert cluster.runs("web", "alpha")
     cluster.pass_time(3)
     return cluster
-
-
-def without_quorum(cluster):
-    """Let alpha fence its peer, and forget that in a crash of its daemon."""
-    cluster.node("beta").power_off()
-    cluster.pass_time(10)
-    cluster.node("alpha").guard.restart("kill")
-    cluster.pass_time(10)
-    assert not cluster.health().quorate
-    return cluster
-
-
-def events(cluster, since, *kinds):
-    """Return what has happened to components, as (event, service, step, node id)."""
-    found = (one for one in cluster.history.records[since:] if isinstance(one, Notified))
-    names = ((one, one.content[0]) for one in found if one.event in kinds)
-    return [
-        (one.event, name.rpartition("=")[2], name.partition(",")[0].partition("=")[2], one.incarnation[0])
-        for one, name in names
-    ]
 
 
 @pytest.mark.tier("test")

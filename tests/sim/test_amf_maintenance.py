@@ -7,10 +7,10 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.layouts.sa import pack_name
 from aisexec_tools.sim.programs.program import Pending
 from tests.harness.failover import Failover
+from tests.harness.shared.sim.amf_fencing import events
+from tests.harness.shared.sim.common import WEB
 from tests.harness.simulated import Client
-from tests.sim.test_amf_fencing import events
 
-WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 MOMENTS = [step * 0.0003 for step in range(16)]
 """Delays in seconds that span a few token rotations."""
 

@@ -12,9 +12,9 @@ from aisexec_guard.protocol import UNKNOWN_STATUS
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health
 from tests.harness.failover import Failover
+from tests.harness.shared.sim.common import FENCE
 
 DB = "service db {\nmount = /dev/sdb /srv\nrun = /bin/db\n}\n"
-FENCE = {"amf.fence": text("/usr/local/sbin/power-off")}
 USERS = "/srv is used by bash (process 7)"
 GONE = "is no longer mounted"
 

@@ -10,12 +10,7 @@ from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Admin, Entity, HaState, Operation
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import NAMES, Failover, described
-
-
-def conf(**services):
-    """Return an amf.conf. Each argument holds the lines of a service, separated by semicolons."""
-    bodies = {name: lines.replace(";", "\n") for name, lines in services.items()}
-    return "".join(f"service {name} {{\nrun = x\n{body}\n}}\n" for name, body in bodies.items())
+from tests.harness.shared.sim.amf_placement import conf
 
 
 def changes(cluster, *services):

@@ -7,7 +7,7 @@ from aisexec.services.failover.amf.engine import Amf
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover, described
-from tests.sim.test_amf_reports import ADDED, service
+from tests.harness.shared.sim.amf_reports import ADDED, service
 
 WEB = service("web", "run = /bin/web", "failback = yes")
 FAIL_OVER = 3

@@ -4,7 +4,8 @@ import pytest
 
 from aisexec_ipc.layouts.amf import Operation
 from tests.conftest import variant
-from tests.sim.test_amf_edits import FENCE, order, service, slow_down, started
+from tests.harness.shared.sim.amf_edits import order, service, slow_down, started
+from tests.harness.shared.sim.common import FENCE
 
 OLD = service("old", "run = /bin/server", "stop = /bin/stop-server")
 AGENT = service("old", "agent = ocf:sim:Database")

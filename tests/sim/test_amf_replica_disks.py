@@ -4,19 +4,11 @@ from math import inf
 
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import NAMES, Failover
-from tests.sim.test_amf_fencing import FENCE, TWO
-from tests.sim.test_amf_promotion import DB, promoted
+from tests.harness.shared.sim.amf_promotion import DB, promoted
+from tests.harness.shared.sim.amf_replica_disks import primary_of
+from tests.harness.shared.sim.common import FENCE, TWO
 
 NO_DISK = "cannot store a promotion"
-
-
-def primary_of(cluster):
-    """Start the cluster, and return its primary once the other replicas are current."""
-    cluster.start()
-    assert cluster.wait(lambda: cluster.running("db", "address"), 20)
-    cluster.pass_time(1)
-    (primary,) = promoted(cluster)
-    return primary
 
 
 def fill_disk(cluster, name):

@@ -16,8 +16,8 @@ from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import NAMES
-from tests.sim.test_amf_promotion import events, promoted
-from tests.sim.test_distribution import apply, make, request, write
+from tests.harness.shared.sim.amf_promotion import events, promoted
+from tests.harness.shared.sim.distribution import apply, make, request, write
 
 
 def service(name, agent="pgsql port=1"):

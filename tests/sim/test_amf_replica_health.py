@@ -12,8 +12,8 @@ from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.agents import PROMOTED
 from aisexec_tools.sim.cluster.software import Software
 from tests.harness.failover import NAMES
-from tests.sim.test_amf_promotion import DB, events, set_score
-from tests.sim.test_amf_stale_replicas import Database
+from tests.harness.shared.sim.amf_promotion import DB, events, set_score
+from tests.harness.shared.sim.amf_stale_replicas import Database
 
 
 @pytest.fixture

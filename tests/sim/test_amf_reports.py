@@ -14,17 +14,12 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.software import Software
 from tests.harness.failover import NAMES, Failover
-
-
-def service(name, *lines, nodes="alpha beta"):
-    return "\n".join((f"service {name} {{", f"nodes = {nodes}", *lines, "}\n"))
-
+from tests.harness.shared.sim.amf_reports import ADDED, service
 
 DB = service("db", "agent = ocf:heartbeat:pgsql", "standby = all", "timeouts = notify=60s")
 WEB = service("web", "run = /bin/web", "failback = yes")
 MAIL = service("mail", "run = /bin/mail")
 SLOW = service("slow", "run = /bin/slow", "stop = 40s")
-ADDED = service("added", "run = /bin/added", nodes="beta alpha")
 NOTIFY_TIME = 0.2
 
 

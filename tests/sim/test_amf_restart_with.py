@@ -8,8 +8,9 @@ import pytest
 
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover, described
-from tests.sim.test_amf_held import FENCE, TWO, events, without_quorum
-from tests.sim.test_amf_promotion import promoted
+from tests.harness.shared.sim.amf_held import FENCE, events, without_quorum
+from tests.harness.shared.sim.amf_promotion import promoted
+from tests.harness.shared.sim.common import TWO
 
 PROGRAM = "run = /bin/program"
 REPLICAS = "agent = ocf:heartbeat:pgsql\n standby = all"

@@ -5,13 +5,10 @@ import pytest
 from aisexec_ipc.layouts.amf import Operation
 from tests.conftest import variant
 from tests.harness.failover import NAMES, Failover
-from tests.sim.test_amf_disks import confirm_off, power_cycle
+from tests.harness.shared.sim.amf_disks import confirm_off, power_cycle
+from tests.harness.shared.sim.amf_restarted_daemons import service
 
 MOUNT = "mount = /dev/sdb /srv"
-
-
-def service(name, nodes, step=""):
-    return f"service {name} {{\n nodes = {nodes}\n {step}\n run = /bin/{name}\n}}\n"
 
 
 def mounted_on(cluster):

@@ -21,6 +21,7 @@ from aisexec_ipc.layouts.amf import HaState, Operation
 from aisexec_ipc.status.advice import bring_back, confirm_off
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import NAMES, Failover
+from tests.harness.shared.sim.common import TWO
 
 WEB = """
 service web {
@@ -202,7 +203,6 @@ def test_service_in_maintenance_is_not_started_elsewhere_after_all_tables_are_lo
         assert cluster.runs("web", "beta", within=10)
 
 
-TWO = QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True)
 BOTH = WEB + """
 service db {
     run = /usr/bin/db

@@ -8,8 +8,8 @@ import pytest
 from aisexec.services.failover.amf.limits import TASKS_AT_ONCE_MAX
 from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec_ipc.layouts.amf import Entity, Operation, Presence
-from aisexec_tools.sim.cluster.history import Notified
-from tests.harness.failover import NAMES, Failover
+from tests.harness.failover import Failover
+from tests.harness.shared.sim.amf_steps import EventLog
 
 DB = """
 service db {
@@ -20,27 +20,6 @@ service db {
 }
 """
 STEPS = ["address", "postgresql", "pgbouncer", "exporter"]
-
-
-class EventLog:
-    """Reads the starts and stops that the guards have recorded since the previous read."""
-
-    def __init__(self, cluster):
-        self.cluster, self.begin = cluster, len(cluster.history.records)
-
-    def read(self):
-        return [name for name, _ in self.with_services()]
-
-    def with_services(self):
-        records = self.cluster.history.records[self.begin :]
-        self.begin += len(records)
-        events = [one for one in records if isinstance(one, Notified) and one.event in ("runs", "ended")]
-        signs = {"runs": "+", "ended": "-"}
-        names = [(one, one.content[0].partition(",")[0].removeprefix("safComp=")) for one in events]
-        return [
-            (f"{NAMES[one.incarnation[0] - 1]}{signs[one.event]}{name}", one.content[0].rpartition("=")[2])
-            for one, name in names
-        ]
 
 
 def on(node, sign, steps):

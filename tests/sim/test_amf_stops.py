@@ -22,40 +22,10 @@ from aisexec_tools.sim.rehearsal.failures import Failure, single
 from aisexec_tools.sim.rehearsal.model import read
 from aisexec_tools.sim.rehearsal.scenario import Scenario, Setting, perform
 from tests.harness.failover import NAMES, Failover
-from tests.sim.test_fence_levels import levels
-from tests.sim.test_rehearsal import cluster as files_of
-
-SERVICES = """
-service web {
-    run = /usr/sbin/nginx
-}
-service db {
-    agent = ocf:sim:Database
-    stop = 3s
-}
-service vm {
-    agent = ocf:sim:VirtualDomain
-    stop = 15s
-}
-"""
-FENCE = {"amf.fence": text("/usr/local/sbin/power-off")}
-WATCHDOG = {"amf.self_fence": text("yes"), "resources.watchdog_device": text("/dev/watchdog")}
-
-
-def where(cluster, service):
-    step = {"web": "program", "db": "Database", "vm": "VirtualDomain"}[service]
-    component = f"safComp={step},safSu={{}},safSg={service},safApp={service}"
-    return [name for name in NAMES[: cluster.count] if cluster.node(name).guard.runs(component.format(name))]
-
-
-def started(keys=(), nodes=3, without_watchdog="", **more):
-    cluster = Failover(SERVICES, nodes, keys, **more)
-    if without_watchdog:
-        cluster.node(without_watchdog).has_watchdog = False
-    cluster.start()
-    assert cluster.wait(lambda: where(cluster, "vm") == where(cluster, "db") == ["alpha"], 20)
-    cluster.pass_time(1)
-    return cluster
+from tests.harness.shared.sim.amf_stops import SERVICES, WATCHDOG, started, where
+from tests.harness.shared.sim.common import FENCE
+from tests.harness.shared.sim.fence_levels import levels
+from tests.harness.shared.sim.rehearsal import cluster as files_of
 
 
 def seconds_until_taken_over(cluster, service, since):

@@ -7,7 +7,8 @@ from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
 from tests.conftest import variant
 from tests.harness.failover import Failover
-from tests.sim.test_amf_edits import FENCE, order, restart_daemon, service, started
+from tests.harness.shared.sim.amf_edits import order, restart_daemon, service, started
+from tests.harness.shared.sim.common import FENCE
 
 DB = service("db", "agent = ocf:sim:Database", "stop = 3s")
 WEB = service("web", "nodes = gamma alpha beta", "run = /bin/web")

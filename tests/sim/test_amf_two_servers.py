@@ -18,31 +18,9 @@ from aisexec_tools.sim.plans.plan import parse
 from aisexec_tools.sim.services.amf.cluster import MEMBERS
 from aisexec_tools.sim.services.amf.snapshot import hold
 from tests.harness.failover import Failover, described
+from tests.harness.shared.sim.amf_two_servers import KEYS, on_beta, partition
+from tests.harness.shared.sim.common import DB, TWO
 from tests.harness.simulated import Client
-
-DB = "service db {\n run = /usr/bin/db\n}\n"
-TWO = QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True)
-KEYS = {"quorum.expected_votes": u32(2), "quorum.two_node": u8(1)}
-"""The cmap keys that votequorum reads at a reload."""
-
-
-def on_beta(keys=(), *, own_files=False):
-    """With `own_files`, the nodes can use different files."""
-    cluster = Failover(DB, 2, {**KEYS, **dict(keys)}, quorum=TWO)
-    (cluster.with_own_files() if own_files else cluster).start()
-    assert cluster.runs("db", "alpha")
-    cluster.pass_time(1)
-    assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
-    assert cluster.runs("db", "beta")
-    cluster.pass_time(1)
-    return cluster
-
-
-def partition(cluster):
-    cluster.partition([1], [2])
-    for nodeid in cluster.nodes:
-        cluster.settle([nodeid])
-    cluster.pass_time(1)
 
 
 def heal(cluster):

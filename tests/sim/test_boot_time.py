@@ -14,8 +14,8 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.boots import boot
 from aisexec_tools.sim.plans.world import TAKEOVER, TIMEOUTS
 from tests.harness.failover import Failover
+from tests.harness.shared.sim.common import WEB
 
-WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 SETTINGS = Settings(**{**TIMEOUTS, "seqno_unchanged_const": 3})
 BOOT_TIME = 40
 NEVER = 10_000

@@ -9,36 +9,16 @@ from aisexec.services.data.kv import catch_up
 from aisexec.services.data.kv.engine import KeyValue
 from aisexec.services.durable.engine import Durable
 from aisexec_ipc import kv
-from aisexec_ipc.state_keys import AWAITED_KEY, CATCHING_UP_KEY, COPYING, FORCE_RESUME_KEY, LOADING
+from aisexec_ipc.state_keys import AWAITED_KEY, COPYING, FORCE_RESUME_KEY, LOADING
 from aisexec_tools.sim.services.kv.recorded import observed
-from tests.sim.test_kv_faults import checked, client, reads, simulate
+from tests.harness.shared.sim.catching_up import FILLED, THREE, TWO, executive, sample, state_of
+from tests.harness.shared.sim.kv_faults import checked, client, reads, simulate
 
 pytestmark = pytest.mark.tier("test")
-
-TIMEOUTS = "seed 1\ntimeouts seqno_unchanged_const=3\n"
-THREE = TIMEOUTS + "nodes 1 2 3\nquorum provider=1\n0 start 1\n0 start 2\n0 start 3\n"
-TWO = TIMEOUTS + "nodes 1 2\nquorum provider=1 two_node=1\n0 start 1\n0 start 2\n"
-FILLED = client(1, 1, "put y 20000", "put z 20000")
-
-
-def executive(simulation, nodeid):
-    return simulation.network.nodes[nodeid].executive
 
 
 def store_of(simulation, nodeid):
     return executive(simulation, nodeid).services[KeyValue.id]
-
-
-def sample(simulation, when, look):
-    """Return a list that gets the result of `look` at the given time."""
-    found = []
-    simulation.network.later(when, lambda: found.append(look()))
-    return found
-
-
-def state_of(simulation, nodeid, when):
-    node = simulation.network.nodes[nodeid]
-    return sample(simulation, when, lambda: (node.executive.ready, node.executive.map.text(CATCHING_UP_KEY)))
 
 
 def go_on(simulation, when):

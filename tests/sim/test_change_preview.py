@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from aisexec_ipc.layouts.amf import Operation
-from tests.sim.test_distribution import make, request, started, write
+from tests.harness.shared.sim.distribution import make, request, started, write
 
 BOTH = "service db {\n run = /bin/db\n}\nservice web {\n run = /bin/web\n with = db\n after = db\n}\n"
 CHANGED, RENAMED = BOTH.replace("/bin/db", "/bin/db -v"), BOTH.replace(" db", " pg")

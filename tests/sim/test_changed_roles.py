@@ -14,15 +14,12 @@ from aisexec.services.corosync.votequorum.view import quorum_view
 from aisexec.services.durable.voters import voters
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.decision import Claim
-from aisexec.services.ledger.engine import Ledger
 from aisexec_ipc.layouts import votequorum
-from aisexec_tools.sim.cluster.history import Answered, Violation
-from aisexec_tools.sim.cluster.run import Simulation
-from aisexec_tools.sim.plans.plan import parse
+from aisexec_tools.sim.cluster.history import Answered
 from aisexec_tools.sim.programs.device import NAME, QuorumDevice
 from aisexec_tools.sim.programs.program import Pending, pack
-from aisexec_tools.sim.services.amf import one_active
-from tests.sim.test_outdated_knowledge import PROGRAM, STARTED, THREE, define
+from tests.harness.shared.sim.changed_roles import expect_three_votes, ledger_of, play, runs_twice, without
+from tests.harness.shared.sim.outdated_knowledge import PROGRAM, STARTED, THREE, define
 
 ROLLED_BACK = f"""{THREE}heal 22
 {STARTED}1 use 1 10 amf
@@ -121,25 +118,6 @@ TOGGLED = f"""{THREE}heal 12
 6 amf.order 2 11 maintenance_off cluster
 7 amf.order 3 12 maintenance_on cluster
 """
-
-
-def play(plan, prepare):
-    simulation = Simulation(parse(plan), trace=False)
-    nodes = tuple(simulation.network.nodes)
-    define(nodes, PROGRAM, 1, hosts=nodes)(simulation.network)
-    prepare(simulation.network)
-    result = simulation.run()
-    simulation.network.end()
-    assert not result.crash
-    return result.history
-
-
-def runs_twice(plan, prepare):
-    try:
-        one_active.check(play(plan, prepare))
-    except Violation:
-        return True
-    return False
 
 
 def runs_corosync(*periods):
@@ -445,15 +423,6 @@ def test_pair_does_not_wait_for_the_third_node_that_it_has_removed():
     assert [wait.split()[0] for wait in waits] == ["node1"]
 
 
-def expect_three_votes(network):
-    node = network.nodes[1]
-
-    def lower():
-        node.executive.services[VoteQuorum.id].send_expected_votes(3)
-
-    network.at(8, lambda: node.process.do(lower))
-
-
 @pytest.mark.tier("all")
 def test_tie_breaker_with_lowered_votes_lets_one_half_act():
     plan = f"seed 1\nnodes 1 2 3 4\nquorum provider=1 tie_breaker=1\nheal 36\n{STARTED}0 start 4\n"
@@ -469,10 +438,6 @@ def test_change_that_a_lowered_quorum_has_committed_survives():
 """
     answers = [one for one in play(plan, expect_three_votes).records if isinstance(one, Answered)]
     assert answers[-1].result[0].startswith(b"message 2")
-
-
-def without(keys, prefix):
-    return {key: value for key, value in keys.items() if not key.startswith(prefix)}
 
 
 def pair_that_grows(network):
@@ -514,10 +479,6 @@ def test_node_needs_a_lease_at_once_after_two_node_while_the_others_still_need_p
 
     play(GROWN.replace("6.2 crash 1\n", ""), prepare)
     assert seen == [(Use.ALL, Use.ALL), (Use.NONE, Use.ALL)]
-
-
-def ledger_of(network, nodeid):
-    return network.nodes[nodeid].executive.services[Ledger.id]
 
 
 def charters_of(network, nodeid):

@@ -5,14 +5,13 @@ from dataclasses import replace
 import pytest
 
 from aisexec.config.types.options import ExecutiveOptions
-from aisexec.icmap import text, u32
+from aisexec.icmap import u32
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.decision import Claim
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import NAMES, Failover
-from tests.sim.test_ledger import WEB, ledger, power_off, running, stored
-
-FENCE = {"amf.fence": text("/usr/local/sbin/power-off")}
+from tests.harness.shared.sim.common import FENCE, WEB
+from tests.harness.shared.sim.ledger import ledger, power_off, running, stored
 
 
 def with_voter(voter, *, can_fence):

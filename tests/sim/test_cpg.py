@@ -13,22 +13,8 @@ from aisexec_ipc.layouts.calls import pack_request
 from aisexec_ipc.layouts.cpg import JoinFlag, PartialType, Reason
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from tests.harness.requests import fragment_request, join_request, leave_request
+from tests.harness.shared.sim.cpg import joined, until
 from tests.harness.simulated import Cluster, formed
-
-
-def joined(net, *places):
-    """Connect a client for each (nodeid, pid), and wait until all see each other in one group."""
-    programs = [net.connect(*place) for place in places]
-    for program in programs:
-        assert program.join(b"g") is CsError.OK
-    until(net, lambda: all(program.members == sorted(places) for program in programs))
-    return programs
-
-
-def until(net, condition):
-    assert net.wait(condition, 20.0), [
-        program.history[-4:] for node in net.nodes.values() for program in node.clients.programs.values()
-    ]
 
 
 def service(net, nodeid, kind):

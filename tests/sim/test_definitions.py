@@ -11,19 +11,29 @@ from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import u8, u32
 from aisexec.services.configuration.definitions.engine import STATE_FILE, Definitions
 from aisexec.services.configuration.definitions.warning import WARNING_KEY
-from aisexec.services.configuration.reload import NOT_IN_USE, RELOAD_ERROR, Reload
+from aisexec.services.configuration.reload import NOT_IN_USE
 from aisexec.services.failover.amf.runner.inventory import Record
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import Operation
-from aisexec_tools.sim.cluster.history import Delivered, Notified, Regular
+from aisexec_tools.sim.cluster.history import Delivered, Regular
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
-from tests.harness.failover import NAMES, Failover, described
+from tests.harness.failover import NAMES, described
+from tests.harness.shared.sim.common import DB, TWO
+from tests.harness.shared.sim.definitions import (
+    OTHER,
+    PG,
+    RENAMED,
+    is_undisturbed,
+    make,
+    reload,
+    restart,
+    start,
+    started,
+    starts_and_stops,
+    stop,
+)
 
-DB = "service db {\n run = /usr/bin/db\n}\n"
-PG = DB.replace("service db", "service pg")
-OTHER = DB.replace("bin", "sbin")
-TWO = QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True)
 TWO_KEYS = {"quorum.expected_votes": u32(2), "quorum.two_node": u8(1)}
 
 RENAME_BY_RESTART = """
@@ -53,32 +63,8 @@ heal 60
 """
 
 
-def make(count=3, conf=DB, *, authenticated=True, **more):
-    """Return a cluster whose nodes have not been started."""
-    cluster = Failover(conf, count, **more)
-    for node in cluster.nodes.values():
-        node.options = replace(node.options, authenticated=authenticated)
-    return cluster
-
-
-def started(count=3, conf=DB, **more):
-    cluster = make(count, conf, **more).start()
-    assert cluster.runs("db", "alpha")
-    cluster.pass_time(1)
-    return cluster
-
-
 def pair():
     return started(2, keys=TWO_KEYS, quorum=TWO)
-
-
-def reload(cluster, at="alpha"):
-    """Request a reload, and return its result and the message that corosync-cfgtool would print."""
-    node, answers = cluster.node(at), []
-    node.executive.services[Reload.id].request(answers.append)
-    node.carry_out()
-    assert cluster.wait(lambda: answers, 10.0)
-    return answers[0], node.executive.map.text(RELOAD_ERROR)
 
 
 def users(cluster, conf):
@@ -89,44 +75,6 @@ def users(cluster, conf):
 
 def warning(cluster, name):
     return cluster.node(name).executive.map.text(WARNING_KEY)
-
-
-def restart(cluster, *names):
-    """Restart daemons while their guards keep the services."""
-    for name in names:
-        cluster.node(name).guard.restart("upgrade")
-    cluster.pass_time(3)
-    cluster.settle([one.nodeid for one in cluster.nodes.values() if one.up])
-
-
-def stop(cluster, *names):
-    for name in names:
-        cluster.node(name).leave()
-    assert cluster.wait(lambda: not any(cluster.node(name).up for name in names), 30.0)
-    cluster.pass_time(3)
-
-
-def start(cluster, *names):
-    for name in names:
-        cluster.node(name).start()
-    cluster.settle([one.nodeid for one in cluster.nodes.values() if one.up])
-    cluster.pass_time(3)
-
-
-def starts_and_stops(history, *services):
-    return [
-        (one.event, service)
-        for one in history.records
-        if isinstance(one, Notified) and one.event in ("runs", "ended")
-        if (service := one.content[0].rpartition("=")[2]) in services
-    ]
-
-
-def is_undisturbed(cluster):
-    return starts_and_stops(cluster.history, "db", "pg") == [("runs", "db")]
-
-
-RENAMED = [("runs", "db"), ("ended", "db"), ("runs", "pg")]
 
 
 # Reloads.

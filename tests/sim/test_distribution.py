@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 import pytest
 
-from aisexec.config.types.cluster import NOTHING
 from aisexec.config.types.options import AMF_CONF
 from aisexec.services.base.service import Client
 from aisexec.services.configuration.distribution import codec
@@ -27,54 +26,10 @@ from aisexec.services.configuration.distribution.round import NO_QUORUM, Round
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
 from aisexec_tools.sim.checkers.distribution import Attempt, violations
-from tests.harness.failover import NAMES, Failover, described
-from tests.sim.test_definitions import DB, OTHER, PG, is_undisturbed, reload, start, stop
-
-
-def write(node, text):
-    """Edit a node's amf.conf by hand."""
-    node.config_files.texts = texts = {AMF_CONF: text}
-    node.options = replace(node.config_files.interpret(node.options, texts), files=texts)
-
-
-def make(count=3):
-    cluster = Failover(DB, count)
-    for nodeid, node in cluster.nodes.items():
-
-        def interpret(options, texts, nodeid=nodeid):
-            text = texts.get(AMF_CONF)
-            if text and f"# invalid on {nodeid}" in text:
-                raise ValueError("amf.conf:2: run: there is no program /usr/bin/db on this node")
-            return replace(options, amf=described(text, count) if text else NOTHING)
-
-        node.config_files.interpret = interpret
-        node.options = replace(node.options, authenticated=True, encrypted=True)
-        write(node, DB)
-    return cluster
-
-
-def started(cluster=None):
-    cluster = (cluster or make()).start()
-    assert cluster.runs("db", "alpha")
-    cluster.pass_time(1)
-    return cluster
-
-
-def service(node):
-    return node.executive.services[Distribution.id]
-
-
-def request(node, text, **more):
-    answers = []
-    service(node).change(Change((File(AMF_CONF, text),), **more), answers.append)
-    node.carry_out()
-    return answers
-
-
-def apply(cluster, text, at="alpha", **more):
-    answers = request(cluster.node(at), text, **more)
-    assert cluster.wait(lambda: answers, 40.0)
-    return answers[0]
+from tests.harness.failover import NAMES
+from tests.harness.shared.sim.common import DB
+from tests.harness.shared.sim.definitions import OTHER, PG, is_undisturbed, reload, start, stop
+from tests.harness.shared.sim.distribution import apply, make, request, service, started, write
 
 
 def files(cluster):

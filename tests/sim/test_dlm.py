@@ -8,23 +8,11 @@ from aisexec.icmap import text
 from aisexec.services.failover.amf.admin.dlm_fencing import MEMBER_GRACE, NOTICE_DELAY_MAX
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import NAMES, Failover
-from tests.sim.test_amf_fencing import TWO, events
-from tests.sim.test_amf_stops import FENCE, WATCHDOG
-from tests.sim.test_fence_levels import levels
-
-SERVICES = """
-service locking {
-    copies = all
-    agent = ocf:aisexec:dlm
-}
-service files {
-    copies = all
-    with = locking
-    after = locking
-    agent = ocf:sim:LVM-activate
-    mount = /dev/shared/files /srv/files gfs2
-}
-"""
+from tests.harness.shared.sim.amf_fencing import events
+from tests.harness.shared.sim.amf_stops import WATCHDOG
+from tests.harness.shared.sim.common import FENCE, TWO
+from tests.harness.shared.sim.dlm import SERVICES, Agent
+from tests.harness.shared.sim.fence_levels import levels
 
 
 def mounted(cluster):
@@ -36,24 +24,6 @@ def started(keys=FENCE, nodes=3):
     assert cluster.wait(lambda: len(mounted(cluster)) == nodes, 20)
     cluster.pass_time(NOTICE_DELAY_MAX + 2)
     return cluster
-
-
-class Agent:
-    """The fence agent on the node `at`, for a failure of `target` that dlm_controld has just noticed."""
-
-    def __init__(self, cluster, target, at="beta"):
-        self._cluster, self._target, self._at = cluster, str(NAMES.index(target) + 1), at
-        self._fail_time = str(cluster.engine(at).context.wall_time // 10**9)
-
-    def ask(self):
-        return self._cluster.order(Operation.ENSURE_OFF, self._target, self._fail_time, at=self._at)
-
-    def poll(self, seconds, interval=0.5):
-        """Ask until the answer is "OK" or the time is over, and return the last answer."""
-        until = self._cluster.now + seconds
-        while (answer := self.ask()) != "OK" and self._cluster.now < until:
-            self._cluster.pass_time(interval)
-        return answer
 
 
 def lose(cluster, name):

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.journal.recovery import recover
 from aisexec.services.data.ckpt import persistence
-from aisexec.services.data.ckpt.records import PREFIX, load_checkpoints
+from aisexec.services.data.ckpt.records import load_checkpoints
 from aisexec.services.durable.engine import Durable
 from aisexec_ipc.errors import CsError
 from aisexec_tools.sim.cluster.run import Simulation
 from aisexec_tools.sim.plans.plan import parse
-from tests.sim.test_handover import answer
+from tests.harness.shared.sim.durable_edges import checkpoints_on
+from tests.harness.shared.sim.handover import answer
 
 THREE = """
 seed 1
@@ -37,10 +37,6 @@ def at(simulation, moment, probe):
 
 def engine(simulation, nodeid):
     return simulation.network.nodes[nodeid].executive.services[Durable.id]
-
-
-def checkpoints_on(node):
-    return {key: value for key, value in recover(node.disk.read()).entries.items() if key.startswith(PREFIX)}
 
 
 def test_unlinked_checkpoint_leaves_the_journal_when_its_last_user_crashes():

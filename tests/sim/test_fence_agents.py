@@ -10,8 +10,9 @@ from aisexec.services.fencing.tasks import RETRY_MAX
 from aisexec_tools.sim.cluster import fence_devices
 from aisexec_tools.sim.services.amf.fenced import device_keys
 from tests.harness.failover import Failover
-from tests.sim.test_amf_fencing import WEB, events, three, two
-from tests.sim.test_fence_levels import ledger
+from tests.harness.shared.sim.amf_fencing import events, three, two
+from tests.harness.shared.sim.common import WEB
+from tests.harness.shared.sim.fence_levels import ledger
 
 MSGWAIT = 20
 SBD = f"fence_sbd msgwait={MSGWAIT}"

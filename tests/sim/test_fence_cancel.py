@@ -12,8 +12,9 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.fence_devices import Action
 from aisexec_tools.sim.services.amf.fenced import device_keys
 from tests.harness.failover import Failover
-from tests.sim.test_amf_fencing import WEB, three
-from tests.sim.test_fence_levels import ledger, levels
+from tests.harness.shared.sim.amf_fencing import three
+from tests.harness.shared.sim.common import WEB
+from tests.harness.shared.sim.fence_levels import ledger, levels
 
 
 def actions(cluster):

@@ -7,7 +7,6 @@ import pytest
 from aisexec.icmap import text, u32
 from aisexec.services.fencing.fence_topology import REQUEST_KEY
 from aisexec.services.fencing.unfencing import CHECK_INTERVAL
-from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.fences import Fences
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Violation
@@ -15,24 +14,9 @@ from aisexec_tools.sim.plans.plan import Votes
 from aisexec_tools.sim.services.amf import unfenced
 from aisexec_tools.sim.services.amf.fenced import device_keys
 from tests.harness.failover import Failover
-from tests.sim.test_amf_fencing import WEB, events, three, two
-
-AGENTS = {
-    "crash": "fence_kdump",
-    "board": "fence_ipmilan ip=board",
-    "pdu_a": "fence_apc ip=a supply=a action=reboot",
-    "pdu_b": "fence_apc ip=b supply=b action=reboot",
-    "sbd": "fence_sbd devices=/dev/sdb action=reboot",
-    "disk": "fence_scsi ip=disk devices=/dev/sdb",
-}
-
-
-def levels(written):
-    return device_keys(AGENTS, written)
-
-
-def ledger(cluster, name):
-    return cluster.node(name).executive.services[Ledger.id]
+from tests.harness.shared.sim.amf_fencing import events, three, two
+from tests.harness.shared.sim.common import WEB
+from tests.harness.shared.sim.fence_levels import ledger, levels
 
 
 @pytest.mark.tier("test")

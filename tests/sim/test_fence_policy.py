@@ -9,7 +9,8 @@ from aisexec.icmap import text
 from aisexec.services.fencing.policy_warning import POLICY_WARNING_KEY
 from aisexec.services.ledger.charter import Use
 from tests.harness.failover import Failover
-from tests.sim.test_ledger import WEB, ledger
+from tests.harness.shared.sim.common import WEB
+from tests.harness.shared.sim.ledger import ledger
 
 
 def start_with_keys(cluster, name, keys):

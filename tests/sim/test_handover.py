@@ -6,9 +6,10 @@ import pytest
 
 from aisexec.services.ledger.engine import Ledger
 from aisexec_ipc.errors import CsError
-from aisexec_tools.sim.cluster.history import Answered, Called, History
+from aisexec_tools.sim.cluster.history import Answered
 from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.plans.plan import parse
+from tests.harness.shared.sim.handover import answer
 
 LOCKED = """
 seed 1
@@ -49,15 +50,6 @@ heal 6
 4 msg.open 1 21 two 1000 end
 4.1 msg.get 1 21 1 0.5
 """
-
-
-def answer(history: History, pid: int, request: str) -> Answered:
-    """Return the answer to a client's last call of the given kind."""
-    calls = [r for r in history.records if isinstance(r, Called) and (r.pid, r.request) == (pid, request)]
-    number = calls[-1].call
-    return next(
-        r for r in history.records if isinstance(r, Answered) and (r.pid, r.call) == (pid, number)
-    )
 
 
 @pytest.mark.tier("all")

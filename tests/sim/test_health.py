@@ -18,13 +18,12 @@ from aisexec_tools.common.health import takeover_delay
 from aisexec_tools.sim.cluster import programs
 from aisexec_tools.sim.cluster.arbiter import Arbiter
 from tests.harness.failover import NAMES, Failover
+from tests.harness.shared.sim.common import FENCE, TWO
 
 WEB = "service web {\n run = /bin/web\n address = 192.0.2.10/24 eth1\n}\n"
 DB = "service db {\n run = /bin/db\n check = /bin/ready\n every = 1s\n OPTION\n}\n"
 PAIRED = WEB.replace("}", " nodes = alpha beta\n}")
-TWO = QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True)
 DEVICE = QuorumOptions(device=DeviceOptions(votes=1, timeout=round(Arbiter.TRUST * 1000), sync_timeout=3000))
-FENCE = {"amf.fence": text("/usr/local/sbin/power-off")}
 
 
 def started(conf=WEB, *arguments, **options):

@@ -12,8 +12,8 @@ from aisexec_tools.sim.durable.acknowledged import acknowledged
 from aisexec_tools.sim.plans.plan import parse
 from aisexec_tools.sim.services.kv.recorded import observed
 from tests.conftest import variant
+from tests.harness.shared.sim.kv_faults import reads, simulate
 from tests.sim.catch_up_plans import CLUSTERS, FAULTS, PROBED_AT, RETURNS_AT, catch_up, interrupted, probes
-from tests.sim.test_kv_faults import reads, simulate
 
 ROTATION = 0.002
 """Deliveries within this many seconds count as one step."""

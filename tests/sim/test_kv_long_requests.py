@@ -11,7 +11,8 @@ from aisexec_ipc import kv
 from aisexec_ipc.kv_codec import pack_call, split_call
 from aisexec_ipc.limits import MESSAGE_SIZE
 from aisexec_tools.sim.cluster.clients import PROGRAMS
-from tests.sim.test_kv_two_servers import Servers, StoreClient
+from tests.harness.shared.sim.kv_long_requests import store_of
+from tests.harness.shared.sim.kv_two_servers import Servers, StoreClient
 
 VALUE = random.Random(1).randbytes(kv.REQUEST_BYTES_MAX - 1)
 
@@ -31,10 +32,6 @@ def result(cluster, nodeid):
     answers = cluster.clients[nodeid].answers
     assert cluster.wait(lambda: answers, 10.0)
     return answers.popleft().result
-
-
-def store_of(cluster, nodeid):
-    return cluster.nodes[nodeid].executive._by_socket[kv.SERVICE_NAME]
 
 
 def values(cluster, nodeid):

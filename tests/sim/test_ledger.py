@@ -1,7 +1,6 @@
 """The ledger's rules, as an operator sees them. The plans `found/ledger-*` and `found/world-*` add to these.
 """
 
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,7 +11,6 @@ from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text, u8, u32
 from aisexec.services.corosync.votequorum.config import TWO_NODE_KEY
 from aisexec.services.ledger.charter import Use
-from aisexec.services.ledger.codec import decode_file
 from aisexec.services.ledger.decision import Claim
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.explanations import LEVEL_KEY, WAITING_KEY
@@ -23,31 +21,11 @@ from aisexec_tools.sim.cluster.history import Answered, Notified
 from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import Failover
+from tests.harness.shared.sim.common import WEB
+from tests.harness.shared.sim.ledger import ledger, power_off, running, stored
 from tests.unit.services.ledger.support import IN_MAINTENANCE
 
-WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 NO_QUORUM = "this node has no quorum; run the command on a node that has"
-
-
-def running(nodes=3, keys=(), **more):
-    cluster = Failover(WEB, nodes, keys, **more).start()
-    assert cluster.runs("web", "alpha")
-    cluster.pass_time(1)
-    return cluster
-
-
-def ledger(cluster, name):
-    return cluster.node(name).executive.services[Ledger.id]
-
-
-def stored(node):
-    with suppress(ValueError):
-        return decode_file(node.disk.load(LEDGER_FILE), node.nodeid)[0]
-
-
-def power_off(cluster, *names):
-    for name in names:
-        cluster.node(name).power_off()
 
 
 @pytest.mark.tier("test")

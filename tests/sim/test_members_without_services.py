@@ -14,7 +14,7 @@ from aisexec.services.ledger.engine import Ledger
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import Failover
-from tests.sim.test_what_still_runs import AGENT, PROGRAM, service, started
+from tests.harness.shared.sim.what_still_runs import AGENT, PROGRAM, service, started
 
 
 def remove_file(cluster, *names):

@@ -53,10 +53,9 @@ def first_detection(name: str, checkers: Sequence[Checker], expected: Collection
 
 
 def tier_of(name: str) -> str:
-    """Return `ci` for one fault of each property, `release` for the ledger's other faults, or else `all`."""
-    if small_plan(name) and name in FIRST.values():
-        return "ci"
-    return "release" if name in ledger_faults.MUTATIONS or name in MASKS else "all"
+    """Return `ci` for one fault of each property and for the ledger's faults, or else `all`."""
+    is_sample = small_plan(name) and name in FIRST.values()
+    return "ci" if is_sample or name in ledger_faults.MUTATIONS or name in MASKS else "all"
 
 
 @pytest.mark.parametrize("name", [variant(name, tier=tier_of(name)) for name in MUTATIONS])

@@ -29,10 +29,11 @@ from aisexec_ipc.status.advice import (
 from aisexec_ipc.status.health import LOCKS_WAIT, Health, NodeState, Release
 from aisexec_tools.common.health import takeover_delay
 from tests.harness.failover import NAMES, Failover, described
+from tests.harness.shared.sim.amf_disks import FILES
+from tests.harness.shared.sim.amf_fencing import AGENT, three, two
+from tests.harness.shared.sim.common import TWO, WEB
+from tests.harness.shared.sim.fence_levels import levels
 from tests.harness.simulated import Client
-from tests.sim.test_amf_disks import FILES
-from tests.sim.test_amf_fencing import AGENT, TWO, WEB, three, two
-from tests.sim.test_fence_levels import levels
 
 GAMMAS_DEVICE = "192.0.2.102"
 

@@ -21,8 +21,9 @@ from aisexec_ipc.state_keys import CATCHING_UP_KEY, COPYING, LOADING
 from aisexec_ipc.status.advice import Act
 from aisexec_ipc.status.health import Health, NoticeKind
 from tests.harness.failover import NAMES
-from tests.sim import test_amf_role_checks as roles
-from tests.sim.test_alerts import sent, started
+from tests.harness.shared.sim.alerts import sent, started
+from tests.harness.shared.sim.amf_role_checks import health as role_health
+from tests.harness.shared.sim.amf_role_checks import led_by_beta, successors
 
 ALL = NAMES[:3]
 CLEARED = CLEAR_CHECKS + 4
@@ -87,7 +88,7 @@ def test_store_warns_degrades_when_full_and_does_not_flap(sizes):
 
 
 def test_no_failover_is_promised_once_the_reserve_is_used_up(sizes):
-    cluster = roles.led_by_beta()
+    cluster = led_by_beta()
     for node in cluster.nodes.values():
         node.executive.map.set("kv.leader_key", text("/service/shop/leader"))
     full = {"keys": kv.KEYS_MAX, "bytes": kv.STORE_BYTES_MAX, "leases": kv.LEASES_MAX}
@@ -96,14 +97,14 @@ def test_no_failover_is_promised_once_the_reserve_is_used_up(sizes):
         sizes.update(full)
         cluster.pass_time(2)
         assert "can still use the reserve" in cluster.health().notices[0].reason
-        assert roles.health(cluster).state is Health.HEALTHY
-        assert roles.successors(cluster, "beta")["db"] == "alpha"
+        assert role_health(cluster).state is Health.HEALTHY
+        assert successors(cluster, "beta")["db"] == "alpha"
         sizes[unit] += reserve
         cluster.pass_time(2)
         assert cluster.health().notices[0].reason.endswith(f"{unit}. {gauges.NO_RESERVE}.")
         for service in "db", "app":
-            assert roles.health(cluster, service).reason.startswith("It cannot fail over")
-            assert roles.successors(cluster, "beta")[service].startswith("nobody: the key-value store")
+            assert role_health(cluster, service).reason.startswith("It cannot fail over")
+            assert successors(cluster, "beta")[service].startswith("nobody: the key-value store")
 
 
 def test_restarted_sender_keeps_a_notice_that_is_between_the_thresholds(sizes):

@@ -20,10 +20,10 @@ from aisexec_ipc.layouts.amf import AmfRequest, Operation
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import Failover
-from tests.sim.test_alerts import sent
-from tests.sim.test_amf_two_servers import KEYS, TWO
+from tests.harness.shared.sim.alerts import sent
+from tests.harness.shared.sim.amf_two_servers import KEYS
+from tests.harness.shared.sim.common import TWO, WEB
 
-WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 FENCE = {"amf.fence": text("/sbin/fence --off")}
 
 

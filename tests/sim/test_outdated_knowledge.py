@@ -18,11 +18,9 @@ from aisexec_tools.sim.checkers.registry import ALL
 from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.plans.plan import parse
 from aisexec_tools.sim.services.amf import cluster as workload
+from tests.harness.shared.sim.outdated_knowledge import PROGRAM, STARTED, THREE, define
 
 ONE_HOLDER = [checker for checker in filter(isfunction, ALL) if "judge" in checker.__code__.co_names]
-THREE = "seed 1\nnodes 1 2 3\nquorum provider=1\n"
-STARTED = "0 start 1\n0 start 2\n0 start 3\n"
-PROGRAM = workload.Component("program", workload.Kind.PROGRAM, instantiate=("/bin/program",))
 
 RELOADED = f"""{THREE}heal 32
 {STARTED}2 use 1 10 amf
@@ -76,19 +74,6 @@ heal 12
 1 lck.lock 1 11 exclusive 5
 3 partition 1/2,3 8
 """
-
-
-def define(nodes, step, digest, hosts=(1, 2, 3)):
-    """Return an edit that gives these nodes an amf.conf with one service."""
-    listed = tuple(workload.Node(f"node{nodeid}", nodeid) for nodeid in hosts)
-    empty = workload.Cluster(digest=digest, startup=1.0, nodes=listed)
-    cluster = workload.with_service(empty, "six", listed, (step,))
-
-    def edit(network):
-        for nodeid in nodes:
-            network.nodes[nodeid].options = replace(network.nodes[nodeid].options, amf=cluster)
-
-    return edit
 
 
 def agent(stop):

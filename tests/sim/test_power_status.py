@@ -15,11 +15,11 @@ from aisexec_tools.sim.rehearsal.failures import Failure
 from aisexec_tools.sim.rehearsal.files import File, Files
 from aisexec_tools.sim.rehearsal.scenario import Scenario, Setting, perform
 from tests.harness.failover import Failover
-from tests.sim.test_rehearsal import cluster as rehearsed
+from tests.harness.shared.sim.common import TWO, WEB
+from tests.harness.shared.sim.power_status import members
+from tests.harness.shared.sim.rehearsal import cluster as rehearsed
 
-WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 DEFAULT = Settings()
-TWO = QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True)
 BEFORE_CONSENSUS = DEFAULT.token + DEFAULT.consensus - DEFAULT.hold - 0.1
 """No consensus timeout has expired this long after a failure, even if the token was being held."""
 
@@ -36,10 +36,6 @@ def running(cluster):
     assert cluster.start().runs("web", "alpha")
     cluster.pass_time(1)
     return cluster
-
-
-def members(cluster, name="beta"):
-    return sorted(cluster.node(name).executive.totem.members)
 
 
 def reports(cluster, nodeid):

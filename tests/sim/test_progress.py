@@ -9,9 +9,9 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health
 from aisexec_tools.aisctl.status import service_lines
 from tests.harness.failover import Failover
-from tests.sim.test_alerts import PAGER, sent
-from tests.sim.test_amf_promotion import scores
-from tests.sim.test_history import DB, commands, started
+from tests.harness.shared.sim.alerts import PAGER, sent
+from tests.harness.shared.sim.amf_promotion import scores
+from tests.harness.shared.sim.history import DB, commands, started
 
 __all__ = ["commands"]
 

@@ -6,8 +6,8 @@ import pytest
 
 from aisexec.config.types.lease_length import takeover_time
 from tests.conftest import variant
-from tests.sim.test_power_status import members
-from tests.sim.test_separate_lease import FENCE, LEASE, SETTINGS, started
+from tests.harness.shared.sim.power_status import members
+from tests.harness.shared.sim.separate_lease import FENCE, LEASE, SETTINGS, started
 
 
 def reboot_switch(cluster, late, seconds=20):

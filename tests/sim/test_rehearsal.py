@@ -20,43 +20,11 @@ from aisexec_tools.sim.rehearsal.report import data, report
 from aisexec_tools.sim.rehearsal.scenario import Run, Scenario, Setting, perform
 from aisexec_tools.sim.views.picture import svg
 from aisexec_tools.sim.views.trace import trace
+from tests.harness.shared.sim.rehearsal import DB, cluster
 
 pytestmark = pytest.mark.tier("all", after=1)
 
 PAGE = (Path(__file__).parents[2] / "docs" / "operating" / "rehearsing.md").read_text()
-
-NODE = """\
-    node {{
-        name: {0}
-        nodeid: {1}
-        ring0_addr: 192.0.2.{1}
-    }}
-"""
-DB = """\
-service db {
-    run = /usr/bin/db
-    check = /usr/bin/db-ask
-    every = 2s
-}
-"""
-
-
-def cluster(names, amf=DB, quorum="", totem="token: 1000", rest=""):
-    nodes = "".join(NODE.format(name, number) for number, name in enumerate(names.split(), start=1))
-    text = f"""\
-totem {{
-    version: 2
-    cluster_name: shop
-    {totem}
-}}
-nodelist {{
-{nodes}}}
-quorum {{
-    provider: corosync_votequorum
-    {quorum}
-}}
-{rest}"""
-    return Files(File("corosync.conf", text.encode()), File("amf.conf", amf.encode()))
 
 
 def rehearse(files, *wanted, together=(), takes=()):

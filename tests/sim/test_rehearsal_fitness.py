@@ -5,7 +5,7 @@ import pytest
 from aisexec_tools.sim.rehearsal.failures import Failure, single
 from aisexec_tools.sim.rehearsal.model import read
 from aisexec_tools.sim.rehearsal.scenario import Scenario, Setting, perform
-from tests.sim.test_rehearsal import cluster
+from tests.harness.shared.sim.rehearsal import cluster
 
 AMF = """\
 node_check gateway {

@@ -5,8 +5,8 @@ from __future__ import annotations
 from aisexec_tools.sim.rehearsal.failures import Failure, single
 from aisexec_tools.sim.rehearsal.model import model_of
 from aisexec_tools.sim.rehearsal.scenario import Scenario, Setting, perform
-from tests.sim.test_amf_placement import conf
-from tests.sim.test_rehearsal import cluster
+from tests.harness.shared.sim.amf_placement import conf
+from tests.harness.shared.sim.rehearsal import cluster
 
 
 def test_broken_follower_is_rehearsed_and_a_disabled_service_is_not():

@@ -23,8 +23,8 @@ from aisexec_tools.sim.operations.terminal import Hung, Terminal
 from aisexec_tools.sim.services.amf import program
 from libais.amf_admin import Handle
 from tests.harness.failover import NAMES, Failover
-from tests.sim.test_amf_aware_services import roles
-from tests.sim.test_amf_fencing import FENCE, TWO
+from tests.harness.shared.sim.amf_aware_services import roles
+from tests.harness.shared.sim.common import FENCE, TWO
 
 
 def service(name, *lines):

@@ -9,6 +9,8 @@ from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.durable.acknowledged import acknowledged
 from aisexec_tools.sim.plans.plan import parse
 from aisexec_tools.sim.services.kv.recorded import observed
+from tests.harness.shared.sim.catching_up import executive, sample
+from tests.harness.shared.sim.kv_faults import checked, each, reads, simulate
 from tests.sim.catch_up_plans import (
     ADVICE,
     BOTH_LOSE_POWER,
@@ -23,8 +25,6 @@ from tests.sim.catch_up_plans import (
     probes,
     writes,
 )
-from tests.sim.test_catching_up import executive, sample
-from tests.sim.test_kv_faults import checked, each, reads, simulate
 
 OLD_KEYS = [b"changed", b"kept", b"probe", b"removed"]
 """What node 2 had before it left, and the probe's key."""

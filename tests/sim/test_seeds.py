@@ -11,7 +11,6 @@ from aisexec_tools.sim.plans.faults import PROFILES, make_plan
 from aisexec_tools.sim.plans.plan import parse
 from aisexec_tools.sim.plans.slow_fences import with_ideal_fence
 from aisexec_tools.sim.services.registry import SERVICES
-from tests.conftest import variant
 
 CHUNK = 5
 MIXED = 30
@@ -21,15 +20,6 @@ OF_SERVICES = 2
 
 FOUND = sorted(Path(__file__).with_name("found").glob("*.plan"))
 """Regression plans, each with a comment that describes the bug."""
-
-SHORT_PLAN_NODE_SECONDS = 20
-"""Tier `ci` plays a regression plan if its nodes times its virtual seconds are at most this."""
-
-
-def tier_of(file: Path) -> str:
-    plan = parse(file.read_text())
-    seconds = max([plan.heal, *(step.at for step in plan.steps)])
-    return "ci" if len(plan.nodes) * seconds <= SHORT_PLAN_NODE_SECONDS else "release"
 
 
 def check(seed: int, profile: str) -> None:
@@ -79,7 +69,7 @@ def test_seed_that_pauses_the_sender_of_an_alert() -> None:
 
 
 @pytest.mark.parametrize(
-    "file", [variant(file, tier=tier_of(file)) for file in FOUND], ids=lambda file: file.stem
+    "file", FOUND, ids=lambda file: file.stem
 )
 def test_plans_that_once_failed(file: Path) -> None:
     result = run(parse(file.read_text()))

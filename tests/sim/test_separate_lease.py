@@ -8,9 +8,7 @@ import pytest
 
 from aisexec.config.types.failover_time import MESSAGE_TIME
 from aisexec.config.types.lease_length import takeover_time
-from aisexec.config.types.quorum import QuorumOptions
-from aisexec.icmap import text, u32
-from aisexec.totem.settings import Settings
+from aisexec.icmap import text
 from aisexec_tools.aisctl.init import TIMING
 from aisexec_tools.sim.checkers import short_outages
 from aisexec_tools.sim.cluster.fence_devices import HANGS
@@ -20,28 +18,16 @@ from aisexec_tools.sim.plans.leases import TIMEOUTS, draw_short_outages
 from aisexec_tools.sim.plans.plan import NetworkProfile, Votes
 from aisexec_tools.sim.plans.step import Step
 from tests.conftest import variant
-from tests.harness.failover import Failover
-from tests.sim import test_alerts, test_dlm
-from tests.sim.test_power_status import TWO, members
+from tests.harness.shared.sim.alerts import ALERT, sent
+from tests.harness.shared.sim.common import TWO
+from tests.harness.shared.sim.dlm import SERVICES, Agent
+from tests.harness.shared.sim.power_status import members
+from tests.harness.shared.sim.separate_lease import FENCE, LEASE, SETTINGS, WEB, started
 
-SETTINGS = Settings(**{**TIMEOUTS, "seqno_unchanged_const": 3, "early_consensus": True})
-LEASE = SETTINGS.lease
-WEB = "service web {\n run = /usr/sbin/nginx\n%s}\n"
-FENCE = {"amf.fence": text("fence_ipmilan username=admin")}
-for place in range(3):
-    FENCE[f"nodelist.node.{place}.nodeid"] = u32(place + 1)
-    FENCE[f"nodelist.node.{place}.fence"] = text(f"ip=192.0.2.10{place}")
 WATCHDOG = {"amf.self_fence": "yes", "resources.watchdog_device": "/dev/watchdog"}
 STORAGE = {"amf.fence_device.0.name": "disk", "amf.fence_device.0.agent": "fence_scsi"}
 KEYS = {"plain": {}, "fence": {"amf.fence": "/bin/power-off"}, "watchdog": WATCHDOG, "storage": STORAGE}
 FAULTS = {1: "1/2,3", 2: "2/1,3", 3: "3/1,2"}
-
-
-def started(keys=(), conf=WEB % "", nodes=3, settings=SETTINGS, quorum=QuorumOptions()):  # noqa: B008
-    cluster = Failover(conf, nodes, keys, settings, quorum).start()
-    assert cluster.wait(lambda: cluster.running("web"), 20)
-    cluster.pass_time(3)
-    return cluster
 
 
 def outages(keys, *faults):
@@ -158,26 +144,26 @@ def test_lease_is_never_shorter_than_the_forming_of_a_ring():
 
 
 def test_dlm_does_not_wait_for_the_lease():
-    cluster = started(FENCE, test_dlm.SERVICES + WEB % "")
+    cluster = started(FENCE, SERVICES + WEB % "")
     cluster.pass_time(5)
     cluster.partition([1, 2], [3])
     assert cluster.wait(lambda: members(cluster) == [1, 2], 2)
-    assert test_dlm.Agent(cluster, "gamma").poll(1.5) == "OK"
+    assert Agent(cluster, "gamma").poll(1.5) == "OK"
     assert cluster.fence_devices.switched == [("gamma", "off")]
 
 
 @pytest.mark.parametrize("lost", [1, variant(2)])
 def test_only_an_outage_that_outlasts_the_lease_is_reported(lost):
-    cluster = started(conf=test_alerts.ALERT + WEB % " nodes = alpha beta\n")
+    cluster = started(conf=ALERT + WEB % " nodes = alpha beta\n")
     cluster.partition([lost], {1, 2, 3} - {lost})
     cluster.pass_time(4)
     cluster.heal()
     cluster.pass_time(LEASE)
-    assert test_alerts.sent(cluster) == []
+    assert sent(cluster) == []
     assert not any("node lost" in line for nodeid in cluster.nodes for line in cluster.log(nodeid))
     cluster.partition([lost], {1, 2, 3} - {lost})
     cluster.pass_time(LEASE + 5)
-    kinds = {kind for _, kind, _ in test_alerts.sent(cluster)}
+    kinds = {kind for _, kind, _ in sent(cluster)}
     assert {"node_lost", "quorum_lost", "service_degraded"} <= kinds
 
 

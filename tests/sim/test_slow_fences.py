@@ -17,9 +17,9 @@ from aisexec_tools.sim.plans.plan import PlanError, parse
 from aisexec_tools.sim.plans.slow_fences import FIRST_SEED
 from aisexec_tools.sim.services.amf.fenced import device_keys
 from tests.harness.failover import Failover
+from tests.harness.shared.sim.common import WEB
 from tests.harness.simulated import FAST
 
-WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 OPTIONAL = {"amf.fence_required": text("no")}
 BOARD = device_keys({"board": "fence_ipmilan"}, "board")
 CLOUD = device_keys({"cloud": "fence_aws action=reboot"}, "cloud")

@@ -12,8 +12,8 @@ from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import Failover
+from tests.harness.shared.sim.common import WEB
 
-WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 LOWEST = TieBreaker.LOWEST
 
 

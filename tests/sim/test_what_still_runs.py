@@ -13,21 +13,10 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness import failover
 from tests.harness.failover import Failover, described
+from tests.harness.shared.sim.what_still_runs import AGENT, PROGRAM, service, started
 
-AGENT = "agent = ocf:sim:VirtualDomain\n stop = 15s"
-PROGRAM = "run = /usr/bin/vm"
 UNIT = "unit = db.service"
 PAIR = {"nodes": 2, "quorum": QuorumOptions(two_node=True)}
-
-
-def service(name, step, nodes=""):
-    return f"service {name} {{\n {step}\n {nodes and 'nodes = ' + nodes}\n}}\n"
-
-
-def started(text, **more):
-    cluster = Failover(text, **more).start()
-    cluster.pass_time(5)
-    return cluster
 
 
 def restart(cluster):

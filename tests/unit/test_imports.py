@@ -523,3 +523,10 @@ def test_imports_have_no_cycle():
     graph = {module: set(_parsed(module)[1]) & SOURCES.keys() - {module} for module in SOURCES}
     TopologicalSorter(graph).prepare()  # This raises CycleError, which names the cycle.
     assert "aisexec.totem.ring" in graph["aisexec.totem.stack"]
+
+
+def test_no_test_module_is_imported() -> None:
+    """What several tests use belongs in tests/harness, or in a support module beside them."""
+    importing = re.compile(r"^ *(?:from|import) tests\S*(?:\.| import .*\b)test_", re.M)
+    assert importing.search("from tests.sim.test_amf import started")
+    assert [path for path in (ROOT / "tests").rglob("*.py") if importing.search(path.read_text())] == []

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from tests.drop_in.test_lost_node import WRITER
+from tests.harness.shared.drop_in.lost_node import WRITER
+from tests.harness.shared.vm.drbd import Tail
 from tests.vm.database import WATCHDOG_TIMEOUT
 from tests.vm.machine import SHARED_DISK
 from tests.vm.manual import cluster_with_quorum_device, example, quorum_device, replaced
-from tests.vm.test_drbd import Tail
 
 SERVICE = f"""\
 service files {{

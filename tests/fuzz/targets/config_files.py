@@ -89,11 +89,17 @@ def _run(config: Effective) -> None:
 @cache
 def seeds() -> Sequence[bytes]:
     """Return the example files, files of older corosync versions, and a file with every key."""
-    from tests.unit.config import test_examples as test_config_examples
+    from tests.harness.shared.unit.config_examples import (
+        COROSYNC_1,
+        COROSYNC_1_UDPU,
+        COROSYNC_3_KNET,
+        CRM,
+        OPENAIS,
+        PCS,
+    )
 
     texts = [path.read_bytes() for path in sorted(ROOT.glob("etc/*.example*"))]
-    written = (value for value in vars(test_config_examples).values() if isinstance(value, str))
-    texts += [value.encode() for value in written if "{" in value]
+    texts += [text.encode() for text in (OPENAIS, COROSYNC_1, COROSYNC_1_UDPU, COROSYNC_3_KNET, PCS, CRM)]
     good = f"totem {{\nversion: 2\ntransport: udpu\n}}\n{addresses_list(3)}".encode()
     texts += [good, good + b"quorum {\nprovider: corosync_votequorum\ntwo_node: 1\n}\n", _every_key()]
     admitted = Step(ADMITTED, 0, b"uidgid {\n\tuid: root\n\tgid: 1000\n}\n")

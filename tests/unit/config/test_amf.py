@@ -10,26 +10,10 @@ from aisexec.config.amf.grammar import parse
 from aisexec.config.amf.load import amf_path
 from aisexec.config.problems import Problems
 from aisexec.config.types.cluster import ALL, Cluster, Kind, Redundancy
+from tests.harness.shared.unit.config_amf import NODES, QUORUM, cluster, wrong
 from tests.unit.config.support import configure, derived, messages, nodelist
 
-NODES = nodelist(
-    "nodeid:1 name:alpha ring0_addr:192.0.2.1",
-    "nodeid:2 name:beta ring0_addr:192.0.2.2",
-    "nodeid:3 name:gamma ring0_addr:192.0.2.3",
-)
-QUORUM = "quorum {\nprovider: corosync_votequorum\n}\n"
 TWO_NODE = QUORUM.replace("}", "two_node: 1\n}")
-
-
-def cluster(tmp_path: Path, text: str) -> Cluster:
-    (tmp_path / "amf.conf").write_text(text)
-    return derived(configure(tmp_path, rest=NODES + QUORUM)).amf
-
-
-def wrong(tmp_path: Path, text: str) -> list[str]:
-    (tmp_path / "amf.conf").write_text(text)
-    found = messages(configure(tmp_path, rest=NODES + QUORUM))
-    return [line.removeprefix(f"{tmp_path}/amf.conf:") for line in found]
 
 
 def test_a_service_in_five_lines(tmp_path: Path) -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from aisexec.config.types.canonical import key_of
-from tests.unit.config.test_amf import cluster, wrong
+from tests.harness.shared.unit.config_amf import cluster, wrong
 
 WEB = "service web {{\naddress = 192.0.2.9/24\nrun = /bin/true\n{}\n}}\n"
 ROUTERS = "service a {{\naddress = {}\n}}\nservice b {{\naddress = {}\n}}\n"

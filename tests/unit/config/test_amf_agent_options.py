@@ -12,8 +12,8 @@ from aisexec.config.effective import effective
 from aisexec.config.types.cluster import META, Kind
 from aisexec.services.failover.amf.drivers.ocf import action_timeout, with_agent_timeouts
 from aisexec.services.failover.amf.drivers.replicas import clone_variables
+from tests.harness.shared.unit.config_amf import NODES, QUORUM, cluster, wrong
 from tests.unit.config.support import configure, machine
-from tests.unit.config.test_amf import NODES, QUORUM, cluster, wrong
 
 DUMMY = "agent = ocf:heartbeat:Dummy"
 DRBD = "agent = ocf:linbit:drbd drbd_resource=r0"

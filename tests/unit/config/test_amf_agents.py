@@ -11,8 +11,8 @@ from aisexec.config.effective import effective
 from aisexec.config.machine import describe_resource
 from aisexec.services.base.programs import Ran
 from aisexec.services.failover.amf.drivers.ocf import describe_result, with_agent_timeouts
+from tests.harness.shared.unit.config_amf import NODES, QUORUM, cluster, wrong
 from tests.unit.config.support import configure, machine
-from tests.unit.config.test_amf import NODES, QUORUM, cluster, wrong
 
 DISK = "agent = ocf:heartbeat:Filesystem device=/dev/drbd0 directory='/srv/my data'"
 METADATA = """<?xml version="1.0"?>

@@ -2,22 +2,11 @@
 
 import pytest
 
-from aisexec.config.amf.grammar import parse
-from aisexec.config.amf.load import build_cluster
-from aisexec.config.model import Node
-from aisexec.config.problems import Problems
 from aisexec.config.types.disks import has_exclusive_disk, needs_disk_proof
 from aisexec.config.types.mount_units import MountKind, parse_mount_kinds
+from tests.harness.shared.unit.config_amf_disks import AGENT, built
 
-NODES = [Node(1, "192.0.2.1", "alpha"), Node(2, "192.0.2.2", "beta")]
-AGENT = "agent = ocf:heartbeat:Filesystem directory=/srv"
 REPLICA = "agent = ocf:heartbeat:pgsql\nstandby = all"
-
-
-def built(lines):
-    problems = Problems()
-    text = f"service files {{\n{lines}\nrun = /bin/true\n}}\n"
-    return build_cluster(parse(text.encode(), "amf.conf", problems), NODES, problems), problems
 
 
 @pytest.mark.parametrize(

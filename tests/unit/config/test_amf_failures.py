@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from aisexec.config.types.cluster import is_service_block
-from tests.unit.config.test_amf import cluster, wrong
+from tests.harness.shared.unit.config_amf import cluster, wrong
 
 WEB = "service web {{\nrun = /bin/true\n{}\n}}\n"
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.config.test_amf import cluster, wrong
+from tests.harness.shared.unit.config_amf import cluster, wrong
 
 DB = """
 service db {

@@ -13,7 +13,7 @@ from aisexec.config.machine import device_problem, started_at_boot, unit_problem
 from aisexec.config.problems import Problems
 from aisexec.config.types.cluster import Component, Kind, Recovery
 from aisexec.config.unit_directories import UnitDirectories
-from tests.unit.config.test_amf import cluster, wrong
+from tests.harness.shared.unit.config_amf import cluster, wrong
 
 RELEASED = """
 service web {

@@ -11,43 +11,15 @@ import pytest
 from aisexec.config.effective import effective
 from aisexec.config.gateway import gateway_from_cmap, read_gateway
 from aisexec.config.keys import configuration_keys
-from aisexec.config.load import load
 from aisexec.config.machine import read_problem
 from aisexec.config.problems import Problems
 from aisexec.icmap import ValueType
 from aisexec.node.rights import GATEWAY_KEYS
-from tests.unit.config.support import LO, address, all_messages, machine
+from tests.harness.shared.unit.config_gateway_settings import ALPHA, loaded_with
+from tests.unit.config.support import all_messages
 
-CLUSTER = """\
-totem {
-version: 2
-cluster_name: shop
-secauth: on
-}
-nodelist {
-node {
-nodeid: 1
-name: alpha
-ring0_addr: 192.0.2.1
-}
-node {
-nodeid: 7
-ring0_addr: 192.0.2.2
-}
-}
-"""
 TLS = "kv {\nlisten: https://0.0.0.0 http://[::1]:9\ntls_certificate: /a\ntls_key: /b\ntls_client_ca: /c\n}\n"
 PLAIN = "kv {\nlisten: http://127.0.0.1\n}\n"
-ALPHA = replace(
-    machine("alpha", (LO, address("eth0", "192.0.2.1/24"))),
-    read_key=lambda path: bytes(range(256)),
-    user_ids=lambda user: (900, 901),
-)
-
-
-def loaded_with(sections, directory):
-    (directory / "corosync.conf").write_text(CLUSTER + sections)
-    return load(str(directory / "corosync.conf"), {})
 
 
 @pytest.mark.parametrize("sections", ["", PLAIN, TLS + "rights {\nstore: 900, @0\n}\n"])

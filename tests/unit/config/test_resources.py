@@ -3,7 +3,7 @@
 import pytest
 
 from aisexec.config.types.resources import KEY_SIZE, UNKNOWN_KEY, resource_key, resource_label, unpack_key
-from tests.unit.config.test_amf_disks import AGENT, built
+from tests.harness.shared.unit.config_amf_disks import AGENT, built
 
 DISK = "mount = /dev/sdb /srv"
 

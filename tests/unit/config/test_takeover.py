@@ -9,19 +9,11 @@ import pytest
 from aisexec.config.explain import store_report, takeover_report
 from aisexec.config.load import Loaded
 from aisexec.main import main
-from tests.unit.config.support import addresses_list, configure, derived, messages, nodelist
+from tests.harness.shared.unit.config_takeover import FENCE, cluster, quorum
+from tests.unit.config.support import configure, derived, messages, nodelist
 
 NEEDS_PROOF = "every takeover from a lost node needs fencing or 'aisctl node confirm-off'"
 STORE = "kv {\nleader_key: /leader\n}\n"
-FENCE = "amf {\nfence: /bin/true\n}\n"
-
-
-def quorum(settings: str) -> str:
-    return f"quorum {{\nprovider: corosync_votequorum\n{settings}\n}}\n"
-
-
-def cluster(tmp_path: Path, nodes: int, settings: str, rest: str = "") -> Loaded:
-    return configure(tmp_path, rest=addresses_list(nodes) + quorum(settings) + rest)
 
 
 def report(loaded: Loaded) -> str:

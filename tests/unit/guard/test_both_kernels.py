@@ -44,11 +44,10 @@ from tests.conftest import variant
 from tests.drop_in import debian
 from tests.harness import abilities
 from tests.harness.cluster import prefix
-from tests.harness.disk import made_disk
+from tests.harness.shared.unit.guard_both_kernels import EACH_RELEASE, SHORT, release
+from tests.harness.shared.unit.guard_both_kernels import hardware as hardware
 from tests.unit.guard.kernels import NEVER, InContainer, InSandbox, OnFakeKernel
 
-SHORT = 0.2
-"""A timeout that a script wants to expire, in seconds."""
 MISSING = "missing cannot be started: No such file or directory"
 
 WITH_AND_WITHOUT_CGROUPS = pytest.mark.parametrize(
@@ -58,16 +57,6 @@ SYSTEMD = pytest.param("systemd", marks=[pytest.mark.tier("all"), pytest.mark.ti
 """The timeout includes creating the Debian tree."""
 WITH_SYSTEMD = pytest.mark.parametrize("machine", ["fake", SYSTEMD], indirect=True)
 BOTH_FAMILIES = pytest.mark.parametrize("address", ["10.77.0.100/24", variant("fd00:77::100/64")])
-EACH_RELEASE = pytest.mark.parametrize("cause", ["request", "lease", "crash"])
-
-
-@pytest.fixture(scope="module")
-def hardware(tmp_path_factory):
-    abilities.require("namespaces", "loop devices")
-    with made_disk(tmp_path_factory.mktemp("disk")) as disk, Network(prefix()) as network:
-        for number in (1, 2):
-            network.add_host(number).ip("address", "add", f"fd00:77::{number}/64", "dev", "eth0", "nodad")
-        yield disk, network
 
 
 @pytest.fixture(params=["fake", variant("real", tier="ci")])
@@ -104,18 +93,6 @@ def start(machine, *argv, component="web"):
 
 def stop(machine, component="web", timeout=NEVER):
     return machine.guard.call(Stop, component, timeout, answer=Stopped).problem
-
-
-def release(machine, cause, request):
-    """Let the guard release a component. `request` asks for that, and returns the problem."""
-    if cause == "request":
-        assert request() == ""
-    elif cause == "lease":
-        machine.expire()
-        machine.expect_clean()
-    else:
-        machine.crash()
-        machine.restart()
 
 
 # Processes.

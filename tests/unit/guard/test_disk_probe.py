@@ -11,10 +11,10 @@ import pytest
 from aisexec_guard.core.disk_reads import SLOW_READ_TIME
 from aisexec_guard.protocol import DiskProbed, ProbeDisk
 from tests.harness.sandbox import only_child
+from tests.harness.shared.unit.guard_both_kernels import hardware as hardware
+from tests.harness.shared.unit.guard_disk_release import ONLY_REAL, STEP, mount, stop
+from tests.harness.shared.unit.guard_disk_release import machine as machine
 from tests.unit.guard.kernels import NEVER
-from tests.unit.guard.test_both_kernels import hardware as hardware
-from tests.unit.guard.test_disk_release import ONLY_REAL, STEP, mount, stop
-from tests.unit.guard.test_disk_release import machine as machine
 
 pytestmark = [ONLY_REAL, pytest.mark.tier("ci")]
 

@@ -2,7 +2,6 @@
 
 import json
 import shutil
-from contextlib import ExitStack
 from math import inf
 from pathlib import Path
 from unittest.mock import Mock
@@ -18,45 +17,25 @@ from aisexec_guard.protocol import (
     KILLED_FOR_DISK,
     Busy,
     Lease,
-    Mount,
-    Mounted,
     Ran,
     Recalled,
     Run,
     Stop,
-    Stopped,
     StopPlan,
     Upgrade,
 )
 from aisexec_tools.sim.guard.driver import GUARD_PROGRAM
 from tests.conftest import variant
 from tests.harness.disk import is_free
-from tests.unit.guard.disks import COPIES, DATASET, POOL, FakeDisks, RealDisks
+from tests.harness.shared.unit.guard_both_kernels import EACH_RELEASE, SHORT, release
+from tests.harness.shared.unit.guard_both_kernels import hardware as hardware
+from tests.harness.shared.unit.guard_disk_release import ONLY_REAL, STEP, mount, stop, stopped
+from tests.harness.shared.unit.guard_disk_release import machine as machine
+from tests.unit.guard.disks import COPIES, DATASET, POOL, FakeDisks
 from tests.unit.guard.kernels import NEVER
-from tests.unit.guard.test_both_kernels import EACH_RELEASE, SHORT, release
-from tests.unit.guard.test_both_kernels import hardware as hardware
 
-STEP = "disk=files"
 EACH_MOUNTER = pytest.mark.parametrize("mounter", ["step", "Filesystem", "dataset", "ZFS"])
 BOTH_IN_CI = pytest.mark.parametrize("machine", ["fake", variant("real", tier="ci")], indirect=True)
-ONLY_REAL = pytest.mark.parametrize("machine", [variant("real", tier="ci")], indirect=True)
-
-
-@pytest.fixture(params=["fake", variant("real", tier="all")])
-def machine(request, tmp_path):
-    with ExitStack() as cleanup:
-        if request.param == "fake":
-            machine = FakeDisks()
-        else:
-            machine = RealDisks(tmp_path, *request.getfixturevalue("hardware"), cleanup)
-        machine.gets()
-        yield machine
-        machine.assert_silent()
-
-
-def mount(machine, source, directory, kind="", options="", step=STEP):
-    machine.guard.send(StopPlan(step, "files", int(step != STEP), [], 20.0))
-    return machine.guard.call(Mount, step, source, directory, kind, options, NEVER, answer=Mounted).problem
 
 
 def acquire(machine, mounter, **more):
@@ -71,17 +50,6 @@ def acquire(machine, mounter, **more):
         assert mount(machine, machine.disk, machine.place) == ""
     assert machine.state().mounts == (".",)
     assert machine.has_zfs() is (mounter in ("dataset", "ZFS"))
-
-
-def stopped(machine):
-    while isinstance(report := machine.guard.expect(Busy | Stopped), Busy):
-        pass
-    return report.problem
-
-
-def stop(machine, timeout=SHORT, step=STEP):
-    machine.guard.request(Stop, step, timeout)
-    return stopped(machine)
 
 
 @EACH_MOUNTER

@@ -15,8 +15,8 @@ from aisexec_guard.core.effects import Send
 from aisexec_guard.core.events import Connected, Disconnected, Tick
 from aisexec_guard.core.guard import Guard
 from aisexec_guard.kernel.executives import find_guard
+from tests.harness.shared.unit.host_programs import TIMEOUT, Service, shell
 from tests.harness.wait import wait_until
-from tests.unit.host.test_programs import TIMEOUT, Service, shell
 
 pytestmark = pytest.mark.tier("ci")
 

@@ -6,7 +6,7 @@ import pytest
 
 from aisexec.services.base.programs import RELEASE_WITHOUT_HANDOVER, Addressed
 from aisexec_guard.codec import encode
-from tests.unit.host.test_programs import Service
+from tests.harness.shared.unit.host_programs import Service
 
 pytestmark = pytest.mark.tier("ci")
 

@@ -2,7 +2,6 @@
 
 import os
 import signal
-import time
 import uuid
 from pathlib import Path
 
@@ -10,7 +9,6 @@ import gevent
 import pytest
 
 from aisexec.config.types.wrappers import KILL_UNIT, STOP_REPLICA, UNLESS_MISSING, without_wrappers
-from aisexec.host.programs import GuardedPrograms
 from aisexec.services.base.programs import (
     Addressed,
     Clean,
@@ -25,38 +23,11 @@ from aisexec.services.base.programs import (
 )
 from aisexec_guard.protocol import HUNG_BEFORE_EXEC, Start, StartTimeout
 from aisexec_tools.testing.cleanup import clean_up_node
+from tests.harness.shared.unit.host_programs import TIMEOUT, Service, shell
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import alive, processes_with
 
 pytestmark = pytest.mark.tier("test")
-
-TIMEOUT = 20
-
-
-class Service:
-    """Plays the role of a service that uses the guard, and records its events."""
-
-    def __init__(self, directory):
-        self.lines, self.events = [], []
-        self.programs = GuardedPrograms(str(directory), lambda priority, text: self.lines.append(text))
-        self.programs.connect(gevent.get_hub().loop, self.events.append)
-        self.first = self.next()
-        if isinstance(self.first, Clean):
-            self.renew(60)
-
-    def renew(self, seconds, **more):
-        self.programs.lease(time.monotonic() + seconds, **more)
-
-    def die(self):
-        """Disconnect, which looks to the guard like a killed executive."""
-        self.programs._disconnect()
-
-    def next(self):
-        """Wait for the next event and return it."""
-        with gevent.Timeout(TIMEOUT):
-            while not self.events:
-                gevent.sleep(0.005)
-        return self.events.pop(0)
 
 
 @pytest.fixture
@@ -65,10 +36,6 @@ def service(tmp_path):
     yield service
     service.programs.close()
     clean_up_node(tmp_path)
-
-
-def shell(script, **more):
-    return Command(("/bin/sh", "-c", script, *more.pop("words", ())), {"WHO": "web"}, **more)
 
 
 def test_guard_gets_the_timeout_before_each_start(service, monkeypatch):

@@ -8,20 +8,9 @@ from aisexec.journal import journal as module
 from aisexec.journal import limits
 from aisexec.journal.records import SECTOR
 from aisexec.journal.steps import Commit, DropSegments, NewSegment
+from tests.harness.shared.unit.journal_power_cuts import small as small
+from tests.harness.shared.unit.journal_power_cuts import state
 from tests.unit.journal.disk import Disk, Owner
-
-
-@pytest.fixture(autouse=True)
-def small(monkeypatch):
-    """Shrink the segments, so that a short test uses many."""
-    for name, size in (("SEGMENT_BYTES_MIN", 8192), ("COPY_BYTES_MAX", 2000), ("KEY_BYTES_MAX", 64)):
-        assert getattr(limits, name) > size
-        monkeypatch.setattr(module, name, size)
-    monkeypatch.setattr(module, "SEGMENT_BYTES_MAX", 16384)
-
-
-def state(values):
-    return {key: bytes(value) for key, value in values.items()}
 
 
 def test_commit_torn_at_any_byte_is_all_or_nothing():

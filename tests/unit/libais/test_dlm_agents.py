@@ -14,31 +14,9 @@ from aisexec_guard.launch import AGENTS_COMMANDS
 from libais.amf_admin import Entity, HaState, Operation, RefusedError, Row
 from libais.errors import CsError, CsException
 from libais.ocf import dlm, dlm_stonith
+from tests.harness.shared.unit.libais_dlm_agents import CONTROLD, STATUS
 from tests.harness.wait import wait_until
 
-# The first line cannot quote a space, so it names the real interpreter and not the link in the checkout.
-CONTROLD = """\
-#!{python} -IS
-import fcntl, os, signal
-file = open("{place}/pid", "w")
-ready, locked = os.pipe()
-if os.fork():
-    os.read(ready, 1)
-    os._exit(0)
-os.closerange(0, 3)
-fcntl.lockf(file, fcntl.LOCK_EX)
-signal.signal(signal.SIGTERM, lambda *_: os._exit(os.mkdir("{place}/left") or 0))
-signal.alarm(600)
-os.write(locked, b".")
-while True:
-    signal.pause()
-"""
-STATUS = """\
-cluster nodeid 1 quorate 1 ring seq 9 9
-daemon now 105 fence_pid 0 {}
-node 1 M add 98 rem 0 fail 0 fence 0 at 0 0
-node 2 {} add 98 rem 0 fail 0 fence 0 at 0 0
-"""
 COMPONENT = "safComp=dlm,safSu=alpha,safSg=locking,safApp=locking"
 
 

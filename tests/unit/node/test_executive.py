@@ -10,73 +10,19 @@ import pytest
 from aisexec.config.types.options import Reconfiguration
 from aisexec.icmap import Icmap, text, u8, u16, u32
 from aisexec.limits import CMAP_ITERATIONS_PER_CLIENT_MAX, LOG_INTERVAL
-from aisexec.node.effects import CloseClient, Events, ExecutiveEffect, LoggingKeysChanged, Respond
-from aisexec.node.executive import Executive, ExecutiveOptions
+from aisexec.node.effects import Events, LoggingKeysChanged, Respond
+from aisexec.node.executive import ExecutiveOptions
 from aisexec.services.base.messages import CFG_KILL_NODE, CfgKillNode, ExecHeader, Name, exec_id
 from aisexec.services.corosync.cpg.engine import Cpg
 from aisexec.totem.membership_report import CompletedChange
 from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX
-from aisexec.totem.types import Configuration, Log, RingId, Unicast
+from aisexec.totem.types import Configuration, Log, RingId
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import cpg
 from aisexec_ipc.layouts.cmap import KEY_REQUEST, VALUE_MAX, CmapRequest, KeyRequest
-from aisexec_ipc.layouts.headers import RESPONSE_HEADER
-from tests.harness.requests import Memory, fragment_request, join_request, mcast_request
+from tests.harness.requests import fragment_request, join_request, mcast_request
+from tests.harness.shared.unit.node_executive import SingleNode
 from tests.harness.simulated import FAST
-
-
-class SingleNode:
-    """One executive in a single-node ring. Frames that it sends to itself arrive at once."""
-
-    def __init__(self, **options: object) -> None:
-        self.executive = Executive(FAST, 1, 0, ExecutiveOptions(**options), Memory())  # type: ignore[arg-type]
-        self.now = 0.0
-        self.effects: list[ExecutiveEffect] = []
-
-    def start(self) -> SingleNode:
-        self.executive.start(self.now)
-        self.turn(until_ready=True)
-        return self
-
-    def turn(self, *, until_ready: bool = False) -> None:
-        """Run a few token rotations."""
-        for _ in range(60):
-            effects = self.executive.take_effects()
-            self.effects += effects
-            frames = [e.frame for e in effects if isinstance(e, Unicast)]
-            if frames:
-                self.executive.receive([(frame, "self") for frame in frames], self.now)
-            else:
-                due = self.executive.next_timer()
-                assert due is not None
-                self.now = max(self.now, due)
-                self.executive.handle_timer(self.now)
-            if until_ready and self.executive.ready:
-                break
-        assert self.executive.ready
-
-    def client(self, number: int = 1) -> int:
-        self.executive.client_opened(number, "cpg", 100 + number, 0, 0)
-        return number
-
-    def request(self, client: int, message: bytes) -> None:
-        self.executive.client_request(client, message, self.now)
-        self.effects += self.executive.take_effects()
-
-    def errors(self, client: int) -> list[int]:
-        return [
-            RESPONSE_HEADER.unpack(e.message).error
-            for e in self.effects
-            if isinstance(e, Respond) and e.client == client
-        ]
-
-    def closings(self, client: int) -> list[str]:
-        return [e.reason for e in self.effects if isinstance(e, CloseClient) and e.client == client]
-
-    def lines(self) -> list[str]:
-        self.effects += self.executive.take_effects()
-        return [e.text for e in self.effects if isinstance(e, Log)]
-
 
 # Admission of clients.
 

@@ -28,8 +28,8 @@ from tests.harness.requests import (
     join_request,
     mcast_request,
 )
+from tests.harness.shared.unit.evs_engine import groups_request, to_joined
 from tests.harness.simulated import FAST
-from tests.unit.services.data.evs.test_engine import groups_request, to_joined
 
 pytestmark = pytest.mark.tier("test")
 

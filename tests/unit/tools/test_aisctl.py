@@ -18,7 +18,7 @@ from aisexec_tools.aisctl.main import COMMANDS, main
 from aisexec_tools.common.health import HealthUnavailable
 from libais.amf_admin import Entity, Row
 from tests.harness.pages import PAGES, ROOT
-from tests.unit.tools.test_stored import OLD
+from tests.harness.shared.unit.tools_stored import OLD
 
 pytestmark = pytest.mark.tier("test")
 

@@ -8,13 +8,12 @@ import re
 
 import pytest
 
-from aisexec.config.types.cluster import EventKind, WebhookFormat
+from aisexec.config.types.cluster import EventKind
 from aisexec.services.failover.alerts.commands import Destination, Origin, alert_command
 from aisexec.services.failover.alerts.limits import EVENT_TEXT_MAX
 from aisexec.services.failover.alerts.messages import Event
 from aisexec_tools.aisctl.alert import _deliver
-from tests.harness.failover import described
-from tests.harness.pages import ROOT
+from tests.harness.shared.unit.tools_alert_formats import documented
 from tests.harness.webhook import serving
 
 pytestmark = pytest.mark.tier("test")
@@ -63,15 +62,6 @@ def ntfy(body, headers):
     assert headers["Content-Type"].startswith("text/plain")
     assert headers["Priority"] == "high"
     return body
-
-
-def documented(name, url):
-    """Return the alert of the manual's line for a service, with another server."""
-    page = (ROOT / "docs/operating/alerts.md").read_text()
-    (line,) = re.findall(rf"`(alert = {name}\+)https?://[^/]+(/\S+)`", page)
-    (alert,) = described(f"{url.join(line)}\nservice web {{\n run = /bin/web\n}}\n", 2).alerts
-    assert alert.format is WebhookFormat(name)
-    return alert
 
 
 def failure(text):

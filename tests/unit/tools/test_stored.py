@@ -23,11 +23,9 @@ from aisexec_ipc.kv_codec import pack_entry
 from aisexec_tools.common import stored
 from aisexec_tools.common.stored import items, read_backup
 from aisexec_tools.compat import state
+from tests.harness.shared.unit.tools_stored import OLD
 
 pytestmark = pytest.mark.tier("test")
-
-OLD = Path(__file__).parents[2] / "released" / "state-format-1"
-"""A backup that release 1.1.0 wrote on one of three nodes."""
 
 
 def test_the_first_format_is_readable() -> None:

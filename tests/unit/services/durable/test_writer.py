@@ -7,13 +7,9 @@ import pytest
 from aisexec.journal.journal import Journal
 from aisexec.services.durable.loader import record_of
 from aisexec.services.durable.states import NO_STATE, StateVersion
-from aisexec.services.durable.view_change import NO_NODES, View, ViewNumber
 from aisexec.services.durable.writer import COMPARE_STEPS, Record, Writer
+from tests.harness.shared.unit.durable_writer import view
 from tests.unit.journal.disk import Owner
-
-
-def view(ring_seq):
-    return View(ViewNumber(ring_seq, 0), frozenset({1, 2, 3}), NO_NODES, ())
 
 
 def test_journal_does_not_claim_the_position_of_an_abandoned_view():

@@ -14,40 +14,22 @@ from aisexec.totem.types import Configuration, RingId
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.evs import (
     EVS_DELIVER_EVENT,
-    EVS_GROUPS_REQUEST,
     EVS_GROUPS_RESPONSE,
     EVS_MCAST_GROUPS_REQUEST,
-    EVS_MCAST_JOINED_REQUEST,
     GROUP_SIZE,
     GROUPS_PER_MESSAGE_MAX,
     MESSAGE_MAX,
     EvsEvent,
-    EvsGroupsRequest,
     EvsMcastGroupsRequest,
-    EvsMcastJoinedRequest,
     EvsRequest,
     unpack_confchg,
     unpack_membership,
 )
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
+from tests.harness.shared.unit.evs_engine import groups_request, keys, to_joined
 from tests.unit.services.support import StageContext
 
 REGULAR = Configuration(False, (1, 2), (), (2,), RingId(1, 9))
-
-
-def keys(groups: Sequence[str]) -> bytes:
-    return b"".join(group.encode().ljust(GROUP_SIZE, b"\0") for group in groups)
-
-
-def groups_request(kind: EvsRequest, groups: Sequence[str]) -> bytes:
-    size = EVS_GROUPS_REQUEST.size + GROUP_SIZE * len(groups)
-    return EVS_GROUPS_REQUEST.pack(EvsGroupsRequest(kind, size, len(groups))) + keys(groups)
-
-
-def to_joined(message: bytes, guarantee: int = 2) -> bytes:
-    size = EVS_MCAST_JOINED_REQUEST.size + len(message)
-    request = EvsMcastJoinedRequest(EvsRequest.MCAST_JOINED, size, 0, guarantee, len(message))
-    return EVS_MCAST_JOINED_REQUEST.pack(request) + message
 
 
 def to_groups(groups: Sequence[str], message: bytes) -> bytes:

@@ -13,7 +13,8 @@ from aisexec.services.data.kv.persistence import Persistence
 from aisexec.services.durable.owner import IncompleteError
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Answer, Entry, Error, Event, Header
-from aisexec_ipc.kv_codec import CALL, Assembler, Reader, pack_call, pack_request
+from aisexec_ipc.kv_codec import CALL, Reader, pack_call, pack_request
+from tests.harness.shared.unit.kv_encodings import connected
 
 COMPARE = kv.Compare(b"k", kv.Target.VALUE, kv.Relation.LESS, -1, b"v", b"z")
 REQUESTS = [
@@ -28,19 +29,6 @@ HEADER = Header(1, 2, 3, 4)
 def test_request_survives_encoding(request_):
     decoded = Reader(pack_request(request_)).request()
     assert (type(decoded), decoded) == (type(request_), request_)
-
-
-def connected():
-    """Return a context, and the list to which it adds each client's complete answers."""
-    context, received, assemblers = Mock(nodeid=1), [], {}
-    context.queued_bytes.return_value = 0
-
-    def event(client, *parts):
-        if answer := assemblers.setdefault(client, Assembler()).feed(b"".join(parts)):
-            received.append((client, answer))
-
-    context.event = event
-    return context, received
 
 
 @pytest.mark.parametrize(

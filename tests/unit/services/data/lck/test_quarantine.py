@@ -19,8 +19,8 @@ from aisexec.totem.types import Configuration, RingId
 from aisexec_ipc.layouts import lck
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.lck import LckFlag, LckMode, LckNotice, LckRequest, LckStatus
+from tests.harness.shared.unit.lck_requests import SECOND, LockClient, Node, outcomes
 from tests.unit.services.data.lck.support import EX, PR, Locks
-from tests.unit.services.data.lck.test_requests import SECOND, LockClient, Node, outcomes
 
 AHEAD = 3600 * SECOND
 """How far the clock of node 2 is ahead, in nanoseconds."""

@@ -8,9 +8,9 @@ from aisexec.services.data.msg.records import load_queues
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.msg import MsgOpenFlag, MsgRequest
+from tests.harness.shared.unit.msg_persistence import Service, content, load
+from tests.harness.shared.unit.msg_work import Worker
 from tests.unit.services.data.msg.support import FakeClient, Node, Ring, send_request
-from tests.unit.services.data.msg.test_persistence import Service, content, load
-from tests.unit.services.data.msg.test_work import Worker
 
 pytestmark = pytest.mark.tier("test")
 

@@ -19,15 +19,15 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import msg_work as work
 from aisexec_ipc.layouts.msg import MsgAttributes, MsgRequest
 from aisexec_ipc.layouts.msg_work import WorkNotice, WorkOutcome, WorkRequest
-from tests.unit.services.data.msg import test_work
-from tests.unit.services.data.msg.support import Node, Ring, split
-from tests.unit.services.data.msg.test_persistence import Service, content
-from tests.unit.services.data.msg.test_work import cluster
+from tests.harness.shared.unit.msg_persistence import Service, content
+from tests.harness.shared.unit.msg_work import Worker as PlainWorker
+from tests.harness.shared.unit.msg_work import cluster
+from tests.unit.services.data.msg.support import Node, Ring, pack, split
 
 pytestmark = pytest.mark.tier("test")
 
 
-class Worker(test_work.Worker):
+class Worker(PlainWorker):
     def timed(self, request, seconds, body, number=0):
         self.ask(request, number, work.MILLISECONDS.pack(round(1000 * seconds)) + body)
         return self.result()
@@ -112,7 +112,7 @@ def test_nack_with_a_delay_is_answered_only_when_it_cannot_be_undone(is_left_out
     worker = Worker(nodes[0])
     worker.push(b"a")
     body = work.MILLISECONDS.pack(5000) + work.pack_tags([worker.take()[0][0]])
-    worker.send(test_work.pack(work.WORK_CALL_REQUEST, WorkRequest.POSTPONE, 1, 0, tail=body))
+    worker.send(pack(work.WORK_CALL_REQUEST, WorkRequest.POSTPONE, 1, 0, tail=body))
     ring.step()
     assert not worker.notices(WorkNotice.RESULT)
     if is_left_out:

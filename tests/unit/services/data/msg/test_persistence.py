@@ -10,54 +10,14 @@ import pytest
 from aisexec.journal.journal import Journal
 from aisexec.journal.steps import Commit
 from aisexec.services.base.serials import Key
-from aisexec.services.data.msg.items import MSG_STORED, MsgStored
 from aisexec.services.data.msg.limits import MSG_WRITTEN_MAX
 from aisexec.services.data.msg.persistence import Persistence
 from aisexec.services.data.msg.records import load_queues
 from aisexec.services.data.msg.table import Table
-from aisexec_ipc.layouts.msg import PRIORITIES, MsgAttributes, MsgMessage, MsgOpenFlag
+from aisexec_ipc.layouts.msg import PRIORITIES, MsgAttributes, MsgOpenFlag
+from tests.harness.shared.unit.msg_persistence import Service, content, load, stored
 
 pytestmark = pytest.mark.tier("test")
-
-
-class Service:
-    """A writable durable service whose journal is a dictionary."""
-
-    is_writable, stored, position, writes = True, 0, 0, 0
-
-    def __init__(self):
-        self.entries, self.journal = {}, self
-
-    def join(self, owner):
-        pass
-
-    def changed(self):
-        self.position += 1
-
-    def put(self, key, value):
-        self.entries[key] = bytes(value)
-        self.writes += 1
-
-    def delete(self, key):
-        del self.entries[key]
-        self.writes += 1
-
-
-def load(owner, entries):
-    def steps():
-        install = yield from owner.load(dict(entries))
-        install()
-
-    list(steps())
-
-
-def stored(serial):
-    data = b"message %d" % serial
-    return MSG_STORED.pack(MsgStored(0, 0, serial, 1, MsgMessage(0, 0, len(data), 0, 0), 0)) + data
-
-
-def content(queue):
-    return queue.name, queue.flags, [list(area.messages) for area in queue.areas]
 
 
 def new_queue(table, name, serial):

@@ -1,15 +1,10 @@
 """The direction of imports between AMF's layers."""
 
-import ast
-from functools import cache
-from pathlib import Path
 
 import pytest
 
-from aisexec.services.failover import amf
+from tests.harness.shared.unit.amf_layers import PREFIX, ROOT, imported_names
 
-ROOT = Path(amf.__file__).parent
-PREFIX = f"{amf.__name__}."
 SOURCES = sorted(ROOT.rglob("*.py"))
 
 BASE = {"model", "names", "limits", "messages"}
@@ -34,19 +29,6 @@ MAY_IMPORT = {
 }
 
 each_source = pytest.mark.parametrize("path", SOURCES, ids=lambda path: str(path.relative_to(ROOT)))
-
-
-@cache
-def imported_names(path):
-    """Return the dotted name of everything that a source file imports, also for type checking only."""
-    names = []
-    for node in ast.walk(ast.parse(path.read_text())):
-        if isinstance(node, ast.ImportFrom):
-            assert not node.level, "relative imports would escape this test"
-            names += [f"{node.module}.{alias.name}" for alias in node.names]
-        elif isinstance(node, ast.Import):
-            names += [alias.name for alias in node.names]
-    return tuple(names)
 
 
 @each_source

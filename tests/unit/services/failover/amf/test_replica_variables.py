@@ -11,7 +11,7 @@ from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec.services.failover.amf.table.records import ACTIVE, QUIESCED, STANDBY, Assignment
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.failover.amf.table.updates import put_attribute
-from tests.unit.config.test_amf import cluster
+from tests.harness.shared.unit.config_amf import cluster
 
 
 @pytest.fixture

@@ -1,0 +1,1 @@
+"""The setups and helpers that several test modules share, by the folder of those tests."""

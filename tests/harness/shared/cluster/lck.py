@@ -1,0 +1,41 @@
+"""What tests/cluster/test_lck.py shares with other tests."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from collections.abc import Callable
+from pathlib import Path
+
+from aisexec.config.types.lease_length import lease_length
+from libais import lck
+from tests.harness.inside import bound_to, inside
+from tests.harness.node import TIMEOUT, Node
+from tests.harness.wait import wait_until
+
+TOTEM = {"token": 1000, "token_coefficient": 0}
+LEASE = lease_length(1.0, 1.2)
+PROVIDER = {"provider": "corosync_votequorum"}
+COMMAND = Path(sys.executable).with_name("aisexec-lck")
+
+
+def wait_for(condition: Callable[[], bool]) -> None:
+    wait_until(condition, TIMEOUT, "a lock, or its loss")
+
+
+def connect(node: Node) -> lck.Handle:
+    with inside(node):
+        return bound_to(node, lck.Handle(retry_for=TIMEOUT))
+
+
+def waits(handle: lck.Handle) -> bool:
+    return any(taken.waits for taken in handle.taken())
+
+
+def run(node: Node, *arguments: str) -> subprocess.Popen[str]:
+    return subprocess.Popen(
+        ["ip", "netns", "exec", node.host.name, str(COMMAND), *arguments],
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+    )
