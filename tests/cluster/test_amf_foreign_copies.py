@@ -87,6 +87,8 @@ def test_address_on_the_standby_is_reported_unless_it_is_on_loopback(tmp_path):
         configure(cluster, f"address = {balanced}/24\n address = {address}/24")
         cluster.start()
         wait_for_log(cluster, 1, "db on node1: active")
+        # If the standby answered the announcements of the start, the active node would see a conflict first.
+        subprocess.run(standby.host.enter(["sysctl", "-qw", "net.ipv4.conf.all.arp_ignore=8"]), check=True)
         standby.host.ip("address", "add", f"{balanced}/32", "dev", "lo")
         standby.host.ip("address", "add", f"{address}/32", "dev", "eth0")
         wait_for_log(cluster, 2, "Found outside cluster control")
