@@ -25,7 +25,6 @@ from aisexec_ipc.ring_sizes import RingSizes
 from aisexec_ipc.waiting import Waiter, default_waiter
 from libais._common import send_check
 from libais._common.types import Dispatch
-from libais._common.waking import until_ready
 from libais.errors import (
     BadHandleError,
     LibraryError,
@@ -330,6 +329,8 @@ class ServiceHandle(Generic[E]):
     async def _readable(self, timeout: float | None) -> bool:
         """Wait in the event loop until there may be an event.  Return False after the timeout."""
         import asyncio
+
+        from libais._common.waking import until_ready  # imported late: it slows down short commands
 
         loop = asyncio.get_running_loop()
         ready: asyncio.Future[None] = loop.create_future()
