@@ -308,6 +308,9 @@ class Bench:
 
     def _idle_patroni(self) -> None:
         """Measure only once, because each version needs its package and two machines."""
+        if reason := systems.missing(PACEMAKER):  # both run in Debian machines
+            progress(f"{idle_patroni.NAME} is left out: {reason}")
+            return
         commits = {OURS: ""} if self._effort.alone else {PREVIOUS: released.PREVIOUS, OURS: ""}
         for kind, commit in commits.items():
             try:

@@ -74,7 +74,8 @@ def selected(effort: Effort, part: Part) -> dict[str, list[Workload]]:
     found: dict[str, list[Workload]] = {}
     for workload in WORKLOADS:
         if workload.part is part and effort.selects(part, workload.name):
-            previous = (PREVIOUS,) if workload in GRPC_WORKLOADS and not effort.alone else ()
+            is_grpc = any(workload.name == one.name for one in GRPC_WORKLOADS)
+            previous = (PREVIOUS,) if is_grpc and not effort.alone else ()
             for kind in (*workload.peers[:most], *previous, *effort.versions):
                 found.setdefault(kind, []).append(workload)
     return found

@@ -26,7 +26,7 @@ from aisexec_tools.bench.figures import (
 )
 from aisexec_tools.bench.profiling import by_function, by_package, parse_folded, summary
 from aisexec_tools.bench.wire import Mode, Report, Senders
-from tests.bench import hot_standby, plan, report, systems
+from tests.bench import hot_standby, library_rows, plan, report, systems
 from tests.bench.charts import picture
 from tests.bench.plan import BEFORE, OURS, STOCK, Goal, Part, points
 from tests.bench.ring import figures_of
@@ -110,7 +110,7 @@ class TestWire:
         assert f"BENCH_SIZE_MAX {wire.SIZE_MAX}u" in (SOURCES / "wire.h").read_text()
 
 
-AMF_PARTS = (Part.SERVICES, Part.UNITS, Part.DEPLOYMENT, Part.SESSIONS, Part.ADDRESSES)
+AMF_PARTS = (Part.SERVICES, Part.UNITS, Part.DEPLOYMENT, Part.SESSIONS, Part.ADDRESSES, Part.PATRONI)
 NO_RUNS = (*plan.PYTHON_PARTS, *AMF_PARTS, Part.COPIES, Part.FAILOVER, Part.IDLE, Part.MEMORY)
 
 
@@ -246,6 +246,19 @@ class TestReport:
         assert {row["name"] for row in stored["table"]} == {row.name for row in rows(measured)}
         assert Record(**stored["records"][0]) == measured.records[0]
         ElementTree.parse(tmp_path / "bench.svg")
+
+    def test_library_and_fixed_cost_rows_compare_the_right_figures(self) -> None:
+        put = "gRPC put, 1 call in flight"
+        calls = {"aset": 80.0, "aput": 100.0, "threads": 9.0, "get": 20.0, "aget": 30.0}
+        runs = [
+            (OURS, Part.LIBRARY, "asyncio calls", calls),
+            (plan.PREVIOUS, Part.STORE, put, {"rate": 100.0, "all_cpu": 400.0}),
+            *((OURS, Part.STORE, put, {"rate": rate, "all_cpu": 100.0}) for rate in (60.0, 100.0, 110.0)),
+        ]
+        measured = Measured([Record(1, kind, 3, part, name, 0, found) for kind, part, name, found in runs])
+        tables = library_rows.asyncio_rows, library_rows.fixed_cost_rows, library_rows.slowest_cluster_rows
+        found = [(row.ratio, row.verdict) for table in tables for row in table(measured)]
+        assert found == [(0.8, "yes"), (9, "no"), (1.5, "yes"), (0.25, "yes"), (0.6, "no")]
 
     def test_session_rows_compare_the_right_figures(self) -> None:
         event, writes = next(iter(hot_standby.EVENTS)), next(iter(hot_standby.WRITES))

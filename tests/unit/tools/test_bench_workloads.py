@@ -13,7 +13,19 @@ from aisexec_tools.bench.figures import BenchError
 from libais.errors import TryAgainError
 from tests.bench import check_perf, grpc_calls, pause, report, systems, workloads
 from tests.bench.__main__ import parse
-from tests.bench.plan import BEFORE, CHECKS, ETCD, NATS, OURS, PYTHON_PARTS, REDIS, SUMMARY, Effort, Part
+from tests.bench.plan import (
+    BEFORE,
+    CHECKS,
+    ETCD,
+    NATS,
+    OURS,
+    PREVIOUS,
+    PYTHON_PARTS,
+    REDIS,
+    SUMMARY,
+    Effort,
+    Part,
+)
 from tests.bench.rounds import Bench, Measured, Record
 
 pytestmark = pytest.mark.tier("test")
@@ -38,6 +50,7 @@ def started(monkeypatch):
 
     monkeypatch.setattr(systems, "missing", lambda kind: "")
     monkeypatch.setattr(systems, "start", start)
+    monkeypatch.setattr("tests.harness.released.optimised", lambda: None)
     replaced = [one._replace(measure=measure) for one in workloads.WORKLOADS]
     monkeypatch.setattr(workloads, "WORKLOADS", replaced)
     return kinds
@@ -62,7 +75,7 @@ def test_the_summary_selects_exactly_the_runs_of_its_targets():
         (["--named", "store, 1 client"], [ETCD, OURS], 2),
         (["--named", "a lock each, 16", "a queue, 1 sender"], [REDIS, OURS], 4),
         (["--named", "gateway", "--alone"], [OURS], 2),
-        (["--named", "gRPC"], [ETCD, OURS], 12),
+        (["--named", "gRPC"], [ETCD, PREVIOUS, OURS], 18),
         (["--only", "others"], [REDIS, NATS, OURS, ETCD], 24),
     ],
 )
