@@ -104,6 +104,7 @@ class Restricted:
         self.holds_events = engine.holds_events
         self.heads: Mapping[int, bytes] = {}
         self.on_disconnected = engine.on_disconnected
+        self.reached_limits = engine.reached_limits
 
 
 def restrict(
