@@ -18,6 +18,13 @@ from libais import cpg
 Member = tuple[int, int]
 """A node id and a process id."""
 
+printing = threading.Lock()
+
+
+def show(line: str) -> None:
+    with printing:  # otherwise the lines of the two threads can mix
+        print(line, flush=True)
+
 
 class Replica:
     """One copy of the table.  Only delivered messages change it, so all members do the same."""
@@ -72,7 +79,7 @@ class Replica:
             self.epoch, self.changes = self.offers[sender]["rank"]
             self.epoch += all(offer["quorum"] for offer in self.offers.values())
             self.is_ready = True
-            print(f"ready with {len(self.members)} members and {self.changes} changes", flush=True)
+            show(f"ready with {len(self.members)} members and {self.changes} changes")
 
     def winner(self) -> Member:
         """Return the member whose state survives: the last to have had quorum, with the most changes."""
@@ -83,7 +90,7 @@ class Replica:
             self.table[key] = value
             self.changes += 1
         if sender == self.me:
-            print(f"stored {key}" if self.is_ready else f"refused {key}: the group is changing", flush=True)
+            show(f"stored {key}" if self.is_ready else f"refused {key}: the group is changing")
 
 
 def main() -> None:
@@ -95,9 +102,9 @@ def main() -> None:
                 case ["set", key, value] if cluster.has_quorum(math.inf):
                     replica.send("set", key=key, value=value.strip())
                 case ["set", key, _]:
-                    print(f"refused {key}: this node has no quorum", flush=True)
+                    show(f"refused {key}: this node has no quorum")
                 case ["get", key]:
-                    print(f"{key} = {replica.table.get(key)}", flush=True)
+                    show(f"{key} = {replica.table.get(key)}")
 
 
 if __name__ == "__main__":
