@@ -11,7 +11,8 @@ import pytest
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
-from tests.harness.shared.cluster.aisctl import COMMAND, TIMEOUT, aisctl, ask
+from tests.harness.forking import AISCTL
+from tests.harness.shared.cluster.aisctl import TIMEOUT, aisctl, ask
 from tests.harness.wait import wait_until
 
 AMF = """
@@ -63,7 +64,7 @@ def test_an_operators_day(tmp_path: Path) -> None:
 
         assert "--yes" in ask(first, "node confirm-off node2", 64)["error"]
         assert "still a member" in ask(first, "node confirm-off node2 --yes", 1)["error"]
-        held = json.loads(aisctl(first, f"lock run job -- '{COMMAND}' lock --json"))["locks"]
+        held = json.loads(aisctl(first, f"lock run job -- '{AISCTL}' lock --json"))["locks"]
         assert [(one["name"], one["state"]) for one in held] == [("job", "held")]
         aisctl(first, "lock run job -- /nowhere/program", 127)
         assert ask(first, "queue") == {"queues": [], "groups": []}
@@ -71,7 +72,7 @@ def test_an_operators_day(tmp_path: Path) -> None:
 
         archive = tmp_path / "report.tar.gz"
         first.run(
-            ["env", f"COROSYNC_MAIN_CONFIG_FILE={first.configuration}", COMMAND, "report", archive], TIMEOUT
+            ["env", f"COROSYNC_MAIN_CONFIG_FILE={first.configuration}", AISCTL, "report", archive], TIMEOUT
         )
         with tarfile.open(archive) as tar:
             files = {Path(one.name).name: file.read() for one in tar if (file := tar.extractfile(one))}

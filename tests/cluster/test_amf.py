@@ -16,7 +16,7 @@ import pytest
 from tests.conftest import need
 from tests.harness.answers import Answer, active_nodes
 from tests.harness.fence import Fence
-from tests.harness.shared.cluster.amf import SERVICE, TAKEOVER, TIMEOUT, WebCluster, guard_of
+from tests.harness.shared.cluster.web_cluster import SERVICE, TAKEOVER, TIMEOUT, WebCluster, guard_of
 from tests.harness.stalls import bound
 from tests.harness.wait import wait_until
 

@@ -7,7 +7,7 @@ import pytest
 from tests.bench import virtual_ips
 from tests.bench.plan import OURS
 from tests.conftest import need
-from tests.harness.shared.cluster.amf_fitness import Pair, pair
+from tests.harness.shared.cluster.two_networks import Pair, pair
 
 __all__ = ["pair"]
 

@@ -19,7 +19,7 @@ from tests.harness.config_file import Settings
 from tests.harness.container_runtime import Runtime
 from tests.harness.node import AisexecNode
 from tests.harness.released import BUILD_TIMEOUT, OLD_GUARD, released
-from tests.harness.shared.cluster.amf import guard_of
+from tests.harness.shared.cluster.web_cluster import guard_of
 from tests.harness.wait import wait_until
 
 TIMEOUT = 60.0

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.harness.shared.cluster.amf_fitness import Pair
-from tests.harness.shared.cluster.amf_fitness import pair as pair
+from tests.harness.shared.cluster.two_networks import Pair
+from tests.harness.shared.cluster.two_networks import pair as pair
 from tests.harness.wait import wait_until
 
 

@@ -14,7 +14,7 @@ from aisexec.host.guard_files import name_of
 from aisexec_guard.kernel.drop_ins import UNIT_VARIABLE
 from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
-from tests.harness.shared.cluster.amf_fitness import TIMEOUT
+from tests.harness.shared.cluster.two_networks import TIMEOUT
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.tier("all")

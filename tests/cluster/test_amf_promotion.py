@@ -9,19 +9,23 @@ from pathlib import Path
 import pytest
 
 from tests.conftest import need
+from tests.harness.agents import STATEFUL_AGENT, STATEFUL_SERVICE
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.power import lose_power
 from tests.harness.service_cluster import ServiceCluster
-from tests.harness.shared.cluster.amf_promotion import AGENT, SERVICE, TIMEOUT
 from tests.harness.wait import wait_until
 
-pytestmark = pytest.mark.skipif(not AGENT.exists(), reason="needs the package pacemaker-resource-agents")
+TIMEOUT = 40.0
+
+pytestmark = pytest.mark.skipif(
+    not STATEFUL_AGENT.exists(), reason="needs the package pacemaker-resource-agents"
+)
 
 
 class ReplicaCluster(ServiceCluster):
     def __init__(self, directory: Path) -> None:
-        super().__init__(directory, SERVICE)
+        super().__init__(directory, STATEFUL_SERVICE)
 
     def file(self, nodeid: int, name: str) -> str:
         """Return the content of a file in the node's /run, or "" if it does not exist."""
@@ -80,7 +84,7 @@ def test_stale_replica_is_promoted_only_with_the_flag(tmp_path: Path) -> None:
     with Cluster("aa", tmp_path, Settings(totem={"token": 1000}, quorum={"two_node": 1})) as cluster:
         first, second = cluster.nodes.values()
         for node in (first, second):
-            (node.directory / "amf.conf").write_text(SERVICE)
+            (node.directory / "amf.conf").write_text(STATEFUL_SERVICE)
 
         def amf(*words: str) -> str:
             command = [sys.executable, "-m", "aisexec_tools.amf.command", *words]

@@ -10,7 +10,7 @@ from aisexec_ipc.addresses import CONTAINER_DIRECTORY, DIRECTORY_VARIABLE
 from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
 from tests.harness.node import ROOT, START_TIMEOUT, Node
-from tests.harness.shared.cluster.containers import AS_USER, USER
+from tests.harness.shared.cluster.users import AS_USER, USER
 
 MOUNTS = f"""
 set -e

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.conftest import need
-from tests.harness.shared.cluster.amf import TIMEOUT, WebCluster
+from tests.harness.shared.cluster.web_cluster import TIMEOUT, WebCluster
 from tests.harness.wait import wait_until
 
 RELOAD = f"{shlex.quote(sys.executable)} -m aisexec_tools.corosync.cfgtool -R 2>&1; echo status $?"

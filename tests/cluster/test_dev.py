@@ -18,7 +18,7 @@ from libais import msg
 from tests.conftest import NewCluster, need
 from tests.harness.node import ROOT, START_TIMEOUT
 from tests.harness.pages import blocks
-from tests.harness.shared.cluster.dev import AS_NOBODY
+from tests.harness.shared.cluster.users import AS_NOBODY
 
 pytestmark = pytest.mark.executed
 

@@ -11,8 +11,8 @@ from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.power import lose_power
-from tests.harness.shared.cluster.amf import TIMEOUT
-from tests.harness.shared.unit.libais_dlm_agents import CONTROLD, STATUS
+from tests.harness.shared.cluster.web_cluster import TIMEOUT
+from tests.harness.shared.unit.dlm_controld import CONTROLD, STATUS
 from tests.harness.wait import wait_until
 
 SERVICE = "service locking {\ncopies = all\nagent = ocf:aisexec:dlm\n}\n"

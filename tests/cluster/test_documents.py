@@ -15,7 +15,7 @@ from libais import linking
 from tests.conftest import NewCluster
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.pages import PAGES, Block, blocks
-from tests.harness.shared.cluster.documents import python
+from tests.harness.shared.cluster.manual_examples import python
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.tier("ci")

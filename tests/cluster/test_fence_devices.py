@@ -12,8 +12,8 @@ import pytest
 from tests.conftest import need
 from tests.harness.node import Node
 from tests.harness.shared.cluster.aisctl import aisctl
-from tests.harness.shared.cluster.amf import TIMEOUT, WebCluster
 from tests.harness.shared.cluster.fence_devices import AGENT, pair_with_one_device
+from tests.harness.shared.cluster.web_cluster import TIMEOUT, WebCluster
 from tests.harness.wait import wait_until
 
 DEVICES = {

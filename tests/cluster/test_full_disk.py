@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from tests.conftest import NewCluster
-from tests.harness.config_file import Settings
+from tests.harness.config_file import TOTEM, Settings
 from tests.harness.disk import made_disk
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.outage import CONFIGURATION, NAME, connect
-from tests.harness.shared.cluster.power_cut import TOTEM, state
+from tests.harness.shared.cluster.state_command import state
 from tests.harness.wait import wait_until
 
 # A node of another test would copy the mount into its namespace and keep the device busy.

@@ -11,7 +11,7 @@ from contextlib import chdir, closing
 import pytest
 
 from tests.harness.config_file import Settings
-from tests.harness.shared.cluster.containers import AS_USER, USER
+from tests.harness.shared.cluster.users import AS_USER, USER
 from tests.harness.wait import wait_until
 
 TIMEOUT = 60.0

@@ -11,7 +11,7 @@ import pytest
 
 from tests.conftest import need
 from tests.harness.fence import Fence
-from tests.harness.shared.cluster.amf import TIMEOUT, WebCluster
+from tests.harness.shared.cluster.web_cluster import TIMEOUT, WebCluster
 from tests.harness.wait import wait_until
 
 SLOW = """#!/bin/sh

@@ -12,7 +12,7 @@ import pytest
 from aisexec.config.types.lease_length import STOPPING, lease_length
 from aisexec.host.guard_files import name_of
 from tests.conftest import need
-from tests.harness.shared.cluster.amf import TIMEOUT, WebCluster
+from tests.harness.shared.cluster.web_cluster import TIMEOUT, WebCluster
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import processes_with
 

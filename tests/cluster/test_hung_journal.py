@@ -9,7 +9,7 @@ from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.disk import made_disk
 from tests.harness.outage import CONFIGURATION, NAME, connect, found
-from tests.harness.shared.cluster.power_cut import state
+from tests.harness.shared.cluster.state_command import state
 from tests.harness.shared.cluster.state_disk import TIMEOUT, frozen, status
 from tests.harness.wait import wait_until
 

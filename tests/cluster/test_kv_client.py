@@ -22,7 +22,7 @@ from aisexec_tools.testing import Cluster, dev_node, why_no_cluster
 from libais import kv
 from libais.connection import kv_watches
 from tests.harness.config_file import Settings
-from tests.harness.shared.cluster.dev import AS_NOBODY
+from tests.harness.shared.cluster.users import AS_NOBODY
 from tests.harness.wait import wait_until
 
 TIMEOUT = 60.0

@@ -7,7 +7,7 @@ from aisexec_ipc import kv
 from aisexec_tools.sim.cluster.clients import PROGRAMS
 from aisexec_tools.testing import dev_node
 from tests.harness.function_calls import function_calls
-from tests.harness.shared.sim.kv_two_servers import Servers, StoreClient
+from tests.harness.shared.sim.kv_servers import Servers, StoreClient
 
 pytestmark = pytest.mark.tier("ci")
 

@@ -19,10 +19,10 @@ from aisexec_tools.common.lck_job import JobRecord
 from libais import lck, linking
 from tests.conftest import NewCluster
 from tests.harness.cluster import Cluster
-from tests.harness.config_file import Settings
+from tests.harness.config_file import TOTEM, Settings
 from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT, Node
-from tests.harness.shared.cluster.lck import COMMAND, LEASE, PROVIDER, TOTEM, connect, run, wait_for, waits
+from tests.harness.shared.cluster.lck import COMMAND, LEASE, PROVIDER, connect, run, wait_for, waits
 from tests.harness.stalls import lower_bound
 from tests.harness.wait import POLL
 from tests.unit.guard.client import processes_with

@@ -22,11 +22,11 @@ from aisexec.config.types.lease_length import STOPPING
 from libais import lck
 from tests.conftest import variant
 from tests.harness import process
-from tests.harness.config_file import Settings
+from tests.harness.config_file import TOTEM, Settings
 from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT
 from tests.harness.released import released
-from tests.harness.shared.cluster.lck import LEASE, PROVIDER, TOTEM, connect, wait_for, waits
+from tests.harness.shared.cluster.lck import LEASE, PROVIDER, connect, wait_for, waits
 from tests.harness.wait import POLL
 
 MANUAL = Path(__file__).parents[2] / "docs/programming/locks.md"

@@ -13,7 +13,7 @@ import pytest
 from libais.limits import ANSWER_MARGIN
 from tests.harness.config_file import Settings
 from tests.harness.pages import blocks
-from tests.harness.shared.cluster.documents import python
+from tests.harness.shared.cluster.manual_examples import python
 from tests.harness.wait import wait_until
 
 TIMEOUT = 90.0

@@ -10,11 +10,10 @@ import pytest
 
 from libais.errors import TryAgainError
 from tests.conftest import NewCluster
-from tests.harness.config_file import Settings
+from tests.harness.config_file import TOTEM, Settings
 from tests.harness.node import TIMEOUT
 from tests.harness.outage import CONFIGURATION, NAME, Writer, check, connect
-from tests.harness.shared.cluster.power_cut import TOTEM, state
-from tests.harness.shared.cluster.stored_state import run
+from tests.harness.shared.cluster.state_command import run, state
 from tests.harness.wait import wait_until
 
 WRITTEN = 20

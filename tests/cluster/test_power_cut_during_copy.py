@@ -7,10 +7,10 @@ import pytest
 
 import libais
 from aisexec.host.state import JOURNAL_FOLDER
-from tests.harness.config_file import Settings
+from tests.harness.config_file import TOTEM, Settings
 from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT
-from tests.harness.shared.cluster.power_cut import TOTEM, state
+from tests.harness.shared.cluster.state_command import state
 from tests.harness.wait import wait_until
 
 AISCTL = Path(sys.executable).with_name("aisctl")

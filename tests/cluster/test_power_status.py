@@ -7,7 +7,7 @@ from contextlib import closing
 from pathlib import Path
 
 from tests.conftest import need
-from tests.harness.shared.cluster.amf import TIMEOUT, WebCluster
+from tests.harness.shared.cluster.web_cluster import TIMEOUT, WebCluster
 
 AGENT = """\
 #!/bin/sh

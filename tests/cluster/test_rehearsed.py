@@ -18,7 +18,7 @@ from aisexec_tools.sim.rehearsal.files import File, Files
 from aisexec_tools.sim.rehearsal.scenario import Durations, Scenario, Setting, perform
 from tests.conftest import need, variant
 from tests.harness.answers import longest_outage
-from tests.harness.shared.cluster.amf import PORT, VIRTUAL, WebCluster
+from tests.harness.shared.cluster.web_cluster import PORT, VIRTUAL, WebCluster
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.executed]
 

@@ -18,7 +18,7 @@ from libais import ckpt, kv, msg
 from tests.harness.full_store import served
 from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT, wait_until
-from tests.harness.shared.cluster.stored_state import run
+from tests.harness.shared.cluster.state_command import run
 from tests.released.stored import BACKUP, RELEASES, archive_of
 from tests.released.stored_client import LARGE, LEASE, TTL
 

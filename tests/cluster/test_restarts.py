@@ -13,7 +13,7 @@ import pytest
 from aisexec.config.types.lease_length import STOPPING, lease_length
 from tests.conftest import need, variant
 from tests.harness.node import RESTART_TOKEN, Node
-from tests.harness.shared.cluster.amf import TIMEOUT, WebCluster
+from tests.harness.shared.cluster.web_cluster import TIMEOUT, WebCluster
 from tests.harness.stalls import bound
 from tests.harness.wait import wait_until
 

@@ -11,8 +11,8 @@ import pytest
 from aisexec_tools.aisctl.init import TIMING
 from tests.conftest import need
 from tests.harness.fence import Fence
-from tests.harness.shared.cluster.amf import TIMEOUT, WebCluster
 from tests.harness.shared.cluster.lck import run
+from tests.harness.shared.cluster.web_cluster import TIMEOUT, WebCluster
 
 OUTAGE = 4.0
 SWITCH_REBOOT = 20.0

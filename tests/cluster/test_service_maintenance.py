@@ -10,7 +10,8 @@ import pytest
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
-from tests.harness.shared.cluster.aisctl import COMMAND, TIMEOUT, aisctl, ask
+from tests.harness.forking import AISCTL
+from tests.harness.shared.cluster.aisctl import TIMEOUT, aisctl, ask
 from tests.harness.wait import wait_until
 
 DUMMY = Path("/usr/lib/ocf/resource.d/heartbeat/Dummy")
@@ -46,7 +47,7 @@ def test_guard_stops_an_agent_that_its_owner_has_restarted(tmp_path: Path) -> No
         first.log.wait_for("db on node1: active", TIMEOUT)
         first.log.wait_for("clock on node1: active", TIMEOUT)
 
-        command = second.popen([COMMAND, "maintenance", "on", "--service", "db"], stderr=subprocess.PIPE)
+        command = second.popen([AISCTL, "maintenance", "on", "--service", "db"], stderr=subprocess.PIPE)
         shown, warning = command.communicate(timeout=TIMEOUT)
         assert shown == "Maintenance mode is on for db.\n"
         assert "start by hand are not covered" in warning

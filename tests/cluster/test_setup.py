@@ -20,7 +20,7 @@ from tests.conftest import need
 from tests.harness.answers import Observer
 from tests.harness.cluster import Cluster
 from tests.harness.node import Node
-from tests.harness.shared.cluster.amf import PORT, TIMEOUT, VIRTUAL, WEB
+from tests.harness.shared.cluster.web_cluster import PORT, TIMEOUT, VIRTUAL, WEB
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.timeout(300)

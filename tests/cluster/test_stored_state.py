@@ -12,7 +12,7 @@ from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
 from tests.harness.node import TIMEOUT
 from tests.harness.outage import CONFIGURATION, NAME, Writer, check, connect
-from tests.harness.shared.cluster.stored_state import run
+from tests.harness.shared.cluster.state_command import run
 from tests.harness.wait import wait_until
 
 

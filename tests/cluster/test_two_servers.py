@@ -18,7 +18,7 @@ import pytest
 from tests.conftest import need
 from tests.harness.fence import Fence
 from tests.harness.node import Node
-from tests.harness.shared.cluster.amf import TAKEOVER, TIMEOUT, WebCluster
+from tests.harness.shared.cluster.web_cluster import TAKEOVER, TIMEOUT, WebCluster
 from tests.harness.stalls import bound
 from tests.harness.wait import wait_until
 

@@ -5,19 +5,20 @@ import sys
 
 import pytest
 
+from tests.harness.agents import STATEFUL_AGENT, STATEFUL_SERVICE
 from tests.harness.config_file import Settings
 from tests.harness.node import RESTART_TOKEN
 from tests.harness.released import BUILD_TIMEOUT, released
-from tests.harness.shared.cluster.amf_promotion import AGENT, SERVICE, TIMEOUT
 from tests.harness.shared.cluster.upgrade import upgrade_node
 from tests.harness.wait import wait_until
 
+TIMEOUT = 40.0
 RELOAD = [sys.executable, "-m", "aisexec_tools.corosync.cfgtool", "-R"]
 
 pytestmark = [
     pytest.mark.tier("all"),
     pytest.mark.executed,
-    pytest.mark.skipif(not AGENT.exists(), reason="needs the package pacemaker-resource-agents"),
+    pytest.mark.skipif(not STATEFUL_AGENT.exists(), reason="needs the package pacemaker-resource-agents"),
 ]
 
 
@@ -29,7 +30,9 @@ def test_rename_during_the_upgrade_keeps_the_record(new_cluster):
 
     def write(name):
         for node in (first, second):
-            (node.directory / "amf.conf").write_text(SERVICE.replace("service db", f"service {name}"))
+            (node.directory / "amf.conf").write_text(
+                STATEFUL_SERVICE.replace("service db", f"service {name}")
+            )
 
     def await_record(primary):
         """Wait until both nodes have stored that both are current."""

@@ -13,7 +13,7 @@ from pathlib import Path
 from aisexec_tools.lab import Host, command
 from tests.harness.cluster import Cluster
 from tests.harness.node import Node
-from tests.harness.shared.cluster.amf import VIRTUAL
+from tests.harness.shared.cluster.web_cluster import VIRTUAL
 
 PROGRAMS = next(iter(sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True)), Path("/nowhere"))
 PSQL = str(PROGRAMS / "psql")

@@ -19,9 +19,8 @@ from aisexec.config.types.cluster import EventKind
 from aisexec.services.failover.alerts.commands import Destination, Origin
 from aisexec.services.failover.alerts.messages import Event
 from aisexec_tools.aisctl.alert import _deliver
-from tests.harness.shared.unit.tools_alert_formats import documented
 from tests.harness.wait import wait_until
-from tests.harness.webhook import serving
+from tests.harness.webhook import documented_alert, serving
 
 CONFIGURATION = """
 global: {resolve_timeout: 3s}
@@ -32,7 +31,7 @@ receivers: [{name: test, webhook_configs: [{url: "%s"}]}]
 
 class Alertmanager:
     def __init__(self, port: int, requests: list) -> None:
-        self.alert = documented("alertmanager", f"http://127.0.0.1:{port}")
+        self.alert = documented_alert("alertmanager", f"http://127.0.0.1:{port}")
         self._requests = requests
 
     def send(self, kind: str, service: str = "web", node: str = "beta", skew: int = 0) -> None:

@@ -20,7 +20,7 @@ from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
 from tests.harness.pages import ROOT, blocks
 from tests.harness.power import lose_power
-from tests.harness.shared.cluster.amf import TIMEOUT, VIRTUAL
+from tests.harness.shared.cluster.web_cluster import TIMEOUT, VIRTUAL
 from tests.harness.wait import wait_until
 
 FAILOVERS = int(os.environ.get("AISEXEC_FAILOVERS", "2"))

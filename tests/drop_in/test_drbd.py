@@ -21,7 +21,7 @@ from tests.harness.disk import made_disk
 from tests.harness.fence import Fence
 from tests.harness.node import ROOT
 from tests.harness.power import lose_power
-from tests.harness.shared.cluster.amf import TIMEOUT, VIRTUAL
+from tests.harness.shared.cluster.web_cluster import TIMEOUT, VIRTUAL
 
 AGENT = Path("/usr/lib/ocf/resource.d/linbit/drbd")
 

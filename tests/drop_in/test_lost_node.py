@@ -23,7 +23,7 @@ from tests.drop_in.deb import package_for
 from tests.drop_in.readers import Site
 from tests.harness.disk import is_free
 from tests.harness.reader import SUBNET
-from tests.harness.shared.drop_in.lost_node import NAMES, TIMEOUT, WRITER, install_and_init, see
+from tests.harness.shared.drop_in.shared_disk import NAMES, TIMEOUT, WRITER, install_and_init, see
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.timeout(1800)

@@ -24,7 +24,7 @@ from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
 from tests.harness.node import ROOT, Node
 from tests.harness.power import lose_power
-from tests.harness.shared.cluster.amf import VIRTUAL
+from tests.harness.shared.cluster.web_cluster import VIRTUAL
 from tests.harness.wait import wait_until
 
 AGENT = Path("/usr/lib/ocf/resource.d/heartbeat/pgsqlms")

@@ -23,7 +23,7 @@ from tests.drop_in.year.patroni_setups import TwoServers
 from tests.drop_in.year.recipe import ask
 from tests.drop_in.year.servers import PAIR
 from tests.harness.pages import ROOT
-from tests.harness.shared.drop_in.patroni_supervised import (
+from tests.harness.shared.drop_in.patroni_checks import (
     DETECTION,
     no_hang,
     outage,

@@ -11,7 +11,7 @@ from tests.drop_in.year.forecast import single_fault
 from tests.drop_in.year.patroni_recipe import PATRONICTL
 from tests.drop_in.year.patroni_setups import TwoServers
 from tests.drop_in.year.servers import PAIR
-from tests.harness.shared.drop_in.patroni_supervised import (
+from tests.harness.shared.drop_in.patroni_checks import (
     PLANNED_OUTAGE_MAX,
     outage,
     wait_for_primary,

@@ -15,7 +15,7 @@ from tests.drop_in.year.events import undisturbed
 from tests.drop_in.year.patroni_recipe import PatroniRecipe
 from tests.drop_in.year.recipe import AS_POSTGRES, PROGRAMS, ask
 from tests.drop_in.year.servers import OUTLETS, PAIR
-from tests.harness.shared.drop_in.patroni_supervised import (
+from tests.harness.shared.drop_in.patroni_checks import (
     DETECTION,
     PLANNED_OUTAGE_MAX,
     no_hang,

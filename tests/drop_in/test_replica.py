@@ -24,9 +24,9 @@ from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
 from tests.harness.node import ROOT, Node
 from tests.harness.power import lose_power
-from tests.harness.shared.cluster.amf import TIMEOUT
-from tests.harness.shared.cluster.stored_state import run as state
-from tests.harness.shared.drop_in.replica import (
+from tests.harness.shared.cluster.state_command import run as state
+from tests.harness.shared.cluster.web_cluster import TIMEOUT
+from tests.harness.shared.drop_in.postgresql import (
     FAILOVERS,
     RECIPE,
     REPLICA_MARKS,
@@ -35,7 +35,7 @@ from tests.harness.shared.drop_in.replica import (
     amf,
     primary_of,
 )
-from tests.harness.shared.drop_in.replica import directory as directory
+from tests.harness.shared.drop_in.postgresql import directory as directory
 from tests.harness.wait import wait_until
 
 pytestmark = REPLICA_MARKS

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from tests.drop_in.database import PROGRAMS, Writer
 from tests.harness.power import lose_power
-from tests.harness.shared.cluster.amf import TIMEOUT
-from tests.harness.shared.drop_in.replica import REPLICA_MARKS, Pair, amf, primary_of
-from tests.harness.shared.drop_in.replica import directory as directory
+from tests.harness.shared.cluster.web_cluster import TIMEOUT
+from tests.harness.shared.drop_in.postgresql import REPLICA_MARKS, Pair, amf, primary_of
+from tests.harness.shared.drop_in.postgresql import directory as directory
 from tests.harness.wait import wait_until
 
 pytestmark = REPLICA_MARKS

@@ -10,7 +10,7 @@ import pytest
 from tests.drop_in.cluster import DropInCluster
 from tests.drop_in.needs import missing
 from tests.drop_in.qdevice import ADDRESS, QuorumDevice
-from tests.harness.shared.cluster.amf_promotion import AGENT, SERVICE
+from tests.harness.agents import STATEFUL_AGENT, STATEFUL_SERVICE
 from tests.harness.wait import wait_until
 
 TIMEOUT = 60.0
@@ -21,13 +21,15 @@ def configure(cluster: DropInCluster) -> None:
     command = f"aisctl init --quorum-device {ADDRESS}"
     cluster.init(command, lambda text: text.replace("net {", "net {\ntls: off"))
     for node in cluster.nodes.values():
-        node.machine.path("etc/corosync/amf.conf").write_text(SERVICE)
+        node.machine.path("etc/corosync/amf.conf").write_text(STATEFUL_SERVICE)
 
 
 @pytest.mark.parametrize("standby", [1, 2])
 @pytest.mark.parametrize("fault", ["stop", "power", "cable"])
 def test_service_has_one_primary_after_losing_its_standby(tmp_path: Path, fault: str, standby: int) -> None:
-    if reason := missing("qdevice", "aa") or (not AGENT.exists() and "needs pacemaker-resource-agents"):
+    if reason := missing("qdevice", "aa") or (
+        not STATEFUL_AGENT.exists() and "needs pacemaker-resource-agents"
+    ):
         pytest.skip(reason)
     with DropInCluster("aa", tmp_path) as cluster:
         primary, device = 3 - standby, QuorumDevice(cluster, tmp_path)

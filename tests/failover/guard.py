@@ -18,7 +18,7 @@ from statistics import median
 from tests.drop_in.deb import package_for, released_package, this_release
 from tests.drop_in.readers import Site
 from tests.harness.reader import NUMBERS, SUBNET
-from tests.harness.shared.drop_in.lost_node import NAMES, TIMEOUT, install_and_init, see
+from tests.harness.shared.drop_in.shared_disk import NAMES, TIMEOUT, install_and_init, see
 from tests.harness.wait import wait_until
 
 KINDS = ("program", "unit", "address")

@@ -16,7 +16,7 @@ from tests.failover.pair import GROUP, VIRTUAL, Ours, Pacemakers, Pair
 from tests.failover.rows import SHORT, Row
 from tests.harness.answers import Answer
 from tests.harness.node import ROOT
-from tests.harness.shared.drop_in.replica import copied_recipe, examples
+from tests.harness.shared.drop_in.postgresql import copied_recipe, examples
 
 SIZE = 1 << 30
 """The size of each disk, in bytes."""

@@ -15,7 +15,7 @@ from aisexec_tools.aisctl.main import main as aisctl
 from aisexec_tools.gateway import access, command
 from tests.gateway.clients import GrpcClient, JsonClient
 from tests.gateway.servers import LOOPBACK, ROOT, TIMEOUT, gateway, port_of
-from tests.harness.shared.gateway.access import KEY, TLS_FILES, make_certificates, tls
+from tests.harness.shared.gateway.tls import KEY, TLS_FILES, make_certificates, tls
 
 NAMED, UNNAMED = 61001, 61002
 

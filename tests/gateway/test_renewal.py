@@ -16,8 +16,8 @@ from aisexec_tools.aisctl.main import main as aisctl
 from aisexec_tools.gateway import certificates
 from tests.gateway.clients import GrpcClient, JsonClient
 from tests.gateway.servers import TIMEOUT, gateway_process
-from tests.harness.shared.gateway.access import KEY, TLS_FILES, make_certificates, tls
-from tests.harness.shared.unit.config_gateway_settings import ALPHA, loaded_with
+from tests.harness.shared.gateway.tls import KEY, TLS_FILES, make_certificates, tls
+from tests.harness.shared.unit.config_gateway import ALPHA, loaded_with
 from tests.harness.wait import wait_until
 from tests.unit.config.support import all_messages
 

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import serialization
 
 from aisexec_tools.gateway import access, command
 from tests.gateway.servers import LOOPBACK, ROOT, TIMEOUT
-from tests.harness.shared.gateway.access import TLS_FILES, make_certificates
+from tests.harness.shared.gateway.tls import TLS_FILES, make_certificates
 
 
 @pytest.fixture(scope="module")

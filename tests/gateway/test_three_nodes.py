@@ -15,7 +15,7 @@ from tests.gateway.random_calls import b64
 from tests.gateway.servers import TIMEOUT
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
-from tests.harness.shared.gateway.access import TLS_FILES, tls
+from tests.harness.shared.gateway.tls import TLS_FILES, tls
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.tier("ci")

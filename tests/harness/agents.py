@@ -1,10 +1,21 @@
-"""Prepares the file systems that a test node's OCF agents see."""
+"""A service with Pacemaker's Stateful agent, and the file systems that a test node's OCF agents see."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
 from tests.harness.node import Node
+
+STATEFUL_AGENT = Path("/usr/lib/ocf/resource.d/pacemaker/Stateful")
+
+STATEFUL_SERVICE = """
+service db {
+    agent = ocf:pacemaker:Stateful state=/run/state envfile=/run/environment
+    every = 500ms
+    stop = 4s
+    standby = all
+}
+"""
 
 
 def before_daemon(node: Node, script: str) -> None:

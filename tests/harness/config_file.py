@@ -14,6 +14,9 @@ KNET_TOKEN = 3000
 """A token timeout in milliseconds with which knet links survive a stall. A link is down after a quarter of
 that timeout without an answer to a ping that is due, so 1000 is too short for knet."""
 
+TOTEM = {"token": 1000, "token_coefficient": 0}
+"""Totem settings with a token timeout of one second for any number of nodes."""
+
 
 @dataclass
 class Settings:

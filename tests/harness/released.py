@@ -35,6 +35,9 @@ BUILD_TIMEOUT = 1500.0
 OPTIMISED_VARIABLE = "AISEXEC_PREVIOUS"
 """Names a checkout of PREVIOUS in which `make libais` has run, to save building one."""
 
+OLD_BACKUP = ROOT / "tests/released/state-format-1"
+"""A backup that release 1.1.0 wrote on one of three nodes."""
+
 
 def optimised() -> Path:
     """Return a checkout of the previous release that is compiled as users compile it, for benchmarks."""

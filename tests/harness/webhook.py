@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import json
+import re
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
+
+from aisexec.config.types.cluster import WebhookFormat
+from tests.harness.failover import described
+from tests.harness.pages import ROOT
 
 
 class Webhook(ThreadingHTTPServer):
@@ -60,3 +65,12 @@ def serving() -> Iterator[Webhook]:
         finally:
             server.closing.set()
             server.shutdown()
+
+
+def documented_alert(name, url):
+    """Return the alert of the manual's line for a service, with another server."""
+    page = (ROOT / "docs/operating/alerts.md").read_text()
+    (line,) = re.findall(rf"`(alert = {name}\+)https?://[^/]+(/\S+)`", page)
+    (alert,) = described(f"{url.join(line)}\nservice web {{\n run = /bin/web\n}}\n", 2).alerts
+    assert alert.format is WebhookFormat(name)
+    return alert

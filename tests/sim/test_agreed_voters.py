@@ -12,8 +12,17 @@ from aisexec.services.durable.voters import VoterSet
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.decision import Claim
 from aisexec_ipc.votes import TieBreaker
-from tests.harness.shared.sim.changed_roles import expect_three_votes, ledger_of, play, runs_twice, without
-from tests.harness.shared.sim.outdated_knowledge import PROGRAM, STARTED, THREE, define
+from tests.harness.shared.sim.amf_plans import (
+    PROGRAM,
+    STARTED,
+    THREE,
+    define,
+    expect_three_votes,
+    play,
+    runs_twice,
+    without,
+)
+from tests.harness.shared.sim.nodes import ledger_of
 
 FIVE = "seed 1\nnodes 1 2 3 4 5\ntimeouts token=1.0 consensus=1.2\nquorum provider=1\nheal 30\n"
 STEPS = f"""{STARTED}0 start 4\n0 start 5\n4 leave 4\n4 leave 5

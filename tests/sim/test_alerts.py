@@ -14,7 +14,8 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.notifier import BEGINS, ENDS
 from tests.harness.failover import NAMES
-from tests.harness.shared.sim.alerts import ALERT, PAGER, WEB, records, sent, started
+from tests.harness.shared.sim.alerts import ALERT, PAGER, records, sent, started
+from tests.harness.shared.sim.configurations import WEB_WITH
 
 HOOKS = "".join(f"on_{state} = /bin/{state}\n" for state in ("active", "standby", "failed", "stopped"))
 QUIET = 6.0
@@ -47,7 +48,7 @@ def test_crash_and_return_are_each_reported_once():
 
 def test_alertmanager_is_told_what_is_well_at_the_start_and_of_recoveries_that_are_not_selected():
     conf = "alert a {\n webhook = alertmanager+http://h/\n events = service_failed\n}\n"
-    cluster = started(conf + "alert = slack+http://h/\n" + WEB % "")
+    cluster = started(conf + "alert = slack+http://h/\n" + WEB_WITH % "")
     cluster.pass_time(QUIET)
     assert ([one[1] for one in sent(cluster, "a")], sent(cluster)) == (["service_started"], [])
     for operation in (Operation.LOCK, Operation.UNLOCK):
@@ -58,7 +59,7 @@ def test_alertmanager_is_told_what_is_well_at_the_start_and_of_recoveries_that_a
 
 
 def test_partition_without_quorum_reports_only_that():
-    cluster = started("alert a {\n run = /bin/page\n events = node quorum service_moved\n}\n" + WEB % "")
+    cluster = started("alert a {\n run = /bin/page\n events = node quorum service_moved\n}\n" + WEB_WITH % "")
     cluster.partition([1], [2, 3])
     assert cluster.runs("web", "beta")
     cluster.pass_time(QUIET)
@@ -75,7 +76,7 @@ def test_partition_without_quorum_reports_only_that():
 
 @pytest.mark.tier("all")
 def test_fenced_node_and_clean_shutdown_are_told_apart():
-    conf = "alert a {\n run = /bin/page\n events = node\n}\n" + WEB % ""
+    conf = "alert a {\n run = /bin/page\n events = node\n}\n" + WEB_WITH % ""
     cluster = started(conf, 4, {"amf.fence": text("/usr/local/sbin/power-off")})
     cluster.node("alpha").power_off()
     cluster.pass_time(QUIET)
@@ -89,7 +90,7 @@ def test_fenced_node_and_clean_shutdown_are_told_apart():
 
 @pytest.mark.tier("all")
 def test_takeover_that_needs_an_operator_counts_as_a_failure():
-    conf = "alert a {\n run = /bin/page\n events = service_failed\n}\n" + WEB % ""
+    conf = "alert a {\n run = /bin/page\n events = service_failed\n}\n" + WEB_WITH % ""
     cluster = started(conf, 2, quorum=QuorumOptions(two_node=True))
     cluster.node("alpha").power_off()
     cluster.pass_time(QUIET)
@@ -121,7 +122,7 @@ def test_service_that_crashes_on_every_node_is_reported():
 
 @pytest.mark.parametrize("scope", ["cluster", "alpha"])
 def test_service_that_is_stopped_by_hand_in_maintenance_is_no_failure(scope):
-    cluster = started(PAGER + WEB % "")
+    cluster = started(PAGER + WEB_WITH % "")
     assert cluster.order(Operation.MAINTENANCE_ON, scope) == "OK"
     cluster.node("alpha").guard.kill("web")
     cluster.pass_time(TRANSITION_TIME + QUIET)
@@ -133,7 +134,7 @@ def test_service_that_is_stopped_by_hand_in_maintenance_is_no_failure(scope):
 
 @pytest.mark.parametrize("scope", ["cluster", "alpha"])
 def test_node_that_is_lost_in_maintenance_counts_as_a_failure_only_afterwards(scope):
-    cluster = started(PAGER + WEB % "")
+    cluster = started(PAGER + WEB_WITH % "")
     assert cluster.order(Operation.MAINTENANCE_ON, scope) == "OK"
     cluster.node("alpha").power_off()
     cluster.pass_time(TRANSITION_TIME + QUIET)
@@ -144,7 +145,7 @@ def test_node_that_is_lost_in_maintenance_counts_as_a_failure_only_afterwards(sc
 
 
 def test_maintenance_of_another_node_hides_no_failure():
-    cluster = started(PAGER + WEB % " nodes = alpha beta\n")
+    cluster = started(PAGER + WEB_WITH % " nodes = alpha beta\n")
     assert cluster.order(Operation.MAINTENANCE_ON, "beta") == "OK"
     cluster.node("alpha").guard.inject("fail", "web", 1000)
     cluster.node("alpha").guard.kill("web")
@@ -153,7 +154,9 @@ def test_maintenance_of_another_node_hides_no_failure():
 
 
 def test_event_is_repeated_with_its_id_if_the_sender_dies_or_loses_its_guard():
-    cluster = started("alert a {\n run = /bin/page\n events = service_stopped\n timeout = 1s\n}\n" + WEB % "")
+    cluster = started(
+        "alert a {\n run = /bin/page\n events = service_stopped\n timeout = 1s\n}\n" + WEB_WITH % ""
+    )
     assert cluster.order(Operation.LOCK, "web") == "OK"
     for count, fault in ((1, cluster.node("alpha").guard.kill_guard), (2, cluster.node("alpha").power_off)):
         assert cluster.wait(lambda count=count: len(sent(cluster, "a")) == count, QUIET)
@@ -168,7 +171,7 @@ def test_event_is_repeated_with_its_id_if_the_sender_dies_or_loses_its_guard():
 @pytest.mark.parametrize(("command", "failures"), [("/bin/page", 0), ("/bin/hang", 1)])
 def test_alert_that_times_out_in_a_pause_of_the_machines_is_repeated_once(command, failures):
     conf = f"alert a {{\n run = {command}\n events = service_stopped\n timeout = 1s\n}}\n"
-    cluster = started(conf + WEB % "")
+    cluster = started(conf + WEB_WITH % "")
     assert cluster.order(Operation.LOCK, "web") == "OK"
     assert cluster.wait(lambda: sent(cluster, "a"), QUIET)
     for node in cluster.nodes.values():
@@ -184,7 +187,9 @@ def test_alert_that_times_out_in_a_pause_of_the_machines_is_repeated_once(comman
 
 
 def test_alert_that_the_guard_has_lost_is_not_repeated_if_another_node_has_sent_it():
-    cluster = started("alert a {\n run = /bin/page\n events = service_stopped\n timeout = 9s\n}\n" + WEB % "")
+    cluster = started(
+        "alert a {\n run = /bin/page\n events = service_stopped\n timeout = 9s\n}\n" + WEB_WITH % ""
+    )
     assert cluster.order(Operation.LOCK, "web") == "OK"
     assert cluster.wait(lambda: sent(cluster, "a"), QUIET)
     cluster.node("alpha").guard.kill_guard()
@@ -198,7 +203,7 @@ def test_alert_that_the_guard_has_lost_is_not_repeated_if_another_node_has_sent_
 
 @pytest.mark.tier("all")
 def test_returning_node_leaves_an_alert_in_flight_to_its_sender():
-    cluster = started("alert a {\n run = /bin/hang\n events = node_left\n timeout = 8s\n}\n" + WEB % "")
+    cluster = started("alert a {\n run = /bin/hang\n events = node_left\n timeout = 8s\n}\n" + WEB_WITH % "")
     cluster.node("alpha").leave()
     assert cluster.wait(lambda: sent(cluster, "a"), QUIET)
     cluster.node("alpha").start()
@@ -217,8 +222,8 @@ def test_hanging_alerts_and_hooks_delay_nothing_and_their_queue_is_bounded(monke
         return cluster.now - began
 
     monkeypatch.setattr(deliveries, "ALERTS_QUEUED_MAX", 2)
-    cluster = started("alert = /bin/hang\n" + ALERT + WEB % "on_change = /bin/hang\n")
-    assert failover_time(cluster) < failover_time(started(WEB % "")) + 0.3
+    cluster = started("alert = /bin/hang\n" + ALERT + WEB_WITH % "on_change = /bin/hang\n")
+    assert failover_time(cluster) < failover_time(started(WEB_WITH % "")) + 0.3
     cluster.pass_time(QUIET)
     assert (len(sent(cluster, "alert-1")), len(sent(cluster, "alert-2"))) == (1, 4)
     assert sum("Alert alert-1 failed: 2 newer events" in line for line in cluster.log(1)) == 2
@@ -226,9 +231,9 @@ def test_hanging_alerts_and_hooks_delay_nothing_and_their_queue_is_bounded(monke
 
 @pytest.mark.tier("all")
 def test_reload_adds_alerts_and_hooks_without_a_restart_or_an_event():
-    cluster = started(WEB % "")
+    cluster = started(WEB_WITH % "")
     assert not any(message[2:4] == bytes([SERVICE, 0]) for message in cluster.history.messages)
-    cluster.reload(ALERT + WEB % HOOKS)
+    cluster.reload(ALERT + WEB_WITH % HOOKS)
     cluster.pass_time(QUIET)
     starts = [one for one in cluster.history.records if isinstance(one, Notified) and one.event == "runs"]
     assert (len(starts), sent(cluster), records(cluster, "hook=web")) == (1, [], [])
@@ -243,7 +248,7 @@ def test_reload_adds_alerts_and_hooks_without_a_restart_or_an_event():
 
 @pytest.mark.tier("test")
 def test_hooks_run_in_order_for_each_state():
-    cluster = started(WEB % (HOOKS + "on_change = /bin/any x\n"))
+    cluster = started(WEB_WITH % (HOOKS + "on_change = /bin/any x\n"))
     alpha = cluster.node("alpha")
     alpha.guard.inject("fail", "web", 1000)
     alpha.guard.kill("web")
@@ -266,7 +271,7 @@ def test_hooks_run_in_order_for_each_state():
 
 
 def test_node_that_is_cut_off_runs_its_stop_hook():
-    cluster = started(WEB % HOOKS)
+    cluster = started(WEB_WITH % HOOKS)
     cluster.partition([1], [2, 3])
     assert cluster.runs("web", "beta")
     cluster.heal()

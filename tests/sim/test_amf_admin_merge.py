@@ -17,7 +17,7 @@ from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.world import draw_world
 from tests.harness.failover import Failover, described
 from tests.harness.shared.sim.amf_two_servers import KEYS, on_beta, partition
-from tests.harness.shared.sim.common import DB, TWO
+from tests.harness.shared.sim.configurations import DB, TWO
 
 WEB = DB.replace("db", "web")
 

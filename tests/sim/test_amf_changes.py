@@ -10,8 +10,8 @@ from aisexec_guard.core.commands import StopCommand
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.agents import FIXED, METADATA, OLD_PARAMETERS, RELOADABLE
 from aisexec_tools.sim.cluster.history import Notified
-from tests.harness.shared.sim.amf_steps import EventLog
 from tests.harness.shared.sim.distribution import apply, make, write
+from tests.harness.shared.sim.records import EventLog
 
 MOUNT, ADDRESS = "mount = nas:/srv /srv nfs", "address = 192.0.2.10/24"
 AGENT, UNIT, WEB = "agent = ocf:sim:pg level=1 port=1", "unit = cache.service", "run = /bin/web"

@@ -7,8 +7,8 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.guard.processes import Process
 from tests.harness.failover import Failover, QuorumOptions
-from tests.harness.shared.sim.amf_held import without_quorum
-from tests.harness.shared.sim.common import FENCE, TWO
+from tests.harness.shared.sim.configurations import FENCE, TWO
+from tests.harness.shared.sim.fencing import without_quorum
 
 DB = "service db {\nmount = /dev/sdb /srv\nrun = /bin/db\n}\n"
 FOREVER = 3600.0

@@ -11,7 +11,7 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health
 from tests.harness.failover import NAMES, Failover
 from tests.harness.shared.sim.amf_disks import confirm_off, health, waits
-from tests.harness.shared.sim.common import FENCE
+from tests.harness.shared.sim.configurations import FENCE
 from tests.harness.shared.sim.distribution import apply, make, started, write
 
 DISK = "mount = /dev/sdb /srv"

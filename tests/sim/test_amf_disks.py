@@ -11,8 +11,9 @@ from aisexec_ipc.status.health import Health, Release
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.services.amf.fenced import device_keys
 from tests.harness.failover import NAMES, Failover
-from tests.harness.shared.sim.amf_disks import FILES, LONG, confirm_off, health, power_cycle, waits
-from tests.harness.shared.sim.common import FENCE, WEB
+from tests.harness.shared.sim.amf_disks import FILES, LONG, confirm_off, health, waits
+from tests.harness.shared.sim.clusters import power_cycle
+from tests.harness.shared.sim.configurations import FENCE, WEB
 
 WATCHDOG = {"amf.self_fence": text("yes"), "resources.watchdog_device": text("/dev/watchdog")}
 

@@ -10,17 +10,9 @@ from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
 from tests.conftest import variant
 from tests.harness.failover import NAMES
-from tests.harness.shared.sim.amf_edits import (
-    DEVICE,
-    UUID,
-    kernel,
-    order,
-    restart_daemon,
-    service,
-    slow_down,
-    started,
-)
-from tests.harness.shared.sim.common import FENCE
+from tests.harness.shared.sim.amf_edits import DEVICE, UUID, order, restart_daemon, slow_down, started
+from tests.harness.shared.sim.configurations import FENCE, service
+from tests.harness.shared.sim.nodes import kernel
 
 with_control = pytest.mark.parametrize("is_control", [False, variant(True)], ids=["case", "control"])
 

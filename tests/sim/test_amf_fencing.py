@@ -13,8 +13,10 @@ from aisexec_tools.sim.cluster.history import Ended
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import Failover
-from tests.harness.shared.sim.amf_fencing import AGENT, events, three, two
-from tests.harness.shared.sim.common import FENCE, TWO, WEB
+from tests.harness.shared.sim.clusters import three, two
+from tests.harness.shared.sim.configurations import FENCE, TWO, WEB
+from tests.harness.shared.sim.fencing import AGENT
+from tests.harness.shared.sim.records import events
 
 
 @pytest.mark.parametrize("keys", [FENCE, AGENT], ids=["command", "agent"])

@@ -10,7 +10,8 @@ from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.software import Software
 from aisexec_tools.sim.guard.network import Network
 from tests.harness.failover import NAMES, Failover
-from tests.harness.shared.sim.amf_fitness import software, starts
+from tests.harness.shared.sim.nodes import software
+from tests.harness.shared.sim.records import starts
 
 WEB = """
 service web {

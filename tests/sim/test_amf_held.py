@@ -11,15 +11,16 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.notifier import BEGINS
 from tests.harness.failover import Failover
-from tests.harness.shared.sim.amf_held import FENCE, events, without_quorum
-from tests.harness.shared.sim.common import TWO
+from tests.harness.shared.sim.configurations import TWO
+from tests.harness.shared.sim.fencing import LENIENT_FENCE, without_quorum
+from tests.harness.shared.sim.records import step_events
 
 WEB = "service web {\n run = /usr/sbin/nginx\n check = /bin/check\n every = 1s\n address = 192.0.2.10/24\n}\n"
 SLOW = "service slow {\n run = /bin/slow\n stop = 40s\n}\n"
 DB = "service db {\n agent = ocf:heartbeat:pgsql\n standby = all\n}\n"
 
 
-def pair(conf=WEB, keys=FENCE):
+def pair(conf=WEB, keys=LENIENT_FENCE):
     cluster = Failover(conf, 2, keys, quorum=TWO).start()
     assert cluster.runs("web", "alpha")
     cluster.pass_time(3)
@@ -35,7 +36,7 @@ def test_survivor_without_quorum_restarts_a_service_that_crashes():
     cluster.node("beta").start()
     cluster.pass_time(10)
     assert cluster.running("web") == cluster.running("web", "address") == ["alpha"]
-    assert events(cluster, since, "runs").count(("runs", "web", "program", 1)) == 1
+    assert step_events(cluster, since, "runs").count(("runs", "web", "program", 1)) == 1
 
 
 def test_survivor_without_quorum_checks_its_services():
@@ -43,7 +44,7 @@ def test_survivor_without_quorum_checks_its_services():
     since = len(cluster.history.records)
     cluster.node("alpha").guard.inject("ill", "web", 1.5)
     cluster.pass_time(10)
-    assert ("runs", "web", "program", 1) in events(cluster, since, "runs")
+    assert ("runs", "web", "program", 1) in step_events(cluster, since, "runs")
     assert cluster.running("web") == ["alpha"]
 
 
@@ -71,7 +72,7 @@ def test_daemon_that_is_back_late_restarts_nothing_without_a_term(is_cut_off):
     cluster.pass_time(HANDOVER_TIMEOUT)
     cluster.node("alpha").guard.restart("kill")
     cluster.pass_time(5)
-    assert not events(cluster, since, "runs", "ended")
+    assert not step_events(cluster, since, "runs", "ended")
 
 
 @pytest.mark.tier("all")
@@ -101,7 +102,7 @@ def test_restart_limits_apply_without_quorum():
     assert not cluster.running("web", "address")
     since = len(cluster.history.records)
     cluster.pass_time(60)
-    assert not events(cluster, since, "runs"), "the node has released the service"
+    assert not step_events(cluster, since, "runs"), "the node has released the service"
     assert cluster.order(Operation.GONE, "beta") == "OK"
     assert cluster.runs("web", "alpha")
 
@@ -142,7 +143,7 @@ def test_dependent_service_is_restarted_in_order_without_quorum():
         runner.reconcile()
         cluster.node("alpha").carry_out()
         cluster.pass_time(1.5)
-    seen = [one[:3] for one in events(cluster, since, "runs", "ended")]
+    seen = [one[:3] for one in step_events(cluster, since, "runs", "ended")]
     assert seen.index(("ended", "web", "program")) < seen.index(("ended", "files", "mount"))
     assert seen[-1][:2] == ("runs", "web")
     assert cluster.running("web") == cluster.running("files") == ["alpha"]
@@ -150,13 +151,13 @@ def test_dependent_service_is_restarted_in_order_without_quorum():
 
 def test_primary_is_not_promoted_again_without_a_term():
     cluster = without_quorum(pair(WEB + DB))
-    assert events(cluster, 0, "promoted")[-1] == ("promoted", "db", "pgsql", 1)
+    assert step_events(cluster, 0, "promoted")[-1] == ("promoted", "db", "pgsql", 1)
     since = len(cluster.history.records)
     cluster.node("alpha").guard.kill("db")
     cluster.pass_time(60)
-    assert not events(cluster, since, "runs", "promoted")
+    assert not step_events(cluster, since, "runs", "promoted")
     assert cluster.order(Operation.GONE, "beta") == "OK"
-    assert cluster.wait(lambda: events(cluster, since, "promoted"), 30.0)
+    assert cluster.wait(lambda: step_events(cluster, since, "promoted"), 30.0)
 
 
 def service_alerts(cluster, since):
@@ -212,7 +213,7 @@ def test_shutdown_hands_over_a_primary():
     since = len(cluster.history.records)
     shut_down(cluster, 25)
     cluster.pass_time(2)
-    assert events(cluster, since, "promoted", "demoted") == [
+    assert step_events(cluster, since, "promoted", "demoted") == [
         ("demoted", "db", "pgsql", 1),
         ("promoted", "db", "pgsql", 2),
     ]
@@ -226,7 +227,7 @@ def test_shutdown_continues_if_the_ring_changes():
     since = len(cluster.history.records)
     cluster.node("gamma").guard.restart("kill")
     assert cluster.runs("slow", "beta", within=25.0)
-    assert events(cluster, since, "runs") == [("runs", "slow", "program", 2)]
+    assert step_events(cluster, since, "runs") == [("runs", "slow", "program", 2)]
 
 
 def test_shutdown_does_not_wait_for_ever_for_a_dependent_on_another_node():

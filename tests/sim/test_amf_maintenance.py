@@ -7,8 +7,8 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.layouts.sa import pack_name
 from aisexec_tools.sim.programs.program import Pending
 from tests.harness.failover import Failover
-from tests.harness.shared.sim.amf_fencing import events
-from tests.harness.shared.sim.common import WEB
+from tests.harness.shared.sim.configurations import WEB
+from tests.harness.shared.sim.records import events
 from tests.harness.simulated import Client
 
 MOMENTS = [step * 0.0003 for step in range(16)]

@@ -6,8 +6,9 @@ from aisexec.services.failover.amf.cluster.disk_record import DISKS_FILE
 from aisexec.services.failover.amf.limits import PROBE_INTERVAL
 from aisexec_ipc.status.health import Health
 from tests.harness.failover import NAMES, Failover
-from tests.harness.shared.sim.amf_disks import confirm_off, health, power_cycle
-from tests.harness.shared.sim.common import FENCE, WEB
+from tests.harness.shared.sim.amf_disks import confirm_off, health
+from tests.harness.shared.sim.clusters import power_cycle
+from tests.harness.shared.sim.configurations import FENCE, WEB
 
 FILES = "service files {\n unit = srv.mount\n stop = 1s\n run = /bin/program\n}\n"
 DISK, NFS, UNKNOWN = "/dev/sdb", "nas:/srv", ""

@@ -12,7 +12,7 @@ from aisexec_guard.protocol import UNKNOWN_STATUS
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health
 from tests.harness.failover import Failover
-from tests.harness.shared.sim.common import FENCE
+from tests.harness.shared.sim.configurations import FENCE
 
 DB = "service db {\nmount = /dev/sdb /srv\nrun = /bin/db\n}\n"
 USERS = "/srv is used by bash (process 7)"

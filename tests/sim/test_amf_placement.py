@@ -10,7 +10,7 @@ from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Admin, Entity, HaState, Operation
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import NAMES, Failover, described
-from tests.harness.shared.sim.amf_placement import conf
+from tests.harness.shared.sim.configurations import conf
 
 
 def changes(cluster, *services):

@@ -12,7 +12,7 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.services.amf.program import AmfProgram
 from tests.harness.failover import NAMES, Failover
 from tests.harness.shared.sim.amf_promotion import DB, events, promoted, scores, set_score
-from tests.harness.shared.sim.common import FENCE, TWO
+from tests.harness.shared.sim.configurations import FENCE, TWO
 
 
 @pytest.fixture

@@ -7,9 +7,9 @@ from aisexec.services.failover.amf.engine import Amf
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover, described
-from tests.harness.shared.sim.amf_reports import ADDED, service
+from tests.harness.shared.sim.configurations import ADDED, pair_service
 
-WEB = service("web", "run = /bin/web", "failback = yes")
+WEB = pair_service("web", "run = /bin/web", "failback = yes")
 FAIL_OVER = 3
 
 

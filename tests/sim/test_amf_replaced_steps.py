@@ -4,8 +4,8 @@ import pytest
 
 from aisexec_ipc.layouts.amf import Operation
 from tests.conftest import variant
-from tests.harness.shared.sim.amf_edits import order, service, slow_down, started
-from tests.harness.shared.sim.common import FENCE
+from tests.harness.shared.sim.amf_edits import order, slow_down, started
+from tests.harness.shared.sim.configurations import FENCE, service
 
 OLD = service("old", "run = /bin/server", "stop = /bin/stop-server")
 AGENT = service("old", "agent = ocf:sim:Database")

@@ -4,9 +4,8 @@ from math import inf
 
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import NAMES, Failover
-from tests.harness.shared.sim.amf_promotion import DB, promoted
-from tests.harness.shared.sim.amf_replica_disks import primary_of
-from tests.harness.shared.sim.common import FENCE, TWO
+from tests.harness.shared.sim.amf_promotion import DB, primary_of, promoted
+from tests.harness.shared.sim.configurations import FENCE, TWO
 
 NO_DISK = "cannot store a promotion"
 

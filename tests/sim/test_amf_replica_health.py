@@ -13,7 +13,7 @@ from aisexec_tools.sim.cluster.agents import PROMOTED
 from aisexec_tools.sim.cluster.software import Software
 from tests.harness.failover import NAMES
 from tests.harness.shared.sim.amf_promotion import DB, events, set_score
-from tests.harness.shared.sim.amf_stale_replicas import Database
+from tests.harness.shared.sim.replicated_database import Database
 
 
 @pytest.fixture

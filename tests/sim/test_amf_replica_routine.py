@@ -10,7 +10,7 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.advice import Fact
 from aisexec_tools.sim.cluster.software import Software
 from tests.harness.shared.sim.amf_promotion import DB
-from tests.harness.shared.sim.amf_stale_replicas import SETTLING, Database, RowsLostError
+from tests.harness.shared.sim.replicated_database import SETTLING, Database, RowsLostError
 
 NOW = 1_800_000_000 * 10**9
 FOLLOWING = DB.replace("standby = all", "standby = all\n prepare = /bin/follow\n start = 60s")

@@ -14,12 +14,12 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.software import Software
 from tests.harness.failover import NAMES, Failover
-from tests.harness.shared.sim.amf_reports import ADDED, service
+from tests.harness.shared.sim.configurations import ADDED, pair_service
 
-DB = service("db", "agent = ocf:heartbeat:pgsql", "standby = all", "timeouts = notify=60s")
-WEB = service("web", "run = /bin/web", "failback = yes")
-MAIL = service("mail", "run = /bin/mail")
-SLOW = service("slow", "run = /bin/slow", "stop = 40s")
+DB = pair_service("db", "agent = ocf:heartbeat:pgsql", "standby = all", "timeouts = notify=60s")
+WEB = pair_service("web", "run = /bin/web", "failback = yes")
+MAIL = pair_service("mail", "run = /bin/mail")
+SLOW = pair_service("slow", "run = /bin/slow", "stop = 40s")
 NOTIFY_TIME = 0.2
 
 
@@ -204,8 +204,8 @@ def test_transition_survives_a_disturbance(transition, disturbance, nodes, step)
 
 @pytest.mark.parametrize("reloader", [*NAMES[:2], pytest.param(None, id="new ring")])
 def test_service_does_not_fail_back_to_a_node_that_is_shutting_down(reloader):
-    web = service("web", "run = /bin/web", "failback = yes", nodes="gamma beta")
-    conf = web + service("slow", "run = /bin/slow", "stop = 40s", nodes="gamma beta")
+    web = pair_service("web", "run = /bin/web", "failback = yes", nodes="gamma beta")
+    conf = web + pair_service("slow", "run = /bin/slow", "stop = 40s", nodes="gamma beta")
     cluster = Failover(conf).start()
     assert cluster.runs("slow", "gamma")
     assert cluster.runs("web", "gamma")

@@ -8,9 +8,10 @@ import pytest
 
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover, described
-from tests.harness.shared.sim.amf_held import FENCE, events, without_quorum
 from tests.harness.shared.sim.amf_promotion import promoted
-from tests.harness.shared.sim.common import TWO
+from tests.harness.shared.sim.configurations import TWO
+from tests.harness.shared.sim.fencing import LENIENT_FENCE, without_quorum
+from tests.harness.shared.sim.records import step_events
 
 PROGRAM = "run = /bin/program"
 REPLICAS = "agent = ocf:heartbeat:pgsql\n standby = all"
@@ -31,7 +32,7 @@ class Watched(Failover):
     """A running cluster that reports the starts and stops since its start."""
 
     def __init__(self, conf=DB + NEAR + FAR, nodes=2):
-        super().__init__(conf, nodes, **({"keys": FENCE, "quorum": TWO} if nodes == 2 else {}))
+        super().__init__(conf, nodes, **({"keys": LENIENT_FENCE, "quorum": TWO} if nodes == 2 else {}))
         self.start().pass_time(4)
         self.since = len(self.history.records)
 
@@ -40,7 +41,7 @@ class Watched(Failover):
 
     def changes(self, seconds=3):
         self.pass_time(seconds)
-        return [f"{name} {event}" for event, name, _, _ in events(self, self.since, "runs", "ended")]
+        return [f"{name} {event}" for event, name, _, _ in step_events(self, self.since, "runs", "ended")]
 
     def starts(self, seconds=3):
         return Counter(change.split()[0] for change in self.changes(seconds) if change.endswith("runs"))
@@ -112,7 +113,7 @@ def test_dependent_with_replicas_gets_a_primary_again(nodes):
     cluster = Watched(DB + service("app", nodes, "db", REPLICAS))
     cluster.crash()
     cluster.assert_started_after_db("app")
-    roles = events(cluster, cluster.since, "promoted", "demoted")
+    roles = step_events(cluster, cluster.since, "promoted", "demoted")
     assert [role for role, *_ in roles] == ["demoted", "promoted"]
     assert len(cluster.running("app", "pgsql")) == 2
 
@@ -206,4 +207,4 @@ def test_option_is_accepted_beside_the_previous_release_and_restarts_nothing():
     cluster.reload(DB + FAR)
     cluster.pass_time(3)
     assert cluster.engine().table.cluster.groups[1].restarts_with == (0,)
-    assert not events(cluster, since, "runs", "ended")
+    assert not step_events(cluster, since, "runs", "ended")

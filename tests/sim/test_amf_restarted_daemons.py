@@ -5,8 +5,9 @@ import pytest
 from aisexec_ipc.layouts.amf import Operation
 from tests.conftest import variant
 from tests.harness.failover import NAMES, Failover
-from tests.harness.shared.sim.amf_disks import confirm_off, power_cycle
-from tests.harness.shared.sim.amf_restarted_daemons import service
+from tests.harness.shared.sim.amf_disks import confirm_off
+from tests.harness.shared.sim.clusters import power_cycle
+from tests.harness.shared.sim.configurations import service_on
 
 MOUNT = "mount = /dev/sdb /srv"
 
@@ -30,13 +31,13 @@ def restart(cluster, *names, how="upgrade", note="whole"):
 
 def with_leftover_disk(added):
     """Maintenance keeps a removed mount on alpha. The service web has had a disk of its own all along."""
-    web = service("web", "gamma beta", "mount = /dev/sdc /web")
-    cluster = Failover(service("a", "alpha", MOUNT) + service("b", "beta") + web, 3).start()
+    web = service_on("web", "gamma beta", "mount = /dev/sdc /web")
+    cluster = Failover(service_on("a", "alpha", MOUNT) + service_on("b", "beta") + web, 3).start()
     assert cluster.runs("web", "gamma")
     cluster.pass_time(2)
     assert cluster.order(Operation.LOCK, "web") == "OK"
     assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
-    conf = service("a", "alpha") + service("b", "beta", added) + web
+    conf = service_on("a", "alpha") + service_on("b", "beta", added) + web
     cluster.reload(conf)
     cluster.pass_time(2)
     return cluster, conf
@@ -50,7 +51,7 @@ def test_unrelated_steps_start_after_all_daemons_have_restarted(how):
         cluster.pass_time(8)
     assert cluster.order(Operation.UNLOCK, "web") == "OK"
     assert cluster.runs("web", "gamma"), cluster.why("web")
-    cluster.reload(conf + service("new", "beta"))
+    cluster.reload(conf + service_on("new", "beta"))
     assert cluster.runs("new", "beta"), cluster.why("new")
     assert mounted_on(cluster) == ["alpha"]
 
@@ -67,22 +68,22 @@ def test_moved_disk_waits_after_all_daemons_have_restarted(note):
 
 
 def test_note_has_the_new_resource_of_a_changed_step():
-    cluster = Failover(service("a", "alpha", "mount = /dev/sdc /srv"), 3).start()
+    cluster = Failover(service_on("a", "alpha", "mount = /dev/sdc /srv"), 3).start()
     assert cluster.runs("a", "alpha")
-    cluster.reload(service("a", "alpha", MOUNT))
+    cluster.reload(service_on("a", "alpha", MOUNT))
     cluster.pass_time(2)
     assert b"/dev/sdb" in cluster.node("alpha").guard.read_note()
 
 
 def test_node_that_has_missed_the_move_of_a_disk_and_its_return_waits():
-    rest = service("c", "beta")
-    first = service("a", "gamma beta", MOUNT) + service("b", "alpha") + rest
+    rest = service_on("c", "beta")
+    first = service_on("a", "gamma beta", MOUNT) + service_on("b", "alpha") + rest
     cluster = Failover(first, 3).start()
     assert cluster.runs("a", "gamma")
     cluster.pass_time(2)
     cluster.partition([1, 3], [2])
     cluster.pass_time(15)
-    cluster.reload(service("a", "gamma beta") + service("b", "alpha", "mount = UUID=1 /srv") + rest)
+    cluster.reload(service_on("a", "gamma beta") + service_on("b", "alpha", "mount = UUID=1 /srv") + rest)
     assert cluster.wait(lambda: mounted_on(cluster) == ["alpha"], 10), cluster.why("b")
     cluster.pass_time(1)
     assert cluster.order(Operation.MAINTENANCE_ON, "b") == "OK"
@@ -95,7 +96,7 @@ def test_node_that_has_missed_the_move_of_a_disk_and_its_return_waits():
 
 
 def test_service_moves_while_a_node_in_maintenance_is_absent():
-    cluster = Failover(service("db", "alpha beta") + service("web", "gamma beta"), 5).start()
+    cluster = Failover(service_on("db", "alpha beta") + service_on("web", "gamma beta"), 5).start()
     assert cluster.runs("web", "gamma")
     assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
     cluster.pass_time(2)
@@ -108,16 +109,16 @@ def test_service_moves_while_a_node_in_maintenance_is_absent():
 
 
 EDITS = {
-    "line removed": service("a", "beta alpha"),
-    "node removed": service("a", "gamma", MOUNT) + service("c", "beta"),
-    "mount inserted": service("a", "beta alpha", f"mount = /dev/sdc /logs\n {MOUNT}"),
+    "line removed": service_on("a", "beta alpha"),
+    "node removed": service_on("a", "gamma", MOUNT) + service_on("c", "beta"),
+    "mount inserted": service_on("a", "beta alpha", f"mount = /dev/sdc /logs\n {MOUNT}"),
 }
 
 
 @pytest.mark.parametrize("edit", EDITS)
 @pytest.mark.parametrize("note", ["whole", "missing"])
 def test_disk_of_two_services_is_mounted_once_after_its_holder_restarts(edit, note):
-    first, second = service("a", "beta alpha", MOUNT), service("b", "alpha beta gamma", MOUNT)
+    first, second = service_on("a", "beta alpha", MOUNT), service_on("b", "alpha beta gamma", MOUNT)
     cluster = Failover(first, 3).start()
     assert cluster.runs("a", "beta")
     cluster.reload(first + second)
@@ -134,11 +135,11 @@ def test_disk_of_two_services_is_mounted_once_after_its_holder_restarts(edit, no
 
 
 def test_moved_disk_waits_for_a_lost_node_that_has_reported_it():
-    cluster = Failover(service("a", "alpha", MOUNT) + service("b", "beta gamma"), 3).start()
+    cluster = Failover(service_on("a", "alpha", MOUNT) + service_on("b", "beta gamma"), 3).start()
     assert cluster.runs("a", "alpha")
     cluster.pass_time(2)
     assert cluster.order(Operation.MAINTENANCE_ON, "a") == "OK"
-    cluster.reload(service("a", "alpha") + service("b", "beta gamma", MOUNT))
+    cluster.reload(service_on("a", "alpha") + service_on("b", "beta gamma", MOUNT))
     cluster.pass_time(2)
     for name in ("beta", "gamma"):
         cluster.node(name).guard.restart("upgrade")
@@ -151,14 +152,14 @@ def test_moved_disk_waits_for_a_lost_node_that_has_reported_it():
 
 @pytest.mark.parametrize(("change", "end"), [("reload", "return"), ("restart", "confirm-off")])
 def test_former_host_of_a_disk_outlasts_restarts_until_it_has_let_go(change, end):
-    cluster = Failover(service("a", "alpha", MOUNT) + service("b", "beta gamma"), 3)
+    cluster = Failover(service_on("a", "alpha", MOUNT) + service_on("b", "beta gamma"), 3)
     if change == "restart":
         cluster.with_own_files()
     assert cluster.start().runs("a", "alpha")
     cluster.pass_time(2)
     cluster.node("alpha").power_off()
     cluster.pass_time(8)
-    moved = service("b", "beta gamma", "mount = UUID=1 /srv")
+    moved = service_on("b", "beta gamma", "mount = UUID=1 /srv")
     if change == "reload":
         cluster.reload(moved, at="beta")
         cluster.pass_time(1)

@@ -21,7 +21,7 @@ from aisexec_ipc.layouts.amf import HaState, Operation
 from aisexec_ipc.status.advice import bring_back, confirm_off
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import NAMES, Failover
-from tests.harness.shared.sim.common import TWO
+from tests.harness.shared.sim.configurations import TWO
 
 WEB = """
 service web {

@@ -9,7 +9,6 @@ from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.software import Software
 from tests.harness.failover import Failover, described
 from tests.harness.shared.sim.alerts import sent
-from tests.harness.shared.sim.amf_fitness import software, starts
 from tests.harness.shared.sim.amf_promotion import DB
 from tests.harness.shared.sim.amf_role_checks import (
     ELECTED,
@@ -20,7 +19,9 @@ from tests.harness.shared.sim.amf_role_checks import (
     successors,
     two_servers,
 )
-from tests.harness.shared.sim.amf_stale_replicas import Database
+from tests.harness.shared.sim.nodes import software
+from tests.harness.shared.sim.records import starts
+from tests.harness.shared.sim.replicated_database import Database
 
 WEB = READY + "service web {\n run = /bin/web\n takeover_check = ready\n %s\n}\n"
 

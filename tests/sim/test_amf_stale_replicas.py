@@ -14,7 +14,7 @@ from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
 from aisexec_tools.sim.services.amf.promotable import Replicas
 from tests.harness.shared.sim.amf_promotion import DB
-from tests.harness.shared.sim.amf_stale_replicas import CLUSTERS, SETTLING, Database, RowsLostError
+from tests.harness.shared.sim.replicated_database import CLUSTERS, SETTLING, Database, RowsLostError
 
 STALE_FIRST = (1, 0, 1, 0)
 """The order in which the stale replica boots alone. The other orders belong to the matrix."""

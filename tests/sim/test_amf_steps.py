@@ -9,7 +9,7 @@ from aisexec.services.failover.amf.limits import TASKS_AT_ONCE_MAX
 from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec_ipc.layouts.amf import Entity, Operation, Presence
 from tests.harness.failover import Failover
-from tests.harness.shared.sim.amf_steps import EventLog
+from tests.harness.shared.sim.records import EventLog
 
 DB = """
 service db {

@@ -9,7 +9,7 @@ from aisexec.services.failover.amf.cluster.service_lease import ServiceLease
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.plans.mutations import MUTATIONS
 from tests.harness.failover import NAMES, Failover
-from tests.harness.shared.sim.common import FENCE
+from tests.harness.shared.sim.configurations import FENCE
 
 SERVICES = """
 service web {

@@ -23,8 +23,8 @@ from aisexec_tools.sim.rehearsal.model import read
 from aisexec_tools.sim.rehearsal.scenario import Scenario, Setting, perform
 from tests.harness.failover import NAMES, Failover
 from tests.harness.shared.sim.amf_stops import SERVICES, WATCHDOG, started, where
-from tests.harness.shared.sim.common import FENCE
-from tests.harness.shared.sim.fence_levels import levels
+from tests.harness.shared.sim.configurations import FENCE
+from tests.harness.shared.sim.fencing import levels
 from tests.harness.shared.sim.rehearsal import cluster as files_of
 
 

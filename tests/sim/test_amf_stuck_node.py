@@ -7,8 +7,8 @@ from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
 from tests.conftest import variant
 from tests.harness.failover import Failover
-from tests.harness.shared.sim.amf_edits import order, restart_daemon, service, started
-from tests.harness.shared.sim.common import FENCE
+from tests.harness.shared.sim.amf_edits import order, restart_daemon, started
+from tests.harness.shared.sim.configurations import FENCE, service
 
 DB = service("db", "agent = ocf:sim:Database", "stop = 3s")
 WEB = service("web", "nodes = gamma alpha beta", "run = /bin/web")

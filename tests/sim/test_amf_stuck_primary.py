@@ -6,10 +6,10 @@ import pytest
 
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import NAMES, Failover
-from tests.harness.shared.sim.amf_edits import order, service
-from tests.harness.shared.sim.amf_promotion import promoted
-from tests.harness.shared.sim.amf_replica_disks import primary_of
-from tests.harness.shared.sim.amf_stale_replicas import Database
+from tests.harness.shared.sim.amf_edits import order
+from tests.harness.shared.sim.amf_promotion import primary_of, promoted
+from tests.harness.shared.sim.configurations import service
+from tests.harness.shared.sim.replicated_database import Database
 
 STEPS = "address = 192.0.2.10/24", "agent = ocf:heartbeat:pgsql", "standby = all", "stop = 2s"
 DB = service("db", "nodes = alpha beta", *STEPS)

@@ -19,7 +19,7 @@ from aisexec_tools.sim.services.amf.cluster import MEMBERS
 from aisexec_tools.sim.services.amf.snapshot import hold
 from tests.harness.failover import Failover, described
 from tests.harness.shared.sim.amf_two_servers import KEYS, on_beta, partition
-from tests.harness.shared.sim.common import DB, TWO
+from tests.harness.shared.sim.configurations import DB, TWO
 from tests.harness.simulated import Client
 
 

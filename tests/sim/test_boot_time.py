@@ -14,7 +14,7 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.boots import boot
 from aisexec_tools.sim.plans.world import TAKEOVER, TIMEOUTS
 from tests.harness.failover import Failover
-from tests.harness.shared.sim.common import WEB
+from tests.harness.shared.sim.configurations import WEB
 
 SETTINGS = Settings(**{**TIMEOUTS, "seqno_unchanged_const": 3})
 BOOT_TIME = 40

@@ -11,8 +11,9 @@ from aisexec.services.durable.engine import Durable
 from aisexec_ipc import kv
 from aisexec_ipc.state_keys import AWAITED_KEY, COPYING, FORCE_RESUME_KEY, LOADING
 from aisexec_tools.sim.services.kv.recorded import observed
-from tests.harness.shared.sim.catching_up import FILLED, THREE, TWO, executive, sample, state_of
-from tests.harness.shared.sim.kv_faults import checked, client, reads, simulate
+from tests.harness.shared.sim.catching_up import FILLED, THREE, TWO, sample, state_of
+from tests.harness.shared.sim.kv_plans import checked, client, reads, simulate
+from tests.harness.shared.sim.nodes import executive
 
 pytestmark = pytest.mark.tier("test")
 

@@ -18,8 +18,17 @@ from aisexec_ipc.layouts import votequorum
 from aisexec_tools.sim.cluster.history import Answered
 from aisexec_tools.sim.programs.device import NAME, QuorumDevice
 from aisexec_tools.sim.programs.program import Pending, pack
-from tests.harness.shared.sim.changed_roles import expect_three_votes, ledger_of, play, runs_twice, without
-from tests.harness.shared.sim.outdated_knowledge import PROGRAM, STARTED, THREE, define
+from tests.harness.shared.sim.amf_plans import (
+    PROGRAM,
+    STARTED,
+    THREE,
+    define,
+    expect_three_votes,
+    play,
+    runs_twice,
+    without,
+)
+from tests.harness.shared.sim.nodes import ledger_of
 
 ROLLED_BACK = f"""{THREE}heal 22
 {STARTED}1 use 1 10 amf

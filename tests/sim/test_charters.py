@@ -10,8 +10,9 @@ from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.decision import Claim
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import NAMES, Failover
-from tests.harness.shared.sim.common import FENCE, WEB
-from tests.harness.shared.sim.ledger import ledger, power_off, running, stored
+from tests.harness.shared.sim.clusters import power_off, running
+from tests.harness.shared.sim.configurations import FENCE, WEB
+from tests.harness.shared.sim.nodes import ledger, stored
 
 
 def with_voter(voter, *, can_fence):

@@ -61,9 +61,9 @@ from aisexec_tools.sim.cluster.history import (
     Violation,
 )
 from aisexec_tools.sim.plans.plan import Votes
-from tests.harness.shared.sim.kv_checkers import BAD as OF_STORE
-from tests.harness.shared.sim.service_checkers import BAD as OF_SERVICES
-from tests.harness.shared.sim.transition_checkers import PAIRS
+from tests.harness.shared.sim.bad_kv_histories import BAD as OF_STORE
+from tests.harness.shared.sim.bad_service_histories import BAD as OF_SERVICES
+from tests.harness.shared.sim.bad_transition_histories import PAIRS
 
 A, B, C = (1, 0), (2, 0), (3, 0)
 LONE = {A: RingId(1, 5), B: RingId(2, 5), C: RingId(3, 5)}

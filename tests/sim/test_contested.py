@@ -9,7 +9,7 @@ from aisexec_tools.sim.checkers.calls import programs
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
 from aisexec_tools.sim.services.lck.grants import grants
-from tests.harness.shared.sim.handover import answer
+from tests.harness.shared.sim.records import answer
 
 PLAN = """
 seed 1

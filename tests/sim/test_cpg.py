@@ -13,8 +13,7 @@ from aisexec_ipc.layouts.calls import pack_request
 from aisexec_ipc.layouts.cpg import JoinFlag, PartialType, Reason
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from tests.harness.requests import fragment_request, join_request, leave_request
-from tests.harness.shared.sim.cpg import joined, until
-from tests.harness.simulated import Cluster, formed
+from tests.harness.simulated import Cluster, formed, joined, until
 
 
 def service(net, nodeid, kind):

@@ -19,7 +19,7 @@ from aisexec_tools.sim.cluster.history import Delivered, Regular
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import NAMES, described
-from tests.harness.shared.sim.common import DB, TWO
+from tests.harness.shared.sim.configurations import DB, TWO
 from tests.harness.shared.sim.definitions import (
     OTHER,
     PG,
@@ -30,9 +30,9 @@ from tests.harness.shared.sim.definitions import (
     restart,
     start,
     started,
-    starts_and_stops,
     stop,
 )
+from tests.harness.shared.sim.records import starts_and_stops
 
 TWO_KEYS = {"quorum.expected_votes": u32(2), "quorum.two_node": u8(1)}
 

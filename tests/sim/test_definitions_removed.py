@@ -11,9 +11,9 @@ from aisexec.services.configuration.reload import Reload
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import NAMES, described
-from tests.harness.shared.sim.common import DB
+from tests.harness.shared.sim.configurations import DB
 from tests.harness.shared.sim.definitions import PG, RENAMED, make, reload, restart, start, started, stop
-from tests.harness.shared.sim.definitions import starts_and_stops as events
+from tests.harness.shared.sim.records import starts_and_stops as events
 
 WEB = DB.replace("service db", "service web")
 ELSEWHERE = WEB.replace("}", " nodes = beta gamma\n}")

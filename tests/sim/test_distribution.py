@@ -27,7 +27,7 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
 from aisexec_tools.sim.checkers.distribution import Attempt, violations
 from tests.harness.failover import NAMES
-from tests.harness.shared.sim.common import DB
+from tests.harness.shared.sim.configurations import DB
 from tests.harness.shared.sim.definitions import OTHER, PG, is_undisturbed, reload, start, stop
 from tests.harness.shared.sim.distribution import apply, make, request, service, started, write
 

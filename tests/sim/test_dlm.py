@@ -8,11 +8,11 @@ from aisexec.icmap import text
 from aisexec.services.failover.amf.admin.dlm_fencing import MEMBER_GRACE, NOTICE_DELAY_MAX
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import NAMES, Failover
-from tests.harness.shared.sim.amf_fencing import events
 from tests.harness.shared.sim.amf_stops import WATCHDOG
-from tests.harness.shared.sim.common import FENCE, TWO
+from tests.harness.shared.sim.configurations import FENCE, TWO
 from tests.harness.shared.sim.dlm import SERVICES, Agent
-from tests.harness.shared.sim.fence_levels import levels
+from tests.harness.shared.sim.fencing import levels
+from tests.harness.shared.sim.records import events
 
 
 def mounted(cluster):

@@ -10,8 +10,8 @@ from aisexec.services.durable.engine import Durable
 from aisexec_ipc.errors import CsError
 from aisexec_tools.sim.cluster.run import Simulation
 from aisexec_tools.sim.plans.plan import parse
-from tests.harness.shared.sim.durable_edges import checkpoints_on
-from tests.harness.shared.sim.handover import answer
+from tests.harness.shared.sim.nodes import checkpoints_on
+from tests.harness.shared.sim.records import answer
 
 THREE = """
 seed 1

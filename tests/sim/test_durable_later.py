@@ -9,7 +9,7 @@ from aisexec.services.data.ckpt.records import load_checkpoints
 from aisexec.services.data.msg.engine import Msg
 from aisexec_tools.sim.cluster.run import Simulation
 from aisexec_tools.sim.plans.plan import parse
-from tests.harness.shared.sim.durable_edges import checkpoints_on
+from tests.harness.shared.sim.nodes import checkpoints_on
 
 THREE = """
 seed 1

@@ -10,9 +10,10 @@ from aisexec.services.fencing.tasks import RETRY_MAX
 from aisexec_tools.sim.cluster import fence_devices
 from aisexec_tools.sim.services.amf.fenced import device_keys
 from tests.harness.failover import Failover
-from tests.harness.shared.sim.amf_fencing import events, three, two
-from tests.harness.shared.sim.common import WEB
-from tests.harness.shared.sim.fence_levels import ledger
+from tests.harness.shared.sim.clusters import three, two
+from tests.harness.shared.sim.configurations import WEB
+from tests.harness.shared.sim.nodes import ledger
+from tests.harness.shared.sim.records import events
 
 MSGWAIT = 20
 SBD = f"fence_sbd msgwait={MSGWAIT}"

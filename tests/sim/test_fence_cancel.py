@@ -12,9 +12,10 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.fence_devices import Action
 from aisexec_tools.sim.services.amf.fenced import device_keys
 from tests.harness.failover import Failover
-from tests.harness.shared.sim.amf_fencing import three
-from tests.harness.shared.sim.common import WEB
-from tests.harness.shared.sim.fence_levels import ledger, levels
+from tests.harness.shared.sim.clusters import three
+from tests.harness.shared.sim.configurations import WEB
+from tests.harness.shared.sim.fencing import levels
+from tests.harness.shared.sim.nodes import ledger
 
 
 def actions(cluster):

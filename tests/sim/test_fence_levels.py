@@ -14,9 +14,11 @@ from aisexec_tools.sim.plans.plan import Votes
 from aisexec_tools.sim.services.amf import unfenced
 from aisexec_tools.sim.services.amf.fenced import device_keys
 from tests.harness.failover import Failover
-from tests.harness.shared.sim.amf_fencing import events, three, two
-from tests.harness.shared.sim.common import WEB
-from tests.harness.shared.sim.fence_levels import ledger, levels
+from tests.harness.shared.sim.clusters import three, two
+from tests.harness.shared.sim.configurations import WEB
+from tests.harness.shared.sim.fencing import levels
+from tests.harness.shared.sim.nodes import ledger
+from tests.harness.shared.sim.records import events
 
 
 @pytest.mark.tier("test")

@@ -20,9 +20,10 @@ from aisexec_tools.sim.cluster import fence_devices
 from aisexec_tools.sim.cluster.fence_devices import FENCE_COMPONENTS, HANGS
 from tests.harness.failover import NAMES, Failover
 from tests.harness.shared.sim.alerts import sent, started
-from tests.harness.shared.sim.amf_fencing import AGENT, events, three, two
-from tests.harness.shared.sim.common import FENCE, TWO, WEB
-from tests.harness.shared.sim.fence_levels import levels
+from tests.harness.shared.sim.clusters import three, two
+from tests.harness.shared.sim.configurations import FENCE, TWO, WEB
+from tests.harness.shared.sim.fencing import AGENT, levels
+from tests.harness.shared.sim.records import events
 
 SOON = 12.0
 """Seconds in which the first tests have failed twice."""

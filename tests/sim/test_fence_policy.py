@@ -9,8 +9,8 @@ from aisexec.icmap import text
 from aisexec.services.fencing.policy_warning import POLICY_WARNING_KEY
 from aisexec.services.ledger.charter import Use
 from tests.harness.failover import Failover
-from tests.harness.shared.sim.common import WEB
-from tests.harness.shared.sim.ledger import ledger
+from tests.harness.shared.sim.configurations import WEB
+from tests.harness.shared.sim.nodes import ledger
 
 
 def start_with_keys(cluster, name, keys):

@@ -9,7 +9,7 @@ from aisexec_ipc.errors import CsError
 from aisexec_tools.sim.cluster.history import Answered
 from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.plans.plan import parse
-from tests.harness.shared.sim.handover import answer
+from tests.harness.shared.sim.records import answer
 
 LOCKED = """
 seed 1

@@ -18,7 +18,7 @@ from aisexec_tools.common.health import takeover_delay
 from aisexec_tools.sim.cluster import programs
 from aisexec_tools.sim.cluster.arbiter import Arbiter
 from tests.harness.failover import NAMES, Failover
-from tests.harness.shared.sim.common import FENCE, TWO
+from tests.harness.shared.sim.configurations import FENCE, TWO
 
 WEB = "service web {\n run = /bin/web\n address = 192.0.2.10/24 eth1\n}\n"
 DB = "service db {\n run = /bin/db\n check = /bin/ready\n every = 1s\n OPTION\n}\n"

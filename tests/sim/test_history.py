@@ -13,8 +13,8 @@ from aisexec.services.history.engine import History
 from aisexec_ipc.history import EventKind
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover
-from tests.harness.shared.sim.history import DB, SHARED, WEB, started
-from tests.harness.shared.sim.history import commands as commands
+from tests.harness.shared.sim.event_history import DB, SHARED, WEB, started
+from tests.harness.shared.sim.event_history import commands as commands
 
 
 def texts(cluster, kind, entity="", at="alpha"):

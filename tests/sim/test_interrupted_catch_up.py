@@ -12,7 +12,7 @@ from aisexec_tools.sim.durable.acknowledged import acknowledged
 from aisexec_tools.sim.plans.plan import parse
 from aisexec_tools.sim.services.kv.recorded import observed
 from tests.conftest import variant
-from tests.harness.shared.sim.kv_faults import reads, simulate
+from tests.harness.shared.sim.kv_plans import reads, simulate
 from tests.sim.catch_up_plans import CLUSTERS, FAULTS, PROBED_AT, RETURNS_AT, catch_up, interrupted, probes
 
 ROTATION = 0.002

@@ -7,7 +7,7 @@ from aisexec_ipc.kv import Error
 from aisexec_tools.sim.cluster.history import Violation
 from aisexec_tools.sim.services.kv import CHECKERS, serving
 from aisexec_tools.sim.services.kv.calls import Observed
-from tests.harness.shared.sim.kv_checkers import (
+from tests.harness.shared.sim.bad_kv_histories import (
     BAD,
     COMPACT,
     FIRST,

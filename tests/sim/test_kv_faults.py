@@ -10,7 +10,7 @@ from aisexec_ipc.state_keys import AWAITED_KEY, FORCE_RESUME_KEY
 from aisexec_tools.sim.plans.step import Step
 from aisexec_tools.sim.services.kv.recorded import observed
 from tests.conftest import variant
-from tests.harness.shared.sim.kv_faults import THREE, TWO, checked, client, each, reads, simulate
+from tests.harness.shared.sim.kv_plans import THREE, TWO, checked, client, each, reads, simulate
 
 
 def when_receiving(simulation, nodeid, since, *faults):

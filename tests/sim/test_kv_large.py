@@ -6,7 +6,7 @@ from aisexec.journal.recovery import recover
 from aisexec.services.data.kv import persistence, records
 from aisexec.services.data.kv.store import Store
 from aisexec_tools.sim.cluster.history import Violation
-from tests.harness.shared.sim.kv_faults import THREE, TWO, checked, client, each, reads, simulate
+from tests.harness.shared.sim.kv_plans import THREE, TWO, checked, client, each, reads, simulate
 
 
 def with_tombstones(monkeypatch, pause, wait):

@@ -8,7 +8,7 @@ from aisexec_ipc.state_keys import COPYING
 from aisexec_tools.sim.services.kv.recorded import observed
 from tests.conftest import variant
 from tests.harness.shared.sim.catching_up import FILLED, THREE, TWO, state_of
-from tests.harness.shared.sim.kv_faults import checked, simulate
+from tests.harness.shared.sim.kv_plans import checked, simulate
 
 LEASE = 7
 POWER = "amf.fence=/bin/power-off"

@@ -9,7 +9,7 @@ from aisexec_tools.sim.cluster.clients import PROGRAMS
 from aisexec_tools.sim.plans.mutations import MUTATIONS
 from aisexec_tools.sim.rehearsal import software
 from tests.harness.config_file import section
-from tests.harness.shared.sim.kv_two_servers import FENCE, KEY, LEADER, NAMES, SETUPS, Servers, StoreClient
+from tests.harness.shared.sim.kv_servers import FENCE, KEY, LEADER, NAMES, SETUPS, Servers, StoreClient
 
 LEASE, OTHER_LEASE = 7, 8
 

@@ -11,8 +11,8 @@ from aisexec_ipc import kv
 from aisexec_ipc.kv_codec import pack_call, split_call
 from aisexec_ipc.limits import MESSAGE_SIZE
 from aisexec_tools.sim.cluster.clients import PROGRAMS
-from tests.harness.shared.sim.kv_long_requests import store_of
-from tests.harness.shared.sim.kv_two_servers import Servers, StoreClient
+from tests.harness.shared.sim.kv_servers import Servers, StoreClient
+from tests.harness.shared.sim.nodes import store_of
 
 VALUE = random.Random(1).randbytes(kv.REQUEST_BYTES_MAX - 1)
 

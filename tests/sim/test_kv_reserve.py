@@ -12,8 +12,8 @@ from aisexec.services.data.kv.messages import Function
 from aisexec_ipc import kv
 from aisexec_ipc.kv_codec import pack_call
 from aisexec_tools.sim.cluster.clients import PROGRAMS
-from tests.harness.shared.sim.kv_long_requests import store_of
-from tests.harness.shared.sim.kv_two_servers import Servers, StoreClient
+from tests.harness.shared.sim.kv_servers import Servers, StoreClient
+from tests.harness.shared.sim.nodes import store_of
 
 NO_SPACE = kv.Failure(kv.Error.NO_SPACE, 0)
 NUMBERS = itertools.count(5000)

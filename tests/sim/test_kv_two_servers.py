@@ -10,8 +10,8 @@ from aisexec_ipc import kv
 from aisexec_tools.sim.cluster.clients import PROGRAMS
 from aisexec_tools.sim.rehearsal import software
 from tests.conftest import variant
-from tests.harness.shared.sim.common import WEB
-from tests.harness.shared.sim.kv_two_servers import (
+from tests.harness.shared.sim.configurations import WEB
+from tests.harness.shared.sim.kv_servers import (
     FENCE,
     KEY,
     LEADER,

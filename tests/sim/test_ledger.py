@@ -21,8 +21,9 @@ from aisexec_tools.sim.cluster.history import Answered, Notified
 from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import Failover
-from tests.harness.shared.sim.common import WEB
-from tests.harness.shared.sim.ledger import ledger, power_off, running, stored
+from tests.harness.shared.sim.clusters import power_off, running
+from tests.harness.shared.sim.configurations import WEB
+from tests.harness.shared.sim.nodes import ledger, stored
 from tests.unit.services.ledger.support import IN_MAINTENANCE
 
 NO_QUORUM = "this node has no quorum; run the command on a node that has"

@@ -10,8 +10,7 @@ import pytest
 from aisexec.totem.limits import UNJOINED_SIZE_MIN, VIEW_SIZE_MIN
 from aisexec.totem.wire import FrameType
 from aisexec_ipc.layouts.cpg import ATOMIC_MESSAGE_MAX
-from tests.harness.shared.sim.cpg import joined, until
-from tests.harness.simulated import FAST, formed
+from tests.harness.simulated import FAST, formed, joined, until
 
 LARGE_FRAMES = replace(FAST, net_mtu=65_000, max_messages=2)
 SIZES = (0, VIEW_SIZE_MIN, 64_700, 130_000, UNJOINED_SIZE_MIN - 200, UNJOINED_SIZE_MIN, ATOMIC_MESSAGE_MAX)

@@ -14,7 +14,8 @@ from aisexec.services.ledger.engine import Ledger
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import Failover
-from tests.harness.shared.sim.what_still_runs import AGENT, PROGRAM, service, started
+from tests.harness.shared.sim.clusters import started
+from tests.harness.shared.sim.configurations import VM_AGENT, VM_PROGRAM, one_step
 
 
 def remove_file(cluster, *names):
@@ -39,7 +40,7 @@ def upgrade(cluster, name):
 
 
 def test_outdated_table_among_voters_starts_nothing_that_an_absent_node_runs():
-    text = service("vm", AGENT, "beta alpha") + service("web", PROGRAM, "beta alpha")
+    text = one_step("vm", VM_AGENT, "beta alpha") + one_step("web", VM_PROGRAM, "beta alpha")
     cluster = remove_file(Failover(text, nodes=4), "gamma", "delta").start()
     cluster.pass_time(5)
     cluster.node("beta").guard.inject("slow", "vm", 1000)
@@ -53,7 +54,7 @@ def test_outdated_table_among_voters_starts_nothing_that_an_absent_node_runs():
 
 
 def test_voter_and_a_node_with_the_table_continue_the_term():
-    cluster = remove_file(Failover(service("web", PROGRAM, "alpha beta")), "gamma").start()
+    cluster = remove_file(Failover(one_step("web", VM_PROGRAM, "alpha beta")), "gamma").start()
     cluster.pass_time(5)
     lineage = ledger(cluster, "beta").decision.lineage
     cluster.node("alpha").power_off()
@@ -69,9 +70,9 @@ def test_voter_and_a_node_with_the_table_continue_the_term():
 def test_restarted_daemon_renews_its_lease_while_another_member_is_awaited(monkeypatch):
     # A member that can list its leftovers is not awaited.
     monkeypatch.setattr(leftover_reports, "REPORT_ENTRIES_MAX", 0)
-    cluster = started(service("vm", AGENT) + service("web", PROGRAM, "gamma beta"))
+    cluster = started(one_step("vm", VM_AGENT) + one_step("web", VM_PROGRAM, "gamma beta"))
     cluster.node("alpha").guard.inject("stuck", "vm", 12)
-    cluster.reload(service("web", PROGRAM, "gamma beta"))
+    cluster.reload(one_step("web", VM_PROGRAM, "gamma beta"))
     cluster.pass_time(1)
     upgrade(cluster, "gamma")
     cluster.pass_time(4)
@@ -83,7 +84,7 @@ def test_restarted_daemon_renews_its_lease_while_another_member_is_awaited(monke
 
 
 def test_mismatched_node_is_leased_after_maintenance():
-    cluster = started(service("web", PROGRAM))
+    cluster = started(one_step("web", VM_PROGRAM))
     assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
     cluster.pass_time(1)
     upgrade(remove_file(cluster, "gamma"), "gamma")

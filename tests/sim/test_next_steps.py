@@ -30,9 +30,9 @@ from aisexec_ipc.status.health import LOCKS_WAIT, Health, NodeState, Release
 from aisexec_tools.common.health import takeover_delay
 from tests.harness.failover import NAMES, Failover, described
 from tests.harness.shared.sim.amf_disks import FILES
-from tests.harness.shared.sim.amf_fencing import AGENT, three, two
-from tests.harness.shared.sim.common import TWO, WEB
-from tests.harness.shared.sim.fence_levels import levels
+from tests.harness.shared.sim.clusters import three, two
+from tests.harness.shared.sim.configurations import TWO, WEB
+from tests.harness.shared.sim.fencing import AGENT, levels
 from tests.harness.simulated import Client
 
 GAMMAS_DEVICE = "192.0.2.102"

@@ -22,7 +22,7 @@ from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import Failover
 from tests.harness.shared.sim.alerts import sent
 from tests.harness.shared.sim.amf_two_servers import KEYS
-from tests.harness.shared.sim.common import TWO, WEB
+from tests.harness.shared.sim.configurations import TWO, WEB
 
 FENCE = {"amf.fence": text("/sbin/fence --off")}
 

@@ -18,7 +18,7 @@ from aisexec_tools.sim.checkers.registry import ALL
 from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.plans.plan import parse
 from aisexec_tools.sim.services.amf import cluster as workload
-from tests.harness.shared.sim.outdated_knowledge import PROGRAM, STARTED, THREE, define
+from tests.harness.shared.sim.amf_plans import PROGRAM, STARTED, THREE, define
 
 ONE_HOLDER = [checker for checker in filter(isfunction, ALL) if "judge" in checker.__code__.co_names]
 

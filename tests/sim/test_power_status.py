@@ -15,8 +15,8 @@ from aisexec_tools.sim.rehearsal.failures import Failure
 from aisexec_tools.sim.rehearsal.files import File, Files
 from aisexec_tools.sim.rehearsal.scenario import Scenario, Setting, perform
 from tests.harness.failover import Failover
-from tests.harness.shared.sim.common import TWO, WEB
-from tests.harness.shared.sim.power_status import members
+from tests.harness.shared.sim.configurations import TWO, WEB
+from tests.harness.shared.sim.nodes import members
 from tests.harness.shared.sim.rehearsal import cluster as rehearsed
 
 DEFAULT = Settings()

@@ -11,7 +11,7 @@ from aisexec_tools.aisctl.status import service_lines
 from tests.harness.failover import Failover
 from tests.harness.shared.sim.alerts import PAGER, sent
 from tests.harness.shared.sim.amf_promotion import scores
-from tests.harness.shared.sim.history import DB, commands, started
+from tests.harness.shared.sim.event_history import DB, commands, started
 
 __all__ = ["commands"]
 

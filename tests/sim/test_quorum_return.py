@@ -6,7 +6,7 @@ import pytest
 
 from aisexec.config.types.lease_length import takeover_time
 from tests.conftest import variant
-from tests.harness.shared.sim.power_status import members
+from tests.harness.shared.sim.nodes import members
 from tests.harness.shared.sim.separate_lease import FENCE, LEASE, SETTINGS, started
 
 

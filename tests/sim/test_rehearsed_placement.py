@@ -5,7 +5,7 @@ from __future__ import annotations
 from aisexec_tools.sim.rehearsal.failures import Failure, single
 from aisexec_tools.sim.rehearsal.model import model_of
 from aisexec_tools.sim.rehearsal.scenario import Scenario, Setting, perform
-from tests.harness.shared.sim.amf_placement import conf
+from tests.harness.shared.sim.configurations import conf
 from tests.harness.shared.sim.rehearsal import cluster
 
 

@@ -24,7 +24,7 @@ from aisexec_tools.sim.services.amf import program
 from libais.amf_admin import Handle
 from tests.harness.failover import NAMES, Failover
 from tests.harness.shared.sim.amf_aware_services import roles
-from tests.harness.shared.sim.common import FENCE, TWO
+from tests.harness.shared.sim.configurations import FENCE, TWO
 
 
 def service(name, *lines):

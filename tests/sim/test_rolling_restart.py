@@ -16,7 +16,7 @@ from aisexec_tools.sim.cluster.history import Ended, Notified
 from aisexec_tools.sim.cluster.node import Node
 from aisexec_tools.sim.plans.plan import Step
 from tests.conftest import variant
-from tests.harness.shared.sim.kv_faults import checked, client, simulate
+from tests.harness.shared.sim.kv_plans import checked, client, simulate
 
 pytestmark = pytest.mark.tier("test")
 

@@ -11,7 +11,7 @@ from aisexec_tools.sim.cluster import disk
 from aisexec_tools.sim.cluster.clients import PROGRAMS
 from aisexec_tools.sim.programs.program import Pending
 from aisexec_tools.sim.rehearsal import fixture
-from tests.harness.shared.sim.kv_two_servers import TWO_NODE, Servers, StoreClient
+from tests.harness.shared.sim.kv_servers import TWO_NODE, Servers, StoreClient
 
 CALLS = 40
 LATENCY = 0.00005

@@ -9,8 +9,9 @@ from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.durable.acknowledged import acknowledged
 from aisexec_tools.sim.plans.plan import parse
 from aisexec_tools.sim.services.kv.recorded import observed
-from tests.harness.shared.sim.catching_up import executive, sample
-from tests.harness.shared.sim.kv_faults import checked, each, reads, simulate
+from tests.harness.shared.sim.catching_up import sample
+from tests.harness.shared.sim.kv_plans import checked, each, reads, simulate
+from tests.harness.shared.sim.nodes import executive
 from tests.sim.catch_up_plans import (
     ADVICE,
     BOTH_LOSE_POWER,

@@ -19,10 +19,10 @@ from aisexec_tools.sim.plans.plan import NetworkProfile, Votes
 from aisexec_tools.sim.plans.step import Step
 from tests.conftest import variant
 from tests.harness.shared.sim.alerts import ALERT, sent
-from tests.harness.shared.sim.common import TWO
+from tests.harness.shared.sim.configurations import TWO, WEB_WITH
 from tests.harness.shared.sim.dlm import SERVICES, Agent
-from tests.harness.shared.sim.power_status import members
-from tests.harness.shared.sim.separate_lease import FENCE, LEASE, SETTINGS, WEB, started
+from tests.harness.shared.sim.nodes import members
+from tests.harness.shared.sim.separate_lease import FENCE, LEASE, SETTINGS, started
 
 WATCHDOG = {"amf.self_fence": "yes", "resources.watchdog_device": "/dev/watchdog"}
 STORAGE = {"amf.fence_device.0.name": "disk", "amf.fence_device.0.agent": "fence_scsi"}
@@ -84,7 +84,7 @@ def test_second_cut_may_begin_before_the_first_has_ended():
 @pytest.mark.parametrize("holder", ["alpha", variant("gamma")])
 @pytest.mark.parametrize("keys", [variant({}), FENCE], ids=["lease", "fence"])
 def test_node_that_stays_away_is_replaced_after_its_lease(fault, holder, keys):
-    cluster = started(keys, WEB % f" nodes = {holder} beta\n")
+    cluster = started(keys, WEB_WITH % f" nodes = {holder} beta\n")
     node, (row,), failed_at = cluster.node(holder), cluster.what_if(holder), cluster.now
     if fault == "cut":
         cluster.partition([node.nodeid], {1, 2, 3} - {node.nodeid})
@@ -144,7 +144,7 @@ def test_lease_is_never_shorter_than_the_forming_of_a_ring():
 
 
 def test_dlm_does_not_wait_for_the_lease():
-    cluster = started(FENCE, SERVICES + WEB % "")
+    cluster = started(FENCE, SERVICES + WEB_WITH % "")
     cluster.pass_time(5)
     cluster.partition([1, 2], [3])
     assert cluster.wait(lambda: members(cluster) == [1, 2], 2)
@@ -154,7 +154,7 @@ def test_dlm_does_not_wait_for_the_lease():
 
 @pytest.mark.parametrize("lost", [1, variant(2)])
 def test_only_an_outage_that_outlasts_the_lease_is_reported(lost):
-    cluster = started(conf=ALERT + WEB % " nodes = alpha beta\n")
+    cluster = started(conf=ALERT + WEB_WITH % " nodes = alpha beta\n")
     cluster.partition([lost], {1, 2, 3} - {lost})
     cluster.pass_time(4)
     cluster.heal()

@@ -33,7 +33,7 @@ from aisexec_tools.sim.services import amf, ckpt, lck, msg
 from aisexec_tools.sim.services.ckpt import failover
 from aisexec_tools.sim.services.ckpt.snapshot import CheckpointSnapshot, SectionSnapshot, ServiceSnapshot
 from aisexec_tools.sim.services.evs.snapshot import GroupsSnapshot
-from tests.harness.shared.sim.service_checkers import (
+from tests.harness.shared.sim.bad_service_histories import (
     ATTRIBUTES,
     BAD,
     CHECKPOINT,

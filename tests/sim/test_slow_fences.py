@@ -17,7 +17,7 @@ from aisexec_tools.sim.plans.plan import PlanError, parse
 from aisexec_tools.sim.plans.slow_fences import FIRST_SEED
 from aisexec_tools.sim.services.amf.fenced import device_keys
 from tests.harness.failover import Failover
-from tests.harness.shared.sim.common import WEB
+from tests.harness.shared.sim.configurations import WEB
 from tests.harness.simulated import FAST
 
 OPTIONAL = {"amf.fence_required": text("no")}

@@ -12,7 +12,7 @@ from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import Failover
-from tests.harness.shared.sim.common import WEB
+from tests.harness.shared.sim.configurations import WEB
 
 LOWEST = TieBreaker.LOWEST
 

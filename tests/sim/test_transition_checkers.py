@@ -10,7 +10,7 @@ from aisexec_tools.sim.durable import acknowledged
 from aisexec_tools.sim.edits import unrelated
 from aisexec_tools.sim.edits.editions import Service
 from aisexec_tools.sim.edits.observations import Holding, Observations, Sample
-from tests.harness.shared.sim.transition_checkers import JOB, NODES, PAIRS, three_nodes
+from tests.harness.shared.sim.bad_transition_histories import JOB, NODES, PAIRS, three_nodes
 
 
 @pytest.mark.parametrize("name", PAIRS)

@@ -23,10 +23,11 @@ from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.plans.plan import parse
 from aisexec_tools.sim.services.amf import cluster as workload
 from aisexec_tools.sim.services.amf import one_active
-from tests.harness.shared.sim.amf_fencing import three, two
 from tests.harness.shared.sim.amf_stops import started, where
-from tests.harness.shared.sim.common import FENCE
-from tests.harness.shared.sim.fence_levels import ledger, levels
+from tests.harness.shared.sim.clusters import three, two
+from tests.harness.shared.sim.configurations import FENCE
+from tests.harness.shared.sim.fencing import levels
+from tests.harness.shared.sim.nodes import ledger
 
 SHARED = """
 seed 1

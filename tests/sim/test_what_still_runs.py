@@ -13,7 +13,8 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness import failover
 from tests.harness.failover import Failover, described
-from tests.harness.shared.sim.what_still_runs import AGENT, PROGRAM, service, started
+from tests.harness.shared.sim.clusters import started
+from tests.harness.shared.sim.configurations import VM_AGENT, VM_PROGRAM, one_step
 
 UNIT = "unit = db.service"
 PAIR = {"nodes": 2, "quorum": QuorumOptions(two_node=True)}
@@ -47,16 +48,16 @@ def recorded_stop(cluster):
 @pytest.mark.parametrize(
     ("new", "restarts"),
     [
-        pytest.param(service("vm", PROGRAM), False, id="replaced"),
-        pytest.param(service("vm", PROGRAM), True, id="replaced, restart"),
-        pytest.param(service("vm", AGENT.replace("15s", "2s")), True, id="shorter, restart"),
-        pytest.param(service("vm", AGENT, "beta gamma"), False, id="moved"),
+        pytest.param(one_step("vm", VM_PROGRAM), False, id="replaced"),
+        pytest.param(one_step("vm", VM_PROGRAM), True, id="replaced, restart"),
+        pytest.param(one_step("vm", VM_AGENT.replace("15s", "2s")), True, id="shorter, restart"),
+        pytest.param(one_step("vm", VM_AGENT, "beta gamma"), False, id="moved"),
     ],
 )
 def test_stop_time_is_lowered_when_the_old_component_has_stopped_and_no_sooner(new, restarts):
-    cluster = started(service("vm", AGENT) + service("web", PROGRAM))
+    cluster = started(one_step("vm", VM_AGENT) + one_step("web", VM_PROGRAM))
     prevent_stop(cluster, "vm", 35)
-    cluster.reload(new + service("web", PROGRAM))
+    cluster.reload(new + one_step("web", VM_PROGRAM))
     if restarts:
         restart(cluster)
     cluster.pass_time(32)
@@ -66,11 +67,11 @@ def test_stop_time_is_lowered_when_the_old_component_has_stopped_and_no_sooner(n
 
 def test_service_does_not_move_while_its_removed_step_is_an_orphan():
     kept = "address = 192.0.2.50/24"
-    cluster = started(service("vm", f"{kept}\n {AGENT}") + service("db", AGENT, "alpha beta"))
+    cluster = started(one_step("vm", f"{kept}\n {VM_AGENT}") + one_step("db", VM_AGENT, "alpha beta"))
     prevent_stop(cluster, "vm", 1000)
     assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
     prevent_stop(cluster, "db", 1000)
-    cluster.reload(service("vm", kept) + service("db", AGENT, "beta"))
+    cluster.reload(one_step("vm", kept) + one_step("db", VM_AGENT, "beta"))
     restart(cluster)
     assert cluster.order(Operation.MAINTENANCE_OFF, "alpha", at="beta") == "OK"
     assert cluster.order(Operation.SI_SWAP, "vm", "beta", at="beta") == "OK"
@@ -83,11 +84,11 @@ def test_service_does_not_move_while_its_removed_step_is_an_orphan():
 @pytest.mark.tier("all")
 @pytest.mark.parametrize(
     "new",
-    [service("db", UNIT, "alpha"), service("db2", UNIT), service("db", PROGRAM, "alpha beta gamma")],
+    [one_step("db", UNIT, "alpha"), one_step("db2", UNIT), one_step("db", VM_PROGRAM, "alpha beta gamma")],
     ids=["moved", "renamed", "replaced"],
 )
 def test_reload_does_not_forget_a_stray_that_cannot_be_stopped(new):
-    cluster = Failover(service("db", UNIT) + service("web", PROGRAM))
+    cluster = Failover(one_step("db", UNIT) + one_step("web", VM_PROGRAM))
     systemds = [cluster.node(name).guard.kernel.systemd for name in ("beta", "gamma")]
     strays = [one.start_at_boot("db.service", can_stop=False) for one in systemds]
     cluster.start().pass_time(8)
@@ -97,7 +98,7 @@ def test_reload_does_not_forget_a_stray_that_cannot_be_stopped(new):
         events = (one for one in cluster.history.records[before:] if isinstance(one, Notified))
         return any(one.event == "runs" and "safApp=db" in one.content[0] for one in events)
 
-    cluster.reload(new + service("web", PROGRAM))
+    cluster.reload(new + one_step("web", VM_PROGRAM))
     cluster.pass_time(8)
     restart(cluster)  # a new ring makes the nodes compare the table with what they run
     cluster.pass_time(5)
@@ -109,7 +110,7 @@ def test_reload_does_not_forget_a_stray_that_cannot_be_stopped(new):
 
 @pytest.mark.parametrize("more", [{}, PAIR], ids=["three", "two_node"])
 def test_clean_return_to_corosync_blocks_nothing(more):
-    cluster = started(service("vm", PROGRAM), **more)
+    cluster = started(one_step("vm", VM_PROGRAM), **more)
     alpha, beta = cluster.node("alpha"), cluster.node("beta")
     alpha.leave()
     assert cluster.runs("vm", "beta")
@@ -147,7 +148,7 @@ def assert_moves_only_after_stop(cluster):
 
 
 def test_node_does_not_report_its_orphans_stopped_before_its_guard_has_reported():
-    cluster = crash_during_slow_stop(service("vm", AGENT), service("vm", AGENT, "beta gamma"))
+    cluster = crash_during_slow_stop(one_step("vm", VM_AGENT), one_step("vm", VM_AGENT, "beta gamma"))
     cluster.pass_time(3.5)
     cluster.node("alpha").start()
     cluster.pass_time(1.5)
@@ -156,10 +157,10 @@ def test_node_does_not_report_its_orphans_stopped_before_its_guard_has_reported(
 
 
 def test_claim_does_not_erase_an_orphan_that_still_runs():
-    cluster = crash_during_slow_stop(service("vm", AGENT), service("vm", AGENT, "beta gamma"))
+    cluster = crash_during_slow_stop(one_step("vm", VM_AGENT), one_step("vm", VM_AGENT, "beta gamma"))
     cluster.node("alpha").start()
     cluster.pass_time(0.4)
-    cluster.reload(service("vm", AGENT, "beta alpha gamma"))
+    cluster.reload(one_step("vm", VM_AGENT, "beta alpha gamma"))
     assert not cluster.wait(lambda: cluster.running("vm", "VirtualDomain") != ["alpha"], 20)
     assert "waits for alpha to stop" in cluster.health("beta").services[0].reason
     cluster.partition([1], [2, 3])  # only the end of the lease ends the orphan
@@ -168,7 +169,7 @@ def test_claim_does_not_erase_an_orphan_that_still_runs():
 
 @pytest.mark.tier("all")
 def test_member_stays_a_suspect_although_no_service_is_defined(monkeypatch):
-    cluster = started(service("vm", AGENT))
+    cluster = started(one_step("vm", VM_AGENT))
     cluster.node("alpha").guard.inject("slow", "vm", 1000)
     cluster.node("alpha").end("crash")
     cluster.pass_time(1.5)
@@ -185,12 +186,12 @@ def test_member_stays_a_suspect_although_no_service_is_defined(monkeypatch):
     cluster.pass_time(1.5)
     cluster.partition([1], [2, 3])
     cluster.pass_time(2)
-    cluster.reload(service("vm", AGENT), at="beta")
+    cluster.reload(one_step("vm", VM_AGENT), at="beta")
     assert_moves_only_after_stop(cluster)
 
 
 def test_no_timeout_clears_a_mismatched_member_that_cannot_stop_an_orphan():
-    cluster = started(service("vm", AGENT.replace("15s", "3s")), **PAIR)
+    cluster = started(one_step("vm", VM_AGENT.replace("15s", "3s")), **PAIR)
     cluster.node("alpha").guard.inject("stuck", "vm", 20)
     cluster.node("alpha").options = replace(cluster.node("alpha").options, amf=NOTHING)
     for node in cluster.nodes.values():
@@ -203,12 +204,12 @@ def test_no_timeout_clears_a_mismatched_member_that_cannot_stop_an_orphan():
 
 
 def test_stray_stays_an_orphan_when_a_reload_gives_its_service_back_to_the_node():
-    cluster = Failover(service("db", UNIT))
+    cluster = Failover(one_step("db", UNIT))
     systemds = [cluster.node(name).guard.kernel.systemd for name in ("beta", "gamma")]
     strays = [one.start_at_boot("db.service", can_stop=False) for one in systemds]
     cluster.start().pass_time(8)
     for nodes in ("alpha", "alpha beta gamma"):
-        cluster.reload(service("db", UNIT, nodes))
+        cluster.reload(one_step("db", UNIT, nodes))
         cluster.pass_time(4)
         assert not cluster.engine().table.actives(0)
     for unit in strays:
@@ -217,11 +218,11 @@ def test_stray_stays_an_orphan_when_a_reload_gives_its_service_back_to_the_node(
 
 
 def test_restart_with_a_full_disk_does_not_lower_the_stop_time():
-    cluster = Failover(service("vm", AGENT))
+    cluster = Failover(one_step("vm", VM_AGENT))
     cluster.node("alpha").disk.fill(100)
     cluster.start().pass_time(5)
     prevent_stop(cluster, "vm", 35)
-    cluster.reload(service("vm", AGENT.replace("15s", "2s")))
+    cluster.reload(one_step("vm", VM_AGENT.replace("15s", "2s")))
     restart(cluster)
     assert not cluster.node("alpha").disk.load("ledger")
     assert recorded_stop(cluster) == (15, 0)

@@ -10,10 +10,9 @@ import re
 
 import pytest
 
-from tests.harness.shared.vm.drbd import Tail
 from tests.harness.wait import wait_until
 from tests.vm.database import Database
-from tests.vm.machine import TIMEOUT
+from tests.vm.machine import TIMEOUT, Tail
 
 PROMOTED = "role( Secondary -> Primary )"
 SUSPENDED = "susp( 0 -> 1 )"

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from tests.harness.shared.drop_in.lost_node import WRITER
-from tests.harness.shared.vm.drbd import Tail
+from tests.harness.shared.drop_in.shared_disk import WRITER
 from tests.vm.database import WATCHDOG_TIMEOUT
-from tests.vm.machine import SHARED_DISK
+from tests.vm.machine import SHARED_DISK, Tail
 from tests.vm.manual import cluster_with_quorum_device, example, quorum_device, replaced
 
 SERVICE = f"""\

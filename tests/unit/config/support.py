@@ -12,6 +12,8 @@ from aisexec.config.machine import Machine
 from aisexec.config.model import Effective
 from aisexec.config.resolver import IPAddress, numeric_address
 
+FENCE = "amf {\nfence: /bin/true\n}\n"
+
 
 class Address(NamedTuple):
     """An interface address of the fake machine."""
@@ -98,3 +100,11 @@ def all_messages(loaded: Loaded, on: Machine | None = None) -> list[str]:
 def messages(loaded: Loaded, on: Machine | None = None) -> list[str]:
     """Return all messages except the warning about missing encryption."""
     return [message for message in all_messages(loaded, on) if OPEN not in message]
+
+
+def quorum(settings: str) -> str:
+    return f"quorum {{\nprovider: corosync_votequorum\n{settings}\n}}\n"
+
+
+def cluster(tmp_path: Path, nodes: int, settings: str, rest: str = "") -> Loaded:
+    return configure(tmp_path, rest=addresses_list(nodes) + quorum(settings) + rest)

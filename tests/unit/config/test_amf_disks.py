@@ -4,7 +4,7 @@ import pytest
 
 from aisexec.config.types.disks import has_exclusive_disk, needs_disk_proof
 from aisexec.config.types.mount_units import MountKind, parse_mount_kinds
-from tests.harness.shared.unit.config_amf_disks import AGENT, built
+from tests.harness.shared.unit.config_amf import FILESYSTEM, built
 
 REPLICA = "agent = ocf:heartbeat:pgsql\nstandby = all"
 
@@ -24,8 +24,8 @@ REPLICA = "agent = ocf:heartbeat:pgsql\nstandby = all"
         ("unit = srv.automount", True),
         ("unit = mount", False),
         (f"unit = srv.mount\n{REPLICA}", False),
-        (f"{AGENT} device=/dev/sdb fstype=ext4", True),
-        (f"{AGENT} device='-L data'", True),
+        (f"{FILESYSTEM} device=/dev/sdb fstype=ext4", True),
+        (f"{FILESYSTEM} device='-L data'", True),
         (f"{REPLICA}\nmount = /dev/drbd0 /srv", True),
         (f"mount = /dev/sdb /srv\n{REPLICA}", False),
         ("mount = /dev/sdb /srv\ncopies = 2", False),
@@ -38,9 +38,9 @@ REPLICA = "agent = ocf:heartbeat:pgsql\nstandby = all"
         ("mount = nas:/data /srv", False),
         ("mount = //nas/data /srv cifs", False),
         ("mount = tmpfs /srv tmpfs", False),
-        (f"{AGENT} device=/dev/sdb fstype=ocfs2", False),
-        (f"{AGENT} device=/dev/sdb options=ro", False),
-        (f"{AGENT} device=nas:/data fstype=nfs", False),
+        (f"{FILESYSTEM} device=/dev/sdb fstype=ocfs2", False),
+        (f"{FILESYSTEM} device=/dev/sdb options=ro", False),
+        (f"{FILESYSTEM} device=nas:/data fstype=nfs", False),
     ],
 )
 def test_definitions_alone_decide_whether_a_disk_is_exclusive(lines, is_exclusive):

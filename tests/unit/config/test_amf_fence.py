@@ -11,7 +11,7 @@ from aisexec.config.grammar import parse
 from aisexec.config.machine import Machine, describe_agent
 from aisexec.config.problems import Problems
 from aisexec.config.schema import validate
-from tests.harness.shared.unit.config_amf_fence import METADATA, NODES, checked, device
+from tests.harness.shared.unit.config_fence import METADATA, NODES, checked, device
 
 
 def warnings_for(fence, *own, **machine):

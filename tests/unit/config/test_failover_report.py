@@ -17,8 +17,7 @@ from aisexec.totem.ticks import drop_time
 from aisexec_tools.aisctl.init import TIMING
 from aisexec_tools.importing import command
 from tests.harness.pages import ROOT
-from tests.harness.shared.unit.config_takeover import FENCE, cluster, quorum
-from tests.unit.config.support import configure, derived, nodelist
+from tests.unit.config.support import FENCE, cluster, configure, derived, nodelist, quorum
 
 WEB = "service web {\n run = /bin/true\n}\n"
 DUMMY = "agent = ocf:heartbeat:Dummy"

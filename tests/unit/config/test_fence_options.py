@@ -10,7 +10,7 @@ from aisexec.config.fence_keys import fence_topology
 from aisexec.services.fencing.fence_agents import wants_unfencing
 from aisexec_tools.aisctl import changing
 from aisexec_tools.aisctl.redaction import Redactor
-from tests.harness.shared.unit.config_amf_fence import METADATA, checked, device
+from tests.harness.shared.unit.config_fence import METADATA, checked, device
 
 
 def first_device(*section):

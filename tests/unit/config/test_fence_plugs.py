@@ -8,7 +8,7 @@ from aisexec.config.problems import Problems
 from aisexec_tools.aisctl import changing
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.importing.assumed import Assumed
-from tests.harness.shared.unit.config_amf_fence import device
+from tests.harness.shared.unit.config_fence import device
 
 PDU = "fence_apc ip=192.0.2.9"
 

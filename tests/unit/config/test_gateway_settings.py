@@ -15,7 +15,7 @@ from aisexec.config.machine import read_problem
 from aisexec.config.problems import Problems
 from aisexec.icmap import ValueType
 from aisexec.node.rights import GATEWAY_KEYS
-from tests.harness.shared.unit.config_gateway_settings import ALPHA, loaded_with
+from tests.harness.shared.unit.config_gateway import ALPHA, loaded_with
 from tests.unit.config.support import all_messages
 
 TLS = "kv {\nlisten: https://0.0.0.0 http://[::1]:9\ntls_certificate: /a\ntls_key: /b\ntls_client_ca: /c\n}\n"

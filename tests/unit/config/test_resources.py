@@ -3,7 +3,7 @@
 import pytest
 
 from aisexec.config.types.resources import KEY_SIZE, UNKNOWN_KEY, resource_key, resource_label, unpack_key
-from tests.harness.shared.unit.config_amf_disks import AGENT, built
+from tests.harness.shared.unit.config_amf import FILESYSTEM, built
 
 DISK = "mount = /dev/sdb /srv"
 
@@ -16,7 +16,7 @@ def step(line):
     ("first", "second", "is_same", "may_be_same"),
     [
         (DISK, "mount = /dev//sdb /data xfs", True, True),
-        ("mount = LABEL=data /srv", f"{AGENT} device='-L data'", True, True),
+        ("mount = LABEL=data /srv", f"{FILESYSTEM} device='-L data'", True, True),
         ("mount = UUID=0a /srv", "mount = /dev/disk/by-uuid/0a /srv", True, True),
         (DISK, "mount = UUID=0a /srv", False, True),
         (DISK, f"{DISK} ext4 ro", False, True),

@@ -9,8 +9,7 @@ import pytest
 from aisexec.config.explain import store_report, takeover_report
 from aisexec.config.load import Loaded
 from aisexec.main import main
-from tests.harness.shared.unit.config_takeover import FENCE, cluster, quorum
-from tests.unit.config.support import configure, derived, messages, nodelist
+from tests.unit.config.support import FENCE, cluster, configure, derived, messages, nodelist, quorum
 
 NEEDS_PROOF = "every takeover from a lost node needs fencing or 'aisctl node confirm-off'"
 STORE = "kv {\nleader_key: /leader\n}\n"

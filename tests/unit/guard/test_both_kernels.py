@@ -44,8 +44,8 @@ from tests.conftest import variant
 from tests.drop_in import debian
 from tests.harness import abilities
 from tests.harness.cluster import prefix
-from tests.harness.shared.unit.guard_both_kernels import EACH_RELEASE, SHORT, release
-from tests.harness.shared.unit.guard_both_kernels import hardware as hardware
+from tests.harness.shared.unit.guard import EACH_RELEASE, SHORT, release
+from tests.harness.shared.unit.guard import hardware as hardware
 from tests.unit.guard.kernels import NEVER, InContainer, InSandbox, OnFakeKernel
 
 MISSING = "missing cannot be started: No such file or directory"

@@ -11,9 +11,9 @@ import pytest
 from aisexec_guard.core.disk_reads import SLOW_READ_TIME
 from aisexec_guard.protocol import DiskProbed, ProbeDisk
 from tests.harness.sandbox import only_child
-from tests.harness.shared.unit.guard_both_kernels import hardware as hardware
-from tests.harness.shared.unit.guard_disk_release import ONLY_REAL, STEP, mount, stop
-from tests.harness.shared.unit.guard_disk_release import machine as machine
+from tests.harness.shared.unit.guard import ONLY_REAL, STEP, mount, stop
+from tests.harness.shared.unit.guard import hardware as hardware
+from tests.harness.shared.unit.guard import machine as machine
 from tests.unit.guard.kernels import NEVER
 
 pytestmark = [ONLY_REAL, pytest.mark.tier("ci")]

@@ -27,10 +27,18 @@ from aisexec_guard.protocol import (
 from aisexec_tools.sim.guard.driver import GUARD_PROGRAM
 from tests.conftest import variant
 from tests.harness.disk import is_free
-from tests.harness.shared.unit.guard_both_kernels import EACH_RELEASE, SHORT, release
-from tests.harness.shared.unit.guard_both_kernels import hardware as hardware
-from tests.harness.shared.unit.guard_disk_release import ONLY_REAL, STEP, mount, stop, stopped
-from tests.harness.shared.unit.guard_disk_release import machine as machine
+from tests.harness.shared.unit.guard import (
+    EACH_RELEASE,
+    ONLY_REAL,
+    SHORT,
+    STEP,
+    mount,
+    release,
+    stop,
+    stopped,
+)
+from tests.harness.shared.unit.guard import hardware as hardware
+from tests.harness.shared.unit.guard import machine as machine
 from tests.unit.guard.disks import COPIES, DATASET, POOL, FakeDisks
 from tests.unit.guard.kernels import NEVER
 

@@ -1,5 +1,9 @@
-"""An in-memory disk that performs journal steps without faults."""
+"""An in-memory disk that performs journal steps without faults, and a fixture for small segments."""
 
+import pytest
+
+from aisexec.journal import journal as module
+from aisexec.journal import limits
 from aisexec.journal.journal import Journal
 from aisexec.journal.recovery import recover
 from aisexec.journal.steps import Commit, DropSegments, NewSegment, Stored
@@ -63,3 +67,16 @@ class Owner:
         while (step := self.journal.take()) is not None:
             self.disk.carry_out(step)
             self.journal.done()
+
+
+@pytest.fixture(autouse=True)
+def small(monkeypatch):
+    """Shrink the segments, so that a short test uses many."""
+    for name, size in (("SEGMENT_BYTES_MIN", 8192), ("COPY_BYTES_MAX", 2000), ("KEY_BYTES_MAX", 64)):
+        assert getattr(limits, name) > size
+        monkeypatch.setattr(module, name, size)
+    monkeypatch.setattr(module, "SEGMENT_BYTES_MAX", 16384)
+
+
+def state(values):
+    return {key: bytes(value) for key, value in values.items()}

@@ -8,9 +8,8 @@ from aisexec.journal import journal as module
 from aisexec.journal import limits
 from aisexec.journal.records import SECTOR
 from aisexec.journal.steps import Commit, DropSegments, NewSegment
-from tests.harness.shared.unit.journal_power_cuts import small as small
-from tests.harness.shared.unit.journal_power_cuts import state
-from tests.unit.journal.disk import Disk, Owner
+from tests.unit.journal.disk import Disk, Owner, state
+from tests.unit.journal.disk import small as small
 
 
 def test_commit_torn_at_any_byte_is_all_or_nothing():

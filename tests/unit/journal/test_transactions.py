@@ -6,8 +6,7 @@ import pytest
 
 from aisexec.journal.records import SECTOR
 from aisexec.journal.steps import Commit, DropSegments
-from tests.harness.shared.unit.journal_power_cuts import small, state  # noqa: F401
-from tests.unit.journal.disk import Owner
+from tests.unit.journal.disk import Owner, small, state  # noqa: F401
 
 VIEW = b"view"
 

@@ -14,7 +14,7 @@ from aisexec_guard.launch import AGENTS_COMMANDS
 from libais.amf_admin import Entity, HaState, Operation, RefusedError, Row
 from libais.errors import CsError, CsException
 from libais.ocf import dlm, dlm_stonith
-from tests.harness.shared.unit.libais_dlm_agents import CONTROLD, STATUS
+from tests.harness.shared.unit.dlm_controld import CONTROLD, STATUS
 from tests.harness.wait import wait_until
 
 COMPONENT = "safComp=dlm,safSu=alpha,safSg=locking,safApp=locking"

@@ -14,7 +14,7 @@ import pytest
 from aisexec.services.base.messages import GROUP_SYNC
 from aisexec.totem.settings import Settings
 from aisexec_ipc.server.server import Server
-from tests.harness.shared.unit.loop_turn import MEMBERS, SECURITY, Ring
+from tests.harness.shared.unit.loopback_ring import MEMBERS, SECURITY, Ring
 
 pytestmark = pytest.mark.tier("test")
 

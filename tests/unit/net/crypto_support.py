@@ -1,4 +1,4 @@
-"""Test helper that connects several sealers without a network."""
+"""Connects several sealers without a network, and holds a test vector from libknet."""
 
 from __future__ import annotations
 
@@ -10,6 +10,14 @@ from aisexec.net.crypto_models import ALGORITHMS, cipher_maker
 from aisexec.net.keys import Keys
 
 SECRET = bytes(range(256))
+
+KEY = bytes(range(256))
+PING = bytes.fromhex("018100010000003501000000000000f5993d2a00000000000001")
+SEALED = bytes.fromhex(
+    "000102030405060708090a0b0c0d0e0fbc07d933481a7d33727624cf36764d410385786913f8749e0aa02265f477cf2f"
+    "bdec1398f689969ddfdd72dbf8b4c5f9c0591bdc2c50f861d45c30d03daf65eb"
+)
+"""PING as libknet seals it with KEY, aes256 and sha256."""
 
 
 def keys(secret: bytes = SECRET, algorithm: str = "aes256", model: str | None = None) -> Keys:

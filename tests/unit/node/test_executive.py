@@ -21,7 +21,7 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import cpg
 from aisexec_ipc.layouts.cmap import KEY_REQUEST, VALUE_MAX, CmapRequest, KeyRequest
 from tests.harness.requests import fragment_request, join_request, mcast_request
-from tests.harness.shared.unit.node_executive import SingleNode
+from tests.harness.shared.unit.single_node import SingleNode
 from tests.harness.simulated import FAST
 
 # Admission of clients.

@@ -4,7 +4,7 @@ import pytest
 
 from aisexec.node import outdated
 from aisexec.node.effects import Shutdown
-from tests.harness.shared.unit.node_executive import SingleNode
+from tests.harness.shared.unit.single_node import SingleNode
 
 
 @pytest.mark.parametrize(

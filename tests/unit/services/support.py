@@ -1,8 +1,9 @@
-"""A test Context that records what a service does."""
+"""Test contexts that record what a service does, and a sample view of the durable service."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from unittest.mock import Mock
 
 from aisexec.config.types.options import ConfigResult, ExecutiveOptions, Reconfiguration
 from aisexec.icmap import Icmap
@@ -11,7 +12,9 @@ from aisexec.services.base.machine import Machine, NoMachine
 from aisexec.services.base.messages import PROTOCOL_LEVEL
 from aisexec.services.base.newest_quorum import NewestQuorum
 from aisexec.services.base.timers import Alarm, Alarms
+from aisexec.services.durable.view_change import NO_NODES, View, ViewNumber
 from aisexec_ipc._event_batch import Batches, EventBatch
+from aisexec_ipc.kv_codec import Assembler
 from aisexec_ipc.layout import Buffer
 
 
@@ -183,3 +186,21 @@ class StageContext:
 
     def release_buffer(self, client: int, cookie: int) -> None:
         raise KeyError(cookie)
+
+
+def connected():
+    """Return a context for the key-value service, and the list of its clients' complete answers."""
+    context, received, assemblers = Mock(nodeid=1), [], {}
+    context.queued_bytes.return_value = 0
+
+    def event(client, *parts):
+        if answer := assemblers.setdefault(client, Assembler()).feed(b"".join(parts)):
+            received.append((client, answer))
+
+    context.event = event
+    return context, received
+
+
+def view(ring_seq):
+    """Return the first view of three nodes in this ring."""
+    return View(ViewNumber(ring_seq, 0), frozenset({1, 2, 3}), NO_NODES, ())

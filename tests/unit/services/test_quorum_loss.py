@@ -15,7 +15,7 @@ from aisexec_ipc.layouts.quorum import QuorumEvent, QuorumModel, QuorumRequest, 
 from aisexec_ipc.layouts.votequorum import InfoFlag, VotequorumEvent, VotequorumRequest
 from aisexec_ipc.votes import TieBreaker
 from tests.harness.requests import pack
-from tests.harness.shared.unit.votequorum_engine import Node
+from tests.harness.shared.unit.votequorum import Node
 from tests.unit.services.support import StageContext
 
 CLIENT = Client(1, 100, 0, 0)

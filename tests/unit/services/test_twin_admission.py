@@ -28,7 +28,7 @@ from tests.harness.requests import (
     join_request,
     mcast_request,
 )
-from tests.harness.shared.unit.evs_engine import groups_request, to_joined
+from tests.harness.shared.unit.evs_requests import groups_request, to_joined
 from tests.harness.simulated import FAST
 
 pytestmark = pytest.mark.tier("test")

@@ -20,7 +20,7 @@ from aisexec_ipc.layouts.calls import BadMessageError
 from aisexec_ipc.layouts.cpg import DELIVER_MAX, CpgRequest
 from aisexec_ipc.layouts.evs import EvsRequest
 from tests.harness.requests import join_request
-from tests.harness.shared.unit.evs_engine import groups_request, keys
+from tests.harness.shared.unit.evs_requests import groups_request, keys
 from tests.unit.services.support import StageContext
 
 pytestmark = pytest.mark.tier("test")

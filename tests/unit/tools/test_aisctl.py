@@ -18,7 +18,7 @@ from aisexec_tools.aisctl.main import COMMANDS, main
 from aisexec_tools.common.health import HealthUnavailable
 from libais.amf_admin import Entity, Row
 from tests.harness.pages import PAGES, ROOT
-from tests.harness.shared.unit.tools_stored import OLD
+from tests.harness.released import OLD_BACKUP
 
 pytestmark = pytest.mark.tier("test")
 
@@ -168,7 +168,7 @@ def test_confirmation(monkeypatch, tmp_path, typed, flags, expected):
     keyboard = io.StringIO("y\n" if typed is None else typed)
     monkeypatch.setattr(keyboard, "isatty", lambda: typed is not None)
     monkeypatch.setattr(sys, "stdin", keyboard)
-    assert main(["state", "restore", str(OLD), *flags]) == expected
+    assert main(["state", "restore", str(OLD_BACKUP), *flags]) == expected
     assert bool(restored) is (expected == 0)
 
 
@@ -192,9 +192,9 @@ def test_errors_are_json_too(words, expected, text, capsys):
 
 
 def test_backups_and_imports_as_json(tmp_path, capsys):
-    assert main(["state", "list", "--file", str(OLD), "--json"]) == 0
+    assert main(["state", "list", "--file", str(OLD_BACKUP), "--json"]) == 0
     assert "one" in [item["name"] for item in json.loads(capsys.readouterr().out)["items"]]
-    assert main(["state", "show", "one", "--file", str(OLD), "--json"]) == 0
+    assert main(["state", "show", "one", "--file", str(OLD_BACKUP), "--json"]) == 0
     assert "a" in [part["name"] for part in json.loads(capsys.readouterr().out)["parts"]]
     (tmp_path / "crm").write_text("primitive ip ocf:heartbeat:IPaddr2 params ip=192.0.2.10 cidr_netmask=24\n")
     assert main(["config", "import", str(tmp_path / "crm"), "--json"]) == 0

@@ -13,8 +13,7 @@ from aisexec.services.failover.alerts.commands import Destination, Origin, alert
 from aisexec.services.failover.alerts.limits import EVENT_TEXT_MAX
 from aisexec.services.failover.alerts.messages import Event
 from aisexec_tools.aisctl.alert import _deliver
-from tests.harness.shared.unit.tools_alert_formats import documented
-from tests.harness.webhook import serving
+from tests.harness.webhook import documented_alert, serving
 
 pytestmark = pytest.mark.tier("test")
 
@@ -75,7 +74,7 @@ SERVICES = pytest.mark.parametrize("shown", [slack, mattermost, discord, teams, 
 @SERVICES
 def test_output_of_a_service_arrives_as_text(shown):
     with serving() as hook:
-        destination = Destination(documented(shown.__name__, hook.url), "")
+        destination = Destination(documented_alert(shown.__name__, hook.url), "")
         assert _deliver(destination, failure(OUTPUT), Origin("shop", "alpha", {})) == ""
     ((_, headers, body),) = hook.requests
     assert shown(body, headers).replace("'", "`") == f"shop: {OUTPUT}".replace("://", "[:]//")
@@ -84,7 +83,7 @@ def test_output_of_a_service_arrives_as_text(shown):
 @SERVICES
 @pytest.mark.parametrize("piece", ["&", "://", "\U0001f600"], ids=range(3))
 def test_longest_text_fits(shown, piece):
-    destination = Destination(documented(shown.__name__, "http://127.0.0.1"), "")
+    destination = Destination(documented_alert(shown.__name__, "http://127.0.0.1"), "")
     event = failure((piece * EVENT_TEXT_MAX)[:EVENT_TEXT_MAX])
     request = json.loads(alert_command(destination, event, Origin("shop", "alpha", {}), 1).input)
     body = request["body"] if shown is ntfy else json.loads(request["body"])

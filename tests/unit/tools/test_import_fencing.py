@@ -11,7 +11,7 @@ from aisexec_tools.importing.accounting import Verdict
 from aisexec_tools.importing.command import convert, translate
 from aisexec_tools.importing.reading import UnreadableError
 from aisexec_tools.importing.translation import glue
-from tests.harness.shared.unit.tools_import_translation import NODES, VIP, blocks, checked, crm
+from tests.harness.shared.unit.pacemaker_import import NODES, VIP, blocks, checked, crm
 
 pytestmark = pytest.mark.tier("test")
 

@@ -5,7 +5,7 @@ import pytest
 from aisexec_tools.importing.accounting import Verdict
 from aisexec_tools.importing.command import report, translate
 from aisexec_tools.importing.failover import failover_lines
-from tests.harness.shared.unit.tools_import_translation import NODES, UNFENCED, VIP, blocks, checked, crm
+from tests.harness.shared.unit.pacemaker_import import NODES, UNFENCED, VIP, blocks, checked, crm
 
 pytestmark = pytest.mark.tier("test")
 

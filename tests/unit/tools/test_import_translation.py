@@ -19,15 +19,7 @@ from aisexec_tools.importing.accounting import Element, Outcome, Verdict
 from aisexec_tools.importing.command import translate
 from aisexec_tools.importing.reading import UnreadableError
 from aisexec_tools.importing.translation import translate_cib
-from tests.harness.shared.unit.tools_import_translation import (
-    NAMES,
-    NODES,
-    UNFENCED,
-    VIP,
-    blocks,
-    checked,
-    crm,
-)
+from tests.harness.shared.unit.pacemaker_import import NAMES, NODES, UNFENCED, VIP, blocks, checked, crm
 
 pytestmark = pytest.mark.tier("test")
 

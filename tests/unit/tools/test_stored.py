@@ -23,13 +23,13 @@ from aisexec_ipc.kv_codec import pack_entry
 from aisexec_tools.common import stored
 from aisexec_tools.common.stored import items, read_backup
 from aisexec_tools.compat import state
-from tests.harness.shared.unit.tools_stored import OLD
+from tests.harness.released import OLD_BACKUP
 
 pytestmark = pytest.mark.tier("test")
 
 
 def test_the_first_format_is_readable() -> None:
-    entries = read_backup(str(OLD))
+    entries = read_backup(str(OLD_BACKUP))
     view, _, whole = unpack_record(entries[VIEW])
     assert (whole, view.members) == (True, {1, 2, 3})
     checkpoint, queue = items(entries)
@@ -41,9 +41,9 @@ def test_the_first_format_is_readable() -> None:
 
 
 def test_list_and_show_print_the_backup(capsysbinary: pytest.CaptureFixture[bytes]) -> None:
-    assert state.main(["list", "--file", str(OLD)]) == 0
+    assert state.main(["list", "--file", str(OLD_BACKUP)]) == 0
     assert b"checkpoint  2      320" in capsysbinary.readouterr().out
-    assert state.main(["show", "one", "a", "--file", str(OLD)]) == 0
+    assert state.main(["show", "one", "a", "--file", str(OLD_BACKUP)]) == 0
     assert capsysbinary.readouterr().out == b"message 7 .........."
 
 
@@ -52,8 +52,8 @@ def test_list_and_show_print_the_backup(capsysbinary: pytest.CaptureFixture[byte
     [
         (b"", "not a backup"),
         (b"[Unit]\n" * 200, "not a backup"),
-        (OLD.read_bytes()[:-512], "truncated"),
-        (OLD.read_bytes().replace(b"message 7 ", b"message 8 "), "damaged"),
+        (OLD_BACKUP.read_bytes()[:-512], "truncated"),
+        (OLD_BACKUP.read_bytes().replace(b"message 7 ", b"message 8 "), "damaged"),
     ],
 )
 def test_a_bad_file_is_refused(
@@ -78,7 +78,7 @@ def test_stale_node_warns_and_never_overwrites_a_backup_with_an_empty_one(tmp_pa
     assert "has no durable state and has no quorum" in capsys.readouterr().err
     assert backup.read_bytes() == b"of yesterday"
 
-    assert state.main(["restore", str(OLD)]) == 0
+    assert state.main(["restore", str(OLD_BACKUP)]) == 0
     assert state.main(["backup", str(backup)]) == 0
     assert "may be stale: this node has no quorum" in capsys.readouterr().err
 
@@ -92,7 +92,7 @@ def backup_with_a_store(path, head=None):
     store.cluster, store.stamp = 7, Stamp(4, 5, 6)
     store.put(b"a\x1b\xff", b"\0one", 0)
     store.commit()
-    entries = read_backup(str(OLD))
+    entries = read_backup(str(OLD_BACKUP))
     entries[records.HEAD_KEY] = records.pack_head(store) if head is None else head
     entries.update({records.KEY_PREFIX + key: pack_entry(entry) for key, entry in store.entries.items()})
     path.write_bytes(b"".join(pack_backup(entries, 1)))
@@ -142,7 +142,7 @@ def test_restore_takes_no_word_about_replicas_from_the_backup(tmp_path, monkeypa
     status = AttributeKey(2, "db.pgsql-data-status", True)
     saved = Attributes({status: Attribute("LATEST", 5)})
     saved |= {record: Attribute("[2, [2], [2], false]", 5)} if has_record else {}
-    entries = {**read_backup(str(OLD)), b"file/amf_attributes": pack_persistent(saved)}
+    entries = {**read_backup(str(OLD_BACKUP)), b"file/amf_attributes": pack_persistent(saved)}
     (tmp_path / "backup").write_bytes(b"".join(pack_backup(entries, 1)))
     (tmp_path / "corosync.conf").write_text("totem {\n version: 2\n}\n")
     monkeypatch.setenv("COROSYNC_MAIN_CONFIG_FILE", str(tmp_path / "corosync.conf"))

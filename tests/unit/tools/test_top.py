@@ -38,7 +38,7 @@ from aisexec_tools.monitoring.top.state import (
 from aisexec_tools.monitoring.top.timeline import EVENTS_MAX, Timeline
 from libais import lck
 from libais.quorum import RingId
-from tests.harness.shared.unit.totem_membership_report import RING, running
+from tests.harness.shared.unit.totem import RING, running
 
 pytestmark = pytest.mark.tier("test")
 

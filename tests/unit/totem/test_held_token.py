@@ -12,7 +12,7 @@ from aisexec.totem._visit import note_rotation
 from aisexec.totem.settings import Settings
 from aisexec.totem.stack import Totem
 from aisexec.totem.types import Unicast
-from tests.harness.shared.unit.totem_twin_visit import GROUP, NODES, Upper, sent_frames
+from tests.harness.shared.unit.totem import GROUP, NODES, Upper, sent_frames
 
 REPRESENTATIVE = 1
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from aisexec.totem.limits import PROCESSOR_COUNT_MAX
 from aisexec.totem.membership_report import MembershipReport, Trigger
-from tests.harness.shared.unit.totem_membership_report import RING, running
+from tests.harness.shared.unit.totem import RING, running
 
 
 def reform(report: MembershipReport, members: tuple[int, ...], left: tuple[int, ...], at: float) -> str:

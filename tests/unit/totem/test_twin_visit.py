@@ -13,7 +13,7 @@ from aisexec.totem._visit import token_arrived
 from aisexec.totem.core import Core
 from aisexec.totem.settings import Settings
 from aisexec.totem.stack import Totem
-from tests.harness.shared.unit.totem_twin_visit import GROUP, NODES, Member, Upper, sent_frames
+from tests.harness.shared.unit.totem import GROUP, NODES, Member, Upper, sent_frames
 from tests.twins import visit
 
 pytestmark = pytest.mark.tier("test")

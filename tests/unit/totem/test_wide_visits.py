@@ -8,7 +8,7 @@ from aisexec.totem import wire
 from aisexec.totem.limits import RESEND_MIN, WIDE_ROTATION
 from aisexec.totem.settings import Settings
 from aisexec.totem.types import Broadcast, RingId
-from tests.harness.shared.unit.totem_twin_visit import Member
+from tests.harness.shared.unit.totem import Member
 
 USUAL = 17
 WIDEST = 20

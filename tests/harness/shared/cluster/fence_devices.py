@@ -1,4 +1,4 @@
-"""What tests/cluster/test_fence_devices.py shares with other tests."""
+"""A mock fence agent, and two real nodes that use it as their fence device."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What tests/cluster/test_lck.py shares with other tests."""
+"""Connects to the lock service of a real node, and runs aisexec-lck there."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ from tests.harness.inside import bound_to, inside
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.wait import wait_until
 
-TOTEM = {"token": 1000, "token_coefficient": 0}
 LEASE = lease_length(1.0, 1.2)
 PROVIDER = {"provider": "corosync_votequorum"}
 COMMAND = Path(sys.executable).with_name("aisexec-lck")

@@ -1,4 +1,4 @@
-"""What tests/cluster/test_state_disk.py shares with other tests."""
+"""Freezes the file system of a real node's state directory, and reads the node's status."""
 
 import fcntl
 import json

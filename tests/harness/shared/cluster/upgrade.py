@@ -1,4 +1,4 @@
-"""What tests/cluster/test_upgrade.py shares with other tests."""
+"""Upgrades one node of a real cluster to this release."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What tests/drop_in/test_wheels.py shares with other tests."""
+"""Finds or builds the wheel for a Python version and an architecture."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What tests/gateway/test_etcdctl.py shares with other tests."""
+"""Runs etcdctl against one endpoint."""
 
 import subprocess
 from contextlib import contextmanager

@@ -1,17 +1,17 @@
-"""What tests/sim/test_alerts.py shares with other tests."""
+"""A simulated cluster with alerts, and queries for the alerts that it has sent."""
 
 from __future__ import annotations
 
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.notifier import BEGINS
 from tests.harness.failover import NAMES, Failover
+from tests.harness.shared.sim.configurations import WEB_WITH
 
-WEB = "service web {\n run = /usr/sbin/nginx\n%s}\n"
 ALERT = "alert = /bin/page\n"
 PAGER = "alert a {\n run = /bin/page\n events = service_failed\n}\n"
 
 
-def started(conf=ALERT + WEB % "", nodes=3, keys=(), **more):
+def started(conf=ALERT + WEB_WITH % "", nodes=3, keys=(), **more):
     cluster = Failover(conf, nodes, keys, **more).start()
     assert cluster.runs("web", "alpha")
     cluster.pass_time(3)

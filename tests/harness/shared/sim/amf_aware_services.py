@@ -1,4 +1,4 @@
-"""What tests/sim/test_amf_aware_services.py shares with other tests."""
+"""A simulated cluster with an AMF-aware service, its roles, and the faults that can interrupt it."""
 
 from __future__ import annotations
 

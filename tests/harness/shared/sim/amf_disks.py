@@ -1,4 +1,4 @@
-"""What tests/sim/test_amf_disks.py shares with other tests."""
+"""A simulated service that mounts a shared disk, with the operator's queries and commands for it."""
 
 from __future__ import annotations
 
@@ -22,11 +22,3 @@ def waits(cluster, service="files"):
 
 def confirm_off(cluster, name, at="beta"):
     assert cluster.order(Operation.GONE, str(NAMES.index(name) + 1), at=at) == "OK"
-
-
-def power_cycle(cluster, *names):
-    for name in names:
-        cluster.node(name).power_off()
-    cluster.pass_time(10)
-    for name in names:
-        cluster.node(name).start()

@@ -1,12 +1,9 @@
-"""What tests/sim/test_amf_edits.py shares with other tests."""
+"""A simulated cluster for edits of amf.conf, with slow commands and daemon restarts."""
 
 from tests.harness.failover import Failover
+from tests.harness.shared.sim.nodes import kernel
 
 DEVICE, UUID = "/dev/sdb", "UUID=0000-0001"
-
-
-def service(name, *lines):
-    return f"service {name} {{\n" + "".join(f" {line}\n" for line in lines if line) + "}\n"
 
 
 def started(conf, keys=()):
@@ -20,10 +17,6 @@ def started(conf, keys=()):
 def order(cluster, operation, entity):
     assert cluster.order(operation, entity) == "OK"
     cluster.pass_time(1)
-
-
-def kernel(cluster, name="alpha"):
-    return cluster.node(name).guard.kernel
 
 
 def slow_down(cluster, command):

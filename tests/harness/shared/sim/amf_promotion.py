@@ -1,4 +1,4 @@
-"""What tests/sim/test_amf_promotion.py shares with other tests."""
+"""A simulated service with a primary and replicas, and its promotions and promotion scores."""
 
 from __future__ import annotations
 
@@ -48,3 +48,12 @@ def set_score(cluster, node, score):
     size = layout.size + len(name) + len(value)
     head = amf.AmfRequest.ATTRIBUTE, size, amf.AttributeOperation.WRITE, amf.Scope.NODE, len(name), len(value)
     cluster.ask(layout.pack(layout.cls(*head, pack_name(b""))) + name + value, node)
+
+
+def primary_of(cluster):
+    """Start the cluster, and return its primary once the other replicas are current."""
+    cluster.start()
+    assert cluster.wait(lambda: cluster.running("db", "address"), 20)
+    cluster.pass_time(1)
+    (primary,) = promoted(cluster)
+    return primary

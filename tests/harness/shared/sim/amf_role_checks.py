@@ -1,9 +1,9 @@
-"""What tests/sim/test_amf_role_checks.py shares with other tests."""
+"""A simulated cluster whose database follows an external leader election through node checks."""
 
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
 from tests.harness.failover import Failover
-from tests.harness.shared.sim.amf_fitness import software
+from tests.harness.shared.sim.nodes import software
 
 READY = "node_check ready {\n run = /bin/ready\n every = 500ms\n timeout = 60s\n}\n"
 ELECTED = READY + """

@@ -1,4 +1,4 @@
-"""What tests/sim/test_amf_stops.py shares with other tests."""
+"""A simulated cluster whose three services have different stop timeouts."""
 
 from __future__ import annotations
 

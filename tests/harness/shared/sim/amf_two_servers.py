@@ -1,9 +1,9 @@
-"""What tests/sim/test_amf_two_servers.py shares with other tests."""
+"""A simulated two-node cluster whose service has been moved to beta, and its partition."""
 
 from aisexec.icmap import u8, u32
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover
-from tests.harness.shared.sim.common import DB, TWO
+from tests.harness.shared.sim.configurations import DB, TWO
 
 KEYS = {"quorum.expected_votes": u32(2), "quorum.two_node": u8(1)}
 """The cmap keys that votequorum reads at a reload."""

@@ -1,16 +1,12 @@
-"""What tests/sim/test_catching_up.py shares with other tests."""
+"""Plan fragments and probes for a node that catches up with the key-value store."""
 
 from aisexec_ipc.state_keys import CATCHING_UP_KEY
-from tests.harness.shared.sim.kv_faults import client
+from tests.harness.shared.sim.kv_plans import client
 
 TIMEOUTS = "seed 1\ntimeouts seqno_unchanged_const=3\n"
 THREE = TIMEOUTS + "nodes 1 2 3\nquorum provider=1\n0 start 1\n0 start 2\n0 start 3\n"
 TWO = TIMEOUTS + "nodes 1 2\nquorum provider=1 two_node=1\n0 start 1\n0 start 2\n"
 FILLED = client(1, 1, "put y 20000", "put z 20000")
-
-
-def executive(simulation, nodeid):
-    return simulation.network.nodes[nodeid].executive
 
 
 def sample(simulation, when, look):

@@ -1,13 +1,14 @@
-"""What tests/sim/test_definitions.py shares with other tests."""
+"""Restarts and reloads the nodes of a simulated cluster whose amf.conf files may differ."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
 from aisexec.services.configuration.reload import RELOAD_ERROR, Reload
-from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import Failover
-from tests.harness.shared.sim.common import DB
+from tests.harness.shared.sim import distribution
+from tests.harness.shared.sim.configurations import DB
+from tests.harness.shared.sim.records import starts_and_stops
 
 PG = DB.replace("service db", "service pg")
 OTHER = DB.replace("bin", "sbin")
@@ -22,10 +23,7 @@ def make(count=3, conf=DB, *, authenticated=True, **more):
 
 
 def started(count=3, conf=DB, **more):
-    cluster = make(count, conf, **more).start()
-    assert cluster.runs("db", "alpha")
-    cluster.pass_time(1)
-    return cluster
+    return distribution.started(make(count, conf, **more))
 
 
 def reload(cluster, at="alpha"):
@@ -57,15 +55,6 @@ def start(cluster, *names):
         cluster.node(name).start()
     cluster.settle([one.nodeid for one in cluster.nodes.values() if one.up])
     cluster.pass_time(3)
-
-
-def starts_and_stops(history, *services):
-    return [
-        (one.event, service)
-        for one in history.records
-        if isinstance(one, Notified) and one.event in ("runs", "ended")
-        if (service := one.content[0].rpartition("=")[2]) in services
-    ]
 
 
 def is_undisturbed(cluster):

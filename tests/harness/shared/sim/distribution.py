@@ -1,4 +1,4 @@
-"""What tests/sim/test_distribution.py shares with other tests."""
+"""A simulated cluster that distributes changes of amf.conf to its nodes."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from aisexec.services.configuration.distribution.messages import (
     File,
 )
 from tests.harness.failover import Failover, described
-from tests.harness.shared.sim.common import DB
+from tests.harness.shared.sim.configurations import DB
 
 
 def write(node, text):

@@ -1,4 +1,4 @@
-"""What tests/sim/test_dlm.py shares with other tests."""
+"""The services of a simulated GFS2 cluster, and a model of the fence agent that dlm_controld calls."""
 
 from __future__ import annotations
 

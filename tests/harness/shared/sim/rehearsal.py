@@ -1,4 +1,4 @@
-"""What tests/sim/test_rehearsal.py shares with other tests."""
+"""Builds the corosync.conf and amf.conf that a rehearsal reads."""
 
 from __future__ import annotations
 

@@ -1,9 +1,13 @@
-"""What tests/unit/config/test_amf.py shares with other tests."""
+"""Loads an amf.conf, and returns its model or its problems."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
+from aisexec.config.amf.grammar import parse
+from aisexec.config.amf.load import build_cluster
+from aisexec.config.model import Node
+from aisexec.config.problems import Problems
 from aisexec.config.types.cluster import Cluster
 from tests.unit.config.support import configure, derived, messages, nodelist
 
@@ -13,6 +17,8 @@ NODES = nodelist(
     "nodeid:3 name:gamma ring0_addr:192.0.2.3",
 )
 QUORUM = "quorum {\nprovider: corosync_votequorum\n}\n"
+TWO_NODES = [Node(1, "192.0.2.1", "alpha"), Node(2, "192.0.2.2", "beta")]
+FILESYSTEM = "agent = ocf:heartbeat:Filesystem directory=/srv"
 
 
 def cluster(tmp_path: Path, text: str) -> Cluster:
@@ -24,3 +30,9 @@ def wrong(tmp_path: Path, text: str) -> list[str]:
     (tmp_path / "amf.conf").write_text(text)
     found = messages(configure(tmp_path, rest=NODES + QUORUM))
     return [line.removeprefix(f"{tmp_path}/amf.conf:") for line in found]
+
+
+def built(lines):
+    problems = Problems()
+    text = f"service files {{\n{lines}\nrun = /bin/true\n}}\n"
+    return build_cluster(parse(text.encode(), "amf.conf", problems), TWO_NODES, problems), problems

@@ -1,4 +1,4 @@
-"""What tests/unit/config/test_examples.py shares with other tests."""
+"""Sample configuration files of OpenAIS, corosync 1 and 3, pcs and crmsh."""
 
 from __future__ import annotations
 

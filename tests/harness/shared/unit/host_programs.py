@@ -1,4 +1,4 @@
-"""What tests/unit/host/test_programs.py shares with other tests."""
+"""A fake service that runs programs through a real guard."""
 
 import time
 

@@ -19,8 +19,8 @@ from aisexec.net.knet.core import Core, split
 from aisexec.net.knet.keys import Keys, make_seal
 from aisexec.net.knet.settings import Crypto, KnetSettings, LinkSettings
 from aisexec.net.knet.sizes import HASH_SIZES
-from tests.harness.shared.unit.knet_sealing import KEY, PING, SEALED
 from tests.twins import segmentation
+from tests.unit.net.crypto_support import KEY, PING, SEALED
 from tests.unit.net.knet.simulated import frame
 
 DEFAULT = Crypto("aes256", "sha256", KEY)

@@ -17,8 +17,8 @@ from aisexec.net.knet.settings import Crypto
 from aisexec.net.knet.sizes import payload_max
 from aisexec.net.knet.wire import DATA
 from aisexec.totem.wire import MCAST_SIZE
-from tests.harness.shared.unit.knet_sealing import KEY, PING, SEALED
 from tests.twins import knet_seal, segmentation
+from tests.unit.net.crypto_support import KEY, PING, SEALED
 from tests.unit.net.knet.simulated import frame
 
 ALGORITHMS = [

@@ -7,7 +7,7 @@ import pytest
 from aisexec.net.rdma import transport
 from aisexec.totem.settings import Settings
 from aisexec_ipc.server.server import Server
-from tests.harness.shared.unit.loop_turn import MEMBERS, SECURITY, Ring
+from tests.harness.shared.unit.loopback_ring import MEMBERS, SECURITY, Ring
 from tests.unit.net.rdma.fake import PORT, Fabric
 
 

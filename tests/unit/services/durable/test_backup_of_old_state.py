@@ -7,7 +7,7 @@ from aisexec.services.durable.codec import pack_record
 from aisexec.services.durable.loader import record_of
 from aisexec.services.durable.writer import STATE, VIEW
 from aisexec_tools.common import stored
-from tests.harness.shared.unit.durable_writer import view
+from tests.unit.services.support import view
 
 INTERRUPTED = {VIEW: pack_record(view(8), 20, complete=False)}
 

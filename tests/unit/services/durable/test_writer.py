@@ -8,8 +8,8 @@ from aisexec.journal.journal import Journal
 from aisexec.services.durable.loader import record_of
 from aisexec.services.durable.states import NO_STATE, StateVersion
 from aisexec.services.durable.writer import COMPARE_STEPS, Record, Writer
-from tests.harness.shared.unit.durable_writer import view
 from tests.unit.journal.disk import Owner
+from tests.unit.services.support import view
 
 
 def test_journal_does_not_claim_the_position_of_an_abandoned_view():

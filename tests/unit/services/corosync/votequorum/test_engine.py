@@ -19,7 +19,7 @@ from aisexec.services.corosync.votequorum.state import Flag, NodeState
 from aisexec.totem.limits import PROCESSOR_COUNT_MAX
 from aisexec.totem.types import RingId
 from tests.harness.requests import Memory
-from tests.harness.shared.unit.votequorum_engine import Node
+from tests.harness.shared.unit.votequorum import Node
 from tests.harness.simulated import FAST
 
 

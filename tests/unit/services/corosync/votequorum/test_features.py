@@ -43,7 +43,7 @@ from aisexec_ipc.layouts import quorum as quorum_layouts
 from aisexec_ipc.layouts import votequorum as lib
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.votes import TieBreaker
-from tests.harness.shared.unit.votequorum_engine import Node
+from tests.harness.shared.unit.votequorum import Node
 
 CLIENT, OTHER = Client(1, 10, 0, 0), Client(2, 11, 0, 0)
 TRACK_CHANGES = quorum_layouts.Track.CHANGES_ONLY

@@ -26,7 +26,7 @@ from aisexec_ipc.layouts.evs import (
     unpack_membership,
 )
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
-from tests.harness.shared.unit.evs_engine import groups_request, keys, to_joined
+from tests.harness.shared.unit.evs_requests import groups_request, keys, to_joined
 from tests.unit.services.support import StageContext
 
 REGULAR = Configuration(False, (1, 2), (), (2,), RingId(1, 9))

@@ -14,7 +14,7 @@ from aisexec.services.durable.owner import IncompleteError
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Answer, Entry, Error, Event, Header
 from aisexec_ipc.kv_codec import CALL, Reader, pack_call, pack_request
-from tests.harness.shared.unit.kv_encodings import connected
+from tests.unit.services.support import connected
 
 COMPARE = kv.Compare(b"k", kv.Target.VALUE, kv.Relation.LESS, -1, b"v", b"z")
 REQUESTS = [

@@ -10,7 +10,7 @@ from aisexec.services.data.kv.long_requests import INCOMPLETE_MAX
 from aisexec_ipc import kv
 from aisexec_ipc.kv_codec import CALL_PART, CALL_PART_ID, ENCODED_BYTES_MAX, pack_call, split_call
 from aisexec_ipc.limits import MESSAGE_SIZE_MAX, MESSAGE_SIZE_MIN
-from tests.harness.shared.unit.kv_encodings import connected
+from tests.unit.services.support import connected
 
 CLIENT = Client(1, 1, 0, 0)
 PUT = kv.Put(b"k", bytes(range(256)) * 100)

@@ -19,7 +19,7 @@ from aisexec.totem.types import Configuration, RingId
 from aisexec_ipc.layouts import lck
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.lck import LckFlag, LckMode, LckNotice, LckRequest, LckStatus
-from tests.harness.shared.unit.lck_requests import SECOND, LockClient, Node, outcomes
+from tests.harness.shared.unit.lck import SECOND, LockClient, Node, outcomes
 from tests.unit.services.data.lck.support import EX, PR, Locks
 
 AHEAD = 3600 * SECOND

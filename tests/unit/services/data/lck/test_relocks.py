@@ -13,7 +13,7 @@ from aisexec.services.data.lck.codec import Function
 from aisexec.services.data.lck.limits import LCK_NUMBERS
 from aisexec_ipc.layouts import lck
 from aisexec_ipc.layouts.lck import LckFlag, LckMode, LckNotice, LckRequest, LckStatus
-from tests.harness.shared.unit.lck_requests import SECOND, LockClient, Node
+from tests.harness.shared.unit.lck import SECOND, LockClient, Node
 from tests.twins.relocks import RelockRequests as Twin
 
 

@@ -10,7 +10,7 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import lck
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.lck import LckMode, LckNotice, LckRequest, LckStatus
-from tests.harness.shared.unit.lck_requests import SECOND, LockClient, Node, outcomes
+from tests.harness.shared.unit.lck import SECOND, LockClient, Node, outcomes
 
 
 def test_uncollected_outcomes_are_limited_and_freed_on_disconnect() -> None:

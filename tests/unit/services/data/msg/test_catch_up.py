@@ -8,8 +8,7 @@ from aisexec.services.data.msg.records import load_queues
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.msg import MsgOpenFlag, MsgRequest
-from tests.harness.shared.unit.msg_persistence import Service, content, load
-from tests.harness.shared.unit.msg_work import Worker
+from tests.harness.shared.unit.msg import Service, Worker, content, load
 from tests.unit.services.data.msg.support import FakeClient, Node, Ring, send_request
 
 pytestmark = pytest.mark.tier("test")

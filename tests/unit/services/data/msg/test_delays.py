@@ -19,9 +19,8 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import msg_work as work
 from aisexec_ipc.layouts.msg import MsgAttributes, MsgRequest
 from aisexec_ipc.layouts.msg_work import WorkNotice, WorkOutcome, WorkRequest
-from tests.harness.shared.unit.msg_persistence import Service, content
-from tests.harness.shared.unit.msg_work import Worker as PlainWorker
-from tests.harness.shared.unit.msg_work import cluster
+from tests.harness.shared.unit.msg import Service, cluster, content
+from tests.harness.shared.unit.msg import Worker as PlainWorker
 from tests.unit.services.data.msg.support import Node, Ring, pack, split
 
 pytestmark = pytest.mark.tier("test")

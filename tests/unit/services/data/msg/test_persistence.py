@@ -15,7 +15,7 @@ from aisexec.services.data.msg.persistence import Persistence
 from aisexec.services.data.msg.records import load_queues
 from aisexec.services.data.msg.table import Table
 from aisexec_ipc.layouts.msg import PRIORITIES, MsgAttributes, MsgOpenFlag
-from tests.harness.shared.unit.msg_persistence import Service, content, load, stored
+from tests.harness.shared.unit.msg import Service, content, load, stored
 
 pytestmark = pytest.mark.tier("test")
 

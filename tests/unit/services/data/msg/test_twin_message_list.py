@@ -6,7 +6,7 @@ import pytest
 
 from aisexec.services.data.msg import _message_list as compiled
 from aisexec.services.data.msg.items import IDENT_SIZE, as_copy, head_of
-from tests.harness.shared.unit.msg_persistence import stored
+from tests.harness.shared.unit.msg import stored
 from tests.twins import message_list as plain
 
 pytestmark = pytest.mark.tier("test")

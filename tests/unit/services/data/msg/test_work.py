@@ -23,8 +23,7 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import msg_work as work
 from aisexec_ipc.layouts.msg import MsgAttributes, MsgRequest
 from aisexec_ipc.layouts.msg_work import WorkNotice, WorkOutcome, WorkRequest
-from tests.harness.shared.unit.msg_persistence import Service, content
-from tests.harness.shared.unit.msg_work import Worker, cluster
+from tests.harness.shared.unit.msg import Service, Worker, cluster, content
 from tests.unit.services.data.msg.support import Node, Ring, split
 
 pytestmark = pytest.mark.tier("test")

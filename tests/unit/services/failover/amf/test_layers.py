@@ -3,7 +3,7 @@
 
 import pytest
 
-from tests.harness.shared.unit.amf_layers import PREFIX, ROOT, imported_names
+from tests.harness.shared.unit.amf_imports import PREFIX, ROOT, imported_names
 
 SOURCES = sorted(ROOT.rglob("*.py"))
 

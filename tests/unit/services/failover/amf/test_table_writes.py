@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from tests.harness.shared.unit.amf_layers import PREFIX, ROOT, imported_names
+from tests.harness.shared.unit.amf_imports import PREFIX, ROOT, imported_names
 
 OUTSIDE = [path for path in sorted(ROOT.parent.rglob("*.py")) if ROOT / "table" not in path.parents]
 MUTATOR = re.compile(
