@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from aisexec.config.types.quorum import QuorumOptions
+from aisexec.services.failover.amf.drivers.systemd import SHOW_ACTIVE_STATE
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover
 
@@ -62,22 +63,42 @@ def test_stuck_stray_does_not_let_one_of_two_nodes_start_the_rest_of_the_service
     assert cluster.wait(lambda: cluster.running("db", "address") == ["beta"], 20.0)
 
 
-def test_search_ends_although_the_guard_dies_during_a_probe(monkeypatch):
-    cluster = Failover("service db {\n    agent = ocf:sim:Database\n}\n", 1)
-    guard, lost = cluster.node("alpha").guard, []
+def kill_guard_in_first_probe(guard, monkeypatch):
+    """Return a list that gets the number of the lost request."""
+    lost = []
     run = guard.run
 
     def lose_first_probe(number, component, command, timeout):
-        if component.startswith("copies=") and not lost:
+        is_probe = "monitor" in command.argv or command.argv[: len(SHOW_ACTIVE_STATE)] == SHOW_ACTIVE_STATE
+        if component.startswith("copies=") and is_probe and not lost:
             lost.append(number)
             guard.later(0.01, guard.kill_guard)
         else:
             run(number, component, command, timeout)
 
     monkeypatch.setattr(guard, "run", lose_first_probe)
+    return lost
+
+
+def test_search_does_not_wait_for_the_probe_of_a_dead_guard(monkeypatch):
+    cluster = Failover("service db {\n    agent = ocf:sim:Database\n}\n", 1)
+    guard = cluster.node("alpha").guard
+    lost = kill_guard_in_first_probe(guard, monkeypatch)
     cluster.start()
-    assert cluster.wait(lambda: guard.runs("safComp=Database,safSu=alpha,safSg=db,safApp=db"), 60)
+    assert cluster.wait(lambda: guard.runs("safComp=Database,safSu=alpha,safSg=db,safApp=db"), 5)
     assert lost
+
+
+def test_stray_is_found_although_the_guard_dies_during_its_probe(monkeypatch):
+    """A lost probe must not count as a silent systemd, which would let the service start elsewhere."""
+    cluster = Failover(DB)
+    guard = cluster.node("beta").guard
+    stray = guard.kernel.systemd.start_at_boot("db.service").main
+    lost = kill_guard_in_first_probe(guard, monkeypatch)
+    cluster.start()
+    assert cluster.wait(lambda: "alpha" in cluster.running("db", "unit"), 60)
+    assert lost
+    assert not stray.is_alive
 
 
 @pytest.mark.tier("all")

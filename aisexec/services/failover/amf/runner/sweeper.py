@@ -148,7 +148,12 @@ class Sweeper:
 
     def on_guard_stopped_all(self) -> None:
         """Repeat the probes and the marks of boot strays, which the guard may have dropped."""
-        self._awaited = {record: token for record, token in self._awaited.items() if record.policy.occupies}
+        # A stop may still be running, so it is not repeated before its result or its timeout.
+        self._awaited = {
+            record: token
+            for record, token in self._awaited.items()
+            if record.policy.occupies and record.state is not State.UNCHECKED
+        }
         for record in self._inventory.unowned:
             if record.origin is Origin.BOOT_STRAY and record.state is State.STUCK:
                 self._host.programs.keep(record.component.name, BOOT_STRAY_KEY)
