@@ -31,6 +31,17 @@ def test_takeover_waits_for_confirm_off() -> None:
     assert {(one.incarnation[0], one.at > 14) for one in starts} == {(1, False), (2, True)}
 
 
+def test_takeover_follows_the_fence_command() -> None:
+    """Every third seed has fencing."""
+    result = run(parse(PLAN.replace("seed 1", "seed 3").replace("14 amf.gone 2 12 1\n", "")))
+    assert not result.failed, result.what
+    notices = [one for one in result.history.records if isinstance(one, Notified)]
+    off = next(one for one in notices if one.event == "off")
+    starts = [one for one in notices if one.event == "runs" and one.content[0].endswith("safApp=one")]
+    assert off.incarnation[0] == 1
+    assert {(one.incarnation[0], one.at > off.at) for one in starts} == {(1, False), (2, True)}
+
+
 def test_node_learns_the_address_of_a_member_whose_joins_it_has_missed(monkeypatch):
     """The representative needs the others' JOINs, but they accept its commit token without its own."""
     receive, learned = ring._on_join, {}

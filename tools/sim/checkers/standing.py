@@ -10,6 +10,7 @@ from collections.abc import Collection, Mapping
 from math import inf
 from typing import Final
 
+from aisexec.config.types.agent_metadata import STOP_TIMEOUT
 from aisexec.config.types.failover_time import BOOT_TIME_MS
 from aisexec.config.types.lease_length import STOPPING
 from aisexec.icmap import u32
@@ -24,6 +25,9 @@ TERM_TIME: Final = 1.0
 
 FENCING_TIME: Final = 15.0
 """Seconds that are allowed for fencing a node, including the delay in a fence race."""
+
+METADATA_TIME: Final = 0.2
+"""Seconds from a daemon's start until its guard has read the metadata of the agents."""
 
 
 def weights(history: History) -> Mapping[int, int]:
@@ -204,6 +208,18 @@ def takeover_wait(history: History) -> float:
     """Return the seconds for which a new ring that may take over can have to wait for absent nodes."""
     fencing_time = FENCING_TIME + history.fence.extra_time
     return history.takeover_time + TERM_TIME + fencing_time * history.requires_fence
+
+
+def assumed_stop_time(history: History) -> float:
+    """Return the seconds for which a daemon can wait for an absent node's agents, beyond their real timeouts.
+
+    A daemon that reloads before its guard has read the agents' metadata never learns the stop times of the
+    earlier amf.conf, which an absent node may still have. It assumes the default timeout instead.
+    """
+    started_at = {one.incarnation: one.at for one in history.records if isinstance(one, Started)}
+    reloads = (one for one in history.records if isinstance(one, Reconfigured))
+    is_early = any(one.at < started_at[one.incarnation] + METADATA_TIME for one in reloads)
+    return STOP_TIMEOUT if is_early else 0.0
 
 
 def must_have_taken_over(history: History, at: float) -> bool:

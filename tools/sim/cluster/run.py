@@ -24,6 +24,7 @@ from aisexec.totem.settings import Settings
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.sim.checkers.registry import ALL, WITH_EDITS, WITH_OPERATOR, WITHOUT_LOSS
+from aisexec_tools.sim.checkers.standing import assumed_stop_time
 from aisexec_tools.sim.cluster._agenda import TooManyEventsError
 from aisexec_tools.sim.cluster.arbiter import Arbiter
 from aisexec_tools.sim.cluster.history import Answered, History, Regular, Violation
@@ -62,6 +63,9 @@ REST_MAX = 60.0
 
 LEASED = frozenset({"lck", "amf", "ckpt", "msg"})
 """The services that may have to wait for the lease of an absent node."""
+
+FENCE_COMMAND = "/usr/local/sbin/power-off"
+"""Replaces a seed's fence agent if there is no nodelist, which would have the agent's options."""
 
 LATE_SWITCHES_MAX = 10
 """How often slow fence devices may switch after the faults have ended, for each node."""
@@ -216,6 +220,8 @@ class Simulation:
         keys.update(_keys(votes, total + int(votes.device)))
         if votes.unlisted:
             keys = {key: value for key, value in keys.items() if not key.startswith("nodelist.")}
+            if "amf.fence" in keys.keys() - plan.keys.keys():
+                keys["amf.fence"] = text(FENCE_COMMAND)
         options = ExecutiveOptions(
             votequorum=bool(votes.provider),
             quorum=QuorumOptions(
@@ -384,6 +390,8 @@ class Simulation:
         for node in network.nodes.values():
             node.hold("soon")
         network.run(begin + longest + REST, self.events_max)
+        if "amf" in network.services and len(self._alive()) < len(network.nodes):
+            network.run(network.now + assumed_stop_time(network.history), self.events_max)
         self._settle(network.now + self.settings.token)  # a token that is held early delays safe messages
         for node in network.nodes.values():
             node.hold("rest")
