@@ -149,6 +149,15 @@ def active_and_standby():
     return cluster, active, standby
 
 
+def test_external_component_that_misses_a_healthcheck_is_logged():
+    cluster, _, standby = active_and_standby()
+    standby.hangs = True
+    assert standby.healthcheck("heartbeat", Invoked.BY_AMF) is CsError.OK
+    cluster.pass_time(0.5)
+    reason = "b has not answered healthcheck heartbeat in 0.1 s"
+    assert "\n".join(cluster.log(2)).count(f"Unregistering a failed component: {reason}; restart it") == 1
+
+
 def hold_reports(cluster, monkeypatch):
     """Keep alpha's unit reports in flight. Return a list of them, and a function that sends one."""
     outbox, held = cluster.engine("alpha")._outbox, []

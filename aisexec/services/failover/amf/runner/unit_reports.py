@@ -21,6 +21,7 @@ from aisexec.services.failover.amf.messages import (
     UnitFailed,
     UnitPresence,
 )
+from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.reports import Current
 from aisexec.services.failover.amf.runner.action_results import without_secrets
 from aisexec.services.failover.amf.runner.trouble import trouble_of
@@ -217,6 +218,11 @@ class UnitReporter:
         """Log why the unit is about to stop. `send_failure` follows the stop, which can take minutes."""
         text = f"Stopping {self._unit.group.label} on this node: {without_secrets(self._unit, reason)}"
         self._env.host.context.log(LOG_WARNING, text)
+
+    def log_unregistration(self, component: Component, reason: str) -> None:
+        """Log the fault of a component that the cluster has not started, and so cannot restart."""
+        what = f"{short_name(component.name)} {reason}"
+        self._env.host.context.log(LOG_WARNING, f"Unregistering a failed component: {what}; restart it")
 
     def send_failure(self, *, node_failed: bool = False) -> None:
         """Report that the unit has failed and stopped. The report ends all of the unit's assignments."""

@@ -302,6 +302,7 @@ class UnitTasks:
         unit = self._unit
         component = fault.component
         if not unit.controls(component):
+            self._reporter.log_unregistration(component, fault.reason)
             unit.csis.quiesce_unresponsive(component.name)
             self._env.host.registry.registered.pop(component.name, None)
             self.drop_external(component)
