@@ -40,6 +40,7 @@ SAMPLE = (
     "two_fenced-slow_disk-long_cut-other-4",
     "two_fenced-failing_stop-move-same-4",
     "two_fenced-dead_fence-power_loss-same-4",
+    "two_fenced-dead_fence-long_cut-same-105",
 )
 
 PLANTED = {

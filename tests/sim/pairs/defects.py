@@ -72,7 +72,8 @@ def hung_start(cluster):
 
 def dead_fence(cluster):
     cluster.site.set_fence_broken(cluster.bad.nodeid, True)
-    cluster.is_triggered = lambda: len(cluster.site.running) > 1  # only a peer tests a node's device
+    # Only a peer tests a node's device, and a peer that is cut off cannot report the result.
+    cluster.is_triggered = lambda: sum(not node.is_isolated for node in cluster.site.running) > 1
     cluster.site.wait(75)
 
 
