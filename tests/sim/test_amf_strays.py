@@ -63,27 +63,30 @@ def test_stuck_stray_does_not_let_one_of_two_nodes_start_the_rest_of_the_service
     assert cluster.wait(lambda: cluster.running("db", "address") == ["beta"], 20.0)
 
 
-def kill_guard_in_first_probe(guard, monkeypatch):
-    """Return a list that gets the number of the lost request."""
+def is_probe(argv):
+    return "monitor" in argv or argv[: len(SHOW_ACTIVE_STATE)] == SHOW_ACTIVE_STATE
+
+
+def kill_guard_in_first(is_wanted, guard, monkeypatch):
+    """Lose the first such command of the search for strays. Return a list that gets its number."""
     lost = []
     run = guard.run
 
-    def lose_first_probe(number, component, command, timeout):
-        is_probe = "monitor" in command.argv or command.argv[: len(SHOW_ACTIVE_STATE)] == SHOW_ACTIVE_STATE
-        if component.startswith("copies=") and is_probe and not lost:
+    def lose_first(number, component, command, timeout):
+        if component.startswith("copies=") and is_wanted(command.argv) and not lost:
             lost.append(number)
             guard.later(0.01, guard.kill_guard)
         else:
             run(number, component, command, timeout)
 
-    monkeypatch.setattr(guard, "run", lose_first_probe)
+    monkeypatch.setattr(guard, "run", lose_first)
     return lost
 
 
 def test_search_does_not_wait_for_the_probe_of_a_dead_guard(monkeypatch):
     cluster = Failover("service db {\n    agent = ocf:sim:Database\n}\n", 1)
     guard = cluster.node("alpha").guard
-    lost = kill_guard_in_first_probe(guard, monkeypatch)
+    lost = kill_guard_in_first(is_probe, guard, monkeypatch)
     cluster.start()
     assert cluster.wait(lambda: guard.runs("safComp=Database,safSu=alpha,safSg=db,safApp=db"), 5)
     assert lost
@@ -94,11 +97,22 @@ def test_stray_is_found_although_the_guard_dies_during_its_probe(monkeypatch):
     cluster = Failover(DB)
     guard = cluster.node("beta").guard
     stray = guard.kernel.systemd.start_at_boot("db.service").main
-    lost = kill_guard_in_first_probe(guard, monkeypatch)
+    lost = kill_guard_in_first(is_probe, guard, monkeypatch)
     cluster.start()
     assert cluster.wait(lambda: "alpha" in cluster.running("db", "unit"), 60)
     assert lost
     assert not stray.is_alive
+
+
+def test_stray_is_adopted_if_the_guard_dies_during_its_stop(monkeypatch):
+    cluster = Failover(DB)
+    guard = cluster.node("beta").guard
+    guard.kernel.systemd.start_at_boot("db.service")
+    lost = kill_guard_in_first(lambda argv: "stop" in argv, guard, monkeypatch)
+    cluster.start()
+    assert cluster.wait(lambda: cluster.running("db", "unit"), 60)
+    assert lost
+    assert cluster.running("db", "unit") == ["beta"]
 
 
 @pytest.mark.tier("all")

@@ -6,10 +6,10 @@ from math import inf
 
 import pytest
 
-from aisexec.services.failover.amf.health import observer
+from aisexec.services.failover.amf.health import nodes, observer
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.ledger.fences import Fences
-from aisexec_ipc.status.health import DurableHealth, Health
+from aisexec_ipc.status.health import DurableHealth, Health, NodeHealth
 from aisexec_tools.sim.cluster.history import Violation
 from aisexec_tools.sim.plans.mutations import MUTATIONS
 from tests.sim.pairs.cluster import Cluster
@@ -57,6 +57,11 @@ PLANTED = {
     "disk-unreported": (
         (observer, "disk_problems", lambda faults, names: ()),
         "two_fenced-full_disk-reboot-other-4",
+        ("the_status_is_true", "does not name the defect"),
+    ),
+    "dead-fence-device-unreported": (
+        (nodes, "NodeHealth", lambda *facts, **more: NodeHealth(*facts, **more | {"lacks_fence": False})),
+        "two_fenced-dead_fence-long_cut-same-105",
         ("the_status_is_true", "does not name the defect"),
     ),
     "store-always-healthy": (

@@ -221,7 +221,7 @@ class UnitReporter:
 
     def log_unregistration(self, component: Component, reason: str) -> None:
         """Log the fault of a component that the cluster has not started, and so cannot restart."""
-        what = f"{short_name(component.name)} {reason}"
+        what = f"{short_name(component.name)} {without_secrets(self._unit, reason)}"
         self._env.host.context.log(LOG_WARNING, f"Unregistering a failed component: {what}; restart it")
 
     def send_failure(self, *, node_failed: bool = False) -> None:
