@@ -24,8 +24,12 @@ class Unit(Thing):
     source = "/dev/disk"
     """What= of a mount unit."""
     start_time = stop_time = 0.0
-    start_timeout = ""
-    """TimeoutStartUSec as systemctl shows it. The fake does not enforce it."""
+    start_timeout = stop_timeout = ""
+    """TimeoutStartUSec and TimeoutStopUSec as systemctl shows them. The fake enforces neither."""
+    kills = 0
+    """The number of main processes that SIGKILL has ended."""
+    crashes = 0
+    """The number of coming starts after which the main process exits at once."""
     has_processes = True
     """False for a unit such as nfs-server, which only its ExecStop stops."""
     restarts = False
@@ -178,6 +182,7 @@ class Systemd:
             "TriggeredBy": " ".join(key for key, other in self.units.items() if other.triggers == unit.name),
             "Accept": "yes" if "@." in unit.triggers else "no",
             "TimeoutStartUSec": unit.start_timeout,
+            "TimeoutStopUSec": unit.stop_timeout,
             "ExecStart": f"{{ path=/bin/{'true' if unit.parts else 'server'} ; }}",
             "ConsistsOf": " ".join(unit.parts),
             "Job": "7" if unit.job else "",
@@ -224,6 +229,9 @@ class Systemd:
                 main.on_exit.append(lambda status: self._when_responsive(lambda: self._on_exit(unit, main)))
             self._machine.hold(unit.main or unit)
             self._finish_after(unit, unit.start_time, "active")
+            if unit.crashes and unit.main:
+                unit.crashes -= 1
+                unit.main.finish(0.0, 1)
 
     def stop(self, name: str, done: Callable[[int], object] = id) -> None:
         unit = self.unit(name)
@@ -265,6 +273,7 @@ class Systemd:
             done(status)
 
     def _on_exit(self, unit: Unit, main: Process) -> None:
+        unit.kills += main.is_killed
         if unit.main is main:
             unit.main = None
             unit.group.kill()
