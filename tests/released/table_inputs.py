@@ -17,7 +17,7 @@ from random import Random
 import pytest
 
 from aisexec.config.types.canonical import as_json
-from aisexec.services.base.messages import LEVEL_1_8_0
+from aisexec.services.base.messages import LEVEL_1_9_0
 from aisexec.services.failover.amf import codec, engine
 from aisexec.services.failover.amf.messages import RenewLease
 from aisexec_ipc.layouts.amf import Operation
@@ -75,7 +75,7 @@ class Recorder:
                 self._ended.add(amf)
                 raise
             # Beside a member of 1.7.0, the release follows rules that no later release needs.
-            if amf.table.protocol_level < LEVEL_1_8_0 or len(trace) == STEPS_MAX:
+            if amf.table.protocol_level < LEVEL_1_9_0 or len(trace) == STEPS_MAX:
                 self._ended.add(amf)
             if step and amf not in self._ended:
                 before, self._assignments[amf] = self._assignments.get(amf, {}), assignments_of(amf.table)

@@ -5,7 +5,7 @@ import lzma
 from functools import cache
 
 from aisexec.config.types.cluster import Cluster
-from aisexec.services.base.messages import LEVEL_1_8_0
+from aisexec.services.base.messages import LEVEL_1_9_0
 from aisexec.services.configuration.definitions.document import _from_json
 from aisexec.services.failover.amf import codec
 from aisexec.services.failover.amf.admin.operations import apply_command
@@ -68,7 +68,7 @@ class Replay:
             restore(table, codec.unpack_entries(bytes.fromhex(facts["snapshot"])))
         if facts["merged"]:
             events.on_merge(table)
-        events.on_protocol_level(table, LEVEL_1_8_0)
+        events.on_protocol_level(table, LEVEL_1_9_0)
         events.on_new_ring(table, all_report=self._all_report)
         if not facts["participates"]:
             events.on_mismatch(table)

@@ -27,9 +27,8 @@ def web(*lines, name="web"):
 class Site(Failover):
     """Three nodes. At first, web runs on alpha, and beta is its standby."""
 
-    def __init__(self, *lines, keys=(), has_old_member=False):
+    def __init__(self, *lines, keys=()):
         super().__init__(web(*lines), keys=keys, settings=CALM)
-        self.node("gamma").is_previous_release = has_old_member
         assert self.start().runs("web", "alpha", within=60)
         self.await_status(Health.HEALTHY, "beta")
 
@@ -156,18 +155,6 @@ def test_failure_survives(event):
     for name in ("alpha", "beta", "gamma"):
         assert CAUSE in site.await_status(Health.DEGRADED, "gamma", at=name).reason
         assert not site.engine(name).checksums.differences
-
-
-def test_nothing_changes_until_the_last_older_member_is_upgraded():
-    site = Site(has_old_member=True).fail_move()
-    site.await_status(Health.HEALTHY, "beta")
-    table = site.engine().table
-    assert not table.start_failures
-    set_failures(table, 1, table.failures[1], "a report from the previous ring")
-    assert site.forecast() == "beta"
-    site.node("gamma").is_previous_release = False
-    site.restart_daemon("gamma")
-    assert CAUSE in site.await_status(Health.DEGRADED, "gamma").reason
 
 
 def test_what_if_names_no_target_that_the_status_rules_out():

@@ -181,16 +181,6 @@ def test_mount_of_a_node_that_stays_away_is_forgotten():
     assert cluster.runs("db", "alpha", within=ABSENT_MOUNT_TIME)
 
 
-def test_copy_changes_no_decision_beside_the_previous_release():
-    cluster = Failover(DB)
-    cluster.node("gamma").is_previous_release = True
-    assert cluster.start().runs("db", "alpha")
-    mount(cluster)
-    cluster.pass_time(NOTICE)
-    assert health(cluster).reason.startswith("A second copy runs on beta")
-    assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
-
-
 # Later copies.
 
 

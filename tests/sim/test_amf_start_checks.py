@@ -6,7 +6,6 @@ from dataclasses import replace
 import pytest
 
 from aisexec.config.types.prerequisites import VALIDATE, Need
-from aisexec.services.base.messages import LEVEL_1_8_0
 from aisexec.services.configuration.distribution.engine import Distribution
 from aisexec.services.configuration.distribution.messages import Change, File, Result
 from aisexec.services.failover.amf.admin.restart_plan import restart_plan
@@ -104,11 +103,10 @@ class Checked(Failover):
     def recovers(self):
         return self.wait(lambda: not self.engine().table.findings, 2 * ROUND)
 
-    def restart(self, name, *, is_previous_release=False):
+    def restart(self, name):
         node = self.node(name)
         node.leave()
         assert self.wait(lambda: not node.up, 10)
-        node.is_previous_release = is_previous_release
         node.start()
         self.settle(self.nodes, 20)
 
@@ -209,16 +207,6 @@ def test_agent_is_not_validated_where_it_runs_or_in_maintenance(monkeypatch):
     assert cluster.order(Operation.MAINTENANCE_ON, "beta") == "OK"
     cluster.checks["beta"] = agent_fails
     assert not cluster.finds()
-
-
-def test_nothing_is_sent_beside_the_previous_release(monkeypatch):
-    cluster = Checked(monkeypatch, WEB, beta=fails)
-    assert cluster.finds()
-    cluster.restart("gamma", is_previous_release=True)
-    assert cluster.wait(lambda: cluster.engine().table.protocol_level == LEVEL_1_8_0, 10)
-    assert not cluster.finds()
-    cluster.node("gamma").leave()
-    assert cluster.finds()
 
 
 def test_accepted_finding_stays_accepted_but_a_new_one_is_shown(monkeypatch):

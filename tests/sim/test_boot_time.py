@@ -146,10 +146,9 @@ def test_earlier_shutdown_does_not_count_for_a_node_that_has_returned():
     assert_is_fenced_at(cluster, cluster.now + 5 + TAKEOVER)
 
 
-@pytest.mark.parametrize("case", ["no boot time", "off", "older member"])
+@pytest.mark.parametrize("case", ["no boot time", "off"])
 def test_node_gets_exactly_one_lease(case):
     cluster = new_cluster(0 if case == "no boot time" else BOOT_TIME)
-    cluster.node("beta").is_previous_release = case == "older member"
     began = reboot(cluster, alpha=0, beta=0, gamma=NEVER)
     if case == "off":
         cluster.node("gamma").power_off()

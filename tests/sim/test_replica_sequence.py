@@ -5,6 +5,8 @@ from math import inf
 
 import pytest
 
+from aisexec.services.failover.amf.cluster.replica_keeper import ReplicaKeeper
+from aisexec.services.failover.amf.table import preferences
 from aisexec_ipc.status.advice import Act, act
 from aisexec_tools.sim.cluster.history import Violation
 from tests.sim.pairs import events
@@ -85,9 +87,11 @@ def test_replica_that_was_stopped_beside_a_running_primary_needs_consent():
         (Layout.THREE_UNFENCED, (fail_to_stop_the_primary,)),
     ],
 )
-def test_checker_finds_the_stale_promotions_of_the_previous_release(layout, steps):
+def test_checker_finds_the_stale_promotions_of_a_keeper_without_fallbacks(layout, steps, monkeypatch):
+    monkeypatch.setattr(ReplicaKeeper, "_verify_stored_record", lambda keeper, group: True)
+    monkeypatch.setattr(ReplicaKeeper, "_drop_lagging_replicas", lambda keeper, group: None)
+    monkeypatch.setattr(preferences, "by_last_primary", lambda table, group, choice: choice)
     cluster = DatabaseCluster(layout, scores=Scores.ROWS)
-    cluster.stale.is_previous_release = True
 
     def run():
         with cluster:

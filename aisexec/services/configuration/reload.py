@@ -79,7 +79,7 @@ NOT_IN_USE = (
 )
 
 KEY_NOT_COMPARED = (
-    "warning: the key was not compared, because the node is down, or runs corosync or an older release;"
+    "warning: the key was not compared, because the node is down or runs corosync;"
     " it is cut off unless it has the new key, cipher and hash"
 )
 

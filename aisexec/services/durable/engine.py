@@ -22,7 +22,7 @@ from typing import ClassVar, Final, TypeVar, cast
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.icmap import Change, text
 from aisexec.services.base.machine import Writes
-from aisexec.services.base.messages import EXEC_HEADER, LEVEL_1_9_0
+from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.corosync.votequorum.view import KEYS as VOTER_KEYS
@@ -311,9 +311,7 @@ class Durable(Service):
 
     @property
     def _unfinished_copies(self) -> frozenset[int]:
-        """The blocked nodes that have yet to send COPIED. No node sends it beside release 1.8.0."""
-        if self.context.protocol_level < LEVEL_1_9_0:
-            return NO_NODES
+        """The blocked nodes that have yet to send COPIED."""
         return self._agreement.blocked - self._agreement.copied
 
     def _publish_catching_up(self) -> None:

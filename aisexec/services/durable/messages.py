@@ -26,7 +26,7 @@ class Function(IntEnum):
     RESIGN = 4
     """The sender knows that the view leaves it out, and cannot record that. See rule RESIGN."""
     COPIED = 5
-    """The sender has the view's state in memory, so a source with a bad disk may stop. Needs LEVEL_1_9_0."""
+    """The sender has the view's state in memory, so a source with a bad disk may stop."""
 
 
 class Status(NamedTuple):

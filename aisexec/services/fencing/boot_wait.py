@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterable, Set
 from typing import Final
 
 from aisexec.config.types.failover_time import BOOT_TIME_MS
-from aisexec.services.base.messages import LEVEL_1_9_0
 from aisexec.services.base.service import Context
 from aisexec.services.fencing import messages
 from aisexec.services.fencing.messages import BootReport
@@ -49,8 +48,6 @@ class BootWait:
 
     @property
     def _boot_time(self) -> float:
-        if self._context.protocol_level < LEVEL_1_9_0:  # an older member neither reports nor waits
-            return 0.0
         return self._context.map.number(BOOT_TIME_KEY, BOOT_TIME_MS) / 1000
 
     @property

@@ -13,7 +13,7 @@ SERVICE: Final = 26
 
 REPORT: Final = 0
 BOOT_REPORT: Final = 1
-"""The function numbers. BOOT_REPORT needs LEVEL_1_9_0."""
+"""The function numbers."""
 
 FENCE_TEXT_MAX: Final = 300
 """The most characters in the text of a failed test or of a fence action. A longer one is truncated."""

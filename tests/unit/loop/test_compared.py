@@ -20,7 +20,7 @@ from aisexec.services.configuration.definitions.comparison import (
     summarise,
     unpack_summary,
 )
-from aisexec.services.configuration.definitions.connectivity import CIPHER, HASH, KEY, PORTS, disconnections
+from aisexec.services.configuration.definitions.connectivity import KEY, PORTS, disconnections
 from aisexec.services.configuration.definitions.limits import DIFFERENCES_MAX, SUMMARY_BYTES_MAX
 from tests.unit.config.support import address, machine, nodelist
 
@@ -150,13 +150,6 @@ def test_difference_that_would_cut_a_member_off_names_it(
 def test_one_common_link_is_enough() -> None:
     summaries = {1: {PORTS: Setting("0:5405 1:5406", "")}, 2: {PORTS: Setting("1:5406", "")}}
     assert disconnections(summaries, {}) == []
-
-
-def test_member_of_1_8_0_makes_no_difference(tmp_path: Path) -> None:
-    new = summary(tmp_path / "a", 1, ENCRYPTED, AMF)
-    old = {name: setting for name, setting in new.items() if name not in (CIPHER, HASH, KEY, PORTS)}
-    assert differences({1: old, 2: new}, {}) == []
-    assert disconnections({1: old, 2: new}, {}) == []
 
 
 def test_fingerprint_is_not_the_hash_that_hmac_uses_as_its_key(tmp_path: Path) -> None:

@@ -8,8 +8,7 @@ from typing import Final
 
 from aisexec.services.configuration.definitions.comparison import HOST, Summary
 
-# These entries of a summary begin with HOST, which `differences` skips in 1.8.0, too. Under another name,
-# a member with that release would refuse every reload, because its own summary lacks them.
+# These entries of a summary begin with HOST, so that `differences` leaves them to `disconnections`.
 CIPHER: Final = f"{HOST}crypto_cipher"
 HASH: Final = f"{HOST}crypto_hash"
 KEY: Final = f"{HOST}key"

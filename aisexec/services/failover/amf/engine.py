@@ -651,7 +651,6 @@ class Amf(Service):
         self._outbox.closed = False
         # The reports must precede the hello, because the hello lets the coordinator assign work.
         self._reports.on_new_ring()
-        self._start_checks.on_new_ring()
         self._fitness.report_all()
         self._supervisor.update_lease()
         if self.table.cluster.units:

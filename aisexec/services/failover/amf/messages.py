@@ -268,7 +268,7 @@ class StrayReport(NamedTuple):
     found: tuple[int, ...]
     """The groups of which the sender has found a stray that it will not or cannot stop."""
     copies: tuple[ForeignCopy, ...] = ()
-    """The sender's stray disks and addresses. It is empty beside release 1.8.0, which cannot decode them."""
+    """The sender's stray disks and addresses."""
 
 
 class Leftover(NamedTuple):
@@ -429,7 +429,7 @@ class TroubleCause(Enum):
 
     @property
     def is_finding(self) -> bool:
-        """True if the start checks report this cause. It needs LEVEL_1_9_0."""
+        """True if the start checks report this cause."""
         return self in (TroubleCause.MAY_NOT_START, TroubleCause.STARTS_AT_BOOT, TroubleCause.UNCHECKED)
 
 
@@ -458,7 +458,7 @@ class FailuresCounted(NamedTuple):
     unit: int
     failures: int
     start_failure: str = ""
-    """How the unit's last start has failed or its disk has died, or "". Needs LEVEL_1_9_0."""
+    """How the unit's last start has failed or its disk has died, or ""."""
 
 
 # Replicas.

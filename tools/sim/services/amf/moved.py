@@ -6,7 +6,6 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import Final
 
-from aisexec.services.base.messages import LEVEL_1_9_0
 from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.checkers.index import name
 from aisexec_tools.sim.cluster.history import (
@@ -120,7 +119,7 @@ def _check_failed_starts(history: History, node: _Node, record: Snapshot) -> Non
     if node.idle is None or _count(record) < _count(node.idle) + ATTEMPTS:
         node.idle = record
         return
-    if record.content.protocol_level < LEVEL_1_9_0 or _is_delayed(history, node.idle.at - MARGIN, record.at):
+    if _is_delayed(history, node.idle.at - MARGIN, record.at):
         return
     for service in (one for one in record.content.health if one.name == COUNTED):
         if service.state is Health.HEALTHY or _own_names(record) & set(service.standby):

@@ -110,7 +110,6 @@ class StatusSample(NamedTuple):
     migration_threshold: int = 0
     """That of the service COUNTED, or 0 if amf.conf lacks that service."""
     failure_timeout: float = 0.0
-    protocol_level: int = 0
 
 
 def sample(engine: Amf) -> StatusSample:
@@ -121,8 +120,7 @@ def sample(engine: Amf) -> StatusSample:
     )
     found = StatusSample(context.quorate or not context.options.votequorum, cluster.digest, health)
     for group in (group for group in cluster.groups if group.label == COUNTED):
-        level = context.protocol_level
-        return StatusSample(*found[:3], group.migration_threshold, group.failure_timeout, level)
+        return StatusSample(*found[:3], group.migration_threshold, group.failure_timeout)
     return found
 
 

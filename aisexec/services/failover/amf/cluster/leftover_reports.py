@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import cache
 
-from aisexec.services.base.messages import LEVEL_1_9_0
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.leftover_tracker import LeftoverTracker
 from aisexec.services.failover.amf.cluster.status import NodeStatus
@@ -86,7 +85,7 @@ class LeftoverReports:
         unchecked, found = self._local.sweeper.groups()
         # An empty report is needed only to withdraw an earlier one.
         if unchecked or found or self._reports.sent(StrayReport) is not None:
-            copies = self._local.sweeper.copies() if self._context.protocol_level >= LEVEL_1_9_0 else []
+            copies = self._local.sweeper.copies()
             listed = tuple(copies[:REPORT_ENTRIES_MAX])
             self._reports.send(StrayReport, StrayReport(self._status.ring_seq, unchecked, found, listed))
 

@@ -11,7 +11,6 @@ from collections.abc import Callable
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.base.messages import LEVEL_1_9_0
 from aisexec.services.base.timers import Alarm
 from aisexec.services.disk.engine import DiskMonitor
 from aisexec.services.durable.voters import current_voters, voters
@@ -118,15 +117,12 @@ class ReplicaKeeper:
         """
         table = self._status.table
         for group in filter(table.guards_replicas, self._groups):
-            is_stuck = self._is_stuck_primary(group)
-            if is_stuck or self._active_unit(group) is not None:
+            if self._is_stuck_primary(group) or self._active_unit(group) is not None:
                 record = table.replica_record(group)
                 committed = self._committed.get(self._name(group))
                 if committed is None or self._is_proposing(group):
                     return False
                 following = _followers(table, group) | {self._status.nodeid}
-                if is_stuck and not self._has_fallbacks:
-                    following = set(_possible_followers(table, group))
                 if not record.current | committed.current <= following:
                     return False
         return True
@@ -177,11 +173,6 @@ class ReplicaKeeper:
         self._interval = min(2 * self._interval, POLL_INTERVAL_MAX)
         self.update()
 
-    @property
-    def _has_fallbacks(self) -> bool:
-        """False beside release 1.8.0, which keeps a replica current if the primary cannot record its loss."""
-        return self._status.table.protocol_level >= LEVEL_1_9_0
-
     def _verify_stored_record(self, group: Group) -> bool:
         """Make all other replicas stale if this node, as their primary, may have lost the version that did.
 
@@ -195,7 +186,7 @@ class ReplicaKeeper:
         is_writable = self._disks.first_test()
         if is_writable is None:
             self._poll_later()
-        if self._has_fallbacks and not is_writable and not self._may_be_promoted(group):
+        if not is_writable and not self._may_be_promoted(group):
             # Each member's stored records arrive before its report.
             if self._ledger.decision.term is None or table.replica_reports.keys() != table.present:
                 return False
@@ -465,7 +456,7 @@ class ReplicaKeeper:
         """
         table = self._status.table
         record = table.replica_record(group)
-        may_write = self._has_fallbacks and self._may_write(group)
+        may_write = self._may_write(group)
         missing = record.current - _followers(table, group) - {record.primary} if may_write else frozenset()
         overdue = self._lags.overdue(self._name(group), missing)
         if not overdue or self._is_proposing(group):

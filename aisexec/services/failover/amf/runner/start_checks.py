@@ -88,11 +88,6 @@ class StartChecks:
         elif self._request:
             self._wait(FIRST_DELAY)
 
-    def on_new_ring(self) -> None:
-        """Report or withdraw the findings, because a member of an older release may have left or joined."""
-        if self._unmet:
-            self._local.report_troubles()
-
     @property
     def _prerequisites(self) -> dict[int, list[Prerequisite]]:
         if self._of_unit is None:

@@ -7,7 +7,6 @@ from math import inf
 from typing import Final
 
 from aisexec.config.types.cluster import Component
-from aisexec.services.base.messages import LEVEL_1_9_0
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.limits import TEXT_MAX, TROUBLE_DELAY
@@ -140,7 +139,7 @@ class UnitReporter:
 
     def _start_failure(self) -> str:
         reasons = self._unit.escalation.failures.broken_steps.values()
-        if not reasons or self._env.host.table.protocol_level < LEVEL_1_9_0:
+        if not reasons:
             return ""
         return self._as_delivered(next(reversed(reasons)))
 
@@ -185,10 +184,10 @@ class UnitReporter:
         return None
 
     def _finding(self) -> TroubleReport | None:
-        """Return the report of a unit without trouble. An older member would take a finding for one."""
+        """Return the report of a unit without trouble."""
         host = self._env.host
         number = self._unit.config.number
-        finding = self._unit.finding if host.context.protocol_level >= LEVEL_1_9_0 else ""
+        finding = self._unit.finding
         known = host.table.troubles.get(number) or host.table.findings.get(number)
         return None if finding == (known.reason if known else "") else TroubleReport(number, finding)
 

@@ -8,7 +8,6 @@ Among otherwise equal units, one whose last start has failed or whose disk has d
 from __future__ import annotations
 
 from aisexec.config.types.cluster import Unit
-from aisexec.services.base.messages import LEVEL_1_9_0
 from aisexec.services.failover.amf.table.fitness import Choice, assess
 from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec.services.failover.amf.table.role_checks import leader_problem
@@ -28,8 +27,7 @@ def set_failures(table: Table, unit: int, count: int, reason: str = "") -> None:
 
 def start_failure(table: Table, unit: int) -> str:
     """Return how a unit's last start has failed or its disk has died, or ""."""
-    # A report that is in flight when an older member joins is delivered in the new ring.
-    return table.start_failures.get(unit, "") if table.protocol_level >= LEVEL_1_9_0 else ""
+    return table.start_failures.get(unit, "")
 
 
 def is_exhausted(table: Table, unit: int) -> bool:

@@ -7,7 +7,6 @@ than it has written.
 from __future__ import annotations
 
 from aisexec.config.types.cluster import Group
-from aisexec.services.base.messages import LEVEL_1_9_0
 from aisexec.services.failover.amf.table.fitness import Choice
 from aisexec.services.failover.amf.table.state import Table
 
@@ -15,7 +14,7 @@ from aisexec.services.failover.amf.table.state import Table
 def by_last_primary(table: Table, group: Group, choice: Choice) -> Choice:
     """Promote no replica before the last primary's has a score, and let that replica win a tie."""
     scores = choice.scores
-    if not scores or table.protocol_level < LEVEL_1_9_0 or not table.guards_replicas(group):
+    if not scores or not table.guards_replicas(group):
         return choice
     if group.instances[0] in table.handovers or table.has_primary(group):
         return choice  # the members have seen the last primary at work

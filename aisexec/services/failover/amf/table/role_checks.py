@@ -7,7 +7,6 @@ check must have no influence on a failover.
 from __future__ import annotations
 
 from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.base.messages import LEVEL_1_9_0
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
 from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec.services.failover.amf.table.state import Table
@@ -41,7 +40,7 @@ def takeover_doubt(table: Table, unit: Unit) -> str:
         return ""
     fitness = table.fitness.get(unit.number)
     if check is None:
-        return fitness.not_ready if fitness and table.protocol_level >= LEVEL_1_9_0 else ""
+        return fitness.not_ready if fitness else ""
     return no_result(check.name) if fitness is None else fitness.not_ready
 
 
