@@ -64,7 +64,7 @@ def _finish_in_child(cluster):
 
 
 def _finish(cluster):
-    return _play_event(cluster) + _read_back(cluster) + _check_safety(cluster)
+    return _play_event(cluster) + _read_back(cluster) + check_safety(cluster)
 
 
 def _begin_defect(cluster):
@@ -110,7 +110,7 @@ def _read_back(cluster):
     return []
 
 
-def _check_safety(cluster):
+def check_safety(cluster):
     site = cluster.site
     site.sample_disks()
     site.history.ended_at = site.now
@@ -121,3 +121,12 @@ def _check_safety(cluster):
         except Violation as violation:
             violations.append(str(violation))
     return violations
+
+
+def print_run(cluster, violations):
+    """Print the logs and the violations of a traced run, and return an exit status."""
+    for _, mark in cluster.site.history.marks:
+        if mark.kind in ("log", "fault"):
+            print(f"{mark.at:8.3f}", f"node{mark.incarnation[0]}" if mark.incarnation else "-----", mark.text)
+    print("\n".join(violations) or "The pair passes.")
+    return int(bool(violations))
