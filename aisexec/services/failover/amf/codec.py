@@ -19,7 +19,7 @@ from aisexec.services.base.service import AnomalyError
 from aisexec.services.failover.amf.cause_codec import decode_finding, decode_trouble, is_planned_restart
 from aisexec.services.failover.amf.limits import ATTRIBUTE_BYTES_MAX, TEXT_MAX
 from aisexec.services.failover.amf.messages import (
-    AGENT_OPERATIONS,
+    NOTIFY_OPERATIONS,
     SERVICE,
     AdminCommand,
     AdminState,
@@ -280,7 +280,7 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
     SetAttribute: lambda m: _attribute_fields(m, m.request, 0),
     RestoreAttribute: lambda m: _attribute_fields(m, m.time, _IF_NEWER),
     NotifyAgents: lambda m: _Fields(
-        Function.NOTIFY, m.request, AGENT_OPERATIONS.index(m.operation), m.unit, m.after
+        Function.NOTIFY, m.request, NOTIFY_OPERATIONS.index(m.operation), m.unit, m.after
     ),
     AgentNotified: lambda m: _Fields(Function.NOTIFIED, m.request, unit=m.unit),
 }
@@ -311,7 +311,7 @@ def check_kind(function: Function, data: bytes) -> None:
     """Raise AnomalyError if `decode` returns `Continue` in place of a message that this release lacks."""
     if function is Function.CONTINUE and (kind := AMF_OP.unpack(data).detail) not in _KIND_DECODERS:
         raise AnomalyError(f"the content of the unknown kind {kind}; the message counts as Continue")
-    if function is Function.NOTIFY and (operation := AMF_OP.unpack(data).detail) >= len(AGENT_OPERATIONS):
+    if function is Function.NOTIFY and (operation := AMF_OP.unpack(data).detail) >= len(NOTIFY_OPERATIONS):
         raise AnomalyError(f"the unknown agent operation {operation}; the message counts as Continue")
 
 
@@ -372,9 +372,9 @@ def _decode_attribute(op: AmfOp, payload: bytes) -> AmfMessage:
 
 
 def _decode_notify(op: AmfOp, payload: bytes) -> AmfMessage:
-    if op.detail >= len(AGENT_OPERATIONS):
+    if op.detail >= len(NOTIFY_OPERATIONS):
         return Continue()
-    return NotifyAgents(op.unit, AGENT_OPERATIONS[op.detail], bool(op.instance), op.number)
+    return NotifyAgents(op.unit, NOTIFY_OPERATIONS[op.detail], bool(op.instance), op.number)
 
 
 _DECODERS: Final[Mapping[Function, Callable[[AmfOp, bytes], AmfMessage]]] = {

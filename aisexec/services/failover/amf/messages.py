@@ -25,6 +25,11 @@ LOW_32_BITS: Final = 0xFFFFFFFF
 AGENT_OPERATIONS: Final = ("start", "stop", "promote", "demote")
 """When one replica performs one of these actions, the OCF agents of all replicas are notified."""
 
+DETACH: Final = "detach"
+"""The operation of a `NotifyAgents` that no agent sees. It is acknowledged once no demotion is due."""
+
+NOTIFY_OPERATIONS: Final = (*AGENT_OPERATIONS, DETACH)
+
 
 # Sent by the coordinator.
 
@@ -308,6 +313,7 @@ class WaitReason(IntEnum):
     MAINTENANCE = 11
     PRIMARY = 12
     REPLICA_RECORD = 13
+    DEMOTION = 14
 
 
 class Wait(NamedTuple):

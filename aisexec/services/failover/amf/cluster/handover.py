@@ -15,6 +15,7 @@ from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX
 from aisexec.services.failover.amf.messages import NodeStopping
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.table.demotions import stops_in_order
 from aisexec.services.failover.amf.table.records import Phase
 
 
@@ -34,6 +35,8 @@ class Handover:
 
         The timer is kept after it has fired, until the handover ends.
         """
+        self._is_paused = False
+        """True while that timer is cancelled, because a local replica waits for a demotion."""
 
     @property
     def is_running(self) -> bool:
@@ -51,7 +54,11 @@ class Handover:
             # A proxied component must be stopped before its proxy. A handover does not ensure that order, so
             # skip it and let mode STOP stop the units.
             return
-        if status.all_report and host.mode is Mode.RUN and self._local.is_busy and self._can_proceed:
+        # Another node's shutdown causes a brief HOLD, and only a handover stops the replicas in order.
+        units = self._local.neighbours.units.values()
+        has_replica = any(unit.is_busy and stops_in_order(status.table, unit.group) for unit in units)
+        may_begin = host.mode is Mode.RUN or (host.mode is Mode.HOLD and has_replica)
+        if status.all_report and may_begin and self._local.is_busy and self._can_proceed:
             self._deadline = host.context.call_later(HANDOVER_WAIT_MAX, self._on_overdue)
             self._reports.state(NodeStopping, self._report)
 
@@ -68,9 +75,17 @@ class Handover:
             return Mode.STOP
         status = self._status
         units = [unit for unit in self._local.neighbours.units.values() if unit.config.nodeid]
+        is_following = bool(self._local.awaiting_demotion)
+        if is_following and mode is Mode.RUN:
+            # The primary's timeouts limit this wait, so it does not count towards HANDOVER_WAIT_MAX.
+            self._deadline.cancel()
+            self._is_paused = True
+        elif self._is_paused:
+            self._deadline = self._local.host.context.call_later(HANDOVER_WAIT_MAX, self._on_overdue)
+            self._is_paused = False
         is_waiting = mode is Mode.HOLD or any(unit.is_assigned_active for unit in units)
-        is_overdue = is_waiting and not self._deadline.pending
-        is_complete = not any(unit.assignments for unit in units)
+        is_overdue = is_waiting and not (self._deadline.pending or self._is_paused)
+        is_complete = not is_following and not any(unit.assignments for unit in units)
         is_cut_off = status.synchronised and not (has_term and status.all_report)
         if is_complete or is_overdue or is_cut_off or mode is Mode.STOP or not self._can_proceed:
             self._end()

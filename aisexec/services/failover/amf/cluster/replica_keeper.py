@@ -18,11 +18,14 @@ from aisexec.services.failover.amf.cluster.replica_lag import LagTimers
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import RecordStatus, ReplicaReport, RestoreAttribute, WaitReason
+from aisexec.services.failover.amf.runner.following import is_demotion_due
 from aisexec.services.failover.amf.runner.inventory import State
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.attributes import ATTRIBUTES_FILE, unpack_attributes
 from aisexec.services.failover.amf.table.data_sets import identity_of
-from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
+from aisexec.services.failover.amf.table.demotions import stops_in_order
+from aisexec.services.failover.amf.table.records import ACTIVE, NONE, STANDBY, STOP_ANNOUNCED
 from aisexec.services.failover.amf.table.replica_record import DataState, ReplicaRecord
 from aisexec.services.failover.amf.table.state import Table, has_one_primary
 from aisexec.services.ledger.charter import Use
@@ -122,7 +125,7 @@ class ReplicaKeeper:
                 committed = self._committed.get(self._name(group))
                 if committed is None or self._is_proposing(group):
                     return False
-                following = _followers(table, group) | {self._status.nodeid}
+                following = self._followers(group) | {self._status.nodeid}
                 if not record.current | committed.current <= following:
                     return False
         return True
@@ -243,7 +246,7 @@ class ReplicaKeeper:
         if self._is_stored_by_the_others(group, record):
             return False
         is_stored = self._on_disk.get(self._name(group), 0) >= record.version
-        return not is_stored or record.advanced(here, _followers(table, group) | {here}) != record
+        return not is_stored or record.advanced(here, self._followers(group) | {here}) != record
 
     def _may_be_promoted(self, group: Group) -> bool:
         """Return True if the local replica is the primary, or a restarted daemon may yet find it to be."""
@@ -433,7 +436,7 @@ class ReplicaKeeper:
             if self._start_timer is None or not self._start_timer.pending:
                 self._start_timer = self._context.call_later(START_POLL_INTERVAL, self._poll_start)
             return False
-        advanced = record.advanced(here, _followers(table, group))
+        advanced = record.advanced(here, self._followers(group))
         # A version that this node cannot store would not promote it, but could make all other replicas stale.
         is_futile = self._has_bad_disk and not self._local.runners[unit.number].unit.agent.promoted
         if advanced != record and not is_futile:
@@ -452,19 +455,43 @@ class ReplicaKeeper:
         """Send a version without the replicas that a local primary has outrun while `_advance` had to wait.
 
         An asynchronous primary goes on writing during a slow or failed stop, in maintenance, until its peer
-        is fenced, and beside a bad disk. Making a replica stale is safe in all of these.
+        is fenced, and beside a bad disk. Making a replica stale is safe in all of these. A replica that
+        is known to have stopped is dropped at once, because the demotion may end before its timer does.
         """
         table = self._status.table
         record = table.replica_record(group)
         may_write = self._may_write(group)
-        missing = record.current - _followers(table, group) - {record.primary} if may_write else frozenset()
+        missing = record.current - self._followers(group) - {record.primary} if may_write else frozenset()
         overdue = self._lags.overdue(self._name(group), missing)
+        # The fallback would also drop the replicas that follow, so it is used only if no time is left.
+        unit = self._sound_primary(group)
+        if unit is not None and (self._is_committed(group, record) or is_demotion_due(unit)):
+            overdue |= missing & _stopped_replicas(table, group)
         if not overdue or self._is_proposing(group):
             return
         if self._is_committed(group, record):
             self._propose(group, record.without(overdue))
         else:
             self._fall_back(group)
+
+    def _sound_primary(self, group: Group) -> LocalUnit | None:
+        """Return the local unit if it is promoted, and neither a failure nor the lease is stopping it."""
+        table = self._status.table
+        config = table.ties.units.get((group.number, self._status.nodeid))
+        if config is None or not stops_in_order(table, group):
+            return None
+        unit = self._local.runners[config.number].unit
+        has_failed = unit.env.faults or unit.stopping_for or self._is_stuck_primary(group)
+        is_void = unit.mode is Mode.STOP and not self._status.is_leaving
+        return unit if unit.agent.promoted and not (has_failed or is_void) else None
+
+    def _followers(self, group: Group) -> set[int]:
+        """Return the members that the record should list as current."""
+        table = self._status.table
+        stopped = _stopped_replicas(table, group) - {self._status.nodeid}
+        if self._sound_primary(group) is None:
+            stopped -= table.replica_record(group).current  # they may restart together with the primary
+        return _assigned_followers(table, group) - stopped
 
     def _may_write(self, group: Group) -> bool:
         """Return True if the record's primary is still promoted on this node, which has quorum."""
@@ -501,11 +528,19 @@ def _possible_followers(table: Table, group: Group) -> frozenset[int]:
     return table.present - barred | {table.replica_record(group).primary}
 
 
-def _followers(table: Table, group: Group) -> set[int]:
-    """Return the members that the record should list as current.
+def _stopped_replicas(table: Table, group: Group) -> set[int]:
+    """Return the members whose replica has been told to stop, or has announced a stop of its own."""
+    if not stops_in_order(table, group):
+        return set()
+    stopped = set(table.present - table.unreported)
+    for number, assignment in table.assignments_of(group):
+        if assignment.role is not NONE and table.units[number].presence not in STOP_ANNOUNCED:
+            stopped.discard(table.cluster.units[number].nodeid)
+    return stopped
 
-    These are the primary's node, and each node with a running standby whose score is not negative.
-    """
+
+def _assigned_followers(table: Table, group: Group) -> set[int]:
+    """Return the primary's node, and each member with a confirmed standby whose score is not negative."""
     found = set()
     for number, assignment in table.assignments[group.instances[0]].items():
         unit = table.cluster.units[number]

@@ -10,7 +10,7 @@ from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
 
 LAG_MAX: Final = 5.0
-"""The seconds after which such a replica is stale. They let all replicas of a service stop together."""
+"""The seconds after which such a replica is stale. They outlast a restart of its daemon."""
 
 
 class LagTimers:

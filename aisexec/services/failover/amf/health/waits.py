@@ -33,6 +33,7 @@ _SENTENCES: Final[Mapping[WaitReason, str]] = {
     WaitReason.MAINTENANCE: "Its changed steps on {here} wait until the maintenance of {service} ends.",
     WaitReason.PRIMARY: "The replica on {here} waits for a primary.",
     WaitReason.REPLICA_RECORD: "Its promotion on {here} waits until enough nodes have recorded it.",
+    WaitReason.DEMOTION: "The replica on {here} keeps running until the primary is demoted.",
 }
 
 _FOR_RESOURCE: Final = (

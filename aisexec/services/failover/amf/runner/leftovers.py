@@ -51,6 +51,7 @@ class LeftoverIndex:
     def __init__(self, leftovers: Mapping[int, Iterable[Leftover]], configured: Set[Use]) -> None:
         self._index: dict[object, list[tuple[int, Leftover]]] = {}
         disks: dict[str, list[ResourceKey]] = {}
+        self._leftovers = dict(leftovers)
         if not any(leftovers.values()):
             return
         for use in configured:
@@ -74,6 +75,11 @@ class LeftoverIndex:
             reason = WaitReason.STUCK_LEFTOVER if leftover.is_stuck else WaitReason.LEFTOVER
             return Wait(reason, nodeid, service_label(leftover.service), leftover.label)
         return None
+
+    def nodes_stopping(self, service: str) -> set[int]:
+        """Return the nodes on which a removed unit of a service may be active, and no stop has failed."""
+        nodes = {nodeid for nodeid, _ in self._index.get(service, ())}
+        return {nodeid for nodeid in nodes if not any(left.is_stuck for left in self._leftovers[nodeid])}
 
     def _matches(self, use: Use, *, is_new: bool, is_exclusive: bool) -> Iterator[tuple[int, Leftover]]:
         if is_exclusive:

@@ -28,14 +28,17 @@ from aisexec.services.failover.amf.drivers.serial_actions import SerialActions
 from aisexec.services.failover.amf.drivers.slots import Slots
 from aisexec.services.failover.amf.limits import FOLLOW_TIME
 from aisexec.services.failover.amf.messages import (
+    DETACH,
     AgentNotified,
     ErrorReported,
     NotifyAgents,
     RunningUnit,
     UnitReport,
+    WaitReason,
 )
 from aisexec.services.failover.amf.names import service_of
 from aisexec.services.failover.amf.reports import Reports
+from aisexec.services.failover.amf.runner import following
 from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
 from aisexec.services.failover.amf.runner.action_results import without_secrets
 from aisexec.services.failover.amf.runner.inventory import Input, Inventory, UnitRecords
@@ -155,7 +158,7 @@ class LocalUnits:
             if self._is_guard_ready():  # otherwise all steps are probed when the guard has reported
                 self.sweeper.check(added)
         for runner in removed:
-            runner.unit.env.host = old_host
+            runner.unit.env.host = replace(old_host)  # each has its own mode
             runner.unit.set_wait(None)
             runner.unit.hold_only(())
             runner.on_removed()
@@ -243,6 +246,13 @@ class LocalUnits:
         return any(step.kind is not Kind.MOUNT or frees_busy_mounts(self.host.programs) for step in steps)
 
     @property
+    def awaiting_demotion(self) -> list[LocalUnit]:
+        """The local replicas that keep running until a primary on another node is demoted."""
+        asking = [unit for unit, wait in self.neighbours.waits.items() if wait.reason is WaitReason.DEMOTION]
+        units = self._occupied
+        return [unit for unit in units if unit in asking or following.awaits_demotion(unit, self.host)]
+
+    @property
     def runs_dlm(self) -> bool:
         """True if dlm_controld runs, or may run, on this node."""
         records = (record for unit in self.inventory.occupied for record in unit.running.values())
@@ -307,6 +317,8 @@ class LocalUnits:
 
     def sweep(self) -> None:
         """Probe and stop what no runner owns, and re-evaluate the units that this concerns."""
+        if self.inventory.orphans and any(runner.unit.replica for runner in self._removed_runners):
+            self._reconcile_removed()  # another node may have reported that the primary has stopped
         self.sweeper.sweep()
         while changed := self.inventory.take_changed():
             for unit in changed:
@@ -514,6 +526,9 @@ class LocalUnits:
         if not host.notifier.accept(sender, message.request):
             return
         unit = next((self.runners[number].unit for number in numbers if number in self.runners), None)
+        if unit and message.operation == DETACH:
+            following.answer_after_demotion(unit, acknowledge)
+            return
         copy = unit and next(filter(unit.agent.is_notified, unit.components), None)
         if unit and copy and copy.name in unit.running and unit.starting is not copy:
             action = unit.agent.notify_command(copy, message)
@@ -559,7 +574,8 @@ class LocalUnits:
         """Continue stopping the removed units, unless maintenance forbids that."""
         for runner in self._removed_runners:
             unit = runner.unit
-            unit.env.host.mode = Mode.HOLD if self.host.keeps_removed else Mode.STOP
+            stays = self.host.keeps_removed or following.awaits_demotion(unit, self.host)
+            unit.env.host.mode = Mode.HOLD if stays else Mode.STOP
             runner.reconcile()
             if unit.is_busy:
                 continue

@@ -64,8 +64,6 @@ class UnitRunner:
         self._probed_for: Component | None = None
         """The step whose start is waiting for the results of `look_for_strays`."""
         self._retry_timer = 0
-        self._restart_note = ""
-        """Why a restart has been requested, or an empty string."""
         self._is_executing = False
         self._tasks_without_waiting = 0
         self._loop = self._run()
@@ -147,10 +145,10 @@ class UnitRunner:
         if mode is Mode.HOLD and not unit.restarts_in_place:
             return tasks.readopt(unit.to_readopt.pop()) if unit.to_readopt and unit.is_supervised else None
         follows_table = mode is Mode.RUN
-        if self._restart_note and follows_table:
-            note, self._restart_note = self._restart_note, ""
+        if unit.restart_note and follows_table:
             if unit.has_controlled_running:
-                return tasks.restart(note)
+                return tasks.restart(unit.restart_note)
+            unit.restart_note = ""
         if wait := waits.may_change(unit):
             return tasks.readopt(unit.to_readopt.pop()) if unit.to_readopt else self._wait(wait)
         if (change := self._changes.next_task()) is not None:
@@ -408,7 +406,7 @@ class UnitRunner:
 
     def request_restart(self, why: str) -> None:
         """Have a later task restart the running components. `why` completes the note for the history."""
-        self._restart_note = encode_planned_restart(why) if self.unit.has_controlled_running else ""
+        self.unit.restart_note = encode_planned_restart(why) if self.unit.has_controlled_running else ""
 
     def reconfigure(self, config: Unit) -> None:
         """Switch to the unit's configuration in a reloaded amf.conf."""

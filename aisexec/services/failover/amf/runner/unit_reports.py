@@ -25,7 +25,8 @@ from aisexec.services.failover.amf.reports import Current
 from aisexec.services.failover.amf.runner.action_results import without_secrets
 from aisexec.services.failover.amf.runner.trouble import trouble_of
 from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
-from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
+from aisexec.services.failover.amf.table.demotions import stops_in_order
+from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, STOP_ANNOUNCED
 from aisexec.services.failover.amf.table.restarts import remote_dependents
 from aisexec.totem.types import LOG_WARNING
 from aisexec_ipc.layouts.amf import Presence
@@ -112,6 +113,11 @@ class UnitReporter:
         if isinstance(report := self._reports.in_flight((self, UnitPresence)), UnitPresence):
             return report.presence
         return self._env.host.table.units[self._unit.config.number].presence
+
+    @property
+    def has_announced_stop(self) -> bool:
+        """True if the unit's latest presence report says that it may have stopped."""
+        return self._known_presence() in STOP_ANNOUNCED
 
     def send_retry(self) -> None:
         """Have the table clear the unit's fault, because its retry delay has expired."""
@@ -254,9 +260,12 @@ class UnitReporter:
         if unit.is_restarting:
             presence = Presence.RESTARTING
         known = self._known_presence()
+        is_standby = any(assignment.role is STANDBY for assignment in unit.assignments.values())
+        if is_standby and unit.is_held_up and stops_in_order(self._env.host.table, unit.group):
+            presence = Presence.RESTARTING  # the replica starts again after the service that it needs
         # The table derives the presence of a unit that is not SA-aware from its assignments. Such a unit
-        # reports its presence only to end the state RESTARTING or TERMINATION_FAILED.
-        reports_presence = config.is_sa_aware or known in (Presence.RESTARTING, Presence.TERMINATION_FAILED)
+        # reports its presence only to end a state that it has announced.
+        reports_presence = config.is_sa_aware or known in STOP_ANNOUNCED
         if reports_presence and not floating and presence is not known:
             self.send_presence(presence)
         if follows_table:

@@ -142,6 +142,8 @@ class LocalUnit:
 
         Once they have stopped, the reason is stored in `failure` instead.
         """
+        self.restart_note = ""
+        """Why a restart has been requested, until the unit begins to stop."""
         self.auto_repair = False
         """True if the latest failure leaves the unit eligible for assignments."""
         self.start_delay = 0.0

@@ -15,7 +15,7 @@ from aisexec.services.failover.amf.drivers.environment import Fault, Mode
 from aisexec.services.failover.amf.limits import STOP_RETRY_INTERVAL
 from aisexec.services.failover.amf.messages import Wait
 from aisexec.services.failover.amf.names import short_name
-from aisexec.services.failover.amf.runner import batches, waits
+from aisexec.services.failover.amf.runner import batches, following, waits
 from aisexec.services.failover.amf.runner.inventory import Input, Origin, State
 from aisexec.services.failover.amf.runner.recovery import RESTARTS, RETRY_DELAY_MIN
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
@@ -286,15 +286,31 @@ class UnitTasks:
             return None
         return self.demote(replica) if component is replica or component.kind is Kind.ADDRESS else None
 
+    def _detach_replica(self) -> Task:
+        """Let a replica follow its primary for as long as it has to, and then announce its stop."""
+        unit = self._unit
+        if not following.is_follower(unit) or self._reporter.has_announced_stop:
+            return
+        yield from following.await_demotion(unit)
+        self._postpone_in_maintenance()
+        # The assignment outlasts this stop, so only the presence tells the primary's node of it.
+        if following.is_follower(unit):
+            is_final = unit.mode is Mode.STOP or unit.stopping_for
+            self._reporter.send_presence(Presence.TERMINATING if is_final else Presence.RESTARTING)
+
     # Failures.
 
     def restart(self, note: str) -> Task:
         """Stop all components for a requested restart. Later tasks start them again."""
         unit = self._unit
         replica = unit.replica
+        if following.is_follower(unit):
+            yield from following.await_demotion(unit)
+            self._postpone_in_maintenance()
         self._reporter.send_presence(Presence.RESTARTING, note)
         if replica and replica.takes_node_list and replica.name in unit.running - unit.inherited:
             yield from unit.agent.update_stop_command(replica)  # the guard's may have a node's old name
+        unit.restart_note = ""
         yield from self.stop_all()
 
     def recover(self, fault: Fault) -> Task:
@@ -407,6 +423,8 @@ class UnitTasks:
         env = self._env
         if env.host.mode is Mode.STOP and not env.fault_of(component):
             yield from self._stop_proxied_by(component)
+        if component.promotes:
+            yield from self._detach_replica()
         unit.enter(Activity.STOPPING, component, *others)
         self._reporter.start_slow_step_timer()
         for step in unit.batch.values():

@@ -11,6 +11,9 @@ from aisexec_ipc.layouts.amf import Entity, HaState, Presence
 
 ACTIVE, STANDBY, QUIESCED, NONE = HaState.ACTIVE, HaState.STANDBY, HaState.QUIESCED, HaState.NONE
 
+STOP_ANNOUNCED: Final = (Presence.RESTARTING, Presence.TERMINATING, Presence.TERMINATION_FAILED)
+"""The presence states of a replica that may have stopped, although it keeps its assignment."""
+
 Plan = dict[int, dict[int, HaState]]
 """The intended role of each unit, by instance number and then by unit number."""
 

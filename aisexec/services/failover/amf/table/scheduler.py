@@ -12,6 +12,12 @@ from aisexec.config.types.cluster import Group, Redundancy, Unit
 from aisexec.services.failover.amf.limits import GROUPS_PER_MESSAGE
 from aisexec.services.failover.amf.names import EntityRef, units_of
 from aisexec.services.failover.amf.table.assignments import issue
+from aisexec.services.failover.amf.table.demotions import (
+    awaited_primary,
+    due_roles,
+    stops_in_order,
+    waits_for_replica,
+)
 from aisexec.services.failover.amf.table.dependencies import waits_for_dependents
 from aisexec.services.failover.amf.table.fitness import shortfalls
 from aisexec.services.failover.amf.table.preferences import Move, Reason, apply_decision, decide
@@ -111,16 +117,22 @@ def _is_candidate(table: Table, unit: Unit) -> bool:
 
 def _issue_next(table: Table, group: Group, instance: int) -> None:
     """Issue the next assignments in an instance's plan, except those that must wait for another unit."""
-    plan = {} if table.missing_dependencies(group) else table.plan[instance]
+    plan = due_roles(table, group, instance)
     current = table.assignments[instance]
-    plan = {unit: role for unit, role in plan.items() if not (unit in current and current[unit].must_restart)}
     dependents = (table.cluster.groups[number] for number in table.ties.dependents.get(group.number, ()))
     has_to_wait = waits_for_dependents(group, dependents, table.plan, table.assignments)
     # First, the units that the plan no longer needs give up their roles.
     for unit, assignment in list(current.items()):
-        stays = _is_in_maintenance(table, unit) or (has_to_wait and assignment.role is ACTIVE)
-        if table.hosts(table.cluster.units[unit]) <= table.present and not stays:
+        config = table.cluster.units[unit]
+        if assignment.role is ACTIVE:
+            stays = has_to_wait or waits_for_replica(table, config)
+        else:
+            stays = awaited_primary(table, config) is not None
+        if table.hosts(config) <= table.present and not stays and not _is_in_maintenance(table, unit):
             _withdraw(table, instance, unit, assignment, plan.get(unit, NONE))
+    if stops_in_order(table, group) and not plan and ACTIVE not in table.plan[instance].values():
+        # All replicas stop without a successor. The next start is no handover, and waits for their scores.
+        table.handovers.pop(instance, None)
     plan = {unit: role for unit, role in plan.items() if not _is_in_maintenance(table, unit)}
     # Then the planned units become active, as soon as that is safe.
     may_start = not any(map(table.is_restarting, group.restarts_with))

@@ -1,0 +1,80 @@
+"""Decides which assignments stay because of the stop order of a service with replicas.
+
+A primary accepts writes until it is demoted, so its replicas stop only afterwards. runner/following.py
+applies the same order to the stops that change no assignment.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.base.messages import LEVEL_1_10_0
+from aisexec.services.failover.amf.table.dependencies import stays_active
+from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import HaState, Presence
+
+
+def stops_in_order(table: Table, group: Group) -> bool:
+    """Return True if a group has replicas, and all members keep them running during a demotion."""
+    has_replicas = bool(group.units) and table.cluster.units[group.units[0]].replica is not None
+    return has_replicas and table.protocol_level >= LEVEL_1_10_0
+
+
+def due_roles(table: Table, group: Group, instance: int) -> Mapping[int, HaState]:
+    """Return an instance's plan, without the roles that a dependency rules out for now."""
+    plan = {} if table.missing_dependencies(group) else table.plan[instance]
+    current = table.assignments[instance]
+    return {unit: role for unit, role in plan.items() if not (unit in current and current[unit].must_restart)}
+
+
+def awaited_primary(table: Table, replica: Unit) -> Unit | None:
+    """Return the primary whose demotion is due or in progress, if the unit has to follow it until then."""
+    group = table.cluster.groups[replica.group]
+    if not stops_in_order(table, group):
+        return None
+    for instance, own in table.unit_assignments[replica.number].items():
+        # After a daemon restart, a running replica has yet to confirm its role again.
+        if own.role is not STANDBY or not (own.done or replica.nodeid in table.replica_record(group).current):
+            continue
+        plan = due_roles(table, group, instance)
+        for number, assignment in table.assignments[instance].items():
+            if not assignment.may_be_active or (assignment.role is ACTIVE and plan.get(number) is ACTIVE):
+                continue
+            primary = table.cluster.units[number]
+            if primary.nodeid in table.present:
+                if not _is_blocked(table, primary):
+                    return primary
+            elif assignment.role is not ACTIVE and replica.nodeid not in table.stopping:
+                # The primary's daemon may be restarting. Otherwise the release of its node ends this wait.
+                return primary
+    return None
+
+
+def _is_blocked(table: Table, unit: Unit) -> bool:
+    """Return True if no timeout limits a unit's stop, or that of a service that has to stop before it."""
+    nodeid = unit.nodeid
+    if not table.hosts(unit) <= table.present or table.is_stuck(nodeid) or table.is_in_maintenance(nodeid):
+        return True
+    if table.units[unit.number].presence is Presence.TERMINATION_FAILED:
+        return True
+    if all(assignment.role is not ACTIVE for assignment in table.unit_assignments[unit.number].values()):
+        return False
+    for dependent in table.ties.dependents.get(unit.group, ()):
+        for number, _ in table.assignments_of(table.cluster.groups[dependent]):
+            other = table.cluster.units[number]
+            is_awaited = table.may_be_active(number) or (other.replica and other.nodeid == nodeid)
+            if is_awaited and _is_blocked(table, other):
+                return True
+    return False
+
+
+def waits_for_replica(table: Table, unit: Unit) -> bool:
+    """Return True if a unit's service is due to stop, but a replica on its node still runs `after` it."""
+    groups = table.cluster.groups
+    for dependent in table.ties.dependents.get(unit.group, ()):
+        replica = table.ties.units.get((dependent, unit.nodeid))
+        if replica and stops_in_order(table, groups[dependent]) and table.unit_assignments[replica.number]:
+            return not stays_active(groups[unit.group], table.plan, table.assignments)
+    return False
