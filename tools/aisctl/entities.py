@@ -7,7 +7,6 @@ the name first, so that `service stop alpha` cannot put the node alpha on standb
 from __future__ import annotations
 
 import math
-import time
 from collections.abc import Callable, Container, Iterable, Sequence
 from contextlib import suppress
 from difflib import get_close_matches
@@ -27,6 +26,7 @@ from aisexec_tools.amf.admin_commands import (
     places_of,
     wait_for,
 )
+from aisexec_tools.amf.deadline import Deadline
 from aisexec_tools.common.health import NodeHealth, read_health
 from libais import amf_admin
 from libais.amf_admin import Admin, Entity, HaState, Operation, RefusedError, Row
@@ -143,8 +143,9 @@ def is_settled(rows: Sequence[Row]) -> bool:
 def waiting_options(command: F) -> F:
     """Add --no-wait, --timeout and --json to an administrative command."""
     timeout = click.option(
-        "--timeout", type=Seconds(), default=COMMAND_TIMEOUT, metavar="S",
-        help=f"Seconds to wait for completion (default: {COMMAND_TIMEOUT:g}).",
+        "--timeout", type=Seconds(), metavar="S",
+        callback=lambda context, option, seconds: COMMAND_TIMEOUT if seconds is None else seconds,
+        help=f"Seconds to wait for completion (default: {COMMAND_TIMEOUT:g}, after any slow stop).",
     )  # fmt: skip
     no_wait = click.option("--no-wait", is_flag=True, help="Return as soon as the command is accepted.")
     return no_wait(timeout(output.json_option(command)))
@@ -157,7 +158,7 @@ class Request:
         self._amf = amf
         self._subject = subject
         self._timeout = timeout
-        self._until = time.monotonic() + timeout
+        self._until = Deadline(amf, timeout)
         self._is_move = False
         self.waits = not no_wait
         self.changed = False

@@ -10,6 +10,7 @@ from aisexec_ipc.status.rolling import Follower, RestartPlan, UnitProgress
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.amf.admin_commands import POLL_INTERVAL
+from aisexec_tools.amf.deadline import Deadline
 from libais.amf_admin import Handle, Operation, RefusedError
 from libais.errors import TryAgainError
 
@@ -310,14 +311,14 @@ class RollingRestart:
 
     def _wait(self, awaited: Callable[[], str], *, ignores_failures: bool = False) -> None:
         """Read plans until `awaited` names nothing more to wait for."""
-        until = time.monotonic() + self._timeout
+        until = Deadline(self._amf, self._timeout)
         while True:
             self._read()
             if not ignores_failures:
                 self._check_restarted()
             if not (what := awaited()):
                 return
-            if time.monotonic() >= until:
+            if until.has_passed():
                 raise StepFailed(f"timed out after {self._timeout:g} s (--timeout) while waiting for {what}")
             time.sleep(POLL_INTERVAL)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Sequence
 
 from aisexec_ipc.status.rolling import Move
@@ -10,6 +9,7 @@ from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.moves import MoveWatch
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.amf.admin_commands import wait_for
+from aisexec_tools.amf.deadline import Deadline
 from libais.amf_admin import Handle, HaState, Operation, RefusedError, Row
 from libais.errors import TryAgainError
 
@@ -45,7 +45,7 @@ def _move_batch(amf: Handle, host: Row, batch: Sequence[Sequence[Move]], timeout
         awaited[:] = (label for label, watch in watches.items() if not watch.has_arrived(rows))
         return not awaited
 
-    if not wait_for(amf, is_complete, time.monotonic() + timeout):
+    if not wait_for(amf, is_complete, Deadline(amf, timeout)):
         raise CommandError(
             f"the move of {', '.join(awaited)} is not complete after {timeout:g} s (--timeout)."
         )

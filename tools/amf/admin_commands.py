@@ -7,13 +7,14 @@ from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
 from typing import NamedTuple
 
+from aisexec_tools.amf.deadline import Deadline, DefaultTimeout
 from libais.amf_admin import Admin, Entity, Handle, HaState, Operation, Operational, Presence, Row
 from libais.errors import InvalidParamError, TryAgainError
 
 CONNECT_TIMEOUT = 5.0
 """Seconds to retry while the daemon is starting or answers TRY_AGAIN."""
 
-COMMAND_TIMEOUT = 60.0
+COMMAND_TIMEOUT = DefaultTimeout(60.0)
 """Default for --timeout: seconds to wait for an administrative command to complete."""
 
 FENCE_TIMEOUT = 600.0
@@ -80,10 +81,10 @@ AWAITED_IF_REPEATED = (Operation.SI_SWAP, Operation.LOCK, Operation.SHUTDOWN)
 IN_TRANSITION = (Presence.INSTANTIATING, Presence.TERMINATING, Presence.RESTARTING)
 
 
-def wait_for(amf: Handle, is_reached: Callable[[Sequence[Row]], bool], until: float) -> bool:
-    """Poll the status until it satisfies `is_reached`. Return False at the monotonic time `until`."""
+def wait_for(amf: Handle, is_reached: Callable[[Sequence[Row]], bool], until: Deadline) -> bool:
+    """Poll the status until it satisfies `is_reached`. Return False at the deadline."""
     while not is_reached(rows := amf.entities()):
-        if time.monotonic() >= until:
+        if until.has_passed():
             return False
         time.sleep(max(POLL_INTERVAL, len(rows) / POLLED_ROWS_PER_SECOND))
     return True

@@ -28,6 +28,7 @@ from aisexec_tools.amf.admin_commands import (
     places_of,
     wait_for,
 )
+from aisexec_tools.amf.deadline import Deadline
 from aisexec_tools.amf.history import HISTORY_HEAD, history_table, read_history
 from aisexec_tools.amf.status import ago, as_json, as_text, exit_status, name_of_cluster, role_of
 from aisexec_tools.common.health import ClusterHealth, takeover_delay
@@ -107,7 +108,7 @@ def build_parser() -> argparse.ArgumentParser:
             type=float,
             default=COMMAND_TIMEOUT,
             metavar="S",
-            help="seconds to wait for completion (default: 60)",
+            help="seconds to wait for completion (default: 60, after any slow stop)",
         )
     return parser
 
@@ -304,7 +305,7 @@ def run_admin_command(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
         return OK
     if parsed.no_wait or (operation is Operation.GONE and also_awaited(amf, entity)):
         return OK
-    until = time.monotonic() + parsed.timeout
+    until = Deadline(amf, parsed.timeout)
     if wait_for(amf, lambda rows: is_done(operation, before, rows, entity, node), until):
         return OK
     text = f"command accepted, but not complete after {parsed.timeout:g} s (--timeout)"

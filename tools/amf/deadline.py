@@ -1,0 +1,49 @@
+"""The time at which a command gives up waiting for the cluster."""
+
+from __future__ import annotations
+
+import time
+from typing import Final
+
+from libais.amf_admin import Handle
+from libais.errors import InvalidParamError, TryAgainError
+
+HEALTH_INTERVAL: Final = 2.0
+"""Seconds between two looks for stops in progress. Most commands have completed before the first."""
+
+
+class DefaultTimeout(float):
+    """A timeout that the operator has not chosen. It begins anew while a step is stopping."""
+
+
+class Deadline:
+    """The end of a timeout. A database may need minutes to stop, and the cluster limits that time itself."""
+
+    def __init__(self, amf: Handle, timeout: float) -> None:
+        self._amf = amf
+        self._timeout = timeout
+        self._until = time.monotonic() + timeout
+        self._look_at = time.monotonic() + HEALTH_INTERVAL
+        self._first_stops: dict[tuple[str, str, str], float] = {}
+        """When the first stop of each step began. Later ones do not count, because retries never end."""
+
+    def has_passed(self) -> bool:
+        """Return True if the command should give up."""
+        now = time.monotonic()
+        if isinstance(self._timeout, DefaultTimeout) and now >= self._look_at:
+            self._look_at = now + HEALTH_INTERVAL
+            if self._is_stopping():
+                self._until = now + self._timeout
+        return now >= self._until
+
+    def _is_stopping(self) -> bool:
+        try:
+            services = self._amf.health().services
+        except (InvalidParamError, TryAgainError):  # the daemon is too old, or the membership is changing
+            return False
+        is_stopping = False
+        for service in services:
+            for stop in (action for action in service.actions if action.action == "stop"):
+                first = self._first_stops.setdefault((service.name, stop.node, stop.step), stop.since)
+                is_stopping |= stop.since == first
+        return is_stopping
