@@ -26,7 +26,7 @@ from aisexec.config.types.cluster import (
     NodeCheck,
     Redundancy,
 )
-from aisexec.services.failover.amf.drivers.systemd import UNLIMITED_START_TIMEOUT
+from aisexec.services.failover.amf.drivers.systemd import UNLIMITED_TIMEOUT
 from aisexec_tools.monitoring.exporter.document import page_with
 from docs.generate.amf_attributes import attribute_table
 
@@ -82,7 +82,7 @@ OPTIONS: Final = {
     "start": Key(
         "DURATION",
         "Sets the start timeout. A `unit` gets its own `TimeoutStartSec` if that is longer than the default,"
-        f" or {UNLIMITED_START_TIMEOUT / 60:g} min if it has no limit. A value that equals the default does"
+        f" or {UNLIMITED_TIMEOUT / 60:g} min if it has no limit. A value that equals the default does"
         " not prevent that.",
         f"{DEFAULT_TIMES.instantiate:g} s, or {MOUNT_TIMES.instantiate:g} s for a mount. {_AGENT_TIME}",
     ),

@@ -9,7 +9,7 @@ from typing import Any
 from aisexec_guard.core import effects
 from aisexec_guard.core.events import MountsSeen, Observed
 from aisexec_guard.core.processes import KILLED
-from aisexec_guard.core.unit_members import SHOW, SHOW_START_TIMEOUT
+from aisexec_guard.core.unit_members import SHOW, SHOW_TIMEOUTS
 from aisexec_guard.core.unit_names import full_name, parse_command, unit_stopped_by
 from aisexec_guard.kernel.addresses import Addresses
 from aisexec_guard.kernel.drop_ins import DropIns
@@ -41,7 +41,7 @@ class Kernel:
         self.mounts = mounts = Mounts(loop, emit, jobs.children)
         addresses, systemd = Addresses(loop, emit), Systemd(loop)
         self._unit_jobs = UnitJobs(systemd, emit, jobs.spawn_soon)
-        self._unit_queries = [UnitQueries(loop, jobs, emit, prefix) for prefix in (SHOW, SHOW_START_TIMEOUT)]
+        self._unit_queries = [UnitQueries(loop, jobs, emit, prefix) for prefix in (SHOW, *SHOW_TIMEOUTS)]
         self._unit_watches = UnitWatches(systemd, self._report)
         unit_processes = UnitProcesses(lambda text: self._report(Notice(text)))
         self._links = Links(loop, addresses, self._report)

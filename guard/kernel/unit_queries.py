@@ -1,6 +1,6 @@
 """Answers the `systemctl show` commands for many units with one process.
 
-Moving a unit takes four such commands. Each would cost more than the start or stop itself.
+Moving a unit takes five such commands. Each would cost more than the start or stop itself.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from aisexec.services.failover.amf.drivers.systemd import UNLIMITED_START_TIMEOUT, parse_start_timeout
+from aisexec.services.failover.amf.drivers.systemd import UNLIMITED_TIMEOUT, parse_timeout
 from aisexec_tools.sim.cluster.software import Software
 from tests.harness.failover import Failover
 from tests.harness.simulated import FAST
@@ -30,12 +30,12 @@ def note(cluster):
 @pytest.mark.parametrize(
     ("output", "seconds"),
     [
-        ("1min 30s\n", 90), ("2h 500ms", 7200.5), ("1.500000s", 1.5), ("infinity\n", UNLIMITED_START_TIMEOUT),
+        ("1min 30s\n", 90), ("2h 500ms", 7200.5), ("1.500000s", 1.5), ("infinity\n", UNLIMITED_TIMEOUT),
         ("", 0), ("inactive", 0),
     ],
 )  # fmt: skip
 def test_time_spans_of_systemctl(output, seconds):
-    assert parse_start_timeout(output) == seconds
+    assert parse_timeout(output) == seconds
 
 
 @pytest.mark.parametrize("own_timeout", ["1min 30s", "infinity"])

@@ -57,3 +57,35 @@ def test_systemd_unit_stopped_in_maintenance_is_restarted_unless_started_by_hand
     assert events(cluster) == ["ended", "runs"]
     programs.kill("web")
     assert cluster.wait(lambda: len(events(cluster)) == 4, 1), "it is monitored again"
+
+
+CHECKED = WEB.replace("}", "check = systemctl is-active listener.service\n}")
+"""Its check passes once the test has started another unit."""
+
+
+@pytest.mark.parametrize("text", [WEB, CHECKED], ids=["plain", "checked"])
+def test_unit_that_exits_at_once_fails_over_in_seconds(text):
+    cluster = Failover(text, 2)
+    cluster.node("alpha").guard.kernel.systemd.unit("nginx.service").crashes = 99
+    standby = cluster.node("beta").guard.kernel.systemd.unit("nginx.service")
+    assert cluster.start().wait(lambda: standby.state == "active", 10)
+    assert "has ended" in cluster.engine().table.units[0].note
+
+
+@pytest.mark.parametrize("kind", ["simple", "oneshot", "restarted by systemd"])
+def test_unit_that_lives_has_time_for_its_first_check(kind):
+    cluster = Failover(CHECKED, 2)
+    systemd = cluster.node("alpha").guard.kernel.systemd
+    unit = systemd.unit("nginx.service")
+    unit.has_processes = kind != "oneshot"
+    assert cluster.start().wait(lambda: unit.state == "active", 10)
+    if kind == "restarted by systemd":
+        systemd.drop_ins.clear()  # a daemon that runs outside systemd writes none
+        unit.restarts = True
+        unit.crashes = 20
+        unit.main.exit(1)
+    cluster.pass_time(5)
+    systemd.start("listener.service")
+    assert cluster.wait(lambda: cluster.engine().table.actives(0), 2)
+    assert unit.state == "active"
+    assert cluster.engine().local.runners[0].unit.failures == 0

@@ -167,6 +167,7 @@ class Supervisor:
             # The table shows everything that runs here, so nothing is left to re-adopt.
             self.readoption.finish()
         host.unfencing_problem = self._unfencing.problem
+        self._local.neighbours.are_assignments_void = self._are_assignments_void
         host.keeps_removed = self._keeps_removed
         host.reports_stuck_units = self.node_reports.can_report_stuck_units
         host.mode = self._choose_mode(may_follow=may_follow)

@@ -6,7 +6,7 @@ failure, or an empty string on success.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from aisexec.config.types.canonical import key_of
@@ -16,7 +16,10 @@ from aisexec.config.types.wrappers import UNLESS_MISSING
 from aisexec.services.base.programs import DECLARED_TIMEOUT, Command, Ran, describe_failure
 from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import Mode, UnitEnvironment
+from aisexec.services.failover.amf.drivers.planned_stop import PlannedStop
 from aisexec.services.failover.amf.drivers.systemd import (
+    END_POLL_INTERVAL,
+    find_end,
     is_inconclusive,
     is_systemd_check,
     with_start_timeout,
@@ -48,8 +51,11 @@ class ProcessDriver:
         return component
 
     def stop_timeout(self, component: Component) -> float:
-        """Return the seconds that a clean stop of the component may take."""
-        return self.effective(component).times.terminate
+        """Return the seconds that a clean stop of the component may take.
+
+        The time of a systemd unit can grow when its planned stop begins.
+        """
+        return self._env.host.stop_timeouts.get(component.name) or self.effective(component).times.terminate
 
     def start_batch(self, batch: Sequence[Component]) -> Task:
         """Start components together. Return the result of each start that was completed, by name."""
@@ -98,6 +104,16 @@ class ProcessDriver:
         if component.kind is not Kind.CLEANUP:  # for CLEANUP, the guard runs the command in the stop below
             yield from self._run_stop_commands(component)
         return (yield from self._stop_by_guard(component, self.effective(component).times))
+
+    def stop_as_planned(self, component: Component, unit: str, is_planned: Callable[[], bool]) -> Task:
+        """Stop the systemd unit that a component runs. An inherited one may run another than it names."""
+        env = self._env
+        self._unwatch(component)
+        stop = PlannedStop(env.host, env.waiter, component.name, unit, component.times, is_planned)
+        if unit == component.systemd_unit:
+            stop.template = self._command(component, ())
+        yield from stop.run()
+        return (yield from self._stop_by_guard(component, component.times))
 
     def stop_inherited(self, component: Component) -> Task:
         """Stop a component that was started under another configuration.
@@ -206,15 +222,22 @@ class ProcessDriver:
             return ""
         is_kept = False
         deadline = context.now + timeout
+        look_at = context.now
         passes = 0
         while not (fault := self._env.fault_of(component)):
             problem = yield from self.check_now(component)
             self._env.first_check_problem = problem
             passes = 0 if problem else passes + 1
+            end = ""
+            if problem and component.systemd_unit and context.now >= look_at:
+                end = yield from find_end(self._env, component)
+                look_at = context.now + END_POLL_INTERVAL
             is_spared = self._env.is_in_maintenance and self._env.host.mode is not Mode.STOP
             if is_spared is not is_kept and not component.aware:
                 is_kept = is_spared
                 self._env.host.programs.keep(component.name, key_of(component) if is_kept else "")
+            if end and not is_spared:
+                return end
             is_overdue = context.now >= deadline and not is_spared
             if passes >= component.check_options.rise or (problem and is_overdue):
                 limit = self._env.describe_limit(timeout, "start")

@@ -10,7 +10,7 @@ from aisexec.config.types.cluster import DEFAULT_TIMES, Component
 from aisexec.services.base.programs import Command, Ran
 from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
-from aisexec_guard.core.unit_members import SHOW_START_TIMEOUT
+from aisexec_guard.core.unit_members import SHOW_START_TIMEOUT, STOPPED_STATES, parse_properties
 
 IS_ACTIVE: Final = ("systemctl", "is-active")
 
@@ -21,14 +21,19 @@ SHOW_ACTIVE_STATE: Final = ("systemctl", "show", "--property=ActiveState,Trigger
 
 SHOW_LOAD_STATE: Final = ("systemctl", "show", "--property=LoadState", "--value")
 
+SHOW_END: Final = ("systemctl", "show", "--property=ActiveState,Job,Result,Type,TriggeredBy")
+
+END_POLL_INTERVAL: Final = 1.0
+"""Seconds between tests of whether a systemd unit has ended, until it passes its first check."""
+
 MISSING_STATES: Final = {"not-found": "is not installed", "masked": "is masked"}
 """The values of LoadState in which a systemd unit cannot be started, with their descriptions."""
 
 SHOW_TIMEOUT: Final = 5.0
-"""Seconds for which a start waits to learn the systemd unit's timeout."""
+"""Seconds for which a start waits for a property of the systemd unit."""
 
-UNLIMITED_START_TIMEOUT: Final = 600.0
-"""The start timeout in seconds of a systemd unit that has none. A start that hangs must still fail over."""
+UNLIMITED_TIMEOUT: Final = 600.0
+"""The start or stop timeout in seconds of a systemd unit that has none. A job that hangs must still end."""
 
 _SECONDS: Final = {
     "us": 1e-6, "ms": 1e-3, "s": 1, "min": 60, "h": 3600, "d": 86_400, "w": 604_800, "month": 2_629_800,
@@ -37,10 +42,10 @@ _SECONDS: Final = {
 _SPAN: Final = re.compile(rf"([0-9]{{1,9}}(?:\.[0-9]+)?)({'|'.join(_SECONDS)})")
 
 
-def parse_start_timeout(output: str) -> float:
-    """Return the seconds in the output of SHOW_START_TIMEOUT, such as "1min 30s", or 0 if it has none."""
+def parse_timeout(output: str) -> float:
+    """Return the seconds in a timeout that systemctl shows, such as "1min 30s", or 0 if it has none."""
     if output.strip() == "infinity":
-        return UNLIMITED_START_TIMEOUT
+        return UNLIMITED_TIMEOUT
     spans = map(_SPAN.fullmatch, output.split())
     return sum(float(span[1]) * _SECONDS[span[2]] for span in spans if span)
 
@@ -57,8 +62,24 @@ def with_start_timeout(env: UnitEnvironment, component: Component) -> Task:
         return component
     command = Command((*SHOW_START_TIMEOUT, component.systemd_unit), {}, keeps=False)
     result = yield from env.run(component, command, SHOW_TIMEOUT)
-    seconds = max(times.instantiate, 0.0 if result.status else parse_start_timeout(result.output))
+    seconds = max(times.instantiate, 0.0 if result.status else parse_timeout(result.output))
     return replace(component, times=times._replace(instantiate=seconds))
+
+
+def find_end(env: UnitEnvironment, component: Component) -> Task:
+    """Return how a launched systemd unit has ended, or "" if it may still pass its first check.
+
+    Unlike `watch_systemd_unit`, this needs no D-Bus, and spares a unit that systemd is about to restart.
+    """
+    command = Command((*SHOW_END, component.systemd_unit), {}, keeps=False)
+    result = yield from env.run(component, command, SHOW_TIMEOUT)
+    shown = next(iter(parse_properties(result.output)), {})
+    if result.status or shown.get("ActiveState") not in STOPPED_STATES or shown.get("Job") not in ("", "0"):
+        return ""
+    if shown["ActiveState"] == "failed":
+        return f"it has ended: {shown.get('Result', 'failed')}"
+    may_be_inactive = shown.get("Type") == "oneshot" or shown.get("TriggeredBy")
+    return "" if may_be_inactive else "it has ended"
 
 
 def is_systemd_check(component: Component) -> bool:

@@ -12,7 +12,7 @@ from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.process import NO_OPERATION
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.fencing.fence_agents import SECRET_OPTION
-from aisexec_guard.core.unit_members import SHOW_START_TIMEOUT
+from aisexec_guard.core.unit_members import SHOW_TIMEOUTS
 from aisexec_guard.protocol import NOT_SHOWN, SECRET_MIN
 
 START, STOP, CHECK, PROBE = "start", "stop", "check", "probe"
@@ -28,10 +28,12 @@ def action_name(component: Component, command: Command, check: Command | None) -
 
     A command that is none of the component's is named after its program. Its arguments could be secret.
     """
-    if command.argv == NO_OPERATION or command.argv[:-1] == SHOW_START_TIMEOUT:
+    if command.argv == NO_OPERATION or command.argv[:-1] in SHOW_TIMEOUTS:
         return SETUP
     if command.argv[:2] == ("systemctl", "show"):
         return PROBE
+    if component.systemd_unit and command.argv[:2] == ("systemctl", "stop"):  # it may name an earlier unit
+        return STOP
     if ocf.component_of(command) and component.instantiate[:1] == command.argv[-2:-1]:
         if command.argv[-1] != "monitor":
             return command.argv[-1]

@@ -14,7 +14,13 @@ from enum import Enum, auto
 from typing import Final, NamedTuple, TypeVar
 
 from aisexec.config.types.cluster import Component, Kind
-from aisexec.config.types.resources import UNKNOWN_KEY, ResourceKey, resource_key, resource_label
+from aisexec.config.types.resources import (
+    UNKNOWN_KEY,
+    ResourceKey,
+    ResourceKind,
+    resource_key,
+    resource_label,
+)
 from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.names import service_of, short_name
 from aisexec.services.failover.amf.runner.prober import can_be_probed
@@ -140,6 +146,13 @@ class Record:
     def label(self) -> str:
         """The resource's name for an operator."""
         return self.remembered.label if self.remembered else resource_label(self.component)
+
+    @property
+    def systemd_unit(self) -> str:
+        """The systemd unit that the step runs, if that is known, or else an empty string."""
+        if self.remembered is None or self.key == resource_key(self.component):
+            return self.component.systemd_unit
+        return self.remembered.label if self.key.kind is ResourceKind.UNIT else ""
 
     @property
     def policy(self) -> Policy:

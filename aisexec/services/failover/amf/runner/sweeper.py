@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from functools import partial
 from itertools import islice
 from typing import Any, Final
 
-from aisexec.config.types.cluster import Kind
+from aisexec.config.types.cluster import DEFAULT_TIMES, Kind
 from aisexec.config.types.disks import has_exclusive_disk, is_disk
 from aisexec.config.types.stop_time import command_timeout
 from aisexec.services.base.programs import Busy, Ran, describe_failure
+from aisexec.services.failover.amf.drivers.dispatcher import Task, Waiter
 from aisexec.services.failover.amf.drivers.environment import Host, Mode
+from aisexec.services.failover.amf.drivers.planned_stop import PlannedStop
 from aisexec.services.failover.amf.limits import (
     LOOKUP_INTERVAL,
     PROBE_INTERVAL,
@@ -249,7 +252,7 @@ class Sweeper:
         holders = self._inventory.holders(record.key)
         if record.state is State.STOPPED:
             return not holders and self._should_be_stopped(record)
-        if record.origin is Origin.INHERITED_ORPHAN and self._host.keeps_removed:
+        if record.origin is Origin.INHERITED_ORPHAN and self._must_keep(record):
             self._retry(record, LEFTOVER_POLL_INTERVAL)
         elif record.policy.occupies:
             if record.state is State.UNCHECKED and can_be_probed(record.component):
@@ -267,6 +270,16 @@ class Sweeper:
         else:
             self._retry(record)
         return False
+
+    def _must_keep(self, orphan: Record) -> bool:
+        """Return True in maintenance, and while a systemd unit of the service may need the orphan to stop."""
+        others = self._inventory.orphans.get(service_of(orphan.component.name), ())
+        is_needed = not orphan.systemd_unit and any(map(self._is_stop_planned, others))
+        return is_needed or self._host.keeps_removed
+
+    def _is_stop_planned(self, record: Record) -> bool:
+        is_unit = record.origin is Origin.INHERITED_ORPHAN and bool(record.systemd_unit)
+        return is_unit and record.state is not State.STUCK and not self._neighbours.are_assignments_void
 
     def _should_be_stopped(self, record: Record) -> bool:
         """Return True if the cluster is in charge of a step, and neither runs it here nor is about to."""
@@ -431,12 +444,27 @@ class Sweeper:
 
     def _stop(self, record: Record) -> None:
         self._inventory.apply(record, Input.STOP)
-        if record.origin is Origin.INHERITED_ORPHAN:  # only the guard knows its stop command
-            number = self._host.dispatcher.register(self._expect(record, self._on_guard_answer))
-            self._host.programs.stop(number, record.component.name, ORPHAN_STOP_TIMEOUT)
+        if record.origin is Origin.INHERITED_ORPHAN:
+
+            def resume(event: object) -> None:
+                with suppress(StopIteration):
+                    task.send(event)
+
+            task = self._stop_orphan(record, Waiter(self._host.dispatcher, resume))
+            resume(None)
         else:
             done = self._expect(record, self._on_stop_command)
             self._prober.stop(record.component, self._unit(record).agent, done)
+
+    def _stop_orphan(self, record: Record, waiter: Waiter) -> Task:
+        """Stop an inherited orphan. Unless it is a systemd unit, only the guard knows its stop command."""
+        host = self._host
+        name = record.component.name
+        on_answer = self._expect(record, self._on_guard_answer)
+        is_planned = partial(self._is_stop_planned, record)
+        if is_planned():
+            yield from PlannedStop(host, waiter, name, record.systemd_unit, DEFAULT_TIMES, is_planned).run()
+        host.programs.stop(host.dispatcher.register(on_answer), name, ORPHAN_STOP_TIMEOUT)
 
     def _on_guard_answer(self, record: Record, event: Any) -> None:
         if isinstance(event, Busy):

@@ -72,6 +72,8 @@ class Neighbours:
     """Returns why a step waits for a disk, or None (see cluster/disks.py)."""
     parts: dict[str, list[str]] = field(default_factory=dict)
     """For each systemd unit that only groups others, the names of those."""
+    are_assignments_void: bool = False
+    """True if other nodes may have taken this node's services over."""
     on_start: list[Callable[[Component], None]] = field(default_factory=list)
     """These functions are called with each component that is about to be started."""
 
@@ -144,6 +146,8 @@ class LocalUnit:
         """
         self.restart_note = ""
         """Why a restart has been requested, until the unit begins to stop."""
+        self.is_recovering = False
+        """True while the unit stops components because of a fault or a failed start."""
         self.auto_repair = False
         """True if the latest failure leaves the unit eligible for assignments."""
         self.start_delay = 0.0

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Final
 
 from aisexec.config.types.canonical import key_of
@@ -18,6 +19,7 @@ from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.runner import batches, following, waits
 from aisexec.services.failover.amf.runner.inventory import Input, Origin, State
 from aisexec.services.failover.amf.runner.recovery import RESTARTS, RETRY_DELAY_MIN
+from aisexec.services.failover.amf.runner.stop_causes import is_stop_planned
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
 from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
 from aisexec.services.failover.amf.table.failures import has_better_node
@@ -175,7 +177,7 @@ class UnitTasks:
             else:
                 unfinished.append(step)
         if unfinished:
-            yield from self.stop(*unfinished)
+            yield from self._as_recovery(self.stop(*unfinished))
             yield from self._retry_or_fail(unfinished, problems, attempts)
 
     def _retry_or_fail(
@@ -315,6 +317,16 @@ class UnitTasks:
 
     def recover(self, fault: Fault) -> Task:
         """Recover from a fault by restarting the component, restarting the unit, or failing over."""
+        return self._as_recovery(self._recover(fault))
+
+    def _as_recovery(self, task: Task) -> Task:
+        self._unit.is_recovering = True
+        try:
+            yield from task
+        finally:
+            self._unit.is_recovering = False
+
+    def _recover(self, fault: Fault) -> Task:
         unit = self._unit
         component = fault.component
         if not unit.controls(component):
@@ -430,7 +442,8 @@ class UnitTasks:
         for step in unit.batch.values():
             unit.note(step, Input.STOP)
             unit.checks.cancel_queued(step)
-            env.host.programs.keep(step.name, "")
+            if not self._unit_to_stop_as_planned(step):
+                env.host.programs.keep(step.name, "")
         is_registered = component.name in env.host.registry.registered
         if is_registered and component.kind is not Kind.EXTERNAL and not env.fault_of(component):
             yield from env.call_back(component, AmfNotice.TERMINATE, component.times.end)
@@ -441,6 +454,12 @@ class UnitTasks:
         unit.stop_failure = ""
         unit.enter(Activity.IDLE)
 
+    def _unit_to_stop_as_planned(self, step: Component) -> str:
+        """Return the systemd unit that a step runs if its stop is planned, or else an empty string."""
+        record = self._unit.records.running.get(step.name)
+        name = record.systemd_unit if record and step.systemd_unit else ""
+        return name if name and self._env.is_service_block and is_stop_planned(self._unit) else ""
+
     def _try_to_stop(self) -> Task:
         """Make one attempt to stop the unit's batch, and leave in it only what has failed to stop."""
         unit = self._unit
@@ -448,7 +467,11 @@ class UnitTasks:
         assert unit.activity is Activity.STOPPING
         batch = list(unit.batch.values())
         driver = unit.drivers[batch[0].kind]
-        if batch[0].name in unit.inherited:
+        if systemd_unit := self._unit_to_stop_as_planned(batch[0]):
+            unit.checks.pause(batch[0])  # the check of a stopping unit would fail
+            stop = driver.stop_as_planned(batch[0], systemd_unit, partial(is_stop_planned, unit))
+            problems = {batch[0].name: (yield from stop)}
+        elif batch[0].name in unit.inherited:
             problems = {batch[0].name: (yield from driver.stop_inherited(batch[0]))}
         else:
             problems = yield from driver.stop_batch(batch)

@@ -1,0 +1,68 @@
+"""Tells a planned stop from one for which the recovery from a failure waits.
+
+An assignment does not say why it was withdrawn, so a stop is planned unless something shows a failure.
+"""
+
+from __future__ import annotations
+
+from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.failover.amf.runner.unit_state import LocalUnit
+from aisexec.services.failover.amf.table.dependencies import planned_units, with_dependencies
+from aisexec.services.failover.amf.table.fitness import assess
+from aisexec.services.failover.amf.table.records import ACTIVE
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import Presence
+
+
+def is_stop_planned(unit: LocalUnit) -> bool:
+    """Return True unless the unit, its node or a service that waits for its stop has failed."""
+    if unit.env.faults or unit.is_recovering or unit.stopping_for or unit.stop_failure:
+        return False
+    if unit.neighbours.are_assignments_void:
+        return False
+    if unit.records.is_removed:  # its table is out of date
+        return True
+    table = unit.env.host.table
+    if any(table.conflicts(instance, unit.config.number) for instance in unit.assignments):
+        return False
+    return not _delays_recovery(unit)
+
+
+def _delays_recovery(unit: LocalUnit) -> bool:
+    table = unit.env.host.table
+    groups = table.cluster.groups
+    own = unit.config.group
+    needed = with_dependencies(table.cluster, [own])
+    for other in unit.units_of(needed):
+        awaits_dependents = other.is_restarting or not other.is_available
+        if (other.is_recovering and awaits_dependents) or _leaves_unfit_node(table, other.config):
+            return True
+    leaders = (groups[leader] for number in needed for leader in groups[number].restarts_with)
+    if any(_restarts_after_failure(table, leader) for leader in leaders):
+        return True
+    tied = {*needed, *table.ties.followers[own], *table.ties.excluded[own]} - {own}
+    return any(_is_failing_over(table, groups[number]) for number in tied)
+
+
+def _leaves_unfit_node(table: Table, unit: Unit) -> bool:
+    """Return True if an active unit's service moves to a node whose checks have better results."""
+    successors = set(planned_units(table.cluster.groups[unit.group], table.plan, ACTIVE))
+    if unit.number in successors or not table.may_be_active(unit.number):
+        return False
+    if successors and unit.number in table.fitness and table.fitness[unit.number].not_leading:
+        return True
+    here = assess(table, unit)
+    others = (assess(table, table.cluster.units[number]) for number in successors)
+    return here.is_current and any(other.is_current and other.rank < here.rank for other in others)
+
+
+def _restarts_after_failure(table: Table, group: Group) -> bool:
+    states = (table.units[number] for number in group.units if table.may_be_active(number))
+    return any(state.presence is Presence.RESTARTING and state.last_failure for state in states)
+
+
+def _is_failing_over(table: Table, group: Group) -> bool:
+    """Return True if a group has lost its active unit, and the successor may not start yet."""
+    previous = filter(None, map(table.previous_active.get, group.instances))
+    is_lost = any(not active.quiesced for active in previous)
+    return is_lost and not all(map(table.may_be_active, planned_units(group, table.plan, ACTIVE)))

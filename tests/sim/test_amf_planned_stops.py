@@ -1,0 +1,141 @@
+"""A planned stop gives a systemd unit its own timeout, and a failure takes that time away again."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from math import inf
+
+import pytest
+
+from aisexec_ipc.layouts.amf import Operation
+from tests.harness.failover import NAMES, Failover
+from tests.harness.simulated import FAST
+
+DB = "service db {\n mount = /dev/sdb1 /srv/db ext4\n unit = db.service\n}\n"
+OTHER = "service other {\n run = /bin/other\n}\n"
+DEFAULT_STOP = 30.0
+SAVE_TIME = 40.0
+MARGIN = 4.0
+
+
+def db_on(cluster, node):
+    return cluster.node(node).guard.kernel.systemd.unit("db.service")
+
+
+def create(text=DB, nodes=2):
+    return Failover(text, nodes, settings=replace(FAST, token=3.0, consensus=3.6))
+
+
+def start(text=DB, *, needs=SAVE_TIME, own_timeout="15min", nodes=2):
+    cluster = create(text, nodes)
+    unit = db_on(cluster, "alpha")
+    unit.stop_time = needs
+    unit.stop_timeout = own_timeout
+    assert cluster.start().wait(lambda: unit.state == "active", 30)
+    cluster.pass_time(2)
+    return cluster, unit
+
+
+def move(cluster):
+    assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
+
+
+def stops_within(cluster, unit, seconds):
+    main = unit.main
+    return cluster.wait(lambda: unit.main is not main, seconds)
+
+
+def runs_on(cluster):
+    return [node for node in NAMES[: cluster.count] if db_on(cluster, node).state == "active"]
+
+
+def shut_down(cluster):
+    cluster.node("alpha").programs_end_timeout = None
+    cluster.node("alpha").leave()
+
+
+PLANNED = {
+    "move": (move, ["beta"]),
+    "stop": (lambda cluster: cluster.order(Operation.LOCK, "db"), []),
+    "restart": (lambda cluster: cluster.order(Operation.RESTART, "db"), ["alpha"]),
+    "standby": (lambda cluster: cluster.order(Operation.LOCK, "alpha"), ["beta"]),
+    "change": (lambda cluster: cluster.reload(DB.replace("/srv/db", "/srv/data")), ["alpha"]),
+    "replace": (lambda cluster: cluster.reload(DB.replace("db.service", "new.service")), []),
+    "remove step": (lambda cluster: cluster.reload(DB.replace("unit = db.service", "")), []),
+    "remove": (lambda cluster: cluster.reload(OTHER), []),
+}
+
+
+@pytest.mark.parametrize("restarts_daemon", [False, True])
+@pytest.mark.parametrize("step", PLANNED)
+def test_planned_stop_kills_nothing(step, restarts_daemon):
+    cluster, unit = start()
+    act, nodes = PLANNED[step]
+    act(cluster)
+    cluster.pass_time(3)
+    assert unit.state == "deactivating"
+    if restarts_daemon:
+        cluster.node("alpha").guard.restart("stop")
+    assert stops_within(cluster, unit, SAVE_TIME)
+    assert unit.kills == 0
+    assert "beta" not in runs_on(cluster)
+    cluster.pass_time(MARGIN)
+    assert runs_on(cluster) == nodes
+    assert not any(service.in_transition for service in cluster.health().services)
+
+
+def test_shutdown_waits_for_the_units_own_timeout():
+    cluster, unit = start(needs=150.0)
+    shut_down(cluster)
+    assert stops_within(cluster, unit, 150 + MARGIN)
+    assert unit.kills == 0
+
+
+def test_status_names_the_stop_and_the_units_check_does_not_end_it():
+    cluster, unit = start(DB.replace("}", "check = systemctl is-active db.service\n every = 1s\n}"))
+    move(cluster)
+    cluster.pass_time(DEFAULT_STOP + MARGIN)
+    (db,) = cluster.health("beta").services
+    assert [(action.node, action.step, action.action) for action in db.actions] == [("alpha", "unit", "stop")]
+    assert db.in_transition
+    assert not db.last_failure
+    assert unit.kills == 0
+
+
+@pytest.mark.parametrize(
+    ("line", "own_timeout", "seconds"), [("", "50s", 50), ("", "5s", DEFAULT_STOP), ("stop = 10s", "50s", 10)]
+)
+def test_hung_unit_is_killed_at_the_timeout_that_applies(line, own_timeout, seconds):
+    cluster, unit = start(DB.replace("}", f"{line}\n}}"), needs=inf, own_timeout=own_timeout)
+    move(cluster)
+    assert not stops_within(cluster, unit, seconds - 1)
+    assert cluster.wait(lambda: runs_on(cluster) == ["beta"], MARGIN)
+    assert unit.kills == 1
+
+
+AFTER_PROGRAM = "service db {\n run = /bin/other\n unit = db.service\n}\n"
+
+
+@pytest.mark.parametrize("is_moving", [False, True])
+@pytest.mark.parametrize(
+    "text",
+    [AFTER_PROGRAM, OTHER + DB.replace("}", "with = other\n after = other\n restart_with = other\n}")],
+    ids=["step", "dependency"],
+)
+def test_failure_keeps_the_default_timeout(text, is_moving):
+    cluster, unit = start(text, needs=inf)
+    if is_moving:
+        assert cluster.order(Operation.LOCK, "alpha") == "OK"
+        cluster.pass_time(2)
+    cluster.node("alpha").guard.kill(*(("db", "other") if text == AFTER_PROGRAM else ("other",)))
+    assert not stops_within(cluster, unit, DEFAULT_STOP - MARGIN)
+    assert stops_within(cluster, unit, 2 * MARGIN)
+
+
+def test_expired_lease_ends_a_planned_stop_before_the_takeover():
+    cluster, unit = start("service db {\n unit = db.service\n}", needs=inf, nodes=3)
+    move(cluster)
+    cluster.pass_time(2)
+    cluster.partition([1], [2, 3])
+    assert cluster.wait(lambda: runs_on(cluster), DEFAULT_STOP - MARGIN)
+    assert unit.kills == 1
