@@ -88,7 +88,9 @@ OPTIONS: Final = {
     ),
     "stop": Key(
         "DURATION",
-        "Sets the stop timeout. Processes that still run after this time are killed.",
+        "Sets the stop timeout. Processes that still run after this time are killed. With the default"
+        " value, a [planned stop](../operating/amf.md#units-that-stop-slowly) gives a `unit` its own"
+        f" `TimeoutStopSec` if that is longer, or {UNLIMITED_TIMEOUT / 60:g} min if it has no limit.",
         f"{DEFAULT_TIMES.terminate:g} s. {_AGENT_TIME}",
     ),
     STOP_COMMAND: Key(

@@ -9,7 +9,7 @@
       command: aisctl status --wait --timeout 300
       changed_when: false
     - name: Move the services away
-      command: aisctl node standby {{ inventory_hostname }} --timeout 300
+      command: aisctl node standby {{ inventory_hostname }} --timeout 1200
     - name: Upgrade the packages
       apt: {update_cache: true, upgrade: safe}
     - name: Reboot
