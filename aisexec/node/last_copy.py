@@ -13,7 +13,7 @@ from aisexec.totem.types import LOG_NOTICE, LOG_WARNING, Log
 from aisexec_ipc.status.durable import format_nodes
 
 TRANSFER_TIMEOUT: Final = 300.0
-"""The seconds after the request to stop at which a node stops waiting for transfers."""
+"""The seconds that a stopping node waits for transfers, in total."""
 
 SYNC_TIMEOUT: Final = 30.0
 """The seconds to wait for a synchronisation to show whether any member lacks data."""
@@ -28,6 +28,7 @@ class LastCopy:
     def __init__(self, executive: Executive, now: float) -> None:
         self._executive = executive
         self._deadline = now + TRANSFER_TIMEOUT
+        self._asked_at = now
         self._sync_deadline = self._settle_deadline = inf
         self._transfers = ""
         """A description of the transfers that were awaited when the ring was last synchronised."""
@@ -40,6 +41,9 @@ class LastCopy:
             self._give_up()
             return False
         is_needed = self._is_needed(now)
+        if not is_needed:
+            self._deadline += now - self._asked_at  # a slow action must not use up the time for a transfer
+        self._asked_at = now
         if not is_needed and not self._executive.sync.running:
             self._sync_deadline = inf  # a member can join much later, while the services are still stopping
         return is_needed

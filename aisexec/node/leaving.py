@@ -9,7 +9,8 @@ from aisexec.node.last_copy import LastCopy
 
 PROGRAMS_END_TIMEOUT = 60.0
 """The seconds that local processes get to stop at shutdown. The services of amf.conf that are still stopping
-then also get their stop timeouts. After that, the guard kills them.
+then also get their stop timeouts. Unless something has failed, the shutdown also lasts until none of their
+actions has run for this long. After that, the guard kills them.
 """
 
 LEAVE_FLUSH_TIMEOUT = 1.0
@@ -38,12 +39,13 @@ class Leaving:
         self._executive = executive
         self._last_copy = LastCopy(executive, now) if awaits_transfers else None
         self._programs_end_timeout = programs_end_timeout or PROGRAMS_END_TIMEOUT
-        self._may_extend = programs_end_timeout is None
+        self._is_timeout_fixed = programs_end_timeout is not None
+        self._may_extend = True
         self._is_announced = self._sends = self._waits = False
         self._programs_until = self._flush_until = self._catch_up_until = inf
 
     def advance(self, now: float) -> None:
-        """Announce the shutdown, unless a transfer or a move needs this node, which then works as usual.
+        """Announce the shutdown, unless a transfer, move or action needs this node, which works as usual.
 
         A transfer can also come to need the node afterwards, as when the other holder stops at the same time.
         """
@@ -61,7 +63,11 @@ class Leaving:
         if self._last_copy.must_wait(now):  # this comes first, because a standby needs the data to take over
             return True
         executive = self._executive
-        return executive.machine.is_restarting and not self._is_announced and executive.prepare_restart(now)
+        if self._is_announced:
+            return False
+        if executive.machine.is_restarting and executive.prepare_restart(now):
+            return True
+        return any(service.must_delay_exit() for service in executive.services.values())
 
     def over(self, now: float) -> bool:
         """Return True if the node may leave. The effects of `advance` must have been carried out."""
@@ -76,10 +82,18 @@ class Leaving:
         executive = self._executive
         if not self._sends:
             return True
-        if self._may_extend and now >= self._programs_until:
-            self._may_extend = False
-            self._programs_until += max(service.stop_timeout for service in executive.services.values())
-        if executive.is_stopping_processes and now < self._programs_until:
+        if executive.is_stopping_processes and now < self._programs_deadline(now):
             self._flush_until = now + LEAVE_FLUSH_TIMEOUT
             return False
         return not executive.has_unsent or now >= self._flush_until
+
+    def _programs_deadline(self, now: float) -> float:
+        """Return the time at which the daemon exits although processes are still stopping."""
+        if self._is_timeout_fixed:
+            return self._programs_until
+        services = self._executive.services.values()
+        if self._may_extend and now >= self._programs_until:
+            self._may_extend = False
+            self._programs_until += max(service.stop_timeout for service in services)
+        progressed_at = max(service.last_stop_progress() for service in services)
+        return max(self._programs_until, progressed_at + PROGRAMS_END_TIMEOUT)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX
+from aisexec.config.types.cluster import DEFAULT_TIMES
 from aisexec.services.ledger.engine import Ledger
+from aisexec_guard.core.processes import STUCK_TIMEOUT
 from aisexec_guard.protocol import HANDOVER_TIMEOUT
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
@@ -235,8 +236,9 @@ def test_shutdown_does_not_wait_for_ever_for_a_dependent_on_another_node():
     cluster = pair(WEB + shop)
     cluster.node("beta").guard.inject("stuck", "shop", 1000)
     shut_down(cluster, 0)
-    assert not cluster.wait(lambda: cluster.running("web") != ["alpha"], HANDOVER_WAIT_MAX - 1)
-    assert cluster.runs("web", "beta", within=2.0)
+    until_stop_fails = DEFAULT_TIMES.terminate + STUCK_TIMEOUT
+    assert not cluster.wait(lambda: cluster.running("web") != ["alpha"], until_stop_fails - 1)
+    assert cluster.runs("web", "beta", within=3.0)
 
 
 def test_shutdown_has_no_handover_beside_a_member_without_a_ledger(monkeypatch):

@@ -415,6 +415,10 @@ class Service:
         """Move work that cannot outlast a restart. Return True to delay `on_leaving` and be called again."""
         return False
 
+    def must_delay_exit(self) -> bool:
+        """Return True to delay `on_leaving`, because the daemon's exit would interrupt a running action."""
+        return False
+
     def on_leaving(self) -> bool:
         """Prepare to leave the ring. Return True if final messages were sent, which the node must wait for.
         """
@@ -429,6 +433,10 @@ class Service:
     def stop_timeout(self) -> float:
         """The seconds that the configuration allows for stopping the service's remaining processes."""
         return 0.0
+
+    def last_stop_progress(self) -> float:
+        """Return when the shutdown was last seen to wait for a running action, or -inf after a failure."""
+        return float("-inf")
 
     def hand_over(self, *, has_left_others: bool) -> object:
         """Return, as JSON types, what the next daemon should know after an orderly restart, or None.

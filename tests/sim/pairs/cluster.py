@@ -69,6 +69,7 @@ class Cluster:
         self.nodes = [site.machines[nodeid] for nodeid in pair.nodes]
         self.bad = self.nodes[0]
         self.kernels = {node: WatchedKernel(node, site.history.edits) for node in self.nodes}
+        self.hung_starts = []
         self.observations = []
         self.unhealthy_since = inf
         """The time when a stop first failed on the bad node, or its daemon could not start."""

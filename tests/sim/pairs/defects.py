@@ -61,7 +61,7 @@ def failed_stop(cluster):
 
 
 def hung_start(cluster):
-    starts = []
+    starts = cluster.hung_starts
     kernel = cluster.bad.guard.kernel
     _replace_action(kernel, "start", lambda process, agent: starts.append(process))
     cluster.is_triggered = lambda: any(process in kernel.processes for process in starts)

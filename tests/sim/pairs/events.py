@@ -122,6 +122,11 @@ def cut(cluster, node, seconds):
 def _stop_daemon(cluster, node):
     site = cluster.site
     site.do(node.leave)
+    if starts := [process for process in cluster.hung_starts if process in node.guard.kernel.processes]:
+        # The daemon waits for the start, whose timeout is too long to play.
+        site.wait(STOP_TIMEOUT, lambda: not node.up)
+        for process in starts:
+            process.finish(1.0, status=1)
     assert site.wait(STOP_TIMEOUT, lambda: not node.up), f"the daemon of {node.name} does not stop"
 
 

@@ -173,9 +173,6 @@ def _may_wait(pair, present):
 
 def may_lose(pair):
     """Return the healthy nodes of which one may be fenced."""
-    if pair.has_late_boots and (pair.defect, pair.event) == (Defect.HUNG_START, Event.REBOOT):
-        # The daemon exits without having stopped APP, so the takeover needs a fence, which hits the boot.
-        return {pair.bad} & {pair.target}
     if pair.layout is Layout.TWO_FENCED and pair.event in (Event.LONG_CUT, Event.SWITCH_REBOOT):
         return set(pair.nodes)
     return {pair.target} if pair.event is Event.LONG_CUT else set()

@@ -157,7 +157,7 @@ class Amf(Service):
         disks.on_own_change = self.settle
         self._handshake = handshake = Handshake(context, status, ledger)
         self._supervisor = Supervisor(
-            status, send, local, self._fitness, sync, takeover, handshake, self.settle
+            status, send, local, self._fitness, sync, takeover, handshake, history, self.settle
         )
         self._service_lease = self._supervisor.service_lease
         self._maintenance = self._supervisor.maintenance
@@ -344,6 +344,12 @@ class Amf(Service):
     def prepare_restart(self) -> bool:
         with self._handling():
             return self._restart_moves.advance()
+
+    def must_delay_exit(self) -> bool:
+        return self._supervisor.must_delay_exit()
+
+    def last_stop_progress(self) -> float:
+        return self._supervisor.exit_waits.last_progress()
 
     def on_leaving(self) -> bool:
         with self._handling():

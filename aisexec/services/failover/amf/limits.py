@@ -68,7 +68,7 @@ TASKS_AT_ONCE_MAX: Final = 100
 """The maximum number of tasks that a unit runs in a row before it yields to the event loop."""
 
 HANDOVER_WAIT_MAX: Final = 30.0
-"""During a shutdown, the seconds that a local service waits for its dependents on other nodes to stop.
+"""During a shutdown, the seconds that a local service waits for others while none of their actions runs.
 
 A restart waits equally long for the AMF-aware services to move.
 """

@@ -7,9 +7,16 @@ continue, the node stops its remaining services itself, and `NodeLeaving` releas
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Final
 
 from aisexec.config.types.cluster import Kind
 from aisexec.services.base.timers import Alarm
+from aisexec.services.failover.amf.cluster.awaited_actions import (
+    awaited_actions,
+    has_failed_to_stop,
+    units_ahead,
+    waits_for_scheduler,
+)
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX
@@ -17,31 +24,41 @@ from aisexec.services.failover.amf.messages import NodeStopping
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.table.demotions import stops_in_order
 from aisexec.services.failover.amf.table.records import Phase
+from aisexec.services.history.engine import History
+
+PROGRESS_INTERVAL: Final = 1.0
+"""Seconds between two tests of whether a handover is making progress."""
 
 
 class Handover:
     """Decides how long a node that is shutting down keeps following its assignments.
 
-    Calls `on_overdue` after HANDOVER_WAIT_MAX, so that the supervisor calls `update` again.
+    Calls `on_overdue` after HANDOVER_WAIT_MAX without progress, so that the supervisor calls `update` again.
     """
 
-    def __init__(self, status: NodeStatus, local: LocalUnits, on_overdue: Callable[[], None]) -> None:
+    def __init__(
+        self, status: NodeStatus, local: LocalUnits, history: History, on_overdue: Callable[[], None]
+    ) -> None:
+        self._context = local.host.context
+        self._history = history
         self._status = status
         self._reports = local.reports
         self._local = local
         self._on_overdue = on_overdue
-        self._deadline: Alarm | None = None
-        """The timer for HANDOVER_WAIT_MAX, or None if no handover is in progress.
-
-        The timer is kept after it has fired, until the handover ends.
-        """
-        self._is_paused = False
-        """True while that timer is cancelled, because a local replica waits for a demotion."""
+        self._timer: Alarm | None = None
+        """The timer for PROGRESS_INTERVAL, or None if no handover is in progress."""
+        self._began_at = 0.0
+        self._progressed_at = 0.0
+        self._is_waiting = False
+        """True while a local unit cannot begin to stop."""
+        self._is_overdue = False
+        self.awaits_action = False
+        """True while a local unit waits for a running action of another unit, on any node."""
 
     @property
     def is_running(self) -> bool:
         """True while the scheduler moves this node's services."""
-        return self._deadline is not None
+        return self._timer is not None
 
     def begin(self) -> None:
         """Send `NodeStopping`, which asks the cluster to move this node's services.
@@ -59,8 +76,24 @@ class Handover:
         has_replica = any(unit.is_busy and stops_in_order(status.table, unit.group) for unit in units)
         may_begin = host.mode is Mode.RUN or (host.mode is Mode.HOLD and has_replica)
         if status.all_report and may_begin and self._local.is_busy and self._can_proceed:
-            self._deadline = host.context.call_later(HANDOVER_WAIT_MAX, self._on_overdue)
+            self._began_at = self._progressed_at = self._context.now
+            self._timer = self._context.call_later(PROGRESS_INTERVAL, self._on_timer)
             self._reports.state(NodeStopping, self._report)
+
+    def _on_timer(self) -> None:
+        table = self._status.table
+        nodeid = self._status.nodeid
+        now = self._context.now
+        self._timer = self._context.call_later(PROGRESS_INTERVAL, self._on_timer)
+        is_following = self._local.host.mode is Mode.RUN and bool(self._local.awaiting_demotion)
+        self.awaits_action = is_following or any(awaited_actions(table, self._history, nodeid))
+        if self.awaits_action or not self._is_waiting:
+            self._progressed_at = now
+        has_failed = any(has_failed_to_stop(table, unit) for unit in units_ahead(table, nodeid))
+        since = self._began_at if has_failed and not is_following else self._progressed_at
+        self._is_overdue = now >= since + HANDOVER_WAIT_MAX
+        if self._is_overdue:
+            self._on_overdue()
 
     def _report(self) -> NodeStopping | None:
         return NodeStopping(self._status.ring_seq) if self.is_running else None
@@ -71,21 +104,14 @@ class Handover:
         `mode` is the mode that would apply without the shutdown. The handover outlasts the HOLD of a reload
         or a new ring, unless that ring may not run services.
         """
-        if self._deadline is None:
+        if self._timer is None:
             return Mode.STOP
         status = self._status
         units = [unit for unit in self._local.neighbours.units.values() if unit.config.nodeid]
-        is_following = bool(self._local.awaiting_demotion)
-        if is_following and mode is Mode.RUN:
-            # The primary's timeouts limit this wait, so it does not count towards HANDOVER_WAIT_MAX.
-            self._deadline.cancel()
-            self._is_paused = True
-        elif self._is_paused:
-            self._deadline = self._local.host.context.call_later(HANDOVER_WAIT_MAX, self._on_overdue)
-            self._is_paused = False
-        is_waiting = mode is Mode.HOLD or any(unit.is_assigned_active for unit in units)
-        is_overdue = is_waiting and not (self._deadline.pending or self._is_paused)
-        is_complete = not is_following and not any(unit.assignments for unit in units)
+        is_held_back = any(waits_for_scheduler(status.table, unit.config) for unit in units)
+        self._is_waiting = mode is Mode.HOLD or is_held_back
+        is_overdue = self._is_waiting and self._is_overdue
+        is_complete = not self._local.awaiting_demotion and not any(unit.assignments for unit in units)
         is_cut_off = status.synchronised and not (has_term and status.all_report)
         if is_complete or is_overdue or is_cut_off or mode is Mode.STOP or not self._can_proceed:
             self._end()
@@ -99,9 +125,10 @@ class Handover:
         Resuming the handover would make the units follow their assignments again, and so restart those that
         have stopped meanwhile.
         """
-        if self._deadline is not None:
-            self._deadline.cancel()
-        self._deadline = None
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = None
+        self.awaits_action = False
 
     @property
     def _runs_proxied(self) -> bool:

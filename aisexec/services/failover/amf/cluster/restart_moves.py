@@ -29,9 +29,12 @@ class RestartMoves:
         self._local = local
         self._takeover = takeover
         self._deadline = inf
+        self._has_given_up = False
 
     def advance(self) -> bool:
         """Begin the moves that are possible now. Return True while the restart has to wait."""
+        if self._has_given_up:  # a running action may still delay the restart
+            return False
         status = self._status
         table = status.table
         host = self._local.host
@@ -41,10 +44,17 @@ class RestartMoves:
         if not units or is_cut_off or host.mode is Mode.STOP or table.is_in_maintenance(status.nodeid):
             return False
         self._deadline = min(self._deadline, host.context.now + HANDOVER_WAIT_MAX)
-        if host.context.now >= self._deadline:
+        is_waiting = self._move(units)
+        if is_waiting and host.context.now >= self._deadline:
+            self._has_given_up = True
             text = f"Restarting although the AMF-aware services have not moved in {HANDOVER_WAIT_MAX:g} s"
             host.context.log(LOG_WARNING, text)
             return False
+        return is_waiting
+
+    def _move(self, units: list[Unit]) -> bool:
+        table = self._status.table
+        host = self._local.host
         if host.mode is Mode.HOLD:  # a new ring or a reload only delays the moves
             return any(unit.name in host.terminating or _is_active(table, unit) for unit in units)
         for unit in units:

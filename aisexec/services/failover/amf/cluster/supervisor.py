@@ -16,6 +16,7 @@ from aisexec.services.base.lease import RENEWAL
 from aisexec.services.base.programs import Clean, GuardLost, ProgramEvent, Resumed, StopFailed
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.config_mismatch import ConfigMismatch
+from aisexec.services.failover.amf.cluster.exit_waits import ExitWaits
 from aisexec.services.failover.amf.cluster.handover import Handover
 from aisexec.services.failover.amf.cluster.hello import Handshake
 from aisexec.services.failover.amf.cluster.holdings import Holdings
@@ -34,6 +35,7 @@ from aisexec.services.failover.amf.messages import DaemonRestarting, Hello, Send
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.node_fitness import NodeFitness
 from aisexec.services.fencing.unfencing import LocalServices
+from aisexec.services.history.engine import History
 from aisexec.services.ledger.decision import Claim
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 
@@ -54,6 +56,7 @@ class Supervisor:
         sync: TableSync,
         takeover: Takeover,
         handshake: Handshake,
+        history: History,
         on_change: Callable[[], None],
     ) -> None:
         self._context = local.host.context
@@ -73,9 +76,10 @@ class Supervisor:
         """The components that the guard cannot stop, if it has named them, until it reports `Clean`."""
         self._lease_expired_at = float("-inf")
         self._reload_grace: Alarm | None = None
+        self._leaves_services_running = False
 
         self.holdings = Holdings(status, local)
-        self._handover = Handover(status, local, self.recheck)
+        self._handover = Handover(status, local, history, self.recheck)
         self.maintenance = Maintenance(self._context, status, local.reports)
         self.mismatch = ConfigMismatch(status, local.reports, takeover)
         self.leftover_tracker = LeftoverTracker(status, local, takeover)
@@ -94,6 +98,7 @@ class Supervisor:
             self._leftover_reports,
             on_readoption=self.update_mode,
         )
+        self.exit_waits = ExitWaits(status, local, self._handover, self.node_reports)
         self._unfencing = takeover.ledger.fences.unfencing
         self._unfencing.services = LocalServices(self._is_idle, self._stop_for_unfencing, self.recheck)
 
@@ -207,6 +212,9 @@ class Supervisor:
             return Mode.STOP
         # A service would fail without access to its storage.
         if self._unfencing.is_pending:
+            return Mode.HOLD
+        # The daemon's exit would interrupt a task that began now.
+        if self._leaves_services_running:
             return Mode.HOLD
         if may_follow and status.is_guard_ready and self._sync.is_consistent:
             return Mode.RUN
@@ -435,6 +443,14 @@ class Supervisor:
 
     # Shutdown.
 
+    def must_delay_exit(self) -> bool:
+        """Return True while the daemon would leave a service behind in the middle of a task."""
+        in_maintenance = self.maintenance.read()
+        if not (in_maintenance or self._context.machine.is_restarting):
+            return False
+        stops_services = restart_obstacle(self._local, self._takeover, in_maintenance=in_maintenance)
+        return not stops_services and self.exit_waits.would_interrupt()
+
     def leave(self) -> bool:
         """Prepare for the daemon's exit. Return True if the daemon has to wait for AMF."""
         status = self._status
@@ -442,6 +458,7 @@ class Supervisor:
         if not local.runs_nothing and self._may_leave_services_running():
             self._context.log(LOG_NOTICE, "Leaving services running while the daemon restarts")
             self._context.machine.programs.leave_running()
+            self._leaves_services_running = True
             self._reports.state(DaemonRestarting, DaemonRestarting)
             return True
         # With a quorum provider, even an idle node must send `NodeLeaving`. Otherwise the other nodes would

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
+from aisexec.services.failover.amf.cluster.awaited_actions import awaited_actions
 from aisexec.services.failover.amf.health.view import Absence, View
 from aisexec.services.fencing.messages import Departure
 from aisexec_ipc.layouts.amf import Entity
@@ -65,6 +66,7 @@ def node_health(view: View, nodeid: int) -> NodeHealth:
     if nodeid in table.mismatched:
         reason = "Its amf.conf differs from the cluster's, so it runs no services."
         advice = SAME_DEFINITIONS
+    reason = f"{reason} {_describe_exit(view, nodeid)}".strip()
     has_fault = bool(fault) or nodeid in table.mismatched
     tests = view.fence_tests(nodeid)
     if tests is not None:
@@ -76,6 +78,24 @@ def node_health(view: View, nodeid: int) -> NodeHealth:
     return NodeHealth(
         name, nodeid, state, reason, has_fault=has_fault, lacks_fence=lacks_fence, advice=advice
     )
+
+
+def _describe_exit(view: View, nodeid: int) -> str:
+    """Return a sentence on the actions for which a member's daemon delays its exit, or an empty string."""
+    cluster = view.table.cluster
+    if nodeid in view.stopping:
+        subject = "It is shutting down"
+        actions = list(awaited_actions(view.table, view.history, nodeid))
+    elif nodeid == view.nodeid and view.is_exit_delayed:
+        subject = "Its daemon is about to exit"
+        actions = []
+    else:
+        return ""
+    units = {unit.name: unit for unit in cluster.units if unit.nodeid == nodeid}
+    actions += [(units[own.unit], own) for own in view.history.running.get(nodeid, ()) if own.unit in units]
+    groups = cluster.groups
+    names = {f"the {run.action} of {groups[unit.group].label} on {unit.node}" for unit, run in actions}
+    return f"{subject}, and waits for {abbreviate(sorted(names))}." if names else f"{subject}."
 
 
 def clear_node(name: str, *, is_stuck: bool) -> Advice:

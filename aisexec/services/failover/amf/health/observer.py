@@ -150,6 +150,8 @@ class Observer:
             disagreeing=frozenset(status.disagreeing),
             stuck=stuck_members(status, ledger),
             is_leader_key_blocked=self.notices.is_leader_key_blocked,
+            stopping=status.table.stopping | ({context.nodeid} if status.is_leaving else set()),
+            is_exit_delayed=status.is_exit_delayed,
             way_out=ledger.explain.way_out,
             unadmitted={
                 nodeid: ledger.explain.describe_admission(nodeid).advice

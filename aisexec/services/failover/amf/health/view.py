@@ -117,6 +117,10 @@ class View:
     """The members that cannot stop a service."""
     is_leader_key_blocked: bool
     """True if the key-value store has no room for the election that a `leader_check` follows."""
+    stopping: frozenset[int]
+    """The members that are known to be shutting down."""
+    is_exit_delayed: bool
+    """True if this node's daemon waits for an action before it exits and leaves the services running."""
 
     @property
     def accepts_commands(self) -> bool:

@@ -211,7 +211,7 @@ class LocalUnits:
         )
 
     @property
-    def _occupied(self) -> Iterator[LocalUnit]:
+    def occupied(self) -> Iterator[LocalUnit]:
         """The units that run or hold something, including removed ones."""
         return filter(None, map(self.neighbours.owners.get, self.inventory.occupied))
 
@@ -236,7 +236,7 @@ class LocalUnits:
     @property
     def is_busy(self) -> bool:
         """True if anything runs, or may run, on this node."""
-        busy = (unit.is_busy or unit.held or unit.records.has_unowned_work for unit in self._occupied)
+        busy = (unit.is_busy or unit.held or unit.records.has_unowned_work for unit in self.occupied)
         return bool(self.inventory.orphans) or any(busy)
 
     @property
@@ -249,7 +249,7 @@ class LocalUnits:
     def awaiting_demotion(self) -> list[LocalUnit]:
         """The local replicas that keep running until a primary on another node is demoted."""
         asking = [unit for unit, wait in self.neighbours.waits.items() if wait.reason is WaitReason.DEMOTION]
-        units = self._occupied
+        units = self.occupied
         return [unit for unit in units if unit in asking or following.awaits_demotion(unit, self.host)]
 
     @property
@@ -276,7 +276,7 @@ class LocalUnits:
         A unit with `after` must stop before the units that it depends on, so the timeouts of such units are
         summed. All other units stop in parallel, so only the longest of their timeouts is added.
         """
-        units = [unit for unit in self._occupied if unit.is_busy]
+        units = [unit for unit in self.occupied if unit.is_busy]
         if any(unit.stop_failure for unit in units):
             return 0.0
         in_turn = sum(unit.stop_timeout for unit in units if unit.group.needs)

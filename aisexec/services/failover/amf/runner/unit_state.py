@@ -105,6 +105,8 @@ class LocalUnit:
         self.escalation = Escalation(self.group)
         self.retry_delay = RETRY_DELAY_MIN
         """Seconds until the unit is tried again after it has failed too often."""
+        self.failed_at = float("-inf")
+        """When a start or a running component has last failed."""
         self.lacks_device = False
         """True if the latest start has failed for lack of a network device, and no link has come up since."""
         self.finding = ""

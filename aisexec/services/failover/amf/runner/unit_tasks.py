@@ -365,6 +365,7 @@ class UnitTasks:
             yield from self.stop_all()
 
     def _count_failure(self, component: Component) -> None:
+        self._unit.failed_at = self._now
         if self._unit.counts_failures:
             self._unit.escalation.failures.add(component.name, self._unit.group, self._now)
             self._reporter.report_failures()
