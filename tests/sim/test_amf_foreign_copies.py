@@ -71,6 +71,7 @@ def test_rebooted_standby_unmounts_the_disk_of_its_fstab():
     cluster.pass_time(1)
     assert own.is_attached
     assert health(cluster).state is not Health.FAILED
+    assert [event for event in cluster.events("db", "alpha") if "check the file system" in event.text]
 
 
 @pytest.mark.parametrize(
@@ -196,6 +197,31 @@ def test_later_mount_is_only_reported_and_a_failover_waits_for_it():
     assert copy.is_attached
     kernel(cluster, "gamma").mounts.unmount(copy)
     assert cluster.runs("db", "beta", within=RETRY)
+
+
+@pytest.mark.parametrize("entity", ["alpha", "db"])
+@pytest.mark.parametrize("seconds", [0.1, NOTICE], ids=["before the next lookup", "after it"])
+def test_disk_that_is_moved_by_hand_in_maintenance_is_not_mounted_twice(entity, seconds):
+    cluster = started()
+    mounts = kernel(cluster, "alpha").mounts
+    assert cluster.order(Operation.MAINTENANCE_ON, entity) == "OK"
+    assert mounts.unmount(mounts.at("/srv"))
+    copy = mount(cluster)
+    cluster.pass_time(seconds)
+    assert cluster.order(Operation.MAINTENANCE_OFF, entity) == "OK"
+    assert not cluster.wait(lambda: cluster.running("db", "mount"), 2 * NOTICE)
+    assert_reported(cluster)
+    assert kernel(cluster).mounts.unmount(copy)
+    assert cluster.wait(lambda: cluster.running("db", "mount") == cluster.running("db") == ["alpha"], RETRY)
+
+
+def test_disk_that_is_left_unmounted_in_maintenance_is_soon_mounted_again():
+    cluster = started()
+    mounts = kernel(cluster, "alpha").mounts
+    assert cluster.order(Operation.MAINTENANCE_ON, "db") == "OK"
+    assert mounts.unmount(mounts.at("/srv"))
+    assert cluster.order(Operation.MAINTENANCE_OFF, "db") == "OK"
+    assert cluster.wait(lambda: mounts.is_mounted("/srv"), 5)
 
 
 def test_move_to_a_node_finds_its_mount_at_once():

@@ -248,16 +248,27 @@ class ActionRecorder:
         context = self._context
         name = event.component
         context.log(LOG_WARNING, f"Killed to release the disk of {resource_name(name)}: {event.names}")
+        self._add_disk_entry(name, "killed users of its disk", event.names)
+
+    def on_copy_unmounted(self, name: str, device: str) -> None:
+        """Advise a check of a disk that this node had mounted outside cluster control."""
+        text = f"Unmounted {device}, which the cluster did not mount; mark it noauto in /etc/fstab"
+        advice = "If another node had it mounted too, stop the service and check the file system"
+        self._context.log(LOG_WARNING, f"{text}. {advice}")
+        self._add_disk_entry(name, "unmounted a foreign copy of its disk", advice)
+
+    def _add_disk_entry(self, name: str, text: str, output: str) -> None:
+        context = self._context
         found = self._find(name)
         entry = Entry(
             context.wall_time,
             EventKind.ACTION,
-            "killed users of its disk",
+            text,
             unit=found[0].config.name if found else name.partition(",")[2],
             nodeid=context.nodeid,
             step=short_name(name),
             action=STOP,
-            output=event.names,
+            output=output,
         )
         self._history.add(entry)
 

@@ -42,6 +42,7 @@ from aisexec.services.failover.amf.runner import following
 from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
 from aisexec.services.failover.amf.runner.action_results import without_secrets
 from aisexec.services.failover.amf.runner.inventory import Input, Inventory, UnitRecords
+from aisexec.services.failover.amf.runner.maintenance_end import MaintenanceEnd
 from aisexec.services.failover.amf.runner.prober import Prober
 from aisexec.services.failover.amf.runner.recovery import Budget
 from aisexec.services.failover.amf.runner.sweeper import BOOT_STRAY_KEY, Sweeper
@@ -99,7 +100,9 @@ class LocalUnits:
         self._prober = Prober(self.host, self.report_troubles)
         self.inventory = Inventory(context)
         self.neighbours = Neighbours(self.inventory)
-        self.sweeper = Sweeper(self.host, self._prober, self.neighbours)
+        self.sweeper = Sweeper(self.host, self._prober, self.neighbours, self._recorder.on_copy_unmounted)
+        self._maintenance_end = MaintenanceEnd(self.host, self.sweeper.look_up_all, self.reconcile_all)
+        self.neighbours.has_maintenance_just_ended = self._maintenance_end.is_recent
         self.runners: dict[int, UnitRunner] = {}
         self.components: dict[str, Located] = {}
         """Every component of the cluster, by name."""
@@ -319,6 +322,7 @@ class LocalUnits:
         """Probe and stop what no runner owns, and re-evaluate the units that this concerns."""
         if self.inventory.orphans and any(runner.unit.replica for runner in self._removed_runners):
             self._reconcile_removed()  # another node may have reported that the primary has stopped
+        self._maintenance_end.update()
         self.sweeper.sweep()
         while changed := self.inventory.take_changed():
             for unit in changed:

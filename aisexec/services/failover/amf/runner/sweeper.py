@@ -49,7 +49,11 @@ LEFTOVER_POLL_INTERVAL: Final = 0.5
 class Sweeper:
     """Visits each unowned record until it is stopped, and periodically probes those that are."""
 
-    def __init__(self, host: Host, prober: Prober, neighbours: Neighbours) -> None:
+    def __init__(
+        self, host: Host, prober: Prober, neighbours: Neighbours, on_unmounted: Callable[[str, str], None]
+    ) -> None:
+        """`on_unmounted` gets the step and the device of each foreign mount that has been removed."""
+        self._on_unmounted = on_unmounted
         self._host = host
         self._prober = prober
         self._neighbours = neighbours
@@ -169,7 +173,11 @@ class Sweeper:
         records = self._probed(by_lookup=True)
         dispatcher = self._host.dispatcher
         self._lookup_round = dispatcher.call_later(self._on_lookup_round, LOOKUP_INTERVAL) if records else 0
-        for record in records:
+        self.look_up_all()
+
+    def look_up_all(self) -> None:
+        """Have the next sweep look for all disks and addresses that this node should not have."""
+        for record in self._probed(by_lookup=True):
             if record.state is State.STOPPED:
                 self._enqueue(record)
 
@@ -434,8 +442,7 @@ class Sweeper:
             self._on_stop_command(record, result)
             return
         if not result.status:
-            text = f"Unmounted {record.label}, which the cluster did not mount; mark it noauto in /etc/fstab"
-            self._host.context.log(LOG_WARNING, text)
+            self._on_unmounted(record.component.name, record.label)
         # Only a lookup shows that no mount is left. One on another directory is only reported from now on.
         self._inventory.apply(record, Input.FOUND, Origin.LATE_STRAY if result.status else None)
         self._enqueue(record)

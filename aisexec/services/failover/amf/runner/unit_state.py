@@ -70,6 +70,8 @@ class Neighbours:
     """What each of `units` is waiting for, if anything."""
     disk_wait: Callable[[Unit, Component], Wait | None] = lambda unit, step: None
     """Returns why a step waits for a disk, or None (see cluster/disks.py)."""
+    has_maintenance_just_ended: Callable[[], bool] = lambda: False
+    """Returns True while `outlook` may lack a disk that was mounted by hand (see maintenance_end.py)."""
     parts: dict[str, list[str]] = field(default_factory=dict)
     """For each systemd unit that only groups others, the names of those."""
     are_assignments_void: bool = False
