@@ -233,6 +233,18 @@ class ProbeDisk(NamedTuple):
     component: str
 
 
+class ProbeMounts(NamedTuple):
+    """Ask whether another mount would make the stop of a component's disk fail.
+
+    The reply is MountsProbed. A guard before release 1.10.0 rejects this request.
+    """
+
+    number: int
+    component: str
+    earlier: list[str]
+    """The components that give up their mounts when this one is to stop."""
+
+
 class Announce(NamedTuple):
     """Announce all virtual IPs of this node to its neighbours again."""
 
@@ -294,12 +306,12 @@ class Upgrade(NamedTuple):
 REQUESTS: Final = (
     Run, Start, Stop, Watch, WatchUnit, Unwatch, AddAddress, RemoveAddress, Mount, Unmount, Announce, Keep,
     Lease, AllowPause, Heard, WatchLink, HandOver, Recall, StartTimeout, StopPlan, Upgrade, NameUnits,
-    ProbeDisk,
+    ProbeDisk, ProbeMounts,
 )  # fmt: skip
 Request = (
     Run | Start | Stop | Watch | WatchUnit | Unwatch | AddAddress | RemoveAddress | Mount
     | Unmount | Announce | Keep | Lease | AllowPause | Heard | WatchLink | HandOver | Recall | StartTimeout
-    | StopPlan | Upgrade | NameUnits | ProbeDisk
+    | StopPlan | Upgrade | NameUnits | ProbeDisk | ProbeMounts
 )  # fmt: skip
 
 
@@ -434,6 +446,13 @@ class DiskProbed(NamedTuple):
     """True if an earlier read is still outstanding. Another reply follows when it returns."""
 
 
+class MountsProbed(NamedTuple):
+    """The reply to ProbeMounts. `obstacle` describes a mount that the guard would leave, or is empty."""
+
+    number: int
+    obstacle: str
+
+
 class Busy(NamedTuple):
     """Says why the Unmount or Stop with this number has no reply yet. It is sent when the reason changes.
 
@@ -506,9 +525,9 @@ class Notice(NamedTuple):
 
 Report = (
     Ran | Started | Ended | Watched | Stopped | Addressed | Mounted | Clean | StopFailed | Held | AllHeld
-    | Alive | Notice | Recalled | Busy | DiskProbed
+    | Alive | Notice | Recalled | Busy | DiskProbed | MountsProbed
 )  # fmt: skip
 REPORTS: Final = (
     Ran, Started, Ended, Watched, Stopped, Addressed, Mounted, Clean, StopFailed, Held, AllHeld, Alive,
-    Notice, Recalled, Busy, DiskProbed,
+    Notice, Recalled, Busy, DiskProbed, MountsProbed,
 )  # fmt: skip

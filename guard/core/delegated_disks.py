@@ -14,7 +14,7 @@ from typing import ClassVar, Final
 from aisexec_guard.core.commands import StopCommand
 from aisexec_guard.core.effects import LookAtMounts, ReleaseMount, ResolveMount
 from aisexec_guard.core.events import MountReleased, MountResolved, MountsChanged, MountsSeen
-from aisexec_guard.core.mount_table import Entry, is_root_device, mounts_on_path
+from aisexec_guard.core.mount_table import Entry, is_root_device, mount_points, mounts_on_path
 from aisexec_guard.core.mounts import EVICTION_TIME, FileSystem
 from aisexec_guard.core.resource import (
     ABSENT,
@@ -50,9 +50,14 @@ class DelegatedDisk(FileSystem):
     pool: str = ""
     may_be_bind: bool = False
     """True for a unit, whose options the guard does not know."""
+    is_bind: bool = False
+    """True for an agent's bind mount. It is no disk, but the release of a disk must leave it alone."""
     gone_at: float = inf
     """When the mount was seen to be gone before a release. The daemon stops a unit just before it asks."""
     repeats: int = 0
+
+    def holds(self, entry: Entry) -> bool:
+        return entry.directory == self.directory or entry.is_of_zfs("", self.pool)
 
     def _mounter(self, context: Context) -> Resource | None:
         return context.find(self.component, StopCommand) or context.find(self.component, Unit)
@@ -80,7 +85,7 @@ class DelegatedDisk(FileSystem):
             self.is_lost = True
         if self._find(context, table) is not None:
             self.is_lost = False
-        elif self._mounter(context) and (entry := self._mounted_disk(context, table)):
+        elif self._mounter(context) and not self.is_bind and (entry := self._mounted_disk(context, table)):
             self.source = entry.source
             self.node = "" if entry.is_zfs else entry.source
             self.gone_at = inf
@@ -88,8 +93,8 @@ class DelegatedDisk(FileSystem):
             self._adopt(context, table, entry)
         elif self.device and self.state is HELD:
             self.gone_at = min(self.gone_at, context.now)
-            is_mounted = any(entry.device == self.device for entry in table)
-            self.is_lost |= is_mounted and self._sibling(context, self.device) is None
+            is_remounted = len(mount_points(table, self.device)) > len(self.binds)
+            self.is_lost |= is_remounted and self._sibling(context, self.device) is None
 
     def _mounted_disk(self, context: Context, table: Sequence[Entry]) -> Entry | None:
         for entry in mounts_on_path(table, self.directory)[-1:]:
@@ -230,11 +235,11 @@ def _disk_of_agent(command: StopCommand) -> DelegatedDisk | None:
     agent = command.env.get("OCF_RESOURCE_TYPE")
     if agent == "ZFS" and parameter("pool"):
         return DelegatedDisk(pool=parameter("pool"))
-    is_bind = not {"bind", "rbind"}.isdisjoint(parameter("options").split(","))
-    if agent != "Filesystem" or is_bind:
+    if agent != "Filesystem":
         return None
     return DelegatedDisk(
         directory=posixpath.normpath(parameter("directory")),
+        is_bind=not {"bind", "rbind"}.isdisjoint(parameter("options").split(",")),
         agents_device=parameter("device"),
         spares_users=parameter("force_unmount").lower() in ("false", "no", "off", "0"),
     )

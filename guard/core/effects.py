@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
-from aisexec_guard.core.mount_table import MountIdentity
+from aisexec_guard.core.mount_table import Entry, MountIdentity
 from aisexec_guard.protocol import Report, Unwatch, Watch, WatchLink, WatchUnit
 
 
@@ -217,6 +217,8 @@ class ReleaseMount(NamedTuple):
     directories: Sequence[str] = ()
     """The known mount points of the block device. Nothing is killed if it is mounted only elsewhere."""
     component: str = ""
+    clears: Sequence[Entry] = ()
+    """The foreign mounts to unmount first, in this order, and never lazily or by force."""
 
 
 class ReadDevice(NamedTuple):

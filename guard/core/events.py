@@ -64,6 +64,13 @@ class UsersKilled(NamedTuple):
     names: Sequence[str]
 
 
+class MountCleared(NamedTuple):
+    """The helper of ReleaseMount has unmounted a foreign mount. The resource may be gone by now."""
+
+    component: str
+    directory: str
+
+
 class ReexecuteFailed(NamedTuple):
     problem: str
     """It is empty if the kernel layer was only busy, so that a later attempt can succeed."""
@@ -173,10 +180,12 @@ class MountReleased(NamedTuple):
     problem: str = ""
     subvolume: str = ""
     """The device number that the files of a lazily detached mount of a disk report."""
+    obstacle: str = ""
+    """Why one of the foreign mounts could not be unmounted."""
 
 
 Event = (
     Request | Tick | Paused | Connected | Disconnected | Shutdown | Observed | MountsChanged | ReexecuteFailed
     | Executed | Exited | Emptied | ProcessesSeen | CgroupSeen | AddressProbed | AddressSeen | AddressConflict
-    | MountResolved | MountsSeen | MountReleased | Queued | DeviceRead | UsersKilled
+    | MountResolved | MountsSeen | MountReleased | Queued | DeviceRead | UsersKilled | MountCleared
 )  # fmt: skip

@@ -12,6 +12,7 @@ from aisexec_guard.core import record as records
 from aisexec_guard.core import upgrade as upgrades
 from aisexec_guard.core.addresses import Address
 from aisexec_guard.core.delegated_disks import add_missing_disks
+from aisexec_guard.core.disk_log import DiskLog
 from aisexec_guard.core.effects import (
     AdoptLeftovers,
     AnnounceAddresses,
@@ -32,6 +33,7 @@ from aisexec_guard.core.events import (
     DeviceRead,
     Disconnected,
     Event,
+    MountCleared,
     MountsChanged,
     Observed,
     Paused,
@@ -41,7 +43,6 @@ from aisexec_guard.core.events import (
     UsersKilled,
 )
 from aisexec_guard.core.handover import Handover
-from aisexec_guard.core.kill_log import KillLog
 from aisexec_guard.core.mounts import FileSystem
 from aisexec_guard.core.processes import LEFTOVERS, Processes, Role, spawn
 from aisexec_guard.core.record import Json
@@ -121,7 +122,7 @@ class Guard:
         self._stops = Stops(context)
         self._requests = Requests(context, self._stops)
         self._handover = Handover()
-        self._kill_log = KillLog(context)
+        self._disk_log = DiskLog(context)
         self.mode = Mode.SERVING
         self._has_executive = True
         self._is_exiting = self._must_advance = False
@@ -153,7 +154,8 @@ class Guard:
             Observed: self._on_observed,
             MountsChanged: self._on_mounts_changed,
             DeviceRead: self._requests.disk_reads.on_read,
-            UsersKilled: lambda event: self._kill_log.add(event, has_executive=self._has_executive),
+            UsersKilled: lambda event: self._disk_log.on_killed(event, has_executive=self._has_executive),
+            MountCleared: lambda event: self._disk_log.on_cleared(event, has_executive=self._has_executive),
             ReexecuteFailed: self._on_reexecute_failed,
         }
 
@@ -476,7 +478,7 @@ class Guard:
         """Send the inventory to a new executive. During and after `_stop_all` it gets Clean instead."""
         self._has_executive = True
         self._handover.on_executive_connected(self.context.now)
-        self._kill_log.on_connected()
+        self._disk_log.on_connected()
         if self.mode is Mode.SERVING:
             for report in self._requests.inventory():
                 self.context.send(report)

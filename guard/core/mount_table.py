@@ -31,6 +31,10 @@ class Entry(NamedTuple):
     source: str
     type: str = ""
     is_read_only: bool = False
+    peer_group: int = 0
+    """The group with which the mount shares the mounts and unmounts inside it, or 0."""
+    masters: tuple[int, ...] = ()
+    """The peer groups from which it only receives them."""
 
     @property
     def is_zfs(self) -> bool:
@@ -58,12 +62,17 @@ def parse(text: bytes) -> list[Entry]:
     for line in filter(None, text.split(b"\n")):
         fields = line.split(b" ")
         # A dash ends the optional fields, whose number varies.
-        kind, source = fields[fields.index(b"-", 6) + 1 :][:2]
+        dash = fields.index(b"-", 6)
+        kind, source = fields[dash + 1 :][:2]
+        tags = dict(field.partition(b":")[::2] for field in fields[6:dash])
+        peer_group = int(tags.get(b"shared", 0))
+        masters = tuple(int(tags[tag]) for tag in (b"master", b"propagate_from") if tag in tags)
         device, root, directory, name, type_name = map(_unescape, (*fields[2:5], source, kind))
         mount_id = int(fields[0])
         parent = int(fields[1])
         is_read_only = fields[5].startswith(b"ro")
-        table.append(Entry(mount_id, parent, device, root, directory, name, type_name, is_read_only))
+        where = mount_id, parent, device, root, directory
+        table.append(Entry(*where, name, type_name, is_read_only, peer_group, masters))
     return table
 
 

@@ -7,13 +7,14 @@ it is detached, and so is the mount of a disk that another step of the service s
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from math import inf
 from typing import ClassVar, Final
 
 from aisexec_guard.core.effects import AbortMount, LookAtMounts, ReleaseMount, ResolveMount, SetDropIn
 from aisexec_guard.core.events import MountReleased, MountResolved, MountsChanged, MountsSeen
+from aisexec_guard.core.mount_clearing import Clearing
 from aisexec_guard.core.mount_table import (
     Entry,
     MountIdentity,
@@ -82,6 +83,9 @@ class FileSystem(Resource):
     """With `mount_id` and `device`, this is the identity. `device` is empty while that is unknown."""
     directories: list[str] = field(default_factory=list)
     """All mount points that the file system had when this mount was last seen."""
+    binds: list[str] = field(default_factory=list)
+    """The id and directory of each other mount of the disk that has existed beside this one, and still does.
+    """
     is_own: bool = False
     """True if the file system was mounted nowhere before. Only then may its users be disturbed."""
     spares_users: bool = False
@@ -106,7 +110,10 @@ class FileSystem(Resource):
         return bool(self.node or self.dataset)
 
     def _sibling(self, context: Context, *names: str) -> FileSystem | None:
-        """Return another step of the service that holds the disk with one of these numbers or names.
+        return next(self.siblings(context, *names), None)
+
+    def siblings(self, context: Context, *names: str) -> Iterator[FileSystem]:
+        """Yield the other steps of the service that hold the disk with one of these numbers or names.
 
         A step of another service does not count, because that service may stay when this one moves. Two
         agents that spell the device alike do count, because the cluster keeps such a disk on one node.
@@ -120,8 +127,35 @@ class FileSystem(Resource):
                 is_alike = self.agents_device and self.agents_device == other.agents_device
                 is_of_service = other.component.rpartition("=")[2] == service
                 if is_same and is_held and (is_alike or is_of_service):
-                    return other
-        return None
+                    yield other
+
+    def holds(self, entry: Entry) -> bool:
+        """Return True if a mount is this step's, or may turn out to be."""
+        return entry.identity == self.identity if self.device else entry.directory == self.directory
+
+    def has_other_mounts(self, table: Sequence[Entry]) -> bool:
+        """Return True if the disk has a bind mount, or a mount inside it."""
+        return bool(self.binds) or any(entry.parent == self.mount_id for entry in table)
+
+    def clearing(self, context: Context, table: Sequence[Entry]) -> Clearing:
+        """Return the plan for the foreign mounts that hold the disk."""
+        steps = [other for other in context.resources.values() if isinstance(other, FileSystem)]
+        held = [entry for other in steps if other is not self for entry in table if other.holds(entry)]
+        return Clearing(table, self.device, find(table, self.identity), self._known_binds(table), held)
+
+    def _known_binds(self, table: Sequence[Entry]) -> list[Entry]:
+        known = set(self.binds)
+        return [mount for mount in table if mount.device == self.device and _bind_key(mount) in known]
+
+    def _note_mounts(self, context: Context, table: Sequence[Entry], own: Entry | None) -> None:
+        """Follow the other mounts of the file system. One that appears after `own` has gone is unknown."""
+        context.mount_table = table
+        if own is None:
+            binds = self._known_binds(table)
+        else:
+            self.directories = mount_points(table, self.device)
+            binds = [mount for mount in table if mount.device == self.device and mount != own]
+        self.binds = list(map(_bind_key, binds))
 
     def _serves_another_step(self, context: Context) -> bool:
         """Return True if a step that is not being stopped has mounted the same disk."""
@@ -137,8 +171,7 @@ class FileSystem(Resource):
         if entry is None and self.mount_id >= 0:
             self.mount_id = -1
             context.is_dirty = True
-        if entry is not None:
-            self.directories = mount_points(table, self.device)
+        self._note_mounts(context, table, entry)
         if entry is not None and not self.dataset and entry.is_of_zfs(self.source, ""):
             self.dataset = self.source  # the record of release 1.6.0 lacks it
             context.is_dirty = True
@@ -241,7 +274,7 @@ class FileSystem(Resource):
         self.is_lost = False
         self.subvolumes = []
         self.mount_id, self.device, self.root = entry.identity
-        self.directories = mount_points(table, self.device)
+        self._note_mounts(context, table, entry)
         is_first_mount = _is_only(table, entry) or entry.device == self.node_number
         self.is_own = is_first_mount and not is_root_device(table, entry.device)
         if self.is_own and not self.node and entry.source.startswith("/dev/loop"):
@@ -347,6 +380,7 @@ class FileSystem(Resource):
         is_late = context.now >= self.evict_at
         is_last = self.is_disk and self._sibling(context, self.device) is None
         may_disturb = is_last and self.is_own and not self.is_lost and not self._serves_another_step(context)
+        must_clear = may_disturb and self.has_other_mounts(event.table)
         self.helpers += 1
         effect = ReleaseMount(
             self.id,
@@ -363,6 +397,7 @@ class FileSystem(Resource):
             subvolumes=self.subvolumes,
             directories=self.directories,
             component=self.component,
+            clears=self.clearing(context, event.table).unmounts() if must_clear else (),
         )
         context.emit(effect)
 
@@ -381,6 +416,8 @@ class FileSystem(Resource):
             self._forget(context)
         elif entry is not None and (covered := _covered(event.table, entry)):
             self._retry(context, covered)
+        elif event.obstacle:
+            self._retry(context, event.obstacle)
         elif entry is not None and (child := inner(event.table, entry)) is not None:
             self._retry(context, f"{child.directory} is mounted in {self.directory}")
         elif entry is None and (elsewhere := mount_points(event.table, self.device)):
@@ -427,6 +464,10 @@ class FileSystem(Resource):
         RELEASING: {**_ENDING, Timeout: _continue},
         STUCK: _ENDING,
     }  # fmt: skip
+
+
+def _bind_key(entry: Entry) -> str:
+    return f"{entry.mount_id} {entry.directory}"
 
 
 def _is_only(table: Sequence[Entry], entry: Entry | None) -> bool:

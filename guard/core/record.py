@@ -38,7 +38,7 @@ AFTER_CRASH: Final = {
     "unit": ("component", "name", "cgroup", "triggered_cgroups", "has_processes", "was_populated"),
     "address": ("component", "address", "interface"),
     "mount": _OF_MOUNT,
-    "disk": (*_OF_MOUNT, "pool", "may_be_bind", "spares_users", "agents_device"),
+    "disk": (*_OF_MOUNT, "pool", "may_be_bind", "is_bind", "spares_users", "agents_device"),
 }  # fmt: skip
 """The members that a guard needs to release what its crashed predecessor held."""
 

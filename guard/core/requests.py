@@ -13,6 +13,7 @@ from aisexec_guard.core.commands import StopCommand
 from aisexec_guard.core.delegated_disks import watch_disk
 from aisexec_guard.core.disk_reads import DiskReads
 from aisexec_guard.core.effects import AnnounceAddresses, Identity, Observe, SetDropIn
+from aisexec_guard.core.mount_probes import probe_mounts
 from aisexec_guard.core.mounts import FileSystem
 from aisexec_guard.core.processes import KILLED, Processes, Role, spawn
 from aisexec_guard.core.resource import ACQUIRING, Acquire, Context, Resource
@@ -27,6 +28,7 @@ from aisexec_guard.protocol import (
     Keep,
     Mount,
     ProbeDisk,
+    ProbeMounts,
     Ran,
     RemoveAddress,
     Report,
@@ -77,6 +79,7 @@ class Requests:
             StopPlan: self._set_plan,
             Keep: self._keep,
             ProbeDisk: self.disk_reads.on_request,
+            ProbeMounts: lambda request: probe_mounts(context, request),
             Announce: lambda request: context.emit(AnnounceAddresses()),
         }
 

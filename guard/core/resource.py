@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import heapq
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum, StrEnum
 from math import inf
 from typing import Any, ClassVar, Final, NamedTuple, TypeVar
 
 from aisexec_guard.core.effects import Effect, Send
+from aisexec_guard.core.mount_table import Entry
 from aisexec_guard.protocol import (
     TEXT_MAX,
     Addressed,
@@ -173,6 +174,8 @@ class Context:
         """Unexpected exits, to be reported again in case the executive died before acting on them."""
         self.named_units: dict[str, int] = {}
         """The service of each systemd unit in amf.conf, from NameUnits."""
+        self.mount_table: Sequence[Entry] = ()
+        """The latest mount table that a file system has seen."""
         self.has_systemd_exited = False
         """True at the end of the machine's shutdown. No unit can start any more, and no query is answered."""
         self.last_id = 0

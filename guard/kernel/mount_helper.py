@@ -15,7 +15,7 @@ from typing import Any, Final
 from aisexec_guard._linux import MNT_DETACH, MNT_FORCE, UMOUNT_NOFOLLOW, cached_device, umount2
 from aisexec_guard.core.effects import AbortMount, ReleaseMount, ResolveMount
 from aisexec_guard.core.mount_table import MountIdentity, covering, find, inner, is_remounted, is_root_device
-from aisexec_guard.kernel import mount_copies
+from aisexec_guard.kernel import mount_clearing, mount_copies
 from aisexec_guard.kernel.device_errors import is_device_error
 from aisexec_guard.kernel.mount_copies import mount_table
 from aisexec_guard.kernel.mount_users import Usage, all_mounts
@@ -27,7 +27,9 @@ TOOLS_PATH: Final = "/usr/local/sbin:/usr/sbin:/sbin:/usr/bin:/bin"
 NAMES_PER_REPORT: Final = 7
 """So many names of killed processes fit into one entry of the history."""
 
-OnKilled = Callable[[list[str]], None]
+OnKilled = Callable[[list[str]], object]
+Progress = Callable[[list[str] | str], object]
+"""Gets the names of killed processes, or the directory of a foreign mount that has been unmounted."""
 
 
 def resolve(effect: ResolveMount) -> dict[str, Any]:
@@ -59,8 +61,8 @@ def _output_of(*argv: str) -> str | None:
     return None
 
 
-def release(effect: ReleaseMount, spared: set[int], on_killed: OnKilled) -> dict[str, Any]:
-    """Release a file system. The killed processes are reported at once, because the unmount may hang."""
+def release(effect: ReleaseMount, spared: set[int], report: Progress) -> dict[str, Any]:
+    """Release a file system. Progress is reported at once, because the unmount may hang."""
     spared, problem, subvolume = {1, os.getpid(), *spared}, "", ""
     # While the disk is busy, its number cannot have passed to another file system.
     if effect.evicts and _is_held(effect) and not _has_root(devices := _devices(effect)):
@@ -68,7 +70,8 @@ def release(effect: ReleaseMount, spared: set[int], on_killed: OnKilled) -> dict
         users = sorted(set(usage.users()) - spared)
         # The search takes time, so the table is read again after it.
         if not (effect.node and is_remounted(mount_table(), effect.identity.device, effect.directories)):
-            _kill(users, usage.is_user, on_killed)
+            _kill(users, usage.is_user, report)
+    obstacle = mount_clearing.clear(effect.clears, effect.identity, report)
     if effect.unmounts:
         if effect.is_lazy and effect.node:
             subvolume = _subvolume(effect.identity)
@@ -76,13 +79,14 @@ def release(effect: ReleaseMount, spared: set[int], on_killed: OnKilled) -> dict
         problem = _unmount(effect.identity, flags)
     is_busy = _is_held(effect)
     if is_busy and effect.removes_copies and not problem:
-        _remove_copies(effect, spared, on_killed)
+        _remove_copies(effect, spared, report)
         is_busy = _is_held(effect)
     if not is_busy and not problem:
         return {}
     # The users of a bind mount's device are not all users of the bind mount.
     usage = Usage(_devices(effect)) if is_busy else Usage(set(), effect.identity.mount_id)
-    return {"is_busy": is_busy, "problem": problem, "users": usage.describe(), "subvolume": subvolume}
+    reasons = {"problem": problem, "users": usage.describe(), "obstacle": obstacle}
+    return {"is_busy": is_busy, "subvolume": subvolume, **reasons}
 
 
 def _devices(effect: ReleaseMount) -> set[str]:

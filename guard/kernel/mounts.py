@@ -14,6 +14,7 @@ from aisexec_guard.core.effects import AbortMount, ReadDevice, ReleaseMount, Res
 from aisexec_guard.core.events import (
     DeviceRead,
     Event,
+    MountCleared,
     MountReleased,
     MountResolved,
     MountsChanged,
@@ -23,6 +24,7 @@ from aisexec_guard.core.mount_table import Entry, parse
 from aisexec_guard.kernel import device_reader, mount_helper
 from aisexec_guard.kernel.child import start_helper
 from aisexec_guard.kernel.loop import Loop, now
+from aisexec_guard.kernel.mount_helper import Progress
 
 CHANGE_INTERVAL: Final = 0.05
 """The seconds for which changes are collected in a burst. A container's start can cause hundreds."""
@@ -31,7 +33,6 @@ PROMPT_CHANGES_MAX: Final = 8
 RESULT_MAX: Final = 64 * 1024
 
 Done = Callable[[dict[str, Any]], object]
-OnNames = Callable[[list[str]], object]
 
 
 class Mounts:
@@ -92,8 +93,14 @@ class Mounts:
         self._run(
             partial(mount_helper.release, effect, spared),
             partial(self._answer, MountReleased, effect.resource),
-            lambda names: self._emit(UsersKilled(effect.resource, effect.component, names)),
+            partial(self._on_progress, effect),
         )
+
+    def _on_progress(self, effect: ReleaseMount, progress: list[str] | str) -> None:
+        if isinstance(progress, str):
+            self._emit(MountCleared(effect.component, progress))
+        else:
+            self._emit(UsersKilled(effect.resource, effect.component, progress))
 
     def abort(self, effect: AbortMount) -> None:
         self._run(lambda send: mount_helper.abort(effect), lambda result: None)
@@ -108,7 +115,7 @@ class Mounts:
     def _answer(self, kind: Callable[..., Event], resource: int, result: dict[str, Any]) -> None:
         self._emit(kind(resource, self.table(), **result))
 
-    def _run(self, work: Callable[..., object], done: Done, on_names: OnNames = lambda names: None) -> None:
+    def _run(self, work: Callable[..., object], done: Done, report: Progress = lambda line: None) -> None:
         try:
             self._watch_table()
             pid, pipe = start_helper(work)
@@ -116,17 +123,17 @@ class Mounts:
             done({"is_busy": True, "problem": f"cannot start a helper: {error.strerror}"})
             return
         self._children[pid] = None
-        self._loop.watch(pipe, partial(self._on_output, pipe, bytearray(), done, on_names))
+        self._loop.watch(pipe, partial(self._on_output, pipe, bytearray(), done, report))
 
-    def _on_output(self, pipe: int, rest: bytearray, done: Done, on_names: OnNames) -> None:
-        """Read a helper's lines: any lists of killed processes, and then its result."""
+    def _on_output(self, pipe: int, rest: bytearray, done: Done, report: Progress) -> None:
+        """Read a helper's lines: its progress, and then its result."""
         data = os.read(pipe, RESULT_MAX)
         *lines, rest[:] = (rest + data).split(b"\n")
         result = None
         for line in lines:
             with suppress(ValueError):
-                if isinstance(value := json.loads(line), list):
-                    on_names(value)
+                if isinstance(value := json.loads(line), list | str):
+                    report(value)
                 else:
                     result = value
         if result is None and (not data or len(rest) > RESULT_MAX):

@@ -151,7 +151,11 @@ def shared_disk(site, directory):
 
 
 HOLDERS = {
-    "bind mount": ("mount --bind /srv/data /export", "umount /export", "is also mounted on /export"),
+    "covered bind mount": (
+        "mount --bind --make-private /srv/data /export; mount -t tmpfs none /export",
+        "umount /export",
+        "is also mounted on /export",
+    ),
     "namespace without processes": (
         "mount -t tmpfs --make-private none /export; touch /export/box; unshare --mount=/export/box true",
         "umount /export/box",

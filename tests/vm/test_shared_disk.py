@@ -19,7 +19,7 @@ SECTORS = "awk '{print $7}' /sys/block/vdc/stat"
 
 
 def test_lost_node_is_reset_before_the_other_mounts_its_disk(new_lab):
-    """A bind mount keeps the disk in use, so only the watchdog can end alpha's writes."""
+    """A covered bind mount keeps the disk in use, so only the watchdog can end alpha's writes."""
     lab = new_lab(2)
     alpha, beta = lab.guests
     slow = f"/dev/watchdog\n    watchdog_timeout: {WATCHDOG_TIMEOUT}"
@@ -33,7 +33,7 @@ def test_lost_node_is_reset_before_the_other_mounts_its_disk(new_lab):
             "mkdir -p /srv/data /export; modprobe softdog; systemctl start corosync corosync-qdevice; sync"
         )
         alpha.wait_for("aisctl status && test -e /run/written")
-        alpha.run("mount --bind /srv/data /export")
+        alpha.run("mount --bind --make-private /srv/data /export; mount -t tmpfs none /export")
         old_log, new_log = Tail(alpha), Tail(beta)
         alpha.reset_by(alpha.cut_cable)
         beta.wait_for("test -e /run/written")

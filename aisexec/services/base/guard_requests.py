@@ -8,6 +8,7 @@ from typing import Final
 
 from aisexec.services.base.programs import (
     RELEASE_WITH_DISK_PROBES,
+    RELEASE_WITH_MOUNT_PROBES,
     RELEASE_WITHOUT_HANDOVER,
     Command,
     GuardLost,
@@ -146,6 +147,11 @@ class GuardRequests(ABC):
     def probe_disk(self, number: int, component: str) -> None:
         if is_at_least(self._release, RELEASE_WITH_DISK_PROBES):
             self._send(protocol.ProbeDisk(number, component))
+
+    def probe_mounts(self, number: int, component: str, earlier: list[str]) -> None:
+        if is_at_least(self._release, RELEASE_WITH_MOUNT_PROBES):
+            request = protocol.ProbeMounts(number, component, earlier)
+            self._begin(request, lambda problem: protocol.MountsProbed(number, ""))
 
     def announce(self) -> None:
         self._send(protocol.Announce())

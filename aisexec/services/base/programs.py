@@ -28,6 +28,7 @@ from aisexec_guard.protocol import DiskProbed as DiskProbed
 from aisexec_guard.protocol import Ended as Ended
 from aisexec_guard.protocol import Held as Held
 from aisexec_guard.protocol import Mounted as Mounted
+from aisexec_guard.protocol import MountsProbed as MountsProbed
 from aisexec_guard.protocol import Notification as Notification
 from aisexec_guard.protocol import Ran as Ran
 from aisexec_guard.protocol import Started as Started
@@ -44,6 +45,8 @@ RELEASE_WITH_STOP_PLANS: Final = (1, 6)
 """The first release whose guard follows `StopPlan`, and frees a busy file system."""
 
 RELEASE_WITH_DISK_PROBES: Final = (1, 8)
+
+RELEASE_WITH_MOUNT_PROBES: Final = (1, 10)
 
 
 def is_at_least(release: str, first: tuple[int, ...]) -> bool:
@@ -111,7 +114,7 @@ class KilledForDisk(NamedTuple):
 
 ProgramEvent = (
     Ran | Started | Ended | Watched | Stopped | Addressed | Mounted | Clean | StopFailed | Resumed | GuardLost
-    | Busy | DiskProbed | KilledForDisk
+    | Busy | DiskProbed | MountsProbed | KilledForDisk
 )  # fmt: skip
 
 
@@ -194,6 +197,9 @@ class Programs(Protocol):
 
     def probe_disk(self, number: int, component: str) -> None:
         """Read a block of a mount's device. `DiskProbed` follows, unless it has none or the guard is old."""
+
+    def probe_mounts(self, number: int, component: str, earlier: list[str]) -> None:
+        """Ask which mount would hold a disk once the `earlier` steps have stopped. See `MountsProbed`."""
 
     def announce(self) -> None:
         """Announce the held virtual IPs to the network again."""
@@ -282,6 +288,9 @@ class NoPrograms:
         pass
 
     def probe_disk(self, number: int, component: str) -> None:
+        pass
+
+    def probe_mounts(self, number: int, component: str, earlier: list[str]) -> None:
         pass
 
     def announce(self) -> None:

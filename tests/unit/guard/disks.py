@@ -81,7 +81,8 @@ class FakeDisks(WithAgents, OnFakeKernel):
     def _filesystem(self, process):
         device, place = process.env["OCF_RESKEY_device"], process.env["OCF_RESKEY_directory"]
         if process.argv[1] == "start":
-            self.kernel.mounts.mount(device, place, process.component)
+            is_bind = process.env.get("OCF_RESKEY_options") == "bind"
+            self.kernel.mounts.mount(device, place, process.component, is_bind=is_bind)
         process.exit(0 if process.argv[1] == "start" or self._try_unmount(place) else 1)
 
     def _zfs(self, process):

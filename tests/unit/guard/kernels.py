@@ -201,6 +201,15 @@ class OnFakeKernel(Scripted):
     def unmount(self, directory, *, is_lazy=False):
         assert self.kernel.mounts.unmount(self.kernel.mounts.at(directory), is_lazy=is_lazy)
 
+    def rbind(self, source, directory):
+        self.kernel.mounts.rbind(source, directory)
+
+    def stop_propagation(self, directory):
+        self.kernel.mounts.make_private(self.kernel.mounts.at(directory))
+
+    def mount_points(self):
+        return {entry.directory for entry in self.kernel.mounts.table}
+
     def _user(self, name):
         self._users.append(Process(self.kernel, name))
         return self._users[-1]
@@ -358,6 +367,18 @@ class InSandbox(OnRealKernel):
 
     def unmount(self, directory, *, is_lazy=False):
         self.call("umount", *(["--lazy"] if is_lazy else []), directory)
+
+    def rbind(self, source, directory):
+        """The sandbox's mounts begin as private ones, so the new peer groups do not reach this machine."""
+        self.call("mkdir", "-p", directory)
+        self.call("mount", "--make-rshared", source)
+        self.call("mount", "--rbind", source, directory)
+
+    def stop_propagation(self, directory):
+        self.call("mount", "--make-rslave", directory)
+
+    def mount_points(self):
+        return {entry.directory for entry in mount_table(self.init)}
 
     def _user(self, name, *command):
         """Start a bystander, and return the words by which the guard names it."""

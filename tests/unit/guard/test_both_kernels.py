@@ -399,13 +399,13 @@ def test_covering_mount_is_reported_and_left_alone(machine, kind):
     machine.has()
 
 
-@EACH_KIND
-def test_nested_mount_is_named_and_left_alone(machine, kind):
+@pytest.mark.parametrize("kind", ["tmpfs", "bind"])
+def test_nested_mount_is_named_and_left_alone_unless_it_is_in_a_disk(machine, kind):
     assert mount(machine, kind) == ""
     machine.mount("tmpfs", f"{machine.place}/inner")
     begin_unmount(machine, 0)
     assert machine.guard.expect(Busy).reason == f"{machine.place}/inner is mounted in {machine.place}"
-    machine.has(mounts=[".", "inner"], is_disk_busy=kind == "disk")
+    machine.has(mounts=[".", "inner"])
     machine.unmount(f"{machine.place}/inner")
     assert unmounted(machine) == ""
     machine.has()
@@ -434,6 +434,7 @@ def test_copy_in_another_namespace_does_not_hold_up_other_file_systems(machine, 
 def test_disk_is_not_released_while_a_bind_mount_of_it_exists(machine):
     assert mount(machine) == ""
     machine.mount(machine.place, machine.other, is_bind=True)
+    machine.mount("tmpfs", machine.other)  # the guard cannot reach a covered mount
     begin_unmount(machine, 0)
     assert machine.guard.expect(Busy).reason == f"{machine.disk} is also mounted on {machine.other}"
     machine.has(is_disk_busy=True)

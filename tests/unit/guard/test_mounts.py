@@ -128,6 +128,7 @@ def test_disk_is_not_released_while_a_bind_mount_of_it_exists(machine):
     export = machine.place.with_name("export")
     machine.path(export).mkdir()
     machine.call("mount", "--bind", machine.place, export)
+    machine.call("mount", "-t", "tmpfs", "cover", export)  # the guard cannot reach a covered mount
     copy_of_both = machine.sleeper("unshare", "--mount", "sleep", "1000")
     why = f"is also mounted on {export}"
     problem = machine.expire(StopFailed).problem

@@ -17,6 +17,8 @@ DISTURBANCES: Final = {
     "cover": "another file system is mounted on top",
     "inside": "another file system is mounted inside",
     "copy": "a bind mount copies it",
+    "idle": "it has a bind mount and another file system inside, which no process uses",
+    "rbind": "a shared tree of the machine's own mounts is bound into it",
     "container": "another mount namespace has a copy, which a process uses",
     "pin": "the kernel itself uses it",
     "remount": "it is unmounted, and its source is mounted elsewhere",
@@ -33,11 +35,14 @@ def disturb(driver: GuardDriver, mount: Mount, how: str) -> Callable[[], None]:
     shell, boot = Process(kernel, "bash"), kernel.boot
     undo: list[Action] = [shell.exit]
 
+    def remove_later(other: Mount) -> None:
+        undo.append(lambda: other.is_attached and mounts.unmount(other, is_lazy=True))
+
     def mount_other(source: str, directory: str, *, is_bind: bool = False) -> None:
         if shell.is_alive:
             other = mounts.mount(source, directory, is_bind=is_bind)
             mounts.use(other, shell)
-            undo.append(lambda: other.is_attached and mounts.unmount(other, is_lazy=True))
+            remove_later(other)
 
     match how:
         case "shell":
@@ -46,6 +51,16 @@ def disturb(driver: GuardDriver, mount: Mount, how: str) -> Callable[[], None]:
             mount_other("tmpfs", mount.directory + "/inner" * (how == "inside"))
         case "copy":
             mount_other(mount.directory, f"/export/{len(mounts.mounts)}", is_bind=True)
+        case "idle":
+            remove_later(mounts.mount(mount.directory, f"/export/{len(mounts.mounts)}", is_bind=True))
+            remove_later(mounts.mount("tmpfs", f"{mount.directory}/idle"))
+        case "rbind":
+            for directory in ("/run", "/run/lock"):
+                if not mounts.is_mounted(directory):
+                    mounts.mount("tmpfs", directory)
+            copy = mounts.rbind("/run", f"{mount.directory}/run")
+            undo.append(lambda: mounts.make_private(copy))
+            remove_later(copy)
         case "container":
             mounts.use(mounts.copy_into_namespace(mount, shell), shell)
         case "pin":

@@ -10,6 +10,7 @@ from aisexec_guard.core.effects import AbortMount, LookAtMounts, ReadDevice, Rel
 from aisexec_guard.core.events import (
     DeviceRead,
     Event,
+    MountCleared,
     MountReleased,
     MountResolved,
     MountsChanged,
@@ -60,11 +61,27 @@ class Mount(Thing):
         """The process whose exit ends the other mount namespace in which this mount is."""
         self.is_needed = False
         """True for a copy that cannot be removed, or beneath which its process could write."""
+        self.peer_group = 0
+        """An unmount inside this mount propagates to the others with this number, unless it is 0."""
+
+    @property
+    def lineage(self) -> list[Mount]:
+        """This mount and its ancestors."""
+        return [self, *(self.parent.lineage if self.parent else ())]
+
+    @property
+    def shared_mount_point(self) -> tuple[int, str] | None:
+        """The parent's peer group and the path in the parent's file system, unless the parent is private."""
+        if self.parent is None or not self.parent.peer_group:
+            return None
+        relative = self.directory.removeprefix(self.parent.directory).strip("/")
+        return self.parent.peer_group, f"{self.parent.root.rstrip('/')}/{relative}".rstrip("/")
 
     @property
     def entry(self) -> Entry:
         parent, system = self.parent.id if self.parent else 0, self.system
-        return Entry(self.id, parent, system.number, self.root, self.directory, system.name, system.type)
+        where = self.id, parent, system.number, self.root, self.directory
+        return Entry(*where, system.name, system.type, peer_group=self.peer_group)
 
     @property
     def identity(self) -> MountIdentity:
@@ -77,6 +94,7 @@ class Mounts:
     def __init__(self, machine: Machine, post: Callable[[Event], None], owners: Callable[[int], str]) -> None:
         self._machine, self._post, self._owner_of = machine, post, owners
         self._disks: dict[str, str] = {}
+        self._peer_groups = count(1)
         self._guard = 0
         """Changes when the guard's process ends, together with its helpers."""
         self.reads: set[str] = set()
@@ -154,6 +172,29 @@ class Mounts:
         self.keep_busy(mount)
         return mount
 
+    def rbind(self, source: str, directory: str) -> Mount:
+        """Share a mount and those inside it, and copy them. Only unmounts propagate between the peers."""
+        origin = self.at(source)
+        inside = [child for child in self._children(origin) if child.directory.startswith(f"{source}/")]
+        origin.peer_group = origin.peer_group or next(self._peer_groups)
+        copy = self.mount(source, directory, is_bind=True)
+        copy.peer_group = origin.peer_group
+        for child in inside:
+            self.rbind(child.directory, directory + child.directory.removeprefix(source))
+        return copy
+
+    def make_private(self, top: Mount) -> None:
+        for mount in self.mounts:
+            if top in mount.lineage:
+                mount.peer_group = 0
+        self._post(MountsChanged(self.table))
+
+    def _reached_by_unmount(self, mount: Mount) -> list[Mount]:
+        if (point := mount.shared_mount_point) is None:
+            return [mount]
+        alike = (other for other in self.mounts if other.is_attached and other.shared_mount_point == point)
+        return [mount, *(other for other in alike if other is not mount and not self._children(other))]
+
     def _add(self, system: FileSystem, directory: str, parent: Mount | None) -> Mount:
         taken = {entry.id for entry in self.mounts}
         self.mounts.append(
@@ -185,19 +226,27 @@ class Mounts:
 
     def unmount(self, mount: Mount, *, is_lazy: bool = False, by_itself: bool = True) -> bool:
         """Unmount a mount, and with `is_lazy` those inside it. Return False if it is busy."""
-        if not is_lazy and (self._children(mount) or any(user.is_alive for user in mount.users)):
+        if not is_lazy and (self._children(mount) or self._users_of(mount)):
             return False
         for child in self._children(mount):
             self.unmount(child, is_lazy=True, by_itself=by_itself)
         if not (by_itself or mount.component):
             self._machine.harmed.append(f"unmounted a foreign mount on {mount.directory}")
+        for reached in self._reached_by_unmount(mount):
+            self._detach(reached, by_itself=by_itself)
+        return True
+
+    def _users_of(self, mount: Mount) -> list[Process]:
+        """Return the processes that make an unmount fail."""
+        return [user for other in self._reached_by_unmount(mount) for user in other.users if user.is_alive]
+
+    def _detach(self, mount: Mount, *, by_itself: bool) -> None:
         mount.is_attached = False
         mount.on_unmounted()
         self._machine.drop(mount, by_itself=by_itself)
         self._pass_on(mount)
         self._collect(by_itself=by_itself)
         self._post(MountsChanged(self.table))
-        return True
 
     def _pass_on(self, gone: Mount) -> None:
         """Make a disk the holding of another step that is in the same service, or spells it alike."""
@@ -339,6 +388,7 @@ class Mounts:
                 if not (effect.node and is_remounted(self.table, system.number, effect.directories)):
                     self._evict(system, self._users(system.number), effect)
             problem = "Input/output error" if fails else ""
+            obstacles = [] if fails else [self._clear(entry, effect) for entry in effect.clears]
             if effect.unmounts and not fails and (mount := self._reachable(effect.identity)) is not None:
                 if effect.is_forced:
                     self._abort(mount)
@@ -356,13 +406,31 @@ class Mounts:
                 own = (mount for mount in self.mounts if problem and mount.id == effect.identity.mount_id)
                 users = _names([user for mount in own for user in mount.users if user.is_alive])
             is_busy = bool(systems) or effect.pool in self.pools
-            return MountReleased(effect.resource, (), is_busy, users, problem)
+            obstacle = next(filter(None, obstacles), "")
+            return MountReleased(effect.resource, (), is_busy, users, problem, obstacle=obstacle)
 
         def answer(event: MountReleased | None) -> None:
             if event is not None and guard == self._guard:
                 self._post(event._replace(table=self.table))
 
         self._machine.perform("unmount", self._owner_of(effect.resource), act, answer)
+
+    def _clear(self, entry: Entry, effect: ReleaseMount) -> str:
+        """Unmount a foreign mount if it is unchanged. Return why it stays."""
+        mount = self._reachable(entry.identity)
+        if mount is None or mount.entry != entry or self._children(mount):
+            return ""
+        if all(above.system.number != effect.identity.device for above in mount.lineage):
+            return ""
+        if users := self._users_of(mount):
+            return f"{mount.directory} is used by {_names(users)}"
+        for reached in self._reached_by_unmount(mount):
+            if reached.identity != effect.identity:
+                if harm := _harm_of_clearing(reached, effect):
+                    self._machine.harmed.append(f"unmounted {reached.directory}, which {harm}")
+                self._post(MountCleared(effect.component, reached.directory))
+            self._detach(reached, by_itself=False)
+        return ""
 
     def _systems_on_disk(self, effect: ReleaseMount) -> list[FileSystem]:
         visible = (mount.entry for mount in self.mounts if mount.is_attached or mount.namespace)
@@ -400,6 +468,19 @@ class Mounts:
                 self._machine.harmed.append(f"killed {process.name}, a user of the foreign {system.name}")
             process.kill()
             self._post(UsersKilled(effect.resource, effect.component, [process.name]))
+
+
+def _harm_of_clearing(mount: Mount, effect: ReleaseMount) -> str:
+    """Return why the release of a disk must not have unmounted this mount, or ""."""
+    of_disk = [above for above in mount.lineage if above.system.number == effect.identity.device]
+    if not of_disk:
+        return "is outside the disk"
+    if not (of_disk[0].system.is_disk and of_disk[0].system.component):
+        return "is not on a disk that the cluster has mounted"
+    if mount.component:
+        return f"{mount.component} holds"
+    is_cover = any(above.component and above.directory == mount.directory for above in of_disk)
+    return "covers the mount of a step" if is_cover else ""
 
 
 def _names(processes: list[Process]) -> str:

@@ -6,6 +6,7 @@ from aisexec_guard.core.commands import StopCommand
 from aisexec_guard.core.events import MountReleased, MountsChanged
 from aisexec_guard.core.guard import Guard
 from aisexec_guard.core.mount_table import find
+from aisexec_guard.core.mount_tree import MountTree
 from aisexec_guard.core.mounts import FileSystem
 from aisexec_guard.core.processes import Processes
 from aisexec_guard.core.resource import ACQUIRING, RELEASING, Context, Resource, State, Timeout
@@ -28,6 +29,11 @@ def _with_entry(kind: type[Resource], state: State, event: type, handler: object
 )
 def _keeps_mount_id() -> Patches:
     return [(FileSystem, "_find", lambda self, context, table: find(table, self.identity))]
+
+
+@mutation("guard-ignores-propagation", "the guard unmounts a shared rbind inside its disk", IDENTITY)
+def _ignores_propagation() -> Patches:
+    return [(MountTree, "propagation", lambda self, entry: [])]
 
 
 @mutation("guard-trusts-sigkill", "processes count as gone some time after SIGKILL", OBSERVE)

@@ -26,6 +26,7 @@ _PHRASES: Final[Mapping[TroubleCause, str]] = {
     TroubleCause.ACTIVE_MEMBERS: "these of its systemd units are active: ",
     TroubleCause.ONLY_GROUPS_UNITS: " only groups units that the cluster does not supervise: ",
     TroubleCause.CHECK_STARTS_PROCESSES: " starts processes, which are killed after each check",
+    TroubleCause.MOUNT_IN_THE_WAY: " would fail to stop, because ",
 }
 """The causes whose reason has a subject before the phrase, or details after it."""
 

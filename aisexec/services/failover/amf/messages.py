@@ -426,6 +426,8 @@ class TroubleCause(Enum):
     """A systemd unit only groups others, which the cluster does not supervise."""
     CHECK_STARTS_PROCESSES = auto()
     """A node check keeps leaving processes running."""
+    MOUNT_IN_THE_WAY = auto()
+    """A mount that the guard would leave alone holds one of the unit's disks."""
     MAY_NOT_START = auto()
     """The node lacks something that the unit's start needs."""
     STARTS_AT_BOOT = auto()

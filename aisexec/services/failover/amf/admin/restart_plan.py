@@ -29,6 +29,7 @@ _WARNINGS: Final = (
     TroubleCause.RESTART_LOOP,
     TroubleCause.ONLY_GROUPS_UNITS,
     TroubleCause.CHECK_STARTS_PROCESSES,
+    TroubleCause.MOUNT_IN_THE_WAY,
 )
 """The causes of the troubles that say nothing about the program that runs now."""
 

@@ -16,6 +16,7 @@ from aisexec.services.failover.amf.drivers.process import ProcessDriver
 from aisexec.services.failover.amf.drivers.systemd import is_systemd_check, watch_systemd_unit
 from aisexec.services.failover.amf.limits import ROLE_CHECK_INTERVAL
 from aisexec.services.failover.amf.runner.disk_probes import DiskProbes
+from aisexec.services.failover.amf.runner.mount_probes import MountProbes
 
 
 class Checks:
@@ -37,6 +38,7 @@ class Checks:
         """The components whose check became due while checks were suspended, by name."""
         self._drivers = drivers
         self.disks = DiskProbes(env, is_suspended)
+        self.mounts = MountProbes(env)
         self._pending: dict[int, Component] = {}
         """The monitored components, keyed by the request number of their timer or of their running check."""
         self._failures: Counter[str] = Counter()
@@ -52,6 +54,7 @@ class Checks:
     def clear(self) -> None:
         """Cancel all checks."""
         self.disks.clear()
+        self.mounts.clear()
         self._pending.clear()
         self._postponed.clear()
         self._watched.clear()
@@ -61,6 +64,7 @@ class Checks:
     def start(self, component: Component) -> None:
         """Begin monitoring a component that is now running."""
         self.disks.start(component)
+        self.mounts.start(component)
         self.pause(component)
         self.schedule(component)
         if component.systemd_unit:
@@ -95,6 +99,7 @@ class Checks:
     def stop(self, component: Component) -> None:
         """Stop monitoring a component."""
         self.disks.stop(component)
+        self.mounts.stop(component.name)
         self._watched.discard(component.name)
         self._failures.pop(component.name, None)
         self.problems.pop(component.name, None)

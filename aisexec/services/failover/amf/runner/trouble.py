@@ -55,7 +55,7 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
     if loop.seconds_left(host.context.now):
         reason = encode_trouble(TroubleCause.RESTART_LOOP, details=f" (last: {loop.reason})")
         return TroubleReport(number, reason)
-    if reason := _unsupervised_parts(unit) or _stray_members(unit):
+    if reason := unit.checks.mounts.warning or _unsupervised_parts(unit) or _stray_members(unit):
         return TroubleReport(number, reason)
     if (unit.config.replica or unit.config.is_sa_aware) and not unit.is_active:
         return TroubleReport(number)  # any trouble would count as an obstacle to this standby's takeover

@@ -245,6 +245,8 @@ class UnitRunner:
         elif event.number in unit.checks.disks:
             if (fault := unit.checks.disks.on_event(event)) is not None:
                 self.on_fault(fault.component, fault.reason, fault.recovery)
+        elif event.number in unit.checks.mounts:
+            unit.checks.mounts.on_event(event)
         elif event.number == self._reporter.slow_step_timer:
             self._reporter.on_slow_step()
         elif event.number == self._retry_timer:

@@ -1,4 +1,4 @@
-"""Names each process that the guard has killed for a disk."""
+"""Names each process that the guard has killed for a disk, and each foreign mount that it has unmounted."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections import deque
 from typing import Final
 
 from aisexec_guard.core.effects import WriteSystemLog
-from aisexec_guard.core.events import UsersKilled
+from aisexec_guard.core.events import MountCleared, UsersKilled
 from aisexec_guard.core.resource import Context
 from aisexec_guard.protocol import KILLED_FOR_DISK
 
@@ -16,20 +16,27 @@ UNSENT_MAX: Final = 200
 """The most lines that wait for the next executive."""
 
 
-class KillLog:
+class DiskLog:
     def __init__(self, context: Context) -> None:
         self._context = context
         self._named: set[tuple[int, str]] = set()
         self._unsent: deque[str] = deque(maxlen=UNSENT_MAX)
 
-    def add(self, event: UsersKilled, *, has_executive: bool) -> None:
+    def on_killed(self, event: UsersKilled, *, has_executive: bool) -> None:
         names = [name for name in event.names if (event.resource, name) not in self._named]
         if not names:
             return
         if len(self._named) + len(names) > NAMED_MAX:
             self._named.clear()
         self._named.update((event.resource, name) for name in names)
-        text = event.component + KILLED_FOR_DISK + ", ".join(names)
+        self._log(event.component + KILLED_FOR_DISK + ", ".join(names), has_executive=has_executive)
+
+    def on_cleared(self, event: MountCleared, *, has_executive: bool) -> None:
+        directory = "".join(letter if letter.isprintable() else "?" for letter in event.directory)
+        text = f"{event.component}: unmounted to release its disk: {directory}"
+        self._log(text, has_executive=has_executive)
+
+    def _log(self, text: str, *, has_executive: bool) -> None:
         if has_executive:
             self._context.log(text)
         else:  # the guard may exit before another executive connects

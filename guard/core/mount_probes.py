@@ -1,0 +1,42 @@
+"""Tells the executive in advance which mount would make the stop of a disk fail."""
+
+from __future__ import annotations
+
+from aisexec_guard.core.mount_tree import MountTree
+from aisexec_guard.core.mounts import FileSystem
+from aisexec_guard.core.resource import HELD, Context
+from aisexec_guard.protocol import TEXT_MAX, MountsProbed, ProbeMounts
+
+
+def probe_mounts(context: Context, request: ProbeMounts) -> None:
+    """Answer from the latest mount table, without touching a file system."""
+    disk = context.find(request.component, FileSystem)
+    obstacle = ""
+    if disk is not None and disk.state is HELD and disk.is_disk and disk.is_own and disk.mount_id >= 0:
+        obstacle = _obstacle(context, disk, request.earlier)
+    context.send(MountsProbed(request.number, obstacle[:TEXT_MAX]))
+
+
+def _obstacle(context: Context, disk: FileSystem, earlier: list[str]) -> str:
+    table = context.mount_table
+    if not disk.has_other_mounts(table):
+        return ""
+    if any(sibling.component not in earlier for sibling in disk.siblings(context, disk.device)):
+        return ""  # the last step releases the disk
+    tree = MountTree(table)
+    steps = [step for name in earlier if (step := context.find(name, FileSystem)) is not None]
+    leaving = {entry: step for step in steps for entry in table if step.holds(entry)}
+    for entry in sorted(leaving, key=lambda mount: -len(list(tree.ancestors(mount)))):
+        if entry not in tree or not tree.is_on_disk(entry, disk.device):
+            continue
+        subtree = [entry]
+        for mount in subtree:  # this appends the children of children
+            subtree += tree.children(mount)
+        # An agent, systemd and the step of another disk remove what is inside their mount.
+        step = leaving[entry]
+        clears = type(step) is not FileSystem or (step.is_disk and step.device != disk.device)
+        if len(subtree) > 1 and not clears:
+            return f"{subtree[1].directory} is mounted in {entry.directory}: unmount it"
+        for mount in filter(tree.__contains__, reversed(subtree)):
+            tree.unmount(mount)
+    return disk.clearing(context, list(tree.mounts.values())).obstacle()
