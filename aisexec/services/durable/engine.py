@@ -30,6 +30,7 @@ from aisexec.services.durable import codec
 from aisexec.services.durable.agreement import Agreement
 from aisexec.services.durable.loader import Loader
 from aisexec.services.durable.messages import SERVICE, DiskProgress, Function, Status
+from aisexec.services.durable.missing_state import MissingState
 from aisexec.services.durable.owner import Owner
 from aisexec.services.durable.states import CompleteStates, Contents
 from aisexec.services.durable.view_change import NO_NODES, ReplicaStatus, View, ViewNumber
@@ -76,6 +77,7 @@ class Durable(Service):
         self._owners: list[Owner] = []
         self._writer = Writer(context, self._owners, self._on_disk_progress, self._on_disk_changed)
         self._loader = Loader(context, self._owners, self._writer, self._rejoin_later)
+        self._missing = MissingState(context.machine)
         self.is_loading = False
         """True if the journal was still loading when this ring began."""
         self._was_writable = False
@@ -274,6 +276,7 @@ class Durable(Service):
 
     def restore(self) -> None:
         self._writable_until = self.context.now
+        self._missing.load()
         self._loader.begin()
         self.is_loading = self._loader.is_loading
 
@@ -413,7 +416,7 @@ class Durable(Service):
         is_current = self._lineage == decision.lineage and decision.is_sole
         is_current &= not self._is_leaving  # the others may have resumed without this node
         off = frozenset(decision.absences) - {UNLISTED} if is_current else NO_NODES
-        is_damaged = self._loader.found_damage and writer.view is None
+        is_damaged = writer.view is None and (self._loader.found_damage or self._missing.is_set)
         replica = ReplicaStatus(writer.view, writer.complete, writer.position, is_current, off, is_damaged)
         return Status(
             replica=replica,
@@ -442,6 +445,7 @@ class Durable(Service):
             self.context.want_token()
 
     def _on_disk_progress(self, saved: DiskProgress) -> None:
+        self._missing.on_view_recorded()
         self._unsent_progress = saved
         self._send_progress()
 
@@ -710,6 +714,8 @@ class Durable(Service):
             self._ring_seq, present, self._statuses, position, self._on_view, unconfigured, loading
         )
         self.behind |= loading
+        if self._writer.view is None and not self.is_loading:
+            self._missing.on_views_seen(status.replica.view for status in self._statuses.values())
         self._agreement.choose_sources()
         if not (self.is_source or self.is_loading):
             self._writer.replaced(position)

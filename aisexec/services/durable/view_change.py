@@ -75,7 +75,7 @@ class ReplicaStatus(NamedTuple):
     off: frozenset[int] = NO_NODES
     """Nodes that have left cleanly or been fenced, and so have done nothing since that view."""
     is_damaged: bool = False
-    """True if the node has no view because its journal is damaged. The cluster is then not a new one."""
+    """True if the node has no view in a cluster that is not new: its journal is damaged or was lost."""
 
 
 class Decision(NamedTuple):
@@ -139,7 +139,7 @@ def _first_view(
 ) -> Decision:
     """Decide for a ring that knows of no committed state. It waits for all nodes, since any could have some.
 
-    A damaged journal may have had some, too, and only an operator can give that up.
+    A damaged or lost journal may have had some, too, and only an operator can give that up.
     """
     all_present = all(voter_set.total - voter_set.device <= voter_set.of(present) for voter_set in configured)
     missing = NO_NODES.union(*(voter_set.nodes for voter_set in configured)) - present
