@@ -211,7 +211,7 @@ class NodeHealth(_Advised):
     lacks_fence: bool = False
     """True if a takeover can depend on fencing this node, and its devices fail their test."""
     off_as_planned: bool = field(default=False, kw_only=True)
-    """True if the node is in standby and has left cleanly."""
+    """True if the node has left cleanly, and is in standby or can run none of the services."""
 
     @property
     def is_member(self) -> bool:

@@ -76,6 +76,22 @@ def test_commands_get_the_real_parsing_checks_and_exit_statuses() -> None:
     assert terminal.run(node, "aisctl", "status").status == 69
 
 
+@pytest.mark.parametrize("kind", ["same", "disabled"])
+def test_standby_of_a_node_that_can_run_no_service_succeeds(kind) -> None:
+    site, terminal = started(f"seed 1\nnodes 1 2 3\ninit\nheal 1\n0 voter 3 {kind}")
+    first, second, voter = site.machines.values()
+    for node in (first, voter):
+        for words in (["standby"], ["standby", "--rolling"], ["unstandby"]):
+            command = terminal.run(node, "aisctl", "node", *words, "node3", "--json")
+            assert (command.status, json.loads(command.output).get("changed")) == (0, False), command.errors
+    # A voter without the definitions cannot know what the other nodes run.
+    assert terminal.run(voter, "aisctl", "node", "standby", "node1").status == (kind == "disabled")
+    site.do(first.power_off)
+    site.do(second.power_off)
+    site.wait(15)
+    assert "no quorum" in terminal.run(voter, "aisctl", "node", "standby", "node3").errors
+
+
 def test_a_command_that_waits_uses_the_virtual_clock() -> None:
     site, terminal = started("seed 1\nnodes 1 2\ninit\nheal 1")
     site.do(site.machines[1].power_off)

@@ -41,9 +41,9 @@ ABSENCE = {"NodeMissing": 1, "NoSpareVote": 1, "ExporterGone": 2, "ServiceDegrad
 class Monitored(Failover):
     """A fenced cluster whose settled states are scraped repeatedly, which saves simulating the minutes."""
 
-    def __init__(self, nodes):
+    def __init__(self, nodes, services=SERVICES):
         quorum = QuorumOptions(two_node=nodes == 2, wait_for_all=nodes == 2)
-        super().__init__(SERVICES, nodes, device_keys({"board": "fence_ipmilan"}, "board"), quorum=quorum)
+        super().__init__(services, nodes, device_keys({"board": "fence_ipmilan"}, "board"), quorum=quorum)
         self.scrapes = []
         self._skipped = 0
         """The seconds since the last shutdown that were not simulated."""
@@ -115,6 +115,21 @@ def test_reboots_of_all_nodes_in_turn_raise_no_alert(cluster):
         assert cluster.order(Operation.UNLOCK, name) == "OK"
         cluster.watch(1)
     assert cluster.alerts() == {}
+
+
+@pytest.mark.parametrize("is_clean", [True, False])
+def test_node_that_can_run_no_service_needs_no_standby(is_clean):
+    need_promtool()
+    services = SERVICES.replace("node_checks =", "nodes = alpha beta\nnode_checks =")
+    cluster = Monitored(3, services.replace("copies =", "nodes = alpha beta\ncopies =")).start()
+    assert cluster.runs("web", "alpha")
+    cluster.watch(1)
+    if is_clean:
+        cluster.shut_down("gamma")
+    else:
+        cluster.node("gamma").power_off()
+    cluster.watch(14)
+    assert cluster.alerts(since=1) == ({} if is_clean else ABSENCE)
 
 
 def test_alerts_fire_if_the_node_stays_away(cluster):

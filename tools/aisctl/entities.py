@@ -125,6 +125,19 @@ def find_host(rows: Sequence[Row], name: str) -> Row:
     return found
 
 
+def can_run_nothing(rows: Sequence[Row], node: NodeHealth) -> bool:
+    """Return True if the local daemon knows that no service can run on a node."""
+    if any(row.entity is Entity.NODE and row.nodeid == node.nodeid for row in rows):
+        return False
+    health = read_health(services=False)
+    if node.name == health.here:
+        return True
+    # A daemon without the cluster's amf.conf knows this only of itself. A unit with node id 0 runs anywhere.
+    may_differ = any(one.has_fault for one in health.nodes if one.name == health.here)
+    hosts = {row.nodeid for row in rows if row.entity is Entity.UNIT}
+    return bool(hosts) and 0 not in hosts and not may_differ
+
+
 def active_nodes(rows: Sequence[Row], services: Sequence[Row]) -> dict[str, list[str]]:
     """Return the nodes that have confirmed that they run each service, by the service's label."""
     labels = {row.nodeid: row.label for row in rows if row.entity is Entity.NODE}

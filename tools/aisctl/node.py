@@ -15,12 +15,14 @@ from aisexec_tools.aisctl.entities import (
     Request,
     Seconds,
     active_nodes,
+    can_run_nothing,
     complete_node,
     complete_service,
     connect,
     find_host,
     find_node,
     find_service,
+    require_quorum,
     short_name,
     waiting_options,
 )
@@ -79,9 +81,11 @@ def standby(node: str, rolling: bool, no_wait: bool, timeout: float) -> int:
     """
     with connect() as amf:
         rows = amf.entities()
+        _warn_of_catching_up(amf)
+        if can_run_nothing(rows, named := find_node(node)):
+            return _needs_no_standby(Request(amf, named.name, no_wait, timeout), named.name, active={})
         host = find_host(rows, node)
         moving = [row for row in _assignments(rows, host) if row.role == HaState.ACTIVE]
-        _warn_of_catching_up(amf)
         if rolling:
             with rolling_command(host.label, no_wait):
                 if host.admin == Admin.UNLOCKED:
@@ -106,6 +110,11 @@ def standby(node: str, rolling: bool, no_wait: bool, timeout: float) -> int:
         return request.finish("\n".join([f"{host.label} is on standby.", *moved]), active=nodes)
 
 
+def _needs_no_standby(request: Request, name: str, **details: object) -> int:
+    require_quorum()
+    return request.finish(f"No service in amf.conf can run on {name}, so nothing was changed.", **details)
+
+
 def _warn_of_catching_up(amf: Handle) -> None:
     """Warn an operator who may be about to stop a node. The command itself takes no copy of the data away."""
     with suppress(HealthUnavailable):
@@ -124,7 +133,10 @@ def _assignments(rows: Sequence[Row], host: Row) -> list[Row]:
 def unstandby(node: str, no_wait: bool, timeout: float) -> int:
     """Let a node run services again. Running services move back only if they have failback."""
     with connect() as amf:
-        host = find_host(amf.entities(), node)
+        rows = amf.entities()
+        if can_run_nothing(rows, named := find_node(node)):
+            return _needs_no_standby(Request(amf, named.name, no_wait, timeout), named.name)
+        host = find_host(rows, node)
         request = Request(amf, host.label, no_wait, timeout)
         if host.admin == Admin.LOCKED_INSTANTIATION:
             request.send(Operation.UNLOCK_INSTANTIATION, host.name)

@@ -128,10 +128,12 @@ class View:
         return self.quorate and self.participates
 
     def is_off_as_planned(self, nodeid: int) -> bool:
-        """Return True if a node is in standby and has left cleanly."""
+        """Return True if a node has left cleanly, and is in standby or can run none of the services."""
         absence = self.absences.get(nodeid)
         has_left = absence is not None and absence.is_off and absence.departure is Departure.LEFT
-        return has_left and (Entity.NODE, nodeid) in self.table.admin
+        table = self.table
+        only_votes = bool(table.cluster.units) and nodeid not in table.nodes and not table.cluster.any_node
+        return has_left and (only_votes or (Entity.NODE, nodeid) in table.admin)
 
     def bring_back(self, nodes: Iterable[int]) -> Advice:
         """Return the advice to bring back those of these nodes that are absent and have not been removed."""
