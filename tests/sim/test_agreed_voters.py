@@ -18,8 +18,8 @@ from tests.harness.shared.sim.amf_plans import (
     THREE,
     define,
     expect_three_votes,
+    nodes_that_ran,
     play,
-    runs_twice,
     without,
 )
 from tests.harness.shared.sim.nodes import ledger_of
@@ -34,7 +34,7 @@ LOST_WRITE = "7 stall 3 7\n13 unplug 3\n19 start 3\n"
 @pytest.mark.tier("all")
 def test_lowered_quorum_counts_only_once_the_disks_that_have_it_cover():
     plan = FIVE + LOST_WRITE + STEPS
-    assert not runs_twice(plan, expect_three_votes)
+    assert nodes_that_ran(plan, expect_three_votes) == [1, 3]
 
 
 @pytest.mark.tier("test")
@@ -93,7 +93,7 @@ def test_voters_that_only_other_nodes_have_seen_confirmed_stay_in_force(restarts
 
     plan = f"{THREE}timeouts token=1.0 consensus=1.2\nheal 30\n{STARTED}"
     plan += "5 reload 1\n6 partition 1/2,3 24\n11 reload 1\n"
-    assert not runs_twice(plan, prepare)
+    assert nodes_that_ran(plan, prepare) == [1, 2]
 
 
 @pytest.mark.tier("test")
@@ -115,7 +115,7 @@ def test_halves_that_restart_with_different_tie_breakers_do_not_both_act():
     plan = "seed 1\nnodes 1 2\ntimeouts token=1.0 consensus=1.2\nquorum provider=1 tie_breaker=1\nheal 30\n"
     plan += "0 start 1\n0 start 2\n4 leave 1\n6 start 1\n10 partition 1/2 20\n"
     plan += "15 leave 1\n15 leave 2\n18 start 1\n18 start 2\n"
-    assert not runs_twice(plan, prepare)
+    assert nodes_that_ran(plan, prepare) == [1, 2, 1]
 
 
 @pytest.mark.tier("all")
@@ -127,7 +127,7 @@ def test_node_with_a_new_disk_does_not_act_by_other_votes_than_the_nodes_that_it
     plan = f"{THREE}timeouts token=1.0 consensus=1.2\nheal 30\n{STARTED}2 leave 1\n2.5 start 1\n4 lose 1\n"
     plan += "5 stall 2 8\n5 stall 3 8\n6 start 1\n11 partition 1/2,3 19\n"
     plan += "12 unplug 2\n12 unplug 3\n16 start 2\n16 start 3\n"
-    assert not runs_twice(plan, prepare)
+    assert nodes_that_ran(plan, prepare) == [1, 2, 2]
 
 
 @pytest.mark.tier("all")
@@ -186,4 +186,4 @@ def remove_device_but_on_node_1(network):
 
 @pytest.mark.tier("all")
 def test_half_that_had_the_vote_of_a_removed_device_is_awaited():
-    assert not runs_twice(DEVICE_REMOVED, remove_device_but_on_node_1)
+    assert nodes_that_ran(DEVICE_REMOVED, remove_device_but_on_node_1) == [1, 1, 3]

@@ -24,8 +24,8 @@ from tests.harness.shared.sim.amf_plans import (
     THREE,
     define,
     expect_three_votes,
+    nodes_that_ran,
     play,
-    runs_twice,
     without,
 )
 from tests.harness.shared.sim.nodes import ledger_of
@@ -142,25 +142,27 @@ def runs_corosync(*periods):
 
 def test_disk_of_a_rolled_back_node_counts_as_lost():
     rollback = runs_corosync((2, 9.5, 1000))
-    assert not runs_twice(ROLLED_BACK, rollback)
+    assert nodes_that_ran(ROLLED_BACK, rollback) == [1]
 
 
 def test_lease_of_a_rolled_back_node_stays_on_record():
     rollback = runs_corosync((1, 4.9, 11.9))
-    assert not runs_twice(RETURNED, rollback)
+    assert nodes_that_ran(RETURNED, rollback) == [1, 2, 1]
 
 
-def test_node_that_comes_from_corosync_uses_a_short_lease_until_it_is_confirmed():
-    assert not runs_twice(MIGRATED, runs_corosync((1, 0, 2.9), (2, 0, 2.9)))
+def test_node_that_comes_from_corosync_starts_nothing_until_its_peer_is_confirmed_off():
+    migration = runs_corosync((1, 0, 2.9), (2, 0, 2.9))
+    assert nodes_that_ran(MIGRATED, migration) == []
+    assert nodes_that_ran(MIGRATED + "5 use 1 10 amf\n6 amf.order 1 10 gone 2\n", migration) == [1]
 
 
 def test_maintenance_needs_disks_that_cover_while_a_node_runs_corosync():
     migration = runs_corosync((2, 0, 11.5))
-    assert not runs_twice(MIGRATED_IN_MAINTENANCE, migration)
+    assert nodes_that_ran(MIGRATED_IN_MAINTENANCE, migration) == [1]
 
 
 def test_node_without_history_doubts_absent_nodes_beside_a_corosync_member():
-    assert not runs_twice(HALF_MIGRATED, runs_corosync((3, 0, 12.9), (2, 7.9, 1000)))
+    assert nodes_that_ran(HALF_MIGRATED, runs_corosync((3, 0, 12.9), (2, 7.9, 1000))) == [1]
 
 
 def devices(timeouts, *outages):
@@ -183,11 +185,11 @@ def devices(timeouts, *outages):
 
 def test_term_ends_when_the_vote_returns_after_a_break():
     outages = devices((10_000, 10_000), (1, 20, 28), (2, 27.5, 45))
-    assert not runs_twice(SPLIT_WITH_DEVICE, outages)
+    assert nodes_that_ran(SPLIT_WITH_DEVICE, outages) == [1, 1]
 
 
 def test_fresh_term_waits_for_the_device_timeout_of_the_absent_node():
-    assert not runs_twice(SPLIT_WITH_DEVICE, devices((10_000, 5000), (1, 20, 45)))
+    assert nodes_that_ran(SPLIT_WITH_DEVICE, devices((10_000, 5000), (1, 20, 45))) == [1, 2]
 
 
 def set_master_wins(device):
@@ -214,7 +216,8 @@ def test_break_in_the_votes_counts_on_a_member_that_is_not_the_coordinator(monke
         monkeypatch.setattr(
             QuorumDevice, "__init__", lambda one, *args: create(one, *args) or set_master_wins(one)
         )
-    assert not runs_twice(THREE_WITH_DEVICE + "10 partition 1,2/3 36\n" + steps, prepare)
+    ran = nodes_that_ran(THREE_WITH_DEVICE + "10 partition 1,2/3 36\n" + steps, prepare)
+    assert ran == ([2] if master_wins else [2, 2])
 
 
 def test_maintenance_ends_if_a_device_replaces_a_disk_that_confirmed_it():
@@ -239,7 +242,7 @@ def test_maintenance_ends_if_a_device_replaces_a_disk_that_confirmed_it():
 
     steps = "1 use 1 10 amf\n4 leave 2\n6 amf.order 1 10 maintenance_on cluster\n9 reload 1\n"
     plan = THREE_WITH_DEVICE + steps + "11 leave 3\n16 crash 1\n18 start 2\n"
-    assert not runs_twice(plan, prepare)
+    assert nodes_that_ran(plan, prepare) == [1]
 
 
 def test_reload_that_adds_nodes_is_committed_only_when_enough_have_joined():
@@ -257,7 +260,7 @@ def test_reload_that_adds_nodes_is_committed_only_when_enough_have_joined():
 def test_daemon_that_restarts_with_other_voters_keeps_what_the_agreed_ones_allow():
     steps = "1 use 1 10 amf\n4.5 amf.order 1 10 maintenance_on cluster\n6 crash 1\n6 crash 2\n6.5 start 1\n"
     steps += "7 partition 1/2,3 11\n7.5 start 2\n7.5 start 3\n"
-    assert not runs_twice(f"{THREE}heal 18\n0 start 1\n0 start 2\n{steps}", pair_that_grows)
+    assert nodes_that_ran(f"{THREE}heal 18\n0 start 1\n0 start 2\n{steps}", pair_that_grows) == [1]
 
 
 def test_reload_of_the_votes_that_only_one_side_applies_needs_proof():
@@ -272,7 +275,7 @@ def test_reload_of_the_votes_that_only_one_side_applies_needs_proof():
 
     plan = f"{THREE}timeouts token=1.0 consensus=1.2\nheal 20\n{STARTED}"
     plan += "6.5 partition 1/2,3 13.5\n8 reload 1\n"
-    assert not runs_twice(plan, prepare)
+    assert nodes_that_ran(plan, prepare) == [1, 2]
 
 
 def test_unconfirmed_two_node_does_not_keep_services_when_it_is_cut_off():
@@ -286,7 +289,7 @@ def test_unconfirmed_two_node_does_not_keep_services_when_it_is_cut_off():
 
     steps = "5 crash 1\n5.2 stall 2 7\n6 start 1\n6 unvoted 1 34\n12 unplug 2\n13 start 2\n"
     plan = SPLIT_WITH_DEVICE.replace("10 partition 1/2 36", "12 partition 1/2 28")
-    assert not runs_twice(plan + steps, prepare)
+    assert nodes_that_ran(plan + steps, prepare) == [1, 2]
 
 
 def test_new_voters_count_only_once_all_members_have_them():
@@ -315,7 +318,7 @@ def test_restarted_nodes_remember_that_an_absent_node_has_more_votes():
 
     claims = []
     steps = "3 leave 1\n5 start 1\n10 unplug 2\n10 unplug 3\n14 partition 1/2,3 16\n15 start 2\n15 start 3\n"
-    assert not runs_twice(f"{THREE}heal 30\n{STARTED}{steps}", prepare)
+    assert nodes_that_ran(f"{THREE}heal 30\n{STARTED}{steps}", prepare) == [1, 2, 1]
     assert claims == [Claim.EVERYTHING, Claim.NOTHING]
 
 
@@ -348,7 +351,8 @@ def test_lone_node_with_two_node_among_three_does_not_act(monkeypatch, knows_of_
     unaware = {"two_node": False, "may_be_shared": False}
     if not knows_of_two_node:  # quorum that the ledger cannot explain does not pass for an operator's word
         monkeypatch.setattr(view, "quorum_view", lambda context: quorum_view(context)._replace(**unaware))
-    assert not runs_twice(f"{THREE}heal 25\n{STARTED}8 partition 1/2,3 17\n", prepare)
+    ran = nodes_that_ran(f"{THREE}heal 25\n{STARTED}8 partition 1/2,3 17\n", prepare)
+    assert ran == ([1] if knows_of_two_node else [1, 2])
 
 
 @pytest.mark.tier("all")
@@ -368,7 +372,7 @@ def test_quorum_that_a_rolling_restart_has_kept_low_reaches_the_records():
     plan = f"seed 1\nnodes 1 2 3 4\ntimeouts token=1.0 consensus=1.2\nquorum provider=1\nheal 40\n{STARTED}"
     plan += "".join(f"{4 * one - 1} leave {one}\n{4 * one} start {one}\n" for one in (1, 2, 3))
     plan += "16 partition 1,2,4/3 8\n19 start 4\n24 partition 1,2/3,4 16\n"
-    assert not runs_twice(plan, prepare)
+    assert nodes_that_ran(plan, prepare) == [1, 2, 3, 1, 2]
 
 
 def test_operator_lets_a_minority_act_by_lowering_the_expected_votes():
@@ -435,7 +439,8 @@ def test_pair_does_not_wait_for_the_third_node_that_it_has_removed():
 @pytest.mark.tier("all")
 def test_tie_breaker_with_lowered_votes_lets_one_half_act():
     plan = f"seed 1\nnodes 1 2 3 4\nquorum provider=1 tie_breaker=1\nheal 36\n{STARTED}0 start 4\n"
-    assert not runs_twice(plan + "4 leave 4\n16 partition 1,2/3,4 20\n24 start 4\n", expect_three_votes)
+    ran = nodes_that_ran(plan + "4 leave 4\n16 partition 1,2/3,4 20\n24 start 4\n", expect_three_votes)
+    assert ran == [1]
 
 
 @pytest.mark.tier("all")
@@ -472,7 +477,7 @@ def pair_that_grows(network):
 
 
 def test_guard_gets_a_lease_as_soon_as_two_node_ends():
-    assert not runs_twice(GROWN, pair_that_grows)
+    assert nodes_that_ran(GROWN, pair_that_grows) == [1]
 
 
 def test_node_needs_a_lease_at_once_after_two_node_while_the_others_still_need_proof():

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from aisexec.services.corosync.votequorum.engine import VoteQuorum
-from aisexec_tools.sim.cluster.history import Violation
+from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.run import Simulation
 from aisexec_tools.sim.plans.plan import parse
 from aisexec_tools.sim.services.amf import cluster as workload
@@ -40,12 +40,12 @@ def play(plan, prepare):
     return result.history
 
 
-def runs_twice(plan, prepare):
-    try:
-        one_active.check(play(plan, prepare))
-    except Violation:
-        return True
-    return False
+def nodes_that_ran(plan, prepare):
+    """Return the node of each start of the service, in order. Raise Violation if it ever runs twice."""
+    history = play(plan, prepare)
+    one_active.check(history)
+    events = (record for record in history.records if isinstance(record, Notified) and not record.pid)
+    return [record.incarnation[0] for record in events if record.event == "runs"]
 
 
 def expect_three_votes(network):
