@@ -79,6 +79,20 @@ def test_slowest_of_three_rebooted_nodes_is_not_fenced():
     assert_joins(cluster, 135)
 
 
+@pytest.mark.parametrize("restarts", [False, True])
+def test_long_absence_uses_up_the_time_unless_the_remaining_daemon_restarts(restarts):
+    cluster = running()
+    off = BOOT_TIME + 5
+    reboot(cluster, beta=off, gamma=off + 20)
+    cluster.pass_time(BOOT_TIME)
+    if restarts:
+        cluster.node("alpha").leave()
+        assert cluster.wait(lambda: not cluster.node("alpha").up, 4)
+        cluster.node("alpha").start()
+    cluster.pass_time(30)
+    assert cluster.fence_devices.switched == ([] if restarts else FENCED)
+
+
 @pytest.mark.parametrize("first", ["alpha", "beta"], ids=["the fencer reboots", "the fencer stays"])
 def test_slower_of_two_rebooted_standbys_is_not_fenced(first):
     cluster = running()
