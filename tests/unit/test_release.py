@@ -52,7 +52,7 @@ def test_package_versions_sort_by_release_and_then_by_distribution() -> None:
     assert suffixes == ["+deb12", "+deb13", "+debforky"]
     if shutil.which("dpkg") is None:
         pytest.skip("needs package: dpkg")
-    versions = [release + suffix for release in ("1.7.0", "1.7.1") for suffix in suffixes]
+    versions = [release + suffix for release in ("1.9.0", "1.9.1", "1.10.0") for suffix in suffixes]
     for older, newer in pairwise(["1.6.0", *versions]):
         subprocess.run(["dpkg", "--compare-versions", older, "lt", newer], check=True)
 
