@@ -382,7 +382,7 @@ def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster, commi
     cluster[3].launch()
     assert cluster[3].wait() != 0
     assert "this node is too old to join aisexec" in cluster[3].log.text()
-    cluster[1].log.wait_for(r"Node 3 runs an aisexec older than 1\.8\.0", TIMEOUT)
+    cluster[1].log.wait_for(r"Node 3 runs an aisexec older than 1\.9\.0", TIMEOUT)
     cluster.wait_formed((1, 2))
     check_old_program(cluster[1], old)
 
@@ -400,7 +400,7 @@ def test_new_node_exits_and_leaves_an_outdated_cluster_running(new_cluster: NewC
 
 
 def outdated_cluster(new_cluster: NewCluster, notes: Path) -> Cluster:
-    """Start three nodes of release 1.7.0, with a service, a durable checkpoint and a key."""
+    """Start three nodes of release 1.8.0, with a service, a durable checkpoint and a key."""
     totem, quorum = {"token": RESTART_TOKEN, "token_coefficient": 0}, {"provider": "corosync_votequorum"}
     cluster = new_cluster("aaa", Settings("knet", totem, quorum, checkout=released(REFUSED)))
     start_with_service(cluster, notes)

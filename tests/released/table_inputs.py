@@ -1,4 +1,4 @@
-"""Records the inputs and assignments of AMF's table under release 1.8.0, for `table_replay.py`.
+"""Records the inputs and assignments of AMF's table under release 1.9.0, for `table_replay.py`.
 
     python -m tests.released.table_inputs scenarios     the release's own scenario tests, and simulator seeds
     python -m tests.released.table_inputs placement     random placement rules, reloads and failures
@@ -25,7 +25,7 @@ from aisexec_ipc.layouts.amf import Operation
 SCENARIOS = [
     "amf", "amf_admin_merge", "amf_changes", "amf_components", "amf_failures", "amf_fitness",
     "amf_maintenance", "amf_placement", "amf_promotion", "amf_renaming", "amf_restarts", "amf_stop_order",
-    "service_maintenance",
+    "amf_failed_starts", "service_maintenance",
 ]  # fmt: skip
 SEEDS = range(1, 13)
 STEPS_MAX = 1500
@@ -74,7 +74,7 @@ class Recorder:
             except Exception:
                 self._ended.add(amf)
                 raise
-            # Beside a member of 1.7.0, the release follows rules that no later release needs.
+            # Beside a member of 1.8.0, the release follows rules that no later release needs.
             if amf.table.protocol_level < LEVEL_1_9_0 or len(trace) == STEPS_MAX:
                 self._ended.add(amf)
             if step and amf not in self._ended:
@@ -194,7 +194,7 @@ PARTS = {"scenarios": run_scenarios, "placement": run_placement}
 
 
 def path_of(part):
-    return Path(__file__).resolve().with_name(f"table-1.8.0-{part}.json.xz")
+    return Path(__file__).resolve().with_name(f"table-1.9.0-{part}.json.xz")
 
 
 def record(part):

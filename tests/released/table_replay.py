@@ -1,4 +1,4 @@
-"""Feeds today's table with the inputs that table_inputs.py has recorded under release 1.8.0."""
+"""Feeds today's table with the inputs that table_inputs.py has recorded under release 1.9.0."""
 
 import json
 import lzma
@@ -95,5 +95,5 @@ def differences():
             before, after = after, assignments_of(table)
             if (changed := changes(before, after)) != step[-1]:
                 cause = decoded(step[2])[0] if step[0] == "message" else step[0]
-                yield f"{name}, step {index} ({cause}): 1.8.0 has {step[-1]}, and this release {changed}"
+                yield f"{name}, step {index} ({cause}): 1.9.0 has {step[-1]}, and this release {changed}"
                 break
