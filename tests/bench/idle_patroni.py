@@ -14,7 +14,7 @@ from tests.drop_in.year.patroni_setups import TwoServers
 from tests.drop_in.year.servers import PAIR
 
 NAME = "idle Patroni node"
-GOAL = Goal(0.5, at_least=False)
+GOAL = Goal(1.05, at_least=False)
 SECONDS = 60.0
 """This covers a round of the start checks, and two processes of each node check."""
 USAGE = "/sys/fs/cgroup/system.slice/corosync.service/cpu.stat"

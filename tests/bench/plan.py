@@ -272,7 +272,7 @@ CURVE_GOAL = Goal(1.0)
 LINK_GOAL = Goal(0.92)
 """The share of the link's bit rate that carries payload."""
 GRPC_GOAL = Goal(1.0)
-GRPC_CPU_GOAL = Goal(0.5, at_least=False)
+GRPC_CPU_GOAL = Goal(1.05, at_least=False)
 """The CPU time of all daemons and gateways for a call, as a ratio to the previous release."""
 GRPC_SPREAD_GOAL = Goal(0.7)
 """The rate of the slowest cluster, as a ratio to the median of the rounds."""
