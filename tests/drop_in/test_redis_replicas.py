@@ -18,10 +18,20 @@ from tests.harness.wait import wait_until
 ADDRESS = "192.0.2.12"
 CLIENT = f"redis-cli -e --no-auth-warning -a secret -h {ADDRESS}"
 SETTINGS = "bind 0.0.0.0\nrequirepass secret\nmasterauth secret\n"
+REPLICATED_WRITE = f"printf 'set currency EUR\\nwait 1 1000\\n' | {CLIENT} | grep -qx 1"
+WRITER = f"""
+for row in $(seq 100000); do
+    [ "$(timeout 1 {CLIENT} sadd rows $row 2>&1)" = 1 ] && echo $row >>/root/acknowledged
+    sleep 0.02
+done
+"""
+ROUNDS = 10
+
+pytestmark = pytest.mark.timeout(1200)
 
 
-@pytest.mark.timeout(1200)
-def test_data_follows_a_move(tmp_path):
+@pytest.fixture
+def servers(tmp_path):
     if reason := debian.missing():
         pytest.skip(reason)
     page = blocks([ROOT / "docs/operating/replicas.md"])
@@ -38,22 +48,54 @@ def test_data_follows_a_move(tmp_path):
         for machine in pair.values():
             machine.run("systemctl enable --now corosync")
         alpha = servers["alpha"]
-
-        def wait_for(script):
-            def evidence():
-                return alpha.call("aisctl status || :; journalctl -n 60 -u corosync")[1]
-
-            wait_until(lambda: alpha.call(script)[0] == 0, TIMEOUT, evidence, poll=1.0)
-
-        wait_for("aisctl status")
+        wait_for(alpha, "aisctl status")
         apply(alpha, "amf.conf", example)
-        wait_for(f"printf 'set currency EUR\\nwait 1 1000\\n' | {CLIENT} | grep -qx 1")
-        assert_stays_healthy(*pair.values())
-        (primary,) = (name for name in PAIR if ADDRESS in servers[name].host.ip("address"))
-        alpha.run(f"aisctl service move db {other(primary)}", TIMEOUT)
-        assert ADDRESS in servers[other(primary)].host.ip("address")
-        assert alpha.run(f"{CLIENT} get currency") == "EUR\n"
-        assert_stays_healthy(*pair.values())
-        servers.shut_down(primary)
-        servers.switch_on(primary)
-        assert_stays_healthy(*pair.values())
+        wait_for(alpha, REPLICATED_WRITE)
+        yield servers
+
+
+def wait_for(machine, script):
+    def evidence():
+        return machine.call("aisctl status || :; journalctl -n 60 -u corosync")[1]
+
+    wait_until(lambda: machine.call(script)[0] == 0, TIMEOUT, evidence, poll=1.0)
+
+
+def primary_of(servers):
+    (primary,) = (name for name in PAIR if ADDRESS in servers[name].host.ip("address"))
+    return primary
+
+
+def test_data_follows_a_move(servers):
+    alpha, beta = (servers[name] for name in PAIR)
+    assert_stays_healthy(alpha, beta)
+    primary = primary_of(servers)
+    alpha.run(f"aisctl service move db {other(primary)}", TIMEOUT)
+    assert primary_of(servers) == other(primary)
+    assert alpha.run(f"{CLIENT} get currency") == "EUR\n"
+    assert_stays_healthy(alpha, beta)
+    servers.shut_down(primary)
+    servers.switch_on(primary)
+    assert_stays_healthy(alpha, beta)
+
+
+def test_stop_standby_and_start_lose_no_write(servers):
+    alpha = servers["alpha"]
+    alpha.path("/root/writer").write_text(WRITER)
+    alpha.run("touch /root/acknowledged; systemd-run --property RuntimeMaxSec=1200 sh /root/writer")
+    acknowledged = set()
+    for number in range(ROUNDS):
+        written = int(alpha.run("wc -l </root/acknowledged"))
+        wait_for(alpha, f"test $(wc -l </root/acknowledged) -gt {written + 10}")
+        primary = primary_of(servers)
+        alpha.run("aisctl service stop db", TIMEOUT)
+        alpha.run(f"aisctl node standby {primary}", TIMEOUT)
+        alpha.run("aisctl service start db", TIMEOUT)
+        assert primary_of(servers) == other(primary)
+        acknowledged = set(alpha.run("cat /root/acknowledged").split())
+        lost = acknowledged - set(alpha.run(f"{CLIENT} smembers rows").split())
+        assert not lost, f"round {number} lost {len(lost)} of {len(acknowledged)} writes"
+        alpha.run(f"aisctl node unstandby {primary}", TIMEOUT)
+        wait_for(alpha, f"{REPLICATED_WRITE} && aisctl status")
+    print(f"{len(acknowledged)} writes were acknowledged")
+    assert not servers.fenced
