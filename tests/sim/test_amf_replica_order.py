@@ -7,6 +7,7 @@ import pytest
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.agents import is_agent_action
 from aisexec_tools.sim.cluster.software import Software
+from tests.conftest import variant
 from tests.harness.failover import NAMES, Failover
 from tests.harness.shared.sim.amf_promotion import events, primary_of, promoted
 from tests.harness.shared.sim.configurations import service
@@ -129,7 +130,7 @@ ACTS = {
 }
 
 
-@pytest.mark.parametrize("kind", ["fenced", "three"])
+@pytest.mark.parametrize("kind", ["fenced", variant("three")])
 @pytest.mark.parametrize("act", ACTS)
 def test_replica_stops_after_the_demotion(monkeypatch, act, kind):
     text, begin = ACTS[act]
@@ -154,8 +155,9 @@ def test_shutdown_of_a_replica_waits_for_a_demotion(monkeypatch, act):
     assert not database.cluster.node("beta").up
 
 
+@pytest.mark.tier("all")
 def test_shutdown_of_all_nodes_outlasts_a_long_demotion(monkeypatch):
-    database = Database(monkeypatch, DB_AFTER_COPIES, demote=40)
+    database = Database(monkeypatch, DB_AFTER_COPIES, demote=100)
     database.shut_down("alpha", "beta")
     assert database.cluster.wait(lambda: not database.cluster.running("base"), 105)
     database.assert_order("alpha pgsql demoted", "beta pgsql ended", "beta program ended")
@@ -204,7 +206,7 @@ def test_replica_that_stopped_before_the_demotion_is_stale(monkeypatch, act):
 
 
 @pytest.mark.parametrize("act", ["stop", "restart", "change", "removal"])
-@pytest.mark.parametrize("fault", ["failed demotion", "stuck dependent", "lost quorum"])
+@pytest.mark.parametrize("fault", ["failed demotion", variant("stuck dependent"), variant("lost quorum")])
 def test_replica_does_not_wait_for_a_demotion_that_cannot_happen(monkeypatch, act, fault):
     web = service("web", "run = /bin/web", "after = db", "with = db", "stop = 1s")
     database = Database(monkeypatch, DB + web, "three", demote=100 if fault == "lost quorum" else 1)
@@ -220,3 +222,17 @@ def test_replica_does_not_wait_for_a_demotion_that_cannot_happen(monkeypatch, ac
         cluster.partition([1, 3], [2])
     assert cluster.wait(lambda: "beta" not in database.running, 20)
     assert promoted(cluster) == ["alpha"]
+
+
+@pytest.mark.parametrize("act", ["stop", "restart"])
+def test_all_copies_stop_at_once_beside_the_previous_release(monkeypatch, act):
+    database = Database(monkeypatch, kind="three")
+    gamma = database.cluster.node("gamma")
+    gamma.leave()
+    assert database.cluster.wait(lambda: not gamma.up, 10)
+    gamma.is_previous_release = True
+    gamma.start()
+    assert database.cluster.wait(lambda: "gamma" in database.running, 10)
+    ACTS[act][1](database)
+    database.work(4)
+    database.assert_order("beta pgsql ended", "alpha pgsql demoted")
