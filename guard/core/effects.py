@@ -61,6 +61,8 @@ class Spawn(NamedTuple):
     """The tag under which the output goes to the system log, or empty."""
     is_urgent: bool = False
     """True for a lookup of a unit that overtakes the queued ones."""
+    is_harmless: bool = False
+    """True for a command that starts nothing. The next guard kills it, but does not wait for its end."""
 
 
 class AdoptLeftovers(NamedTuple):

@@ -44,7 +44,7 @@ from aisexec_guard.core.events import (
 )
 from aisexec_guard.core.handover import Handover
 from aisexec_guard.core.mounts import FileSystem
-from aisexec_guard.core.processes import LEFTOVERS, Processes, Role, spawn
+from aisexec_guard.core.processes import HUNG_TIMEOUT, LEFTOVERS, Processes, Role, spawn
 from aisexec_guard.core.record import Json
 from aisexec_guard.core.requests import REQUESTS_MAX, Requests, is_harmless, needs_lease
 from aisexec_guard.core.resource import (
@@ -219,9 +219,17 @@ class Guard:
     @property
     def _is_busy(self) -> bool:
         if self.mode is not Mode.STOPPING:
-            return bool(self._requests.keys or self._stops)
+            return bool(self._requests.keys or self._stops) or self._has_dying_command
         retries = self._has_executive and not self._is_exiting
         return retries or self._stops.is_trying or not self._stops.problem
+
+    @property
+    def _has_dying_command(self) -> bool:
+        """True while a harmless command that has been killed may still exit, and so free its cgroup."""
+        now = self.context.now
+        commands = (held for held in self.context.resources.values() if isinstance(held, Processes))
+        kill_times = (command.killed_at for command in commands if command.is_harmless)
+        return any(killed_at <= now < killed_at + HUNG_TIMEOUT for killed_at in kill_times)
 
     def record(self) -> Json:
         """Return what the next guard must release if this one is killed."""
@@ -407,7 +415,10 @@ class Guard:
             components = [
                 component for component in components if any(map(_is_leased, stops.resources(component)))
             ]
-        stops.stop_urgently(components)
+        harmless = dict.fromkeys(filter(requests.holds_nothing, components))
+        stops.stop_urgently([component for component in components if component not in harmless])
+        for component in harmless:
+            stops.abandon(component)
         requests.stop_watching()
 
     def _report_stop(self) -> None:

@@ -104,6 +104,11 @@ class Processes(Resource):
         return self.role in (Role.ACTION, Role.MOUNTER) and self.is_running
 
     @property
+    def is_harmless(self) -> bool:
+        """True for a command that starts nothing and needs no lease, such as a probe or a node check."""
+        return self.role == Role.CHECK and not (self.is_leased or self.keeps)
+
+    @property
     def rank(self) -> Rank:
         if self.is_changing:
             return Rank.FIRST
@@ -260,7 +265,9 @@ def spawn(
     context.add(processes).program = "".join(argv[:1])
     # A component's name ends in that of its service. The output of a command goes in the reply instead.
     log = processes.component.rpartition("=")[2] if processes.role == Role.SERVICE else ""
-    effect = Spawn(processes.id, processes.component, argv, env, identity, log, is_urgent)
+    effect = Spawn(
+        processes.id, processes.component, argv, env, identity, log, is_urgent, processes.is_harmless
+    )
     context.deliver(processes, Acquire(effect))
     return processes.id
 

@@ -250,10 +250,17 @@ class Requests:
         with_resources = [name for name in self._context.components if self._stops.resources(name)]
         return list(dict.fromkeys([*self.keys, *with_resources]))
 
+    def holds_nothing(self, component: str) -> bool:
+        """Return True if a component has only harmless commands. One that hangs is no failed stop."""
+        resources = self._context.components.get(component, ())
+        are_harmless = all(isinstance(resource, Processes) and resource.is_harmless for resource in resources)
+        return are_harmless and component not in self.keys
+
     def inventory(self) -> Iterator[Report]:
         """Yield the reports that tell a restarted executive what the guard holds."""
         for component in sorted(self.components):
-            yield Held(component, self.keys.get(component, ""), self.numbers.get(component, 0))
+            if not self.holds_nothing(component):
+                yield Held(component, self.keys.get(component, ""), self.numbers.get(component, 0))
         yield AllHeld(VERSION)
         yield from (report for component, report in self._context.ended.items() if component in self.keys)
 

@@ -126,6 +126,15 @@ class Stops:
         for resource in sorted(at_once, key=lambda held: held.rank):
             self._release(stops[resource.component], resource)
 
+    def abandon(self, component: str) -> None:
+        """Kill a component's processes without waiting for their end, unless a request has to be answered."""
+        stop = self._stops.get(component)
+        if stop is not None and not any(request.number for request in stop.requests):
+            del self._stops[component]
+        for resource in self.resources(component):
+            if resource.state is not STUCK:
+                self._context.deliver(resource, Release(0.0, is_urgent=True, is_asked=False))
+
     def _is_urgent(self, component: str) -> bool:
         return component in self._stops and self._stops[component].is_urgent
 

@@ -31,6 +31,8 @@ Emit = Callable[[Event], object]
 
 STATUSES_AT_ONCE: Final = 8192
 """As many reports of a shim as a pipe holds."""
+HARMLESS_SUFFIX: Final = ".harmless"
+"""Ends the name of a cgroup for whose processes the next guard does not wait."""
 
 
 class Job(Tree):
@@ -131,15 +133,15 @@ class Jobs:
     def spawn(self, effect: Spawn, emit: Emit | None = None, output_max: int = OUTPUT_MAX) -> None:
         """Start a program. Its events go to `emit`, if that is given, and otherwise to the core."""
         emit = emit or self._emit
-        cgroup = self._cgroup and f"{self._cgroup}/{self._prefix}.{effect.resource}"
+        suffix = HARMLESS_SUFFIX if effect.is_harmless else ""
+        cgroup = self._cgroup and f"{self._cgroup}/{self._prefix}.{effect.resource}{suffix}"
+        lock = -1 if effect.is_harmless else self._record.shim_lock
         secrets = secrets_in(effect.env) + proxy_secrets(inherited_by(effect.component, effect.env))
         try:
             output, writer = Output.open(self._loop, effect.log, secrets)
             output.limit = output_max
             try:
-                shim, errors, statuses = start_child(
-                    effect, cgroup, writer, self._shim, self._record.shim_lock
-                )
+                shim, errors, statuses = start_child(effect, cgroup, writer, self._shim, lock)
             finally:
                 os.close(writer)  # after a failure, the output closes itself at the end of the file
         except OSError as error:
@@ -226,7 +228,8 @@ class Jobs:
             # The shims of a crashed guard kill their own processes.
             for directory in directories:
                 cgroups.kill(directory)
-            if self._record.has_earlier_shims or any(map(cgroups.is_populated, directories)):
+            awaited = (directory for directory in directories if not directory.endswith(HARMLESS_SUFFIX))
+            if self._record.has_earlier_shims or any(map(cgroups.is_populated, awaited)):
                 self._next_kill = self._loop.call_later(KILL_INTERVAL, lambda: self.kill(resource))
                 return
             for directory in self._leftovers.pop(resource):

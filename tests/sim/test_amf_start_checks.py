@@ -14,7 +14,9 @@ from aisexec.services.failover.amf.runner.local_units import START_CHECKS
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.software import Software
+from tests.conftest import variant
 from tests.harness.failover import NAMES, Failover, described
+from tests.harness.shared.sim.configurations import FENCE
 
 WEB = "service web {\n run = /bin/web\n}\n"
 AGENT = "service web {\n agent = ocf:heartbeat:Dummy\n}\n"
@@ -58,7 +60,7 @@ def interpret(options, texts):
 class Checked(Failover):
     """Three nodes whose start checks behave as `checks` says."""
 
-    def __init__(self, monkeypatch, text, timeout=1.0, **checks):
+    def __init__(self, monkeypatch, text, timeout=1.0, keys=(), **checks):
         find = Software._find
         self.checks = checks
         self.processes = {name: [] for name in NAMES}
@@ -75,7 +77,7 @@ class Checked(Failover):
         monkeypatch.setattr(start_checks, "FIRST_DELAY", ROUND / 2)
         monkeypatch.setattr(start_checks, "PERIOD", ROUND)
         monkeypatch.setattr(start_checks, "TIMEOUT", timeout)
-        super().__init__(text)
+        super().__init__(text, keys=keys)
         for node in self.nodes.values():
             node.machine.inspector = ("inspector",)
             node.config_files.texts = files = {"amf.conf": text}
@@ -198,6 +200,27 @@ def test_daemon_exits_beside_a_hung_check(monkeypatch, check, how):
         cluster.node("alpha").leave()
     assert cluster.runs("web", "beta", within=1)
     assert how == "restart" or cluster.wait(lambda: not cluster.node("alpha").up, 1)
+
+
+@pytest.mark.parametrize("how", ["upgrade", variant("kill"), variant("guard")])
+@pytest.mark.parametrize("timeout", [30.0, 0.5], ids=["running", "timed_out"])
+def test_idle_standby_restarts_beside_an_unkillable_check(monkeypatch, how, timeout):
+    cluster = Checked(monkeypatch, AGENT, timeout, FENCE, beta=agent_hangs)
+    assert cluster.wait(lambda: any(process.waits for process in cluster.processes["beta"]), 2 * ROUND)
+    cluster.pass_time(1)
+    hung = cluster.processes["beta"].pop()
+    cluster.checks["beta"] = passes
+    if how == "guard":
+        cluster.node("beta").guard.kill_guard()
+    else:
+        cluster.node("beta").guard.restart(how)
+    cluster.pass_time(3)
+    answer = cluster.order(Operation.SI_SWAP, "web", "beta")
+    has_moved = cluster.wait(lambda: cluster.is_active_on("beta"), 1)
+    assert not cluster.wait(lambda: cluster.fence_devices.switched, 20)
+    assert has_moved, answer
+    assert hung.is_killed
+    assert hung.is_alive
 
 
 def test_agent_is_not_validated_where_it_runs_or_in_maintenance(monkeypatch):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from aisexec_guard.protocol import Clean, Lease, Start, Started
+from aisexec_guard.protocol import Clean, Lease, Run, Start, Started
 from tests.harness.disk import made_disk
 from tests.harness.sandbox import inner_pid, only_child
 from tests.harness.wait import wait_until
@@ -72,3 +72,27 @@ def test_other_programs_end_with_the_lease(machine):
     finally:
         os.kill(server, signal.SIGCONT)
     assert guard.expect(Clean).reason == "the lease expired"
+
+
+def test_next_guard_does_not_wait_for_an_unkillable_check(machine):
+    source = machine.place.with_name("source")
+    machine.path(source).mkdir()
+    shell = machine.sleeper("sh", "-c", f"bindfs -f {source} {machine.place} & exec sleep 1000")
+    server = only_child(shell.pid)
+    wait_until(machine.mounted, TIMEOUT, "the file system is mounted")
+    argv = [os.path.realpath(sys.executable), "-c", PROGRAM, f"{machine.place}/file"]
+    machine.guard.send(Run(1, "node_check=hung", argv, {}, ending=[], timeout=100, keeps=False, leased=False))
+    wait_until(machine.path(source / "file").exists, TIMEOUT, "the check runs")
+    hung = only_child(only_child(machine.guard.pid))
+    waits_in = Path(f"/proc/{hung}/wchan").read_text
+    wait_until(lambda: "sigtimedwait" in waits_in(), TIMEOUT, "the check has opened its file")
+    os.kill(server, signal.SIGSTOP)
+    try:
+        os.kill(hung, signal.SIGUSR1)
+        wait_until(lambda: "request" in waits_in(), TIMEOUT, "the check waits for the server")
+        machine.guard.close()
+        machine.guard = machine.start()  # this expects Clean
+        assert alive(hung)
+    finally:
+        os.kill(server, signal.SIGCONT)
+    wait_until(lambda: not alive(hung), TIMEOUT, "the check has died")

@@ -93,8 +93,11 @@ class FakeKernel(Machine):
         processes = self.processes
         self.steps, self.leftovers = {}, Group()
         for process in processes:
-            process.group = self.leftovers
-        self.leftovers.processes = processes
+            if process.is_harmless:
+                process.kill()
+            else:
+                process.group = self.leftovers
+                self.leftovers.processes.append(process)
         self.leftovers.kill()
 
     def power_off(self) -> None:
@@ -133,6 +136,7 @@ class FakeKernel(Machine):
     def _spawn(self, effect: effects.Spawn) -> None:
         process, resource = Process(self, effect.argv[0], effect.component), effect.resource
         process.argv, process.env, process.input = effect.argv, effect.env, effect.identity.input
+        process.is_harmless = effect.is_harmless
         group, is_reported = process.group, False
         self._adopt(resource, group)
 

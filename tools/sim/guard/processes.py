@@ -32,6 +32,7 @@ class Process(Thing):
     env: Mapping[str, str] = {}
     input = output = ""
     is_alive = True
+    is_harmless = False
     stop_time = 0.0
     """The seconds from SIGTERM to the exit. Infinity ignores the signal."""
     terminations = 0

@@ -443,7 +443,7 @@ class LocalUnits:
                     self.sweeper.on_boot_stray_remembered(records.configured[resource.component])
                 else:
                     by_unit.setdefault(located.unit.number, {})[resource.component] = resource
-            elif resource.component != START_CHECKS:  # nothing may wait for a check that hangs
+            elif not resource.component.startswith(NODE_CHECK_PREFIX):  # a 1.9.0 guard lists a hung check
                 owner = by_service.get(service_of(resource.component))
                 self.inventory.inherit_orphan(resource.component, owner)
         for unit, components in by_unit.items():
