@@ -18,8 +18,7 @@ from aisexec_tools.aisctl.init import TIMING_COMMENT, timing
 from aisexec_tools.aisctl.new_nodes import START, NewNode, copy_commands, default_key_path, parse_node
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.aisctl.scripts import own_scripts
-from aisexec_tools.common.durable import awaited_nodes
-from libais import cmap
+from aisexec_tools.aisctl.state import is_durable_state_waiting
 from libais.amf_admin import Operation
 
 
@@ -49,11 +48,6 @@ def _confirm_off(nodes: Mapping[str, str]) -> None:
     with connect() as amf:
         for name, nodeid in nodes.items():
             Request(amf, name, no_wait=True, timeout=0.0).send(Operation.GONE, nodeid)
-
-
-def _is_durable_state_waiting() -> bool:
-    with cmap.Handle() as keys:
-        return bool(awaited_nodes(keys))
 
 
 @contextmanager
@@ -152,7 +146,7 @@ def remove(names: Sequence[str]) -> int:
             f" services run twice and can lose data. Is {each} stopped or powered off, and should it be"
             " removed?"
         )
-        was_waiting = _is_durable_state_waiting()
+        was_waiting = is_durable_state_waiting()
         if was_waiting:
             output.warn(
                 f"Durable state is unavailable, and {named} may have the only copy. To keep that data, start"
@@ -160,7 +154,7 @@ def remove(names: Sequence[str]) -> int:
             )
         proposal = Proposal(state, texts, allows_missing=True)
         document, text = confirm_and_apply(files, proposal, question, lambda: _confirm_off(nodes))
-    if was_waiting and _is_durable_state_waiting():
+    if was_waiting and is_durable_state_waiting():
         output.warn(f"Durable state keeps waiting. `aisctl state go-on` gives up the data of {named}.")
     advice = "still has the key. Delete its corosync.conf and authkey, so that it cannot start again."
     output.result({**document, "removed": named}, "\n".join([text, *(f"{name} {advice}" for name in nodes)]))

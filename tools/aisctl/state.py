@@ -171,3 +171,9 @@ def restore(file: str) -> None:
         output.confirm(f"{file} has {found}, and replaces this node's administrative settings. Restore it?")
         items = stored.restore(file)
     output.result({"file": file, "items": _summaries(items)}, stored.restore_summary(items))
+
+
+def is_durable_state_waiting() -> bool:
+    """Return True if durable state waits for a node or for `go-on`."""
+    with cmap.Handle() as keys:
+        return bool(awaited_nodes(keys))
