@@ -8,6 +8,7 @@ from math import inf
 import pytest
 
 from aisexec_ipc.layouts.amf import Operation
+from tests.conftest import variant
 from tests.harness.failover import NAMES, Failover
 from tests.harness.simulated import FAST
 
@@ -64,10 +65,11 @@ PLANNED = {
     "remove step": (lambda cluster: cluster.reload(DB.replace("unit = db.service", "")), []),
     "remove": (lambda cluster: cluster.reload(OTHER), []),
 }
+IN_CI = ("move", "replace", "remove")
 
 
 @pytest.mark.parametrize("restarts_daemon", [False, True])
-@pytest.mark.parametrize("step", PLANNED)
+@pytest.mark.parametrize("step", [step if step in IN_CI else variant(step) for step in PLANNED])
 def test_planned_stop_kills_nothing(step, restarts_daemon):
     cluster, unit = start()
     act, nodes = PLANNED[step]
@@ -139,3 +141,31 @@ def test_expired_lease_ends_a_planned_stop_before_the_takeover():
     cluster.partition([1], [2, 3])
     assert cluster.wait(lambda: runs_on(cluster), DEFAULT_STOP - MARGIN)
     assert unit.kills == 1
+
+
+def test_dead_link_keeps_the_default_timeout():
+    cluster, unit = start(DB.replace("}", "address = 192.0.2.10/24 eth1\n}"), needs=inf)
+    cluster.node("alpha").guard.kernel.set_carrier("eth1", is_up=False)
+    assert cluster.wait(lambda: runs_on(cluster) == ["beta"], DEFAULT_STOP + MARGIN)
+    assert unit.kills == 1
+
+
+@pytest.mark.parametrize("has_failed", [False, True])
+@pytest.mark.parametrize(
+    ("lines_of_other", "lines_of_db", "operation"),
+    [
+        ("migration_threshold = 1", "with = other", Operation.SI_SWAP),
+        ("nodes = beta", "nodes = alpha\n after = other\n restart_with = other", Operation.RESTART),
+    ],
+    ids=["moves with it", "restarts with it"],
+)
+def test_stop_for_another_service_is_planned_unless_that_has_failed(
+    lines_of_other, lines_of_db, operation, has_failed
+):
+    cluster, unit = start(OTHER.replace("}", f"{lines_of_other}\n}}") + DB.replace("}", f"{lines_of_db}\n}}"))
+    if has_failed:
+        cluster.node(cluster.running("other")[0]).guard.kill("other")
+    else:
+        assert cluster.order(operation, "other") == "OK"
+    assert stops_within(cluster, unit, SAVE_TIME + MARGIN)
+    assert unit.kills == has_failed

@@ -25,7 +25,13 @@ def is_stop_planned(unit: LocalUnit) -> bool:
     table = unit.env.host.table
     if any(table.conflicts(instance, unit.config.number) for instance in unit.assignments):
         return False
-    return not _delays_recovery(unit)
+    return not (_follows_failover(unit) or _delays_recovery(unit))
+
+
+def _follows_failover(unit: LocalUnit) -> bool:
+    """Return True if a service that the unit runs `with`, directly or not, has failed on this node."""
+    leaders = unit.units_of(unit.group.beside)
+    return any(other.has_failed_over or _follows_failover(other) for other in leaders)
 
 
 def _delays_recovery(unit: LocalUnit) -> bool:

@@ -70,6 +70,8 @@ class UnitTasks:
         self._reporter.send_steady_state()
         if self._unit.mode is not Mode.HOLD:
             self._unit.failed_starts.clear()
+        if self._unit.running and self._unit.is_assigned_active:
+            self._unit.has_failed_over = False
         if self._unit.running and not self._unit.is_available:
             self._unit.is_available = True
             self._on_availability()
@@ -396,6 +398,7 @@ class UnitTasks:
         finally:
             unit.stopping_for = ""
         unit.give_up()
+        unit.has_failed_over = True
         unit.auto_repair = not (moves or unit.lacks_device) and unit.escalation.allows_auto_repair(self._now)
         if moves:
             unit.retry_delay = RETRY_DELAY_MIN
