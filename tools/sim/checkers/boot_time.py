@@ -1,7 +1,7 @@
 """Checks that no node is fenced while it boots, within `amf.boot_time` of its shutdown or of a cold start.
 
 A node is not judged if a member may have seen it vanish, or if its device may have reported it as off. Nor is
-it if the others may keep quorum: they fence it at once unless it has stopped its services.
+it if it had a reason to leave services behind (`MayLeaveServices`), which a majority must fence it for.
 """
 
 from __future__ import annotations
@@ -11,7 +11,8 @@ from typing import Final
 
 from aisexec_tools.sim.checkers.standing import boot_time
 from aisexec_tools.sim.cluster.boots import BOOTS, FENCED_IN_BOOT
-from aisexec_tools.sim.cluster.history import Ended, History, Notified, Started, Violation
+from aisexec_tools.sim.cluster.history import Ended, History, Notified, Snapshot, Started, Violation
+from aisexec_tools.sim.cluster.shutdowns import MayLeaveServices
 
 PROPERTY = "time to boot"
 
@@ -28,12 +29,16 @@ def check(history: History) -> None:
     running: set[int] = set()
     entitled_since: dict[int, float] = {}
     """The earliest start of the boot time, for the nodes that have yet to begin a boot."""
+    with_services: set[int] = set()
     deadlines: dict[int, float] = {}
     last_off: dict[int, Notified] = {}
     for record in history.records:
         if isinstance(record, Started):
             running.add(record.incarnation[0])
+            with_services.discard(record.incarnation[0])
             entitled_since.clear()  # quorum may return while those nodes are off
+        elif isinstance(record, Snapshot) and isinstance(record.content, MayLeaveServices):
+            with_services.add(record.incarnation[0])
         elif isinstance(record, Ended):
             nodeid = record.incarnation[0]
             running.discard(nodeid)
@@ -45,7 +50,8 @@ def check(history: History) -> None:
             nodeid = record.incarnation[0]
             if record.event == BOOTS:
                 since = entitled_since.pop(nodeid, -inf)
-                is_judged = record.at < disturbed_at and _is_minority(history, running)
+                needs_fence = nodeid in with_services and not _is_minority(history, running)
+                is_judged = record.at < disturbed_at and not needs_fence
                 deadlines[nodeid] = since + boot_time(history) if is_judged else -inf
             elif record.event == "off":
                 last_off[nodeid] = record

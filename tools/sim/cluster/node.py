@@ -21,6 +21,8 @@ from aisexec.services.base.programs import ProgramEvent
 from aisexec.services.configuration.reload import Reload
 from aisexec.services.corosync.watchdog.engine import SELF_FENCE_KEY
 from aisexec.services.durable.engine import Durable
+from aisexec.services.failover.amf.cluster.status import Lifecycle
+from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.storage import LEDGER_FILE
 from aisexec.totem.core import State
@@ -53,7 +55,7 @@ from aisexec_tools.sim.cluster.releases import (
     corosync_services,
     own_files,
 )
-from aisexec_tools.sim.cluster.shutdowns import Exited, only_copies
+from aisexec_tools.sim.cluster.shutdowns import Exited, MayLeaveServices, only_copies
 from aisexec_tools.sim.cluster.sizes import sizes
 from aisexec_tools.sim.cluster.sockets import JOURNAL
 from aisexec_tools.sim.cluster.token_watch import TokenWatch
@@ -326,8 +328,17 @@ class Node:
             self.world.history.disks_lost.add(self.nodeid)
         self._end(how)
 
+    def _may_leave_services(self) -> bool:
+        amf = self.executive.services.get(Amf.id)
+        if not isinstance(amf, Amf) or amf.status.lifecycle is Lifecycle.LEFT:
+            return False
+        has_failed = bool(amf.local.inventory.stuck) or self.guard.has_failed_stop
+        return has_failed or amf.table.is_in_maintenance(self.nodeid) or self.programs_end_timeout is not None
+
     def _end(self, how: str) -> None:
         self.executive.update_maintenance()  # the last delivered message may have ended maintenance
+        if how == "leave" and self._may_leave_services():
+            self.executive.record_shutdown(MayLeaveServices())
         if how == "lost" or (how == "leave" and self._watchdog.may_disarm()):
             self._watchdog.disarm()
         self.up = False

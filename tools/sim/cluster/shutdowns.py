@@ -23,6 +23,10 @@ class Exited(NamedTuple):
     waited: float
 
 
+class MayLeaveServices(NamedTuple):
+    """The daemon exits in maintenance, after a failed stop, or under a limit that the simulator has cut."""
+
+
 class Announced(NamedTuple):
     """The node has learned that another daemon restarts."""
 
