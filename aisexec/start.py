@@ -33,7 +33,7 @@ from aisexec.host.process_name import set_process_name
 from aisexec.host.realtime import Scheduling, apply_scheduling, lock_memory, parse_priority, raise_open_files
 from aisexec.host.state import ExpectedVotesFile, RingIdFile, StateError, enter_state_directory
 from aisexec.host.stored_files import StoredFiles
-from aisexec.host.systemd import Notifier
+from aisexec.host.systemd import Notifier, StopJobWatch
 from aisexec.loop.driver import Driver
 from aisexec.loop.garbage import Garbage
 from aisexec.loop.reload import ActiveConfig, Reloader
@@ -131,8 +131,11 @@ def _run(
 
 Log = Callable[[int, str], None]
 
-STOP_PROGRESS_INTERVAL = 10.0
+STOP_PROGRESS_INTERVAL = 1.0
 """The seconds between two reports to systemd that a shutdown is still stopping services."""
+
+STOP_EXTENSION = 30.0
+"""The seconds for which each of those reports keeps systemd from killing the daemon."""
 
 
 def _serve(
@@ -230,11 +233,7 @@ def _serve(
     notifier.status(f"node {config.network.nodeid}, looking for other nodes")
     garbage.start()
     driver.stop_requested.wait()
-    # The daemon limits its own waits, so systemd's timeout need only catch a hung daemon.
-    while not driver.finished.is_set():
-        if driver.is_leaving:
-            notifier.extend_timeout(3 * STOP_PROGRESS_INTERVAL)
-        driver.finished.wait(STOP_PROGRESS_INTERVAL)
+    _await_exit(driver, machine, notifier, log_main)
     notifier.stopping("left the ring")
     conflicts.close()
     programs.close()
@@ -250,6 +249,19 @@ def _serve(
     how = f"with status {driver.exit_code}" if driver.exit_code else "normally"
     log_main(LOG_NOTICE, f"Corosync Cluster Engine exiting {how}")
     return driver.exit_code
+
+
+def _await_exit(driver: Driver, machine: LocalMachine, notifier: Notifier, log: Log) -> None:
+    """Wait for the shutdown. It limits its own waits, so systemd's timeout need only catch a hung daemon."""
+    stop_job = StopJobWatch()
+    while not driver.finished.is_set():
+        if driver.is_leaving:
+            notifier.extend_timeout(STOP_EXTENSION)
+        driver.finished.wait(STOP_PROGRESS_INTERVAL)
+        if driver.is_leaving and machine.is_restarting and stop_job.poll():
+            # No daemon would return for the services, and the node would be fenced.
+            machine.is_restarting = False
+            log(LOG_NOTICE, "systemd has replaced the restart by a stop")
 
 
 def _watch_signals(driver: Driver, logger: Logger, blackbox: Blackbox, machine: LocalMachine) -> None:

@@ -1,10 +1,12 @@
-"""Reports the daemon's state to systemd with the sd_notify(3) protocol."""
+"""Reports the daemon's state to systemd with the sd_notify(3) protocol, and watches its unit's job."""
 
 from __future__ import annotations
 
 import os
 import socket
+import subprocess
 from collections.abc import MutableMapping
+from contextlib import suppress
 
 
 class Notifier:
@@ -63,6 +65,32 @@ class Notifier:
         except OSError:
             return False
         return True
+
+
+class StopJobWatch:
+    """Finds out whether a stop or a reboot has replaced the restart of the daemon's unit.
+
+    systemd sends no further signal to a unit that is already stopping.
+    """
+
+    def __init__(self) -> None:
+        self._unit = os.environ.get("AISEXEC_UNIT", "")
+        self._query: subprocess.Popen[bytes] | None = None
+
+    def poll(self) -> bool:
+        """Return True if the last query has found a stop job. Otherwise ask again, without waiting."""
+        if self._query is not None:
+            if self._query.poll() is None:
+                return False
+            jobs, _ = self._query.communicate()
+            self._query = None
+            if b"stop" in jobs.split():
+                return True
+        if self._unit:
+            argv = "systemctl", "list-jobs", "--no-legend", self._unit
+            with suppress(OSError):
+                self._query = subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+        return False
 
 
 def _one_line(text: str) -> str:
