@@ -220,7 +220,8 @@ class RandomRun:
         mounts, name = self.kernel.mounts, self._pick(*MOUNTS)
         if name is None or not (mount := mounts.at(self._directory(name))).component:
             return
-        how = self.draw.choice((*DISTURBANCES, "own", "hang"))
+        # Few disturbances keep a disk busy after its unmount, so "pin" has more weight.
+        how = self.draw.choice((*DISTURBANCES, "own", "hang", "pin", "pin", "pin"))
         self.log(how, name)
         if how == "own" and self.kernel.processes:
             mounts.use(mount, self.draw.choice(self.kernel.processes))
