@@ -74,8 +74,6 @@ class Host:
     """
     active_members: dict[str, list[str]] = field(default_factory=dict)
     """For a systemd unit with other members, those that its last probe has found running."""
-    stop_timeouts: dict[str, float] = field(default_factory=dict)
-    """The timeout of each planned stop of a systemd unit that is in progress, by component name."""
     guard_stop_failure: str | None = None
     """Why the guard cannot stop all services, while it keeps trying. The text names the components."""
     reports_stuck_units: bool = False

@@ -46,7 +46,6 @@ class PlannedStop:
         host = self.host
         host.programs.keep(self.step, STOPPING_KEY)
         has_stopped = yield from self._stop()
-        host.stop_timeouts.pop(self.step, None)
         host.programs.keep(self.step, "")
         if not has_stopped:
             kill = self.template._replace(argv=(*KILL_UNIT, self.unit))
@@ -65,7 +64,6 @@ class PlannedStop:
             if shown is None or shown.timed_out:
                 return False
             timeout = max(timeout, 0.0 if shown.status else parse_timeout(shown.output))
-        host.stop_timeouts[self.step] = timeout
         stop = self.template._replace(argv=("systemctl", "stop", self.unit))
         result = yield from self._run_while_planned(stop, timeout, deadline)
         return result is not None and not (result.status or result.timed_out)

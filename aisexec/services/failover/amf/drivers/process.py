@@ -51,11 +51,8 @@ class ProcessDriver:
         return component
 
     def stop_timeout(self, component: Component) -> float:
-        """Return the seconds that a clean stop of the component may take.
-
-        The time of a systemd unit can grow when its planned stop begins.
-        """
-        return self._env.host.stop_timeouts.get(component.name) or self.effective(component).times.terminate
+        """Return the seconds that amf.conf allows for a clean stop of the component."""
+        return self.effective(component).times.terminate
 
     def start_batch(self, batch: Sequence[Component]) -> Task:
         """Start components together. Return the result of each start that was completed, by name."""

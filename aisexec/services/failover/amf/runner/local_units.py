@@ -471,7 +471,6 @@ class LocalUnits:
     def on_guard_stopped_all(self) -> None:
         """Reset all units after the guard has stopped everything."""
         self.host.has_guard_report = True
-        self.host.stop_timeouts.clear()
         self.actions.clear()
         self._recorder.on_guard_stopped_all(self.neighbours.units.values())
         self.host.dispatcher.cancel_unit_requests()
