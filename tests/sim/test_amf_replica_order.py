@@ -117,6 +117,56 @@ def test_database_moves_together_with_its_dependency(monkeypatch, act):
     assert promoted(database.cluster) == ["beta"]
 
 
+@pytest.mark.parametrize("act", ["change", "stop"])
+def test_replica_follows_a_primary_whose_node_has_left_the_service(monkeypatch, act):
+    database = Database(monkeypatch, kind="three")
+    text = CHANGED if act == "change" else DB
+    database.cluster.reload(text.replace(ADDRESS, f"{ADDRESS}\n nodes = beta gamma"))
+    if act == "stop":
+        database.order(Operation.LOCK, "db")
+    database.work(5)
+    database.assert_order("alpha pgsql demoted", "beta pgsql ended")
+
+
+def test_one_edit_takes_the_primary_and_its_dependency_off_their_node(monkeypatch):
+    database = Database(monkeypatch, DB_AFTER_BASE)
+    database.cluster.reload(DB_AFTER_BASE.replace("}", " nodes = beta\n}"))
+    database.work(6)
+    assert promoted(database.cluster) == ["beta"]
+
+
+@pytest.mark.parametrize("act", ["restart", "change"])
+def test_replica_restarts_beside_a_dependent(monkeypatch, act):
+    web = service("web", "run = /bin/web", "after = db", "copies = all")
+    database = Database(monkeypatch, DB + web, demote=1)
+    if act == "restart":
+        database.order(Operation.RESTART, "db")
+    else:
+        database.cluster.reload(CHANGED + web)
+    database.work(4)
+    database.assert_order("alpha pgsql demoted", "beta pgsql ended", "beta pgsql runs")
+    assert database.current == {"alpha", "beta"}
+
+
+@pytest.mark.parametrize("stuck", ["alpha", "gamma"])
+def test_start_does_not_wait_beside_a_stuck_replica(monkeypatch, stuck):
+    database = Database(monkeypatch, kind="three", demote=1)
+    database.cluster.node(stuck).guard.inject("stuck", "db", 1000)
+    database.order(Operation.LOCK, "db", work=3)
+    database.order(Operation.UNLOCK, "db")
+    assert database.cluster.wait(lambda: promoted(database.cluster), 15)
+
+
+def test_dependency_moves_beside_a_stuck_replica(monkeypatch):
+    base = service("base", "run = /bin/base", "nodes = gamma beta")
+    database = Database(monkeypatch, base + AFTER, kind="three", demote=1)
+    cluster = database.cluster
+    assert cluster.running("base") == ["gamma"]
+    cluster.node("gamma").guard.inject("stuck", "db", 1000)
+    database.order(Operation.LOCK, "gamma")
+    assert cluster.wait(lambda: cluster.running("base") == ["beta"] and promoted(cluster), 15)
+
+
 ACTS = {
     "stop": (DB, lambda database: database.order(Operation.LOCK, "db")),
     "stop with a dependent": (WEB_AFTER_DB, lambda database: database.order(Operation.LOCK, "db")),

@@ -70,7 +70,8 @@ def awaits_demotion(unit: LocalUnit, host: Host) -> bool:
     replica = unit.replica
     if replica is None or replica.name not in unit.running or table.protocol_level < LEVEL_1_10_0:
         return False
-    if not unit.records.is_removed:
+    # The table has no assignment for a primary whose unit a reload has removed, so the leftovers decide.
+    if not unit.records.is_removed and table.awaited_leftovers.keys().isdisjoint(unit.group.instances):
         return awaited_primary(table, unit.config) is not None
     if unit.is_active or host.mode is Mode.STOP:
         return False

@@ -293,7 +293,9 @@ class UnitTasks:
     def _detach_replica(self) -> Task:
         """Let a replica follow its primary for as long as it has to, and then announce its stop."""
         unit = self._unit
-        if not following.is_follower(unit) or self._reporter.has_announced_stop:
+        if unit.records.is_removed or self._reporter.has_announced_stop:
+            return
+        if not (following.is_follower(unit) or following.awaits_demotion(unit, self._env.host)):
             return
         yield from following.await_demotion(unit)
         self._postpone_in_maintenance()
@@ -495,7 +497,7 @@ class UnitTasks:
 
     def _await_dependents(self) -> Task:
         self.withdraw()
-        yield from self._await(waits.for_dependents)
+        yield from self._await(waits.may_stop_in_place)
 
     def _await(self, find_wait: Callable[[LocalUnit], Wait | None]) -> Task:
         while wait := find_wait(self._unit):

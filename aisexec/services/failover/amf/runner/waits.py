@@ -187,6 +187,12 @@ def for_dependents(unit: LocalUnit) -> Wait | None:
     return _first(WaitReason.DEPENDENT, (other for other in others if other.is_busy))
 
 
+def may_stop_in_place(unit: LocalUnit) -> Wait | None:
+    """Like `for_dependents`, except for a replica: they depend on the primary, and would never stop."""
+    is_replica = unit.replica is not None and not (unit.is_active or unit.is_assigned_active)
+    return None if is_replica and unit.env.host.mode is not Mode.STOP else for_dependents(unit)
+
+
 def for_restarting_dependents(unit: LocalUnit) -> Wait | None:
     """Return a wait while a local unit runs that has to stop for this unit's restart."""
     others = (other for other in unit.dependents if unit.is_restarting and unit in other.missing_dependencies)

@@ -13,7 +13,7 @@ from aisexec.services.base.messages import LEVEL_1_10_0
 from aisexec.services.failover.amf.table.dependencies import stays_active
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
 from aisexec.services.failover.amf.table.state import Table
-from aisexec_ipc.layouts.amf import HaState, Presence
+from aisexec_ipc.layouts.amf import HaState
 
 
 def stops_in_order(table: Table, group: Group) -> bool:
@@ -54,18 +54,13 @@ def awaited_primary(table: Table, replica: Unit) -> Unit | None:
 
 def _is_blocked(table: Table, unit: Unit) -> bool:
     """Return True if no timeout limits a unit's stop, or that of a service that has to stop before it."""
-    nodeid = unit.nodeid
-    if not table.hosts(unit) <= table.present or table.is_stuck(nodeid) or table.is_in_maintenance(nodeid):
-        return True
-    if table.units[unit.number].presence is Presence.TERMINATION_FAILED:
+    if not table.hosts(unit) <= table.present or table.is_stalled(unit):
         return True
     if all(assignment.role is not ACTIVE for assignment in table.unit_assignments[unit.number].values()):
         return False
     for dependent in table.ties.dependents.get(unit.group, ()):
-        for number, _ in table.assignments_of(table.cluster.groups[dependent]):
-            other = table.cluster.units[number]
-            is_awaited = table.may_be_active(number) or (other.replica and other.nodeid == nodeid)
-            if is_awaited and _is_blocked(table, other):
+        for number, assignment in table.assignments_of(table.cluster.groups[dependent]):
+            if assignment.may_be_active and _is_blocked(table, table.cluster.units[number]):
                 return True
     return False
 
@@ -75,6 +70,8 @@ def waits_for_replica(table: Table, unit: Unit) -> bool:
     groups = table.cluster.groups
     for dependent in table.ties.dependents.get(unit.group, ()):
         replica = table.ties.units.get((dependent, unit.nodeid))
-        if replica and stops_in_order(table, groups[dependent]) and table.unit_assignments[replica.number]:
+        if replica is None or not stops_in_order(table, groups[dependent]):
+            continue
+        if table.unit_assignments[replica.number] and not table.is_stalled(replica):
             return not stays_active(groups[unit.group], table.plan, table.assignments)
     return False

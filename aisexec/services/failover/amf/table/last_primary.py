@@ -27,7 +27,7 @@ def by_last_primary(table: Table, group: Group, choice: Choice) -> Choice:
     has_room = len(choice.units) <= group.standby + 1
     roles = [assignment.role for assignment in table.unit_assignments[last.number].values()]
     is_awaited = not roles
-    if stops_in_order(table, group) and not table.is_in_maintenance(last.nodeid):
+    if stops_in_order(table, group) and not table.is_stalled(last):
         is_awaited = STANDBY not in roles  # the start may have come before the end of a stop
     will_start = has_room and last.number in choice.units and is_awaited
     if will_start or _is_joining(table, last.nodeid):

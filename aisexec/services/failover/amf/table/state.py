@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from aisexec.config.types.cluster import Cluster, Group, Redundancy, Unit
-from aisexec.services.base.messages import PROTOCOL_LEVEL
+from aisexec.services.base.messages import LEVEL_1_10_0, PROTOCOL_LEVEL
 from aisexec.services.failover.amf.messages import FIT, Fitness, RecordStatus, ReplicaReport, TroubleReport
 from aisexec.services.failover.amf.names import in_words, resource_name
 from aisexec.services.failover.amf.table.attributes import AttributeKey, Attributes
@@ -358,6 +358,11 @@ class Table:
         """Return True if a node has given up all its work, and has reported what it cannot stop."""
         return nodeid in self.nodes and self.nodes[nodeid].is_stuck
 
+    def is_stalled(self, unit: Unit) -> bool:
+        """Return True if a failed stop or its node's maintenance keeps a unit from changing its role."""
+        has_failed_stop = self.units[unit.number].presence is Presence.TERMINATION_FAILED
+        return has_failed_stop or self.is_stuck(unit.nodeid) or self.is_in_maintenance(unit.nodeid)
+
     def has_rightful_conflict(self, instance: int, unit: int) -> bool:
         """Return True if one of the `conflicts` may be entitled to the instance, unlike a stuck unit."""
         others = (self.cluster.units[other] for other in self.conflicts(instance, unit))
@@ -410,7 +415,10 @@ class Table:
             if self.data_state(group, self.cluster.units[unit].nodeid) is DataState.CURRENT:
                 assigned.append((unit, assignment))
         is_first_start = not any(instance in self.handovers for instance in group.instances)
-        if is_first_start and not all(assignment.done for _, assignment in assigned):
+        pending = [self.cluster.units[unit] for unit, assignment in assigned if not assignment.done]
+        if self.protocol_level >= LEVEL_1_10_0:
+            pending = [unit for unit in pending if not self.is_stalled(unit)]
+        if is_first_start and pending:
             # No replica is promoted yet, because one with a higher score may still be starting.
             return {}
         standbys = [unit for unit, assignment in assigned if assignment.role is STANDBY and assignment.done]
