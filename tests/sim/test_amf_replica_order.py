@@ -191,6 +191,7 @@ def test_replica_stops_after_the_demotion(monkeypatch, act, kind):
     database.work(3)
     database.assert_order("alpha pgsql demoted", "beta pgsql ended")
     assert set(database.rows.values()) == {database.acknowledged}
+    assert promoted(database.cluster) == (["alpha"] if act.startswith(("restart", "change")) else [])
 
 
 @pytest.mark.parametrize("act", ["stop", "restart", "change", "removal", "stop of a dependency"])

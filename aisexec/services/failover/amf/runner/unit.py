@@ -217,7 +217,9 @@ class UnitRunner:
         for component in unit.components:
             if component.name not in unit.running and unit.should_run(component):
                 return self._start(component, probed_for)
-            if component.promotes and follows_table and unit.is_assigned_active and not unit.agent.promoted:
+            # An assigned replica stays stopped while a service that it needs restarts.
+            is_replica_up = component.promotes and component.name in unit.running
+            if is_replica_up and follows_table and unit.is_assigned_active and not unit.agent.promoted:
                 wait = waits.may_promote(unit, component)
                 return self._wait(wait) if wait else self._tasks.promote(component)
         unit.set_wait(waits.for_dependency(unit))
