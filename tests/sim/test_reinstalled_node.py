@@ -57,6 +57,18 @@ def test_durable_state_keeps_waiting_after_the_removal(cluster, loses_power):
     assert not new.disk.load(STATE_FILE)
 
 
+def test_removal_of_the_empty_node_claims_no_loss(cluster):
+    old, new = cluster.nodes
+    reinstall(cluster, new)
+    cluster.stop(new)
+    said = remove(cluster, new, at=old)
+    assert f"Unless it was reinstalled or has lost its state, {new.name} {WARNING}" in said
+    assert f"If {new.name} had newer data" in said
+    assert cluster.aisctl(old, "state", "go-on").status == 0
+    assert cluster.write(old)
+    assert cluster.acknowledged <= cluster.probes.keys(old)
+
+
 def test_go_on_before_the_removal_keeps_the_data(cluster):
     old, new = cluster.nodes
     reinstall(cluster, new)

@@ -149,13 +149,17 @@ def remove(names: Sequence[str]) -> int:
         was_waiting = is_durable_state_waiting()
         if was_waiting:
             output.warn(
-                f"Durable state is unavailable, and {named} may have the only copy. To keep that data, start"
-                f" {named} and follow the advice of `aisctl status` before the removal."
+                f"Durable state is unavailable. Unless it was reinstalled or has lost its state, {named} may"
+                f" have the only copy. To keep such data, start {named} and follow the advice of"
+                " `aisctl status` before the removal."
             )
         proposal = Proposal(state, texts, allows_missing=True)
         document, text = confirm_and_apply(files, proposal, question, lambda: _confirm_off(nodes))
     if was_waiting and is_durable_state_waiting():
-        output.warn(f"Durable state keeps waiting. `aisctl state go-on` gives up the data of {named}.")
+        output.warn(
+            "Durable state keeps waiting. `aisctl state go-on` continues with the data of the remaining"
+            f" nodes. If {named} had newer data, that is lost."
+        )
     advice = "still has the key. Delete its corosync.conf and authkey, so that it cannot start again."
     output.result({**document, "removed": named}, "\n".join([text, *(f"{name} {advice}" for name in nodes)]))
     return output.OK
