@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from aisexec_guard.core.mount_clearing import propagation_problem
 from aisexec_guard.core.mount_tree import MountTree
 from aisexec_guard.core.mounts import FileSystem
 from aisexec_guard.core.resource import HELD, Context
@@ -29,14 +30,11 @@ def _obstacle(context: Context, disk: FileSystem, earlier: list[str]) -> str:
     for entry in sorted(leaving, key=lambda mount: -len(list(tree.ancestors(mount)))):
         if entry not in tree or not tree.is_on_disk(entry, disk.device):
             continue
-        subtree = [entry]
-        for mount in subtree:  # this appends the children of children
-            subtree += tree.children(mount)
-        # An agent, systemd and the step of another disk remove what is inside their mount.
-        step = leaving[entry]
-        clears = type(step) is not FileSystem or (step.is_disk and step.device != disk.device)
-        if len(subtree) > 1 and not clears:
-            return f"{subtree[1].directory} is mounted in {entry.directory}: unmount it"
-        for mount in filter(tree.__contains__, reversed(subtree)):
+        # An agent and systemd ignore the propagation, and the step of another disk has its own probe.
+        tests_propagation = type(leaving[entry]) is FileSystem and entry.device == disk.device
+        for mount in filter(tree.__contains__, reversed([entry, *tree.descendants(entry)])):
+            is_tested = tests_propagation and mount != entry
+            if is_tested and (problem := propagation_problem(tree, mount, disk.device)):
+                return problem
             tree.unmount(mount)
     return disk.clearing(context, list(tree.mounts.values())).obstacle()

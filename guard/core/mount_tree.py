@@ -32,6 +32,13 @@ class MountTree:
     def children(self, entry: Entry) -> list[Entry]:
         return list(self._children[entry.mount_id].values())
 
+    def descendants(self, entry: Entry) -> list[Entry]:
+        """Return the mounts inside a mount, each after its parent."""
+        found = self.children(entry)
+        for mount in found:  # this appends the children of children
+            found += (child for child in self.children(mount) if child != entry)
+        return found
+
     def ancestors(self, entry: Entry) -> Iterator[Entry]:
         """Yield the mounts from the parent to the root."""
         for _ in range(len(self.mounts)):  # a table that has changed while it was read can have a cycle
@@ -53,13 +60,14 @@ class MountTree:
         """Return True if no other mount keeps this one from being unmounted."""
         return entry in self and not self._children[entry.mount_id] and not self.is_covered(entry)
 
-    def propagation(self, entry: Entry) -> list[Entry]:
-        """Return what an unmount also reaches: the mounts at that place in the parent's peers and slaves."""
+    def propagation(self, entry: Entry) -> Iterator[Entry]:
+        """Yield what an unmount also reaches: the mounts at that place in the parent's peers and slaves."""
         parent = self.parent(entry)
         if parent is None or not parent.peer_group:
-            return []
-        alike = (other for other in self._on_mount_point[_mount_point(parent, entry)] if other != entry)
-        return [other for other in alike if parent.peer_group in self._senders(self.parent(other))]
+            return
+        for other in self._on_mount_point[_mount_point(parent, entry)]:
+            if other != entry and parent.peer_group in self._senders(self.parent(other)):
+                yield other
 
     def _senders(self, entry: Entry | None) -> list[int]:
         """Return the peer groups whose events a mount receives."""

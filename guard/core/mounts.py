@@ -109,6 +109,10 @@ class FileSystem(Resource):
     def is_disk(self) -> bool:
         return bool(self.node or self.dataset)
 
+    @property
+    def service(self) -> str:
+        return self.component.rpartition("=")[2]
+
     def _sibling(self, context: Context, *names: str) -> FileSystem | None:
         return next(self.siblings(context, *names), None)
 
@@ -118,14 +122,13 @@ class FileSystem(Resource):
         A step of another service does not count, because that service may stay when this one moves. Two
         agents that spell the device alike do count, because the cluster keeps such a disk on one node.
         """
-        service = self.component.rpartition("=")[2]
         for other in context.resources.values():
             if isinstance(other, FileSystem) and other is not self and other.is_disk and other.device:
                 other_names = {other.device, other.node, other.node_number, other.dataset} - {""}
                 is_same = not other_names.isdisjoint(names)
                 is_held = other.mount_id >= 0 or not other.is_lost
                 is_alike = self.agents_device and self.agents_device == other.agents_device
-                is_of_service = other.component.rpartition("=")[2] == service
+                is_of_service = other.service == self.service
                 if is_same and is_held and (is_alike or is_of_service):
                     yield other
 
@@ -137,11 +140,18 @@ class FileSystem(Resource):
         """Return True if the disk has a bind mount, or a mount inside it."""
         return bool(self.binds) or any(entry.parent == self.mount_id for entry in table)
 
-    def clearing(self, context: Context, table: Sequence[Entry]) -> Clearing:
-        """Return the plan for the foreign mounts that hold the disk."""
+    def clearing(self, context: Context, table: Sequence[Entry], *, is_last: bool = True) -> Clearing:
+        """Return the plan for the foreign mounts that hold the disk, or only this mount unless `is_last`."""
         steps = [other for other in context.resources.values() if isinstance(other, FileSystem)]
-        held = [entry for other in steps if other is not self for entry in table if other.holds(entry)]
-        return Clearing(table, self.device, find(table, self.identity), self._known_binds(table), held)
+        held = {entry: other for other in steps if other is not self for entry in table if other.holds(entry)}
+        shared = [one for one in held if one.device == self.device and held[one].service == self.service]
+        own = find(table, self.identity)
+        return Clearing(table, self.device, own, self._known_binds(table), held, None if is_last else shared)
+
+    def _shares_own_disk(self, context: Context) -> bool:
+        """Return True if another step of the service has found this disk free, and has held it since."""
+        owners = (other for other in self.siblings(context, self.device) if other.service == self.service)
+        return any(owner.is_own and not owner.is_lost for owner in owners)
 
     def _known_binds(self, table: Sequence[Entry]) -> list[Entry]:
         known = set(self.binds)
@@ -380,7 +390,7 @@ class FileSystem(Resource):
         is_late = context.now >= self.evict_at
         is_last = self.is_disk and self._sibling(context, self.device) is None
         may_disturb = is_last and self.is_own and not self.is_lost and not self._serves_another_step(context)
-        must_clear = may_disturb and self.has_other_mounts(event.table)
+        must_clear = (may_disturb or self._shares_own_disk(context)) and self.has_other_mounts(event.table)
         self.helpers += 1
         effect = ReleaseMount(
             self.id,
@@ -397,7 +407,7 @@ class FileSystem(Resource):
             subvolumes=self.subvolumes,
             directories=self.directories,
             component=self.component,
-            clears=self.clearing(context, event.table).unmounts() if must_clear else (),
+            clears=self.clearing(context, event.table, is_last=is_last).unmounts() if must_clear else (),
         )
         context.emit(effect)
 

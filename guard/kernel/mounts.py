@@ -43,6 +43,8 @@ class Mounts:
         self._loop = loop
         self._emit = emit
         self._children = children
+        self._clearing: set[str] = set()
+        """The directories of the foreign mounts that the running helpers may unmount."""
         self._table = -1
         self._changes = select.poll()
         self._has_changed = self._has_timer = False
@@ -90,11 +92,17 @@ class Mounts:
         self._run(lambda send: mount_helper.resolve(effect), done)
 
     def release(self, effect: ReleaseMount, spared: set[int]) -> None:
-        self._run(
-            partial(mount_helper.release, effect, spared),
-            partial(self._answer, MountReleased, effect.resource),
-            partial(self._on_progress, effect),
-        )
+        """Only one helper at a time clears a directory, as a second one could unmount what lies beneath."""
+        clears = [entry for entry in effect.clears if entry.directory not in self._clearing]
+        directories = {entry.directory for entry in clears}
+        self._clearing |= directories
+
+        def done(result: dict[str, Any]) -> None:
+            self._clearing -= directories
+            self._answer(MountReleased, effect.resource, result)
+
+        work = partial(mount_helper.release, effect._replace(clears=clears), spared)
+        self._run(work, done, partial(self._on_progress, effect))
 
     def _on_progress(self, effect: ReleaseMount, progress: list[str] | str) -> None:
         if isinstance(progress, str):

@@ -1,8 +1,16 @@
 """The guard unmounts the foreign mounts that hold its disk. The real guard runs in a sandbox."""
 
+import sys
+
 import pytest
 
+from aisexec_guard.core.effects import ReleaseMount
+from aisexec_guard.core.mount_clearing import CLEARED_MOUNTS_MAX, Clearing
+from aisexec_guard.core.mount_table import Entry
+from aisexec_guard.core.mount_tree import MountTree
+from aisexec_guard.core.mounts import EVICTION_TIME
 from aisexec_guard.core.unit_names import mount_unit
+from aisexec_guard.kernel.mounts import Mounts
 from aisexec_guard.protocol import KILL_UNIT, Busy, Ended, MountsProbed, ProbeMounts, Ran, Run, Stop
 from tests.conftest import variant
 from tests.harness.shared.unit.guard import EACH_RELEASE, STEP, mount, release, stop, stopped
@@ -13,6 +21,7 @@ from tests.unit.guard.kernels import NEVER, Scripted
 
 PLACE = Scripted.place
 OTHER = Scripted.other
+LATER = "second=files"
 BOTH_IN_CI = pytest.mark.parametrize("machine", ["fake", variant("real", tier="ci")], indirect=True)
 REAL = pytest.mark.parametrize("machine", [variant("real")], indirect=True)
 
@@ -30,8 +39,8 @@ def logged(machine):
     return [line.removeprefix(prefix) for line in machine.guard.notices if line.startswith(prefix)]
 
 
-def busy(machine, timeout=NEVER):
-    machine.guard.request(Stop, STEP, timeout)
+def busy(machine, timeout=NEVER, step=STEP):
+    machine.guard.request(Stop, step, timeout)
     return machine.guard.expect(Busy).reason
 
 
@@ -113,13 +122,37 @@ def test_mount_of_another_step_stays(machine, holder):
     assert logged(machine) == []
 
 
-def test_mount_in_a_step_that_does_not_release_the_disk_is_warned_of(machine):
+@pytest.mark.parametrize("options", ["", "bind"])
+def test_later_step_on_the_disk_clears_only_its_own_mount(machine, options):
     acquire(machine)
-    assert mount(machine, machine.disk, OTHER, step="second=files") == ""
-    assert warning(machine, "second=files") == warning(machine, step="second=files") == ""
+    machine.mount("tmpfs", f"{PLACE}/b")
+    assert mount(machine, PLACE if options else machine.disk, OTHER, options=options, step=LATER) == ""
     machine.mount("tmpfs", f"{OTHER}/a")
-    assert warning(machine, "second=files") == f"{OTHER}/a is mounted in {OTHER}: unmount it"
-    machine.unmount(f"{OTHER}/a")
+    assert warning(machine, LATER) == warning(machine, step=LATER) == ""
+    assert stop(machine, NEVER, LATER) == ""
+    machine.has(mounts=[".", "b"], is_disk_busy=True)
+    assert stop(machine, NEVER) == ""
+
+
+def test_rbind_in_a_bind_step_stays_and_is_warned_of(machine):
+    machine.mount("tmpfs", "/mnt")
+    machine.mount("tmpfs", "/mnt/b")
+    acquire(machine)
+    assert mount(machine, PLACE, OTHER, options="bind", step=LATER) == ""
+    machine.rbind("/mnt", f"{OTHER}/a")
+    assert warning(machine, LATER).endswith(f"propagate to /mnt/b: run mount --make-rslave {OTHER}/a")
+    assert busy(machine, step=LATER) == f"{OTHER}/a is mounted in {OTHER}"
+    machine.stop_propagation(f"{OTHER}/a")
+    assert stopped(machine) == stop(machine, NEVER) == ""
+    assert "/mnt/b" in machine.mount_points()
+
+
+def test_bind_step_clears_nothing_on_the_disk_of_another_service():
+    machine = FakeDisks()
+    acquire(machine)
+    assert mount(machine, PLACE, OTHER, options="bind", step="bind=web") == ""
+    machine.mount("tmpfs", f"{OTHER}/a")
+    assert busy(machine, step="bind=web") == f"{OTHER}/a is mounted in {OTHER}"
 
 
 def test_bind_mount_stays_after_an_unmount_by_hand(machine):
@@ -132,7 +165,8 @@ def test_bind_mount_stays_after_an_unmount_by_hand(machine):
     assert stopped(machine) == ""
 
 
-def test_bind_mount_is_unmounted_after_systemd_has_stopped_the_mount_unit():
+@pytest.mark.parametrize("is_late", [False, True])
+def test_bind_mount_is_unmounted_only_just_after_the_mount_unit_has_stopped(is_late):
     machine = FakeDisks()
     unit = mount_unit(PLACE)
     machine.install_unit(unit, "without processes")
@@ -140,8 +174,9 @@ def test_bind_mount_is_unmounted_after_systemd_has_stopped_the_mount_unit():
     machine.kernel.mounts.mount(machine.disk, PLACE, STEP)
     machine.mount(PLACE, OTHER, is_bind=True)
     machine.unmount(PLACE)
-    assert stop(machine) == ""
-    machine.has()
+    machine.sleep(EVICTION_TIME + 1 if is_late else 0)
+    assert stop(machine) == (f"{machine.disk} is also mounted on {OTHER}" if is_late else "")
+    machine.has(is_disk_busy=is_late)
 
 
 SHARED = "mount --make-rshared /; mkdir -p /dev/pts; mount -t tmpfs none /dev/pts"
@@ -150,6 +185,8 @@ LAYOUTS = {
     "hidden copy": ("mount --bind /srv /srv", ""),
     "copy in a chroot": ("mount --rbind /srv /mnt", ""),
     "tmpfs on a bound directory": ("", f"mount --bind a {OTHER}; mount -t tmpfs none a"),
+    "cover of a bind mount": ("", f"mount --bind a {OTHER}; mount -t tmpfs none {OTHER}"),
+    "bind on a file system": (f"mount -t tmpfs none {OTHER}", f"mount --bind a {OTHER}"),
     "stack": ("", "mkdir -p a/b; mount -t tmpfs none a/b; mount -t tmpfs none a; mount -t tmpfs none a"),
     "bound file": ("", "touch file /mnt/file; mount --bind file /mnt/file"),
     "bind within the disk": ("", "mount --bind a a"),
@@ -189,3 +226,101 @@ def test_unmount_that_would_reach_a_slave_or_another_namespace_is_not_made(machi
     assert {f"{OTHER}/b", f"{PLACE}/a/b"} < machine.mount_points()
     machine.stop_propagation(f"{PLACE}/a")
     assert stopped(machine) == ""
+
+
+@REAL
+def test_bind_step_clears_a_mount_that_has_propagated_into_the_disk(machine):
+    machine.call("sh", "-ec", SHARED)
+    acquire(machine)
+    machine.call("mkdir", "-p", f"{PLACE}/a")
+    assert mount(machine, f"{PLACE}/a", OTHER, options="bind", step=LATER) == ""
+    machine.mount("tmpfs", f"{OTHER}/m")
+    machine.has(mounts=[".", "a/m"], is_disk_busy=True)
+    assert warning(machine, LATER) == ""
+    assert stop(machine, NEVER, LATER) == stop(machine, NEVER) == ""
+
+
+@REAL
+def test_program_that_has_replaced_a_bind_mount_is_named(machine):
+    machine.call("sh", "-ec", SHARED)
+    acquire(machine)
+    machine.mount(PLACE, OTHER, is_bind=True)
+    protect_home = "sh", "-ec", 'umount $0; mount -t tmpfs -o ro none $0; exec "$@"', OTHER
+    program = machine._user("program", "unshare", "--mount", "--propagation=slave", *protect_home)
+    assert busy(machine).endswith(f"to {OTHER} in the mount namespace of {program}: stop that program")
+    machine.kill("program")
+    assert stopped(machine) == ""
+
+
+OVERTAKEN = """
+import itertools, sys
+from aisexec_guard.kernel import mount_clearing
+real, calls = mount_clearing.umount2, itertools.count(1)
+def overtaken(path, flags):
+    if next(calls) == int(sys.argv[2]):
+        real(path, 0)
+    real(path, flags)
+mount_clearing.umount2 = overtaken
+stack = [one for one in mount_clearing.mount_table() if one.directory == sys.argv[1]]
+(bind,) = (one for one in stack if one.type != "tmpfs")
+print(mount_clearing.clear([bind], bind.identity, print))
+"""
+"""Clears the bind mount on a directory, which disappears just before the given call of umount2(2)."""
+
+
+@REAL
+def test_file_system_beneath_survives_if_another_program_unmounts_the_bind_mount_first(machine):
+    machine.mount("tmpfs", OTHER)
+    acquire(machine)
+    for call in "121":
+        machine.mount(PLACE, OTHER, is_bind=True)
+        said = machine.call(sys.executable, "-c", OVERTAKEN, OTHER, call)
+        assert OTHER in machine.mount_points()
+        assert "cannot be unmounted" in said
+    assert stop(machine, NEVER) == ""
+
+
+ROOT = Entry(1, 0, "8:1", "/", "/", "/dev/sda1")
+DISK = Entry(2, 1, "8:16", "/", "/srv", "/dev/sdb")
+
+
+def test_only_one_helper_at_a_time_clears_a_directory(monkeypatch):
+    helpers = []
+    monkeypatch.setattr(Mounts, "_run", lambda self, work, done, report: helpers.append((work.args[0], done)))
+    monkeypatch.setattr(Mounts, "table", lambda self: [])
+    mounts = Mounts(None, lambda event: None, {})
+    bind = DISK._replace(mount_id=3, directory=OTHER)
+
+    def start_helper():
+        mounts.release(ReleaseMount(1, DISK.identity, evicts=False, clears=[bind]), set())
+        return helpers[-1][1]
+
+    end_first = start_helper()
+    end_second = start_helper()
+    end_second({})
+    start_helper()
+    end_first({})
+    start_helper()
+    assert [effect.clears for effect, _ in helpers] == [[bind], [], [], [bind]]
+
+
+def test_work_for_shared_chroots_is_linear(monkeypatch):
+    table = [ROOT, DISK]
+    for root in ("", *(f"/srv/{number}" for number in range(100))):
+        dev = Entry(len(table) + 1, 2 if root else 1, "0:5", "/", f"{root}/dev", "udev", peer_group=1)
+        table += dev, Entry(dev.mount_id + 1, dev.mount_id, "0:6", "/", f"{root}/dev/pts", "devpts")
+    visited = []
+    senders = MountTree._senders
+    monkeypatch.setattr(MountTree, "_senders", lambda tree, one: visited.append(one) or senders(tree, one))
+    assert "would propagate to /dev/pts" in Clearing(table, DISK.device, DISK, [], []).obstacle()
+    assert len(visited) < len(table)
+
+
+def test_nothing_is_cleared_above_the_limit():
+    def clearing(count):
+        inside = [Entry(one, 2, f"0:{one}", "/", f"/srv/{one}", "tmpfs") for one in range(3, count + 3)]
+        return Clearing([ROOT, DISK, *inside], DISK.device, DISK, [], [])
+
+    assert len(clearing(CLEARED_MOUNTS_MAX).unmounts()) == CLEARED_MOUNTS_MAX
+    assert clearing(CLEARED_MOUNTS_MAX + 1).unmounts() == []
+    assert f"more than {CLEARED_MOUNTS_MAX} other mounts" in clearing(CLEARED_MOUNTS_MAX + 1).obstacle()
