@@ -2,7 +2,7 @@
 
 from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.operations.logbook import Fenced
-from tests.sim.pairs.planned.cluster import APP, BASE, DB
+from tests.sim.pairs.planned.cluster import ALL, APP, BASE, DB
 
 
 def no_write_is_lost(cluster):
@@ -34,7 +34,7 @@ def differences(cluster):
     usable = [node for node in cluster.nodes if node not in intent.standby]
     for service in () if intent.maintenance else cluster.services:
         hosts = cluster.hosts(service)
-        if not usable or intent.stopped & {service, BASE}:
+        if not usable or intent.stopped & {service, BASE, ALL}:
             if hosts or (service == DB and cluster.database.followers):
                 yield f"{service} has not stopped"
         elif not hosts:

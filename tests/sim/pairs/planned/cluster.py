@@ -17,6 +17,7 @@ APP = "one"
 BASE = "two"
 """The safety checkers know that services with these two names may run on only one node."""
 DB = "sql"
+ALL = "--all"
 SERVICES = {Setup.UNIT: (APP,), Setup.DATABASE: (DB,), Setup.DEPENDENT: (DB, BASE)}
 
 
@@ -25,6 +26,7 @@ class Intent:
     """What the commands that the cluster has accepted ask for."""
 
     stopped: set = field(default_factory=set)
+    """The stopped services, and ALL, which only `service start --all` undoes."""
     changed: set = field(default_factory=set)
     """The services that have their second definition."""
     standby: set = field(default_factory=set)

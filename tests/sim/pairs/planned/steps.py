@@ -8,9 +8,10 @@ wait, so that two steps can overlap.
 from functools import partial
 
 from aisexec.config.types.options import AMF_CONF
+from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.boots import boot
 from tests.sim.pairs.events import RESTART_TIME
-from tests.sim.pairs.planned.cluster import DB
+from tests.sim.pairs.planned.cluster import ALL, DB
 from tests.sim.pairs.planned.table import Step
 
 BOOT_TIMES = (5.0, 25.0)
@@ -26,7 +27,7 @@ def stop(cluster, random):
 
 
 def start(cluster, random):
-    service = random.choice(sorted(cluster.intent.stopped) or cluster.services)
+    service = random.choice(sorted(cluster.intent.stopped - {ALL}) or cluster.services)
     set_stopped(cluster, service, False)
 
 
@@ -77,16 +78,18 @@ def cluster_restart(cluster, random):
     while cluster.intent.maintenance or cluster.away or not _shows_all_stopped(cluster):
         yield from _until(lambda: not cluster.away)
         _end_maintenance(cluster)
-        if cluster.intent.stopped != set(cluster.services):
-            set_stopped(cluster, "--all", True)
+        if ALL not in cluster.intent.stopped:
+            set_stopped(cluster, ALL, True)
         yield from _sleep(cluster, 2.0)
+    if cluster.activity or cluster.database.followers or any(map(cluster.hosts, cluster.services)):
+        cluster.misplacements.append(f"at {cluster.site.now:.0f} s the status calls running services stopped")
     nodes = random.sample(cluster.nodes, len(cluster.nodes))
     for node in nodes:
         yield from _shut_down(cluster, node)
         yield from _sleep(cluster, random.choice((0.0, random.uniform(0.0, SHUTDOWN_SPREAD))))
     yield from _until(lambda: not cluster.site.running)
     yield from _boot(cluster, nodes, random)
-    while not set_stopped(cluster, "--all", False):
+    while not set_stopped(cluster, ALL, False):
         _end_maintenance(cluster)
         yield from _sleep(cluster, 2.0)
 
@@ -103,12 +106,11 @@ def set_stopped(cluster, service, is_stopped):
     if not _command(cluster, "service", "stop" if is_stopped else "start", service):
         return False
     intent = cluster.intent
-    services = set(cluster.services) if service == "--all" else {service}
     if is_stopped:
-        intent.stopped |= services
+        intent.stopped.add(service)
         intent.targets.clear()
     else:
-        intent.stopped -= services
+        intent.stopped.discard(service)
     return True
 
 
@@ -152,9 +154,9 @@ def _apply(cluster, changed):
 
 
 def _shows_all_stopped(cluster):
-    if cluster.intent.stopped != set(cluster.services) or not all(node.serving for node in cluster.nodes):
+    if ALL not in cluster.intent.stopped or not all(node.serving for node in cluster.nodes):
         return False
-    return all(one.state.value == "stopped" and not one.in_transition for one in cluster.health().services)
+    return all(service.state is Health.STOPPED for service in cluster.health().services)
 
 
 def _forget_node(intent, node):
@@ -195,6 +197,8 @@ def _boot(cluster, nodes, random):
 
 def note_fault(cluster):
     """Note if the steps take quorum from a running service, or reboot its node in maintenance."""
+    if Step.CLUSTER_RESTART in (cluster.pair.first, cluster.pair.second):
+        return  # that procedure stops all services first
     down = [node for node in cluster.away if not node.up]
     for node, kernel in cluster.kernels.items():
         has_replica = node.nodeid in cluster.database.followers or node in cluster.hosts(DB)

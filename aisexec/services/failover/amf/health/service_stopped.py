@@ -27,11 +27,14 @@ def on_purpose(service: ServiceFacts) -> Verdict | None:
         advice = switch_on(table, dependency, dependency.label, f"to start {dependency.label}")
     else:
         return None
-    if not service.holders:
+    # Replicas stop after their primary, and an operator who reads "stopped" may shut their nodes down.
+    replicas = [unit for unit in service.present if unit.replica and unit.number in service.assignments]
+    running = service.holders or replicas
+    if not running:
         return Verdict(Health.STOPPED, reason, advice)
-    reason = f"{reason} It has not yet stopped on {list_units(service.holders)}."
+    reason = f"{reason} It has not yet stopped on {list_units(running)}."
     # A node in maintenance stops nothing, so waiting would not help.
-    in_maintenance = (unit.nodeid for unit in service.holders if table.is_in_maintenance(unit.nodeid))
+    in_maintenance = (unit.nodeid for unit in running if table.is_in_maintenance(unit.nodeid))
     if nodeid := next(in_maintenance, None):
         return Verdict(Health.DEGRADED, reason, end_maintenance(service.view, nodeid))
     return Verdict(Health.DEGRADED, reason, WAIT, in_transition=True)
