@@ -15,6 +15,7 @@ SIMULATION_CPU_SECONDS = 600
 
 PAIRS = (
     "tests/sim/test_pairs.py::test_every_event_while_a_defect_lasts",
+    "tests/sim/test_planned_pairs.py::test_every_pair_of_planned_steps",
     "tests/sim/test_durable_sequence.py",
     "tests/sim/test_replica_sequence.py",
 )
