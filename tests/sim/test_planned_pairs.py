@@ -29,6 +29,7 @@ SAMPLE = (
     "unit-move-apply-during-4",
     "unit-start-daemon_restart-during-4",
     "unit-maintenance-cluster_restart-during-4",
+    "unit-restart-maintenance-during-4",
     "unit-apply-restart-during-4",
     "unit-daemon_restart-move-during-4",
     "database-apply-move-during-4",

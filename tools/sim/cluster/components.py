@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Set
 from typing import Final, Protocol
 
+from aisexec.services.failover.amf.drivers.planned_stop import STOPPING_KEY
 from aisexec_guard.core.addresses import Address
 from aisexec_guard.core.events import Disconnected
 from aisexec_guard.core.guard import Mode
@@ -169,7 +170,8 @@ class Components:
 
     def on_request(self, request: object) -> None:
         """Note when a service's stop begins. That may be with notifying the other replicas."""
-        if isinstance(request, (Stop, RemoveAddress, Unmount)) or (type(request) is Keep and not request.key):
+        is_given_up = type(request) is Keep and request.key in ("", STOPPING_KEY)
+        if isinstance(request, (Stop, RemoveAddress, Unmount)) or is_given_up:
             self._ending_since.setdefault(service_of(request.component), self._node.world.now)
         elif type(request) in (Start, AddAddress, Mount) or (type(request) is Run and request.keeps):
             for name in (request.component, service_of(request.component)):  # type: ignore[attr-defined]
