@@ -97,6 +97,26 @@ def with_starting_replica(seconds=SLOW):
 # Shutdowns.
 
 
+@pytest.mark.parametrize("moment", ["synchronisation", "start of the guard"])
+def test_shutdown_just_after_a_join_is_announced(moment):
+    cluster = Slow(service("base", "alpha beta gamma"), nodes=3)
+    beta, gamma = cluster.node("beta"), cluster.node("gamma")
+    gamma.leave()
+    cluster.seconds_until_exit("gamma")
+    cluster.pass_time(1)
+    gamma.start()
+    if moment == "synchronisation":
+        assert cluster.wait(lambda: beta.executive.sync.running, 5)
+        name = "beta"
+    else:
+        assert cluster.wait(lambda: gamma.serving, 5)
+        name = "gamma"
+    cluster.node(name).leave()
+    assert cluster.seconds_until_exit(name) < 1
+    cluster.assert_no_harm()
+    assert cluster.reason(name, at="alpha") == "It has left cleanly."
+
+
 def test_shutdown_waits_for_the_start_of_a_replica():
     cluster, primary, replica = with_starting_replica()
     cluster.node(replica).leave()

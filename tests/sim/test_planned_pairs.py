@@ -30,6 +30,8 @@ SAMPLE = (
     "unit-start-daemon_restart-during-4",
     "unit-maintenance-cluster_restart-during-4",
     "unit-restart-maintenance-during-4",
+    "unit-move-daemon_restart-during-4",
+    "unit-cluster_restart-reboot-during-4",
     "unit-apply-restart-during-4",
     "unit-daemon_restart-move-during-4",
     "database-apply-move-during-4",

@@ -12,14 +12,23 @@ from typing import Final
 from aisexec.services.failover.amf.cluster.handover import Handover
 from aisexec.services.failover.amf.cluster.node_reports import NodeReports
 from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.runner.inventory import State
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.runner.unit_tasks import DEPENDENCY_POLL_INTERVAL
+from aisexec.services.failover.amf.table.demotions import awaits_predecessor
+from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec.totem.types import LOG_NOTICE
 
 RESUME_TIME: Final = 2 * DEPENDENCY_POLL_INTERVAL
 """The seconds within which a unit continues its task after the units that it waits for have stopped."""
+
+TAKEOVER_TIME: Final = 2.0
+"""The seconds that a unit gets to begin its start or promotion, which the ring may have to record first."""
+
+ANNOUNCE_TIMEOUT: Final = 5.0
+"""The seconds that an idle daemon waits for its ring or its guard, so that it can announce its shutdown."""
 
 
 class ExitWaits:
@@ -35,6 +44,12 @@ class ExitWaits:
         self._node_reports = node_reports
         self._worked_at = -inf
         self._asked_at = inf
+        self._announce_deadline = inf
+
+    def may_wait_to_announce(self) -> bool:
+        """Return True for ANNOUNCE_TIMEOUT from the first call."""
+        self._announce_deadline = min(self._announce_deadline, self._context.now + ANNOUNCE_TIMEOUT)
+        return self._context.now < self._announce_deadline
 
     def last_progress(self) -> float:
         """Return when a shutdown has last waited for an action, or -inf after a failure."""
@@ -54,14 +69,29 @@ class ExitWaits:
         now = self._context.now
         self._asked_at = min(self._asked_at, now)
         units = [unit for unit in self._local.occupied if unit.failed_at < self._asked_at]
-        acting = next(filter(_is_acting, units), None)
+        acting = next(filter(_is_acting, units), None) or self._target_of_move()
         if acting is not None or now == self._asked_at:
             self._worked_at = now
         if acting is not None and not self._status.is_exit_delayed:
             self._status.is_exit_delayed = True
             self._context.log(LOG_NOTICE, f"Shutdown waits for a running action of {acting.group.label}")
         may_resume = now < self._worked_at + RESUME_TIME and any(unit.env.waiter.awaited for unit in units)
-        return acting is not None or may_resume
+        may_take_over = now < self._worked_at + TAKEOVER_TIME and self._has_pending_role
+        return acting is not None or may_resume or may_take_over
+
+    @property
+    def _has_pending_role(self) -> bool:
+        """True if a local unit has been made active, and has yet to confirm that."""
+        units = self._local.neighbours.units.values()
+        return any(has.role is ACTIVE and not has.done for unit in units for has in unit.assignments.values())
+
+    def _target_of_move(self) -> LocalUnit | None:
+        """Return a unit that takes over when a stop has ended. Its service would otherwise go elsewhere."""
+        table = self._status.table
+        if self._local.host.mode is not Mode.RUN or table.maintenance:
+            return None
+        units = (unit for unit in self._local.neighbours.units.values() if unit.failed_at < self._asked_at)
+        return next((unit for unit in units if awaits_predecessor(table, unit.config)), None)
 
     @property
     def _has_failed(self) -> bool:

@@ -492,8 +492,13 @@ class Supervisor:
     def is_stopping(self) -> bool:
         """True during shutdown while services still run, or while `NodeLeaving` is still to be delivered.
 
-        The daemon waits for that message only while the ring is synchronised.
+        That message needs a synchronised ring and the guard's report. The daemon waits briefly for those,
+        because the members would take a node that leaves without it for lost, and fence it.
         """
         status = self._status
         is_unfinished = status.is_leaving and status.lifecycle is not Lifecycle.LEFT
-        return is_unfinished and (self._local.is_busy or status.synchronised)
+        if is_unfinished and (self._local.is_busy or status.synchronised):
+            return True
+        is_unannounced = is_unfinished or status.lifecycle is Lifecycle.STARTING_STOP_DEFERRED
+        is_awaited = self._takeover.ledger.has_provider and len(self._context.members) > 1
+        return is_unannounced and is_awaited and self.exit_waits.may_wait_to_announce()

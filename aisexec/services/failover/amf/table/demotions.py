@@ -52,6 +52,19 @@ def awaited_primary(table: Table, replica: Unit) -> Unit | None:
     return None
 
 
+def awaits_predecessor(table: Table, unit: Unit) -> bool:
+    """Return True if a unit is planned to become active once another one has ended its orderly stop."""
+    for instance in table.cluster.groups[unit.group].instances:
+        plan = table.plan[instance]
+        if plan.get(unit.number) is not ACTIVE:
+            continue
+        for number, assignment in table.assignments[instance].items():
+            is_leaving = assignment.may_be_active and plan.get(number) is not ACTIVE
+            if is_leaving and not _is_blocked(table, table.cluster.units[number]):
+                return True
+    return False
+
+
 def _is_blocked(table: Table, unit: Unit) -> bool:
     """Return True if no timeout limits a unit's stop, or that of a service that has to stop before it."""
     if not table.hosts(unit) <= table.present or table.is_stalled(unit):
