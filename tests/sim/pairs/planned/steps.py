@@ -183,6 +183,7 @@ def _take_away(cluster, node, step):
 def _shut_down(cluster, node):
     yield from _take_away(cluster, node, Step.REBOOT)
     _forget_node(cluster.intent, node)
+    note_fault(cluster)  # in maintenance, the daemon exits at once
     cluster.site.do(node.leave)
 
 
