@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from aisexec.config.types.cluster import Component
-from aisexec.config.types.disks import pool_of, source_of
+from aisexec.config.types.disks import mount_unit_of, pool_of, source_of
+from aisexec.host.kernel_tables import disks_of_unit
 from aisexec.journal.steps import Stored
 from aisexec.services.base.machine import DiskProbe, NoMachine, Watchdog, Writes
 from aisexec_guard.core.mount_table import Entry
@@ -44,7 +45,12 @@ class SimulatedMachine(NoMachine):
         self.watchdog: Watchdog | None = None
 
     def mounts_of(self, steps: Sequence[Component]) -> list[list[Entry]]:
-        return [self.kernel.mounts.entries_of(source_of(step).device, pool_of(step)) for step in steps]
+        return [self._mounts_of(step) for step in steps]
+
+    def _mounts_of(self, step: Component) -> list[Entry]:
+        if unit := mount_unit_of(step):
+            return disks_of_unit(unit, self.kernel.mounts.table)
+        return self.kernel.mounts.entries_of(source_of(step).device, pool_of(step))
 
     def interfaces_with(self, addresses: Collection[str]) -> list[tuple[str, tuple[str, ...]]]:
         return [(address, (name,)) for address, name in self.kernel.network.listed() if address in addresses]

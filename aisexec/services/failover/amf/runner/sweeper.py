@@ -9,7 +9,7 @@ from itertools import islice
 from typing import Any, Final
 
 from aisexec.config.types.cluster import DEFAULT_TIMES, Kind
-from aisexec.config.types.disks import has_exclusive_disk, is_disk
+from aisexec.config.types.disks import has_exclusive_disk, may_be_disk
 from aisexec.config.types.stop_time import command_timeout
 from aisexec.services.base.programs import Busy, Ran, describe_failure
 from aisexec.services.failover.amf.drivers.dispatcher import Task, Waiter
@@ -25,6 +25,7 @@ from aisexec.services.failover.amf.messages import ForeignCopy
 from aisexec.services.failover.amf.names import resource_name, service_of, short_name
 from aisexec.services.failover.amf.runner.inventory import Input, Origin, Record, State
 from aisexec.services.failover.amf.runner.lookups import Found, find_addresses, find_disks
+from aisexec.services.failover.amf.runner.mount_watch import MountWatch
 from aisexec.services.failover.amf.runner.prober import (
     UNITS_PER_QUERY,
     Finding,
@@ -67,6 +68,7 @@ class Sweeper:
         self._due_lookups: dict[Record, None] = {}
         self._copies: dict[Record, str] = {}
         """The disks and addresses that their last lookup has found, each with a description."""
+        self._watch = MountWatch(host, self._inventory, self._should_be_absent)
         self._unclear: set[Record] = set()
         """The boot strays whose agent has failed its probe."""
         self._open_probes = 0
@@ -84,23 +86,25 @@ class Sweeper:
         """Return the groups whose first probe is unfinished, and those with a stray for an operator."""
         records = self._inventory.unowned
         count = self._inventory.count
-        if not records:
+        if not (records or self._watch.copies):
             return (), ()
+        found = {self._unit(one).config.group for one in self._watch.copies if not self._may_unmount(one)}
         # Boot strays, and the probes before a start, are not reported. Avoid a scan if there are no others.
         if len(records) == count(Origin.BOOT_STRAY, *State) + count(Origin.LATE_STRAY, State.UNCHECKED):
-            return (), ()
+            return (), tuple(sorted(found))
         early = (record for record in records if record.origin is Origin.EARLY_STRAY)
         unchecked = {self._unit(record).config.group for record in early}
-        found = {self._unit(record).config.group for record in records if self._needs_operator(record)}
+        found |= {self._unit(record).config.group for record in records if self._needs_operator(record)}
         return tuple(sorted(unchecked)), tuple(sorted(found))
 
     def copies(self) -> list[ForeignCopy]:
         """Return the disks and addresses that this node has outside cluster control, with the disks first."""
         copies = []
-        for record in filter(self._inventory.unowned.__contains__, self._copies):
+        strays = {record: text for record, text in self._copies.items() if record in self._inventory.unowned}
+        for record, text in (strays | self._watch.copies).items():
             step = record.component
             is_leaving = self._may_unmount(record) and record.state is not State.STUCK
-            copies.append(ForeignCopy(is_disk(step), is_leaving, service_of(step.name), self._copies[record]))
+            copies.append(ForeignCopy(may_be_disk(step), is_leaving, service_of(step.name), text))
         return sorted(copies, key=lambda copy: not copy.is_disk)
 
     def _needs_operator(self, record: Record) -> bool:
@@ -124,6 +128,7 @@ class Sweeper:
             if record.origin is Origin.BOOT_STRAY and record.configured is not None:
                 self._inventory.redefine(record, record.configured)
         self._copies = {record: text for record, text in self._copies.items() if record.configured}
+        self._watch.request()
         if not self._round and self._probed(by_lookup=False):
             self._round = self._host.dispatcher.call_later(self._on_round, PROBE_INTERVAL)
         if not self._lookup_round and self._probed(by_lookup=True):
@@ -177,6 +182,7 @@ class Sweeper:
 
     def look_up_all(self) -> None:
         """Have the next sweep look for all disks and addresses that this node should not have."""
+        self._watch.request()
         for record in self._probed(by_lookup=True):
             if record.state is State.STOPPED:
                 self._enqueue(record)
@@ -230,6 +236,7 @@ class Sweeper:
         self._follow_inventory()
         if not self._host.has_guard_report:
             return
+        self._watch.update()
         if self._due_lookups:
             self._look_up()
         if self._urgent:
@@ -415,10 +422,11 @@ class Sweeper:
             is_watched = self._should_be_stopped(record)
         else:  # a second mount destroys files in maintenance, too
             group = self._unit(record).group
-            is_watched = is_disk(step) and has_exclusive_disk(self._host.table.cluster, group)
+            is_watched = may_be_disk(step) and has_exclusive_disk(self._host.table.cluster, group)
         # A leftover whose definition is lost may hold the same thing under another name.
         unknown = (other.key for other in self._inventory.leftovers if other.remembered)
-        return is_watched and (record in self._copies or not any(map(record.key.may_be, unknown)))
+        is_known = record in self._copies or record in self._watch.copies
+        return is_watched and (is_known or not any(map(record.key.may_be, unknown)))
 
     def _may_unmount(self, record: Record) -> bool:
         return record.origin is Origin.EARLY_STRAY and not self._unit(record).may_be_run_by_hand
@@ -497,5 +505,7 @@ class Sweeper:
 
     def _on_stop_ended(self, record: Record, *, has_failed: bool) -> None:
         self._inventory.apply(record, Input.STOP_FAILED if has_failed else Input.GONE)
+        if record in self._watch.copies:
+            self._watch.request()
         if has_failed:
             self._retry(record)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from aisexec.config.types.cluster import Component, Kind
-from aisexec.config.types.disks import is_disk
+from aisexec.config.types.disks import may_be_disk
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import Wait, WaitReason
 from aisexec.services.failover.amf.names import service_label, service_of, short_name
@@ -101,7 +101,7 @@ def may_start(unit: LocalUnit, step: Component) -> Wait | None:
     if step.name in unit.held:  # a restart in place takes nothing from another node, unless by a mount
         if unit.records.configured[step.name].state is not State.STOPPED and (wait := for_stray(unit, step)):
             return wait
-        return _for_foreign_mount(unit, step) if is_disk(step) else None
+        return _for_foreign_mount(unit, step) if may_be_disk(step) else None
     wait = (
         _for_leftover(unit, unit.neighbours.inventory.orphans.get(service_of(step.name), ()))
         or _for_resource(unit, step, is_active=not (step.standby or step.aware))
@@ -127,7 +127,7 @@ def _for_resource(unit: LocalUnit, step: Component, *, is_active: bool) -> Wait 
         return disk
     # A service that runs already may still start the steps that mount nothing.
     wait = _for_foreign_mount(unit, step) if is_active else None
-    if wait and (step.kind is Kind.MOUNT or not unit.is_active):
+    if wait and (step.kind is Kind.MOUNT or may_be_disk(step) or not unit.is_active):
         return wait
     is_exclusive = is_active and has_single_active(unit.group)
     return unit.neighbours.outlook.wait_for(Use.of(step), unit.config.group, is_exclusive=is_exclusive)
@@ -137,7 +137,7 @@ def _for_foreign_mount(unit: LocalUnit, step: Component) -> Wait | None:
     """Return a wait if a node has mounted one of the service's disks outside cluster control, or may have."""
     if mounted_on := unit.neighbours.outlook.node_with_disk_of(service_of(step.name)):
         return Wait(WaitReason.STUCK_STRAY, mounted_on, unit.group.label)
-    if step.kind is Kind.MOUNT and is_disk(step) and unit.neighbours.has_maintenance_just_ended():
+    if may_be_disk(step) and unit.neighbours.has_maintenance_just_ended():
         table = unit.env.host.table
         if others := (table.nodes_of(unit.group) & table.present) - {unit.config.nodeid}:
             return Wait(WaitReason.UNCHECKED, min(others), unit.group.label)

@@ -1,0 +1,102 @@
+"""Exclusive disks of agents and mount units that a node has mounted outside cluster control."""
+
+import pytest
+
+from aisexec.services.failover.amf.limits import LOOKUP_INTERVAL
+from aisexec_ipc.layouts.amf import Operation
+from tests.harness.failover import Failover
+
+AGENT = "agent = ocf:heartbeat:Filesystem device=/dev/sdb directory=/srv"
+UNIT = "unit = srv.mount"
+DISKS = [
+    (AGENT, "/dev/sdb", "ext4"),
+    ("agent = ocf:heartbeat:ZFS pool=tank", "tank/db", "zfs"),
+    (UNIT, "/dev/sdb", "ext4"),
+]
+NOTICE = LOOKUP_INTERVAL + 1
+
+
+def started(step):
+    cluster = Failover(f"service db {{\n {step}\n run = /bin/program\n}}\n").start()
+    assert cluster.runs("db", "alpha")
+    cluster.pass_time(1)
+    return cluster
+
+
+def kernel(cluster, name):
+    return cluster.node(name).guard.kernel
+
+
+def is_reported(cluster):
+    return "outside cluster control" in cluster.health("gamma").services[0].reason
+
+
+def stop_by_hand(cluster, step):
+    assert is_started(cluster, step)
+    alpha = kernel(cluster, "alpha")
+    if step == UNIT:
+        alpha.systemd.stop("srv.mount")
+    for name in list(alpha.workloads):
+        alpha.stop_workload(name, by_itself=True)
+
+
+def is_started(cluster, step):
+    kernels = [kernel(cluster, name) for name in ("alpha", "beta", "gamma")]
+    if step == UNIT:
+        return any(one.systemd.unit("srv.mount").state == "active" for one in kernels)
+    return any(one.workloads for one in kernels)
+
+
+@pytest.mark.parametrize(("step", "source", "kind"), DISKS)
+def test_disk_that_is_moved_in_maintenance_is_not_mounted_twice(step, source, kind):
+    cluster = started(step)
+    assert cluster.order(Operation.MAINTENANCE_ON, "db") == "OK"
+    stop_by_hand(cluster, step)
+    mounts = kernel(cluster, "beta").mounts
+    copy = mounts.mount(source, "/srv", kind=kind)
+    cluster.pass_time(0.1)
+    assert cluster.order(Operation.MAINTENANCE_OFF, "db") == "OK"
+    assert not cluster.wait(lambda: is_started(cluster, step), 2 * NOTICE)
+    assert is_reported(cluster)
+    cluster.node("beta").guard.restart("upgrade")
+    assert not cluster.wait(lambda: is_started(cluster, step), NOTICE)
+    assert mounts.unmount(copy)
+    assert cluster.wait(lambda: is_started(cluster, step), NOTICE)
+
+
+@pytest.mark.parametrize(("step", "source", "kind"), DISKS)
+def test_own_disk_is_no_copy_after_a_restart_or_a_move(step, source, kind):
+    cluster = started(step)
+    mounts = kernel(cluster, "alpha").mounts
+    own = mounts.mount(source, "/srv", kind=kind)
+    cluster.node("alpha").guard.restart("upgrade")
+    cluster.pass_time(2)
+    assert not is_reported(cluster)
+    cluster.pass_time(NOTICE)
+    assert not is_reported(cluster)
+    assert mounts.unmount(own)
+    assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
+    assert cluster.runs("db", "beta")
+    assert not is_reported(cluster)
+
+
+@pytest.mark.parametrize(
+    ("step", "source", "kind"),
+    [(AGENT, "/dev/sdb", "gfs2"), (UNIT, "/dev/sdb", "gfs2"), (UNIT, "nas:/srv", "nfs")],
+)
+def test_shared_file_system_is_no_copy(step, source, kind):
+    cluster = started(step)
+    kernel(cluster, "beta").mounts.mount(source, "/srv", kind=kind)
+    cluster.pass_time(NOTICE)
+    assert not is_reported(cluster)
+
+
+def test_mount_unit_that_starts_at_boot_is_stopped_without_a_report():
+    cluster = Failover(f"service db {{\n {UNIT}\n run = /bin/program\n}}\n")
+    beta = kernel(cluster, "beta")
+    beta.systemd.start_at_boot("srv.mount")
+    copy = beta.mounts.mount("/dev/sdb", "/srv")
+    beta.systemd.on_stopped = lambda unit: beta.mounts.unmount(copy)
+    assert cluster.start().runs("db", "alpha")
+    assert not copy.is_attached
+    assert not is_reported(cluster)
