@@ -7,7 +7,7 @@ import signal
 import subprocess
 import sys
 from abc import ABC, abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import IO
 
@@ -62,6 +62,8 @@ class Node(ABC):
         self.log = LogFile(directory / "log")
         self.configuration = directory / "corosync.conf"
         self.configuration.write_text(corosync_conf(settings, nodes, self.log.path, self.state_dir))
+        self.wrap: Callable[[list[str]], list[str]] = list
+        """Changes the daemon's command line, to run it under another program."""
         self.started_at = 0
         """The position in the log at which the current run starts."""
         self._process: subprocess.Popen[bytes] | None = None
@@ -104,7 +106,7 @@ class Node(ABC):
         self.started_at = self.log.mark()
         self._process = forking.start(
             self.host,
-            self.command(),
+            self.wrap(self.command()),
             run=self.run_dir,
             nodeid=self.nodeid,
             cwd=self.root,
