@@ -40,7 +40,7 @@ def measure(writer: Writer, clients: int, system: System, seconds: float) -> Fig
         write(bytes(SIZE))
         return write
 
-    writers = [Client(one % NODES + 1, partial(connect, f"client{one}"), _write) for one in range(clients)]
+    writers = [Client(n % NODES + 1, partial(connect, f"client{n}"), time_calls) for n in range(clients)]
     results, totals = together(system, writers, seconds)
     latencies = [latency for result in results for latency in result]
     figures = {"rate": len(latencies) / seconds, "median": statistics.median(latencies) * 1000}
@@ -53,13 +53,13 @@ def measure_gateway(clients: int, system: System, seconds: float) -> Figures:
         return measure(to_json_gateway, clients, served, seconds)
 
 
-def _write(write: Act, seconds: float) -> list[float]:
-    """Write for `seconds`, and return the latency of each write."""
+def time_calls(call: Act, seconds: float) -> list[float]:
+    """Repeat a call with random values for `seconds`, and return the latency of each."""
     found, now = [], time.perf_counter()
     end = now + seconds
     while now < end:
         before = now
-        write(os.urandom(SIZE))
+        call(os.urandom(SIZE))
         now = time.perf_counter()
         found.append(now - before)
     return found

@@ -25,6 +25,7 @@ SEALED = {BEFORE: "before-secauth", OURS: "aisexec-secauth"}
 """Names of the aisexec variants with `secauth: on`."""
 
 NODES = 3
+DEFAULT_TOKEN = 3000
 SENDER = 2
 """The sending node. Node 1 would have a slight advantage as the ring's representative."""
 OTHERS = (1, 3)
@@ -77,6 +78,7 @@ class Part(StrEnum):
     SECAUTH = "secauth"
     CURVE = "curve"
     LINK = "link"
+    LINES = "lines"
     DURABLE = "durable"
     STORE = "store"
     LIBRARY = "library"
@@ -213,7 +215,8 @@ QUICK = Effort(
     curve=(2, 4),
     curve_rounds=1,
     parts=frozenset(Part)
-    - {Part.CHECK, Part.SERVICES, Part.COPIES, Part.UNITS, Part.DEPLOYMENT, Part.SESSIONS, Part.PATRONI},
+    - {Part.CHECK, Part.SERVICES, Part.COPIES, Part.UNITS, Part.DEPLOYMENT, Part.SESSIONS, Part.PATRONI}
+    - {Part.LINES},
 )
 """A two-minute smoke test. Its figures are too noisy to use."""
 

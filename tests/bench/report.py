@@ -39,6 +39,7 @@ from tests.bench.rows import (
     durable_rows,
     floor_rows,
     knet_rows,
+    line_rows,
     rolling_rows,
     rows,
     sealed_rows,
@@ -120,6 +121,8 @@ def _details(measured: Measured, machine: Mapping[str, object]) -> list[str]:
         lines += ["## Virtual IPs compared with keepalived", "", *table(KEEPALIVED, OURS, found), ""]
     if found := list(durable_rows(measured)):
         lines += ["## Durable state compared with etcd", "", *table(ETCD, OURS, found), ""]
+    if found := list(line_rows(measured)):
+        lines += ["## Lines with delay or loss", "", *table("peer", OURS, found), ""]
     if found := list(fixed_cost_rows(measured)):
         lines += ["## CPU time compared with the previous release", "", *table(PREVIOUS, OURS, found), ""]
     if found := list(slowest_cluster_rows(measured)):
@@ -301,6 +304,7 @@ def write(directory: Path, measured: Measured, effort: Effort, described: Mappin
         "table": [stored(STOCK, OURS, row) for row in rows(measured)],
         "secauth": [stored("off", "on", row) for row in sealed_rows(measured)],
         "durable": [stored(ETCD, OURS, row) for row in durable_rows(measured)],
+        "lines": [stored("peer", OURS, row) for row in line_rows(measured)],
         "session_waits": [stored("few", "many", row) for row in session_wait_rows(measured)],
         "session_rates": [stored(PREVIOUS, OURS, row) for row in session_rate_rows(measured)],
         "units": [stored(PACEMAKER, OURS, row) for row in unit_rows(measured)],

@@ -69,7 +69,7 @@ class Ring:
         if encrypted:
             totem |= {"secauth": "on", "keyfile": make_key(directory)}
         settings = Settings(transport, totem, checkout=checkout)
-        network = Network(f"axb{os.getpid() % 10000}x{next(_serial)}", SUBNET)
+        self.network = network = Network(f"axb{os.getpid() % 10000}x{next(_serial)}", SUBNET)
         self._cluster = Cluster(("s" if kind == STOCK else "a") * nodes, directory, settings, network)
         self._members: dict[int, Member] = {}
         try:

@@ -21,6 +21,7 @@ from tests.bench import (
     floor,
     hot_standby,
     idle_patroni,
+    lines,
     services,
     systems,
     units,
@@ -31,6 +32,8 @@ from tests.bench.counts import Figures
 from tests.bench.plan import (
     BEFORE,
     BUSY_PROGRAMS,
+    DEFAULT_TOKEN,
+    ETCD,
     FAILOVER,
     FLOOR,
     HALF,
@@ -60,7 +63,6 @@ ATTEMPTS = 2
 """Number of attempts to form a ring."""
 THREE_NODES = (Part.ONE, Part.ALL, Part.LATENCY, Part.MEMORY, Part.FAILOVER)
 """Parts that share a ring."""
-DEFAULT_TOKEN = 3000
 IDLE_SECONDS = 20.0
 """Duration of the idle measurement. It is long because an idle node rarely uses a clock tick."""
 QUIET = ("share", "p90", "p999", "longest", "_wakeups")
@@ -125,6 +127,7 @@ class Bench:
             for kind in self._effort.kinds:
                 self._with_ring(self._three_nodes, {*THREE_NODES}, kind)
             self._floors()
+            self._lines()
             self._virtual_ips()
             self._services()
             self._copies()
@@ -226,6 +229,18 @@ class Bench:
                         self._note(kind, NODES, part, workload.name, 0, figures)
             except (AssertionError, BenchError, pytest.skip.Exception) as error:
                 self._problem(f"{kind}, {part}: {error}")
+
+    def _lines(self) -> None:
+        effort = self._effort
+        names = [name for name in lines.LINES if effort.selects(Part.LINES, name)]
+        peers = () if effort.alone else (STOCK, ETCD)
+        for kind in (*peers, *effort.versions) if names else ():
+            try:
+                with tempfile.TemporaryDirectory(prefix="aisexec-bench-", dir="/var/tmp") as directory:
+                    for name, figures in lines.measure(kind, names, effort, Path(directory)):
+                        self._note(kind, NODES, Part.LINES, name, 0, figures)
+            except (AssertionError, BenchError) as error:
+                self._problem(f"{kind}, {Part.LINES}: {error}")
 
     def _services(self) -> None:
         for kind in services.KINDS:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from aisexec_tools.bench.figures import Spread, ratio
 from aisexec_tools.bench.wire import Mode
-from tests.bench import copies, deployment, hot_standby, services, units
+from tests.bench import copies, deployment, hot_standby, lines, services, units
 from tests.bench.plan import (
     BEFORE,
     BUSY_PROGRAMS,
@@ -229,6 +229,20 @@ def durable_rows(measured: Measured) -> Iterator[Row]:
             if part in (Part.DURABLE, Part.STORE) and base is not None and ours is not None:
                 before = measured.spread(BEFORE, NODES, part, name, figure)
                 yield Row(name + detail, unit, base, ours, goal if part is Part.DURABLE else None, before)
+
+
+def line_rows(measured: Measured) -> Iterator[Row]:
+    """Yield the rows that compare multicasts with corosync and calls with etcd, on each line."""
+    usual = [(STOCK, lines.STREAM, "rate", "msg/s"), (STOCK, lines.MULTICAST, "remote_p50", "us, median")]
+    usual += [(ETCD, call, "rate", "calls/s") for call in lines.CALLS]
+    longest = [(STOCK, lines.MULTICAST, "remote_longest", "us, longest")]
+    longest.append((ETCD, "put", "longest", "ms, longest"))
+    for line in lines.LINES:
+        for peer, run, figure, unit in (*usual, *longest) if line == lines.LOSSY else usual:
+            key = NODES, Part.LINES, f"{line}, {run}", figure
+            base, ours, before = (measured.spread(kind, *key) for kind in (peer, OURS, BEFORE))
+            if base is not None and ours is not None:
+                yield Row(f"{line}, {run}, against {peer}", unit, base, ours, before=before)
 
 
 def check_rows(measured: Measured) -> Iterator[Row]:

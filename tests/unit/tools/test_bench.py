@@ -111,7 +111,7 @@ class TestWire:
 
 
 AMF_PARTS = (Part.SERVICES, Part.UNITS, Part.DEPLOYMENT, Part.SESSIONS, Part.ADDRESSES, Part.PATRONI)
-NO_RUNS = (*plan.PYTHON_PARTS, *AMF_PARTS, Part.COPIES, Part.FAILOVER, Part.IDLE, Part.MEMORY)
+NO_RUNS = (*plan.PYTHON_PARTS, *AMF_PARTS, Part.COPIES, Part.LINES, Part.FAILOVER, Part.IDLE, Part.MEMORY)
 
 
 @pytest.fixture(autouse=True, scope="module")
@@ -121,6 +121,7 @@ def no_others() -> Iterator[None]:
         patch.setattr(systems, "missing", lambda kind: "a real cluster")
         patch.setattr("tests.bench.services.KINDS", {})
         patch.setattr("tests.bench.copies.RUNS", [])
+        patch.setattr("tests.bench.lines.LINES", {})
         patch.setattr("tests.bench.rounds.MOVES", {})
         patch.setattr("tests.bench.rounds.Bench._deployment", lambda bench: None)
         patch.setattr("tests.bench.rounds.Bench._sessions", lambda bench: None)
