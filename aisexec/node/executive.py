@@ -641,6 +641,8 @@ class Executive(NodeState):
         self._behind_barrier.submit()
         self.totem.synchronised()
         self.core.widen(self.sync.all_run_aisexec)
+        if self.links is not None:
+            self.links.set_corosync_members(frozenset(self.core.memb) - self.sync.aisexec_members)
         if not self.ready and self._has_arrived():
             self._arrive()
         for service in self.services.values():

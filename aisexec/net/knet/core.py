@@ -18,6 +18,7 @@ from aisexec.net.knet.keys import Keys, Random, uses_pycryptodome
 from aisexec.net.knet.limits import PING_EVERY_FRAMES, UNREAD_MAX
 from aisexec.net.knet.link import Link
 from aisexec.net.knet.notes import Note
+from aisexec.net.knet.retransmission import KeptDatagrams, RetransmissionDetector, count_datagrams
 from aisexec.net.knet.settings import Compression, Crypto, KnetSettings
 from aisexec.net.knet.statistics import HandleStats, LinkStats
 from aisexec.net.knet.topology import Topology
@@ -95,6 +96,14 @@ class Core:
         self._outgoing = Outgoing(settings.nodeid)
         self._unicast: tuple[int, list[bytes]] = 0, []
         """The target and the frames of the last unicast, to recognise a retransmission."""
+        self._retransmissions = RetransmissionDetector(settings.nodeid)
+        self._retransmit_rounds = 0
+        """The number of calls of send() that have retransmitted broadcasts."""
+        self.kept = KeptDatagrams(lambda frame, payload: self._batches([frame], 0, payload))
+        self.corosync_members: frozenset[int] = frozenset()
+        """The members of the last synchronised ring that run corosync."""
+        self._max_versions: dict[int, int] = {}
+        """The field max_ver of each node's last ping. libknet 1 leaves it at 0."""
         self.receiver = Receiver(settings.nodeid, self.topology.incoming, self._decompress, stopwatch)
         """Reads from the sockets. Its caller must call received() afterwards."""
         self._opened = 0, 0
@@ -163,18 +172,16 @@ class Core:
         if target and (target, frames) == self._unicast:
             # This is a retransmission. The active link may be at fault, so use all links that are up.
             bursts = self._over(topology.links_up(target), frames, target)
-        elif topology.settings.mode == "passive":
-            links = topology.active_links(target) if target else topology.carriers
-            bursts = self._over(links, frames, target)
+        elif not target and (repeated := self._retransmissions.find(frames)):
+            bursts = self._retransmit(repeated)
+            bursts += self._first_transmission([frame for frame in frames if frame not in repeated], 0)
         else:
-            # Send frame by frame, so that the last fragment of one does not arrive long after the next frame.
-            bursts = []
-            for frame in frames:
-                bursts += self._over(topology.next_links(target), [frame], target)
+            bursts = self._first_transmission(frames, target)
         if target:
             self._unicast = target, frames
         if before // PING_EVERY_FRAMES != self._outgoing.seq // PING_EVERY_FRAMES:
             self.control.ping_all(now)
+            self.kept.clear()  # before their sequence numbers are used again
         if now >= self.control.early:
             self._forget(now)  # the timer may not fire while pings go out with frames
             self.control.piggyback_pings(now)
@@ -182,8 +189,9 @@ class Core:
 
     def send_and_pass(self, frames: list[bytes], nodeid: int, token: bytes, now: float) -> list[Burst]:
         """Return the datagrams that carry `frames` to all other nodes and then the token to `nodeid`."""
+        rounds = self._retransmit_rounds
         bursts, passing = self.send(frames, now), self.send([token], now, nodeid)
-        if self.settings.mode != "passive" or not passing:
+        if self.topology.settings.mode != "passive" or not passing or rounds != self._retransmit_rounds:
             return bursts + passing
         # The token's node gets it together with the messages, before the other nodes get theirs.
         link, batches = passing[0]
@@ -191,17 +199,64 @@ class Core:
         others = [burst for burst in bursts if burst.link is not link]
         return [Burst(link, messages + batches), *others, *passing[1:]]
 
-    def _over(self, links: list[Link], frames: list[bytes], target: int) -> list[Burst]:
-        """Build the datagrams once and return a burst of them for each of the links."""
+    def _first_transmission(self, frames: list[bytes], target: int) -> list[Burst]:
+        """Return the datagrams for new frames, on the links that the link mode chooses."""
+        topology = self.topology
+        if topology.settings.mode == "passive":
+            links = topology.active_links(target) if target else topology.carriers
+            return self._over(links, frames, target)
+        # Send frame by frame, so that the last fragment of one does not arrive long after the next frame.
+        bursts = []
+        for frame in frames:
+            bursts += self._over(topology.next_links(target), [frame], target)
+        return bursts
+
+    def _retransmit(self, frames: list[bytes]) -> list[Burst]:
+        """Return the datagrams for broadcasts that a member has missed.
+
+        corosync nodes get them like new frames, because in libknet 1.34 and later an older datagram aborts
+        the reassembly of all newer frames.
+        """
+        topology = self.topology
+        corosync = [host.nodeid for host in topology.reachable if self._runs_corosync(host.nodeid)]
+        links = [link for host in topology.reachable if host.nodeid not in corosync for link in host.up]
+        bursts = []
+        for frame in frames:
+            chosen = [link for nodeid in corosync for link in topology.next_links(nodeid)]
+            bursts += self._over(chosen, [frame], 0)
+        bursts += self._repeat(links, frames)
+        # A short queue on this node's own line passes only the first node's copy, so the nodes take turns.
+        self._retransmit_rounds += 1
+        if bursts:
+            first = topology.reachable[self._retransmit_rounds % len(topology.reachable)]
+            bursts.sort(key=lambda burst: burst.link.nodeid != first.nodeid)
+        return bursts
+
+    def _runs_corosync(self, nodeid: int) -> bool:
+        # Recovery needs an answer before the synchronisation, but the pings of libknet 2 look like ours.
+        return not self._max_versions.get(nodeid) or nodeid in self.corosync_members
+
+    def _repeat(self, links: list[Link], frames: list[bytes]) -> list[Burst]:
+        """Return a burst for each link with the datagrams of the frames' earlier retransmissions."""
         if not links:
             return []
-        outgoing, payload = self._outgoing, self.topology.payload
+        payload = min(map(self.topology.payload_of, links))
+        batches: list[Batch] = []
+        for frame in frames:
+            batches += self.kept.batches(frame, payload, self._outgoing.seq)
+        count, size = count_datagrams(batches), sum(len(data) for data, _ in batches)
+        for link in links:
+            link.stats.tx_data_packets += count
+            link.stats.tx_data_bytes += size
+        return [Burst(link, batches) for link in links]
+
+    def _over(self, links: list[Link], frames: list[bytes], target: int) -> list[Burst]:
+        """Build the datagrams once and return a burst of them for each of the links."""
+        if not links or not frames:
+            return []
+        outgoing = self._outgoing
         count, size = outgoing.count, outgoing.size
-        compression = self.settings.compression
-        if compression is None:
-            batches = self._sealed(frames, target, payload)
-        else:
-            batches = self._compressed(frames, target, payload, compression)
+        batches = self._batches(frames, target, self.topology.payload)
         count, size = outgoing.count - count, outgoing.size - size
         for link in links:
             stats = link.stats
@@ -209,9 +264,15 @@ class Core:
             stats.tx_data_bytes += size
         return [Burst(link, batches) for link in links]
 
+    def _batches(self, frames: list[bytes], target: int, payload: int) -> list[Batch]:
+        compression = self.topology.settings.compression
+        if compression is None:
+            return self._sealed(frames, target, payload)
+        return self._compressed(frames, target, payload, compression)
+
     def _sealed(self, frames: list[bytes], target: int, payload: int, compression: int = 0) -> list[Batch]:
         outgoing = self._outgoing
-        if self.keys.crypto is None or not frames:
+        if self.keys.crypto is None:
             return outgoing.batches(frames, target, payload, self.keys.sealing, compression)
         began, count, size = self._stopwatch(), outgoing.count, outgoing.size
         batches = outgoing.batches(frames, target, payload, self.keys.sealing, compression)
@@ -297,7 +358,7 @@ class Core:
 
     def _other(self, number: int, sender: str, packet: bytes, now: float) -> list[Received]:
         """Handle a control packet, or a data packet from a node to which no link is up."""
-        _, kind, nodeid, _, _ = _HEAD.unpack_from(packet)
+        _, kind, nodeid, max_version, _ = _HEAD.unpack_from(packet)
         host = self.topology.hosts.get(nodeid)
         if host is None:
             text = f"rx: Packet from {sender} claims to be from node {nodeid}, which is not in the nodelist"
@@ -308,6 +369,8 @@ class Core:
             return []
         if kind == PacketType.DATA:
             return self._on_data_while_down(link, packet, sender, now)
+        if kind == PacketType.PING:  # libknet's pong repeats the field from our ping
+            self._max_versions[nodeid] = max_version
         self.control.receive(host, link, kind, packet, now)
         return []
 
@@ -370,6 +433,7 @@ class Core:
     def use_key(self) -> None:
         """Start sending with the most recently configured key, because all nodes have loaded it."""
         if self.keys.use():
+            self.kept.clear()
             self._note_key()
 
     def retire_key(self, now: float) -> None:

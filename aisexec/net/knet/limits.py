@@ -26,6 +26,18 @@ WINDOW: Final = 4096
 PING_EVERY_FRAMES: Final = 8191
 """All nodes get an extra ping after this many frames, so that they can track the sequence numbers."""
 
+KEPT_BYTES_MAX: Final = 8 * 1048576
+"""The memory for retransmitted frames and their datagrams. A token's 30 requests need about half of it."""
+
+KEPT_AGE_MAX: Final = WINDOW // 2
+"""Kept datagrams expire after this many later frames, well before they would restart a receiver's window."""
+
+REPEATS_FIRST: Final = 4
+"""A frame's first retransmissions that share a sequence number. The count doubles with each new number."""
+
+REPEATS_MAX: Final = 128
+"""The maximum number of retransmissions of a frame that share a sequence number."""
+
 UNREAD_MAX: Final = 256
 """The maximum number of undecryptable packets that are kept in case their key is about to be loaded."""
 

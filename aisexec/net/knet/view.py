@@ -63,6 +63,9 @@ class KnetLinks:
     def retry_unreachable(self, interval: float | None) -> None:
         self._core().control.retry_interval = interval
 
+    def set_corosync_members(self, nodeids: frozenset[int]) -> None:
+        self._core().corosync_members = nodeids
+
     def expect_key(self, crypto: object) -> None:
         if isinstance(crypto, Crypto):  # unencrypted packets are accepted only after the reload
             with suppress(LibcryptoError):  # the reload reports this error

@@ -45,6 +45,9 @@ class Links(Protocol):
     def retry_unreachable(self, interval: float | None) -> None:
         """Ping a node to which no link is up at least this often. None restores the configured interval."""
 
+    def set_corosync_members(self, nodeids: frozenset[int]) -> None:
+        """Name the members that run corosync, which need each retransmission as a new frame."""
+
     def expect_key(self, crypto: object) -> None:
         """Accept packets encrypted as `crypto` specifies, because peers may apply a reload before we do."""
 

@@ -17,8 +17,8 @@ def address(link: int, nodeid: int) -> str:
 
 
 def frame(payload: bytes = b"payload") -> bytes:
-    """Return a frame with just the Totem header fields that knet reads."""
-    return b"\x70\xc0\x03\x01\x02" + bytes(8) + payload
+    """Return a frame with just a Totem header. Its type is JOIN, which is never a retransmission."""
+    return b"\x70\xc0\x03\x03\x02" + bytes(8) + payload
 
 
 class Wires:
