@@ -91,14 +91,23 @@ class Control:
         link.stats.rx_pong_bytes += PING.size
         seconds, nanoseconds = _TIME.unpack(pong.time)
         first = link.heartbeat.heard_at == NEVER
-        came_up = link.heartbeat.pong(seconds + nanoseconds / 1e9, now)
+        sent_at = seconds + nanoseconds / 1e9
+        came_up = link.heartbeat.pong(sent_at, now)
         if first and not self._topology.settings.mtu:
             link.path.search(now)
             self.wake(now)
         if came_up:
             self._topology.came_up(link)
+        if self._has_choice(link):
+            link.loss.on_pong(sent_at)
+            self._topology.compare_loss(link, now)
         self._retry_soon(link, now, CONFIRMATION_SHARE)
         self._plan()
+
+    def _has_choice(self, link: Link) -> bool:
+        """Return whether this node chooses one of several links to the link's node."""
+        topology = self._topology
+        return len(topology.hosts[link.nodeid].links) > 1 and topology.settings.mode == "passive"
 
     # Sending.
 
@@ -153,6 +162,8 @@ class Control:
     def _ping_in_time(self, link: Link, now: float) -> None:
         self._ping(link, now, timed=True)
         link.heartbeat.pinged(now)
+        if link.heartbeat.up and self._has_choice(link):
+            link.loss.on_ping(now)
         self._retry_soon(link, now, 1.0)
 
     def _retry_soon(self, link: Link, now: float, share: float) -> None:

@@ -6,6 +6,7 @@ from typing import Final
 
 from aisexec.net.knet._incoming import Incoming
 from aisexec.net.knet.heartbeat import Heartbeat
+from aisexec.net.knet.loss import Loss
 from aisexec.net.knet.path_mtu import PathMtu
 from aisexec.net.knet.ping_clock import PingClock
 from aisexec.net.knet.settings import LinkMode, LinkSettings
@@ -15,7 +16,7 @@ from aisexec.net.knet.statistics import LinkStats
 class Link:
     """The connection to one other node over one network."""
 
-    __slots__ = ("address", "heartbeat", "ipv6", "nodeid", "number", "path", "ping_clock", "stats")
+    __slots__ = ("address", "heartbeat", "ipv6", "loss", "nodeid", "number", "path", "ping_clock", "stats")
 
     def __init__(self, nodeid: int, settings: LinkSettings, path: PathMtu, now: float) -> None:
         self.nodeid: Final = nodeid
@@ -23,6 +24,7 @@ class Link:
         self.address: Final = settings.addresses[nodeid]
         self.ipv6: Final = ":" in self.address
         self.heartbeat = Heartbeat(settings, now)
+        self.loss = Loss()
         self.path = path
         self.ping_clock = PingClock()
         self.stats = LinkStats()
@@ -55,7 +57,7 @@ class Host:
         """Recompute which links carry frames. Return True if they have changed."""
         up = self.up
         if mode == "passive" and up:
-            up = [min(up, key=lambda link: (-link.priority, link.number))]
+            up = [min(up, key=lambda link: (link.loss.is_avoided, -link.priority, link.number))]
         changed = up != self.active
         self.active = up
         return changed

@@ -13,7 +13,7 @@ from aisexec.net.knet.notes import Note
 from aisexec.net.knet.path_mtu import PathMtu
 from aisexec.net.knet.settings import KnetSettings, LinkSettings
 from aisexec.net.knet.sizes import MTU_MAX, MTU_MIN_IPV4, MTU_MIN_IPV6, ip_overhead, payload_max
-from aisexec.totem.types import LOG_ERR, LOG_INFO, LOG_WARNING
+from aisexec.totem.types import LOG_ERR, LOG_INFO, LOG_NOTICE, LOG_WARNING
 
 DEFAULT_MTU: Final = 1500
 
@@ -141,6 +141,22 @@ class Topology:
         self._changed(host)
         if not host.active:
             host.incoming.reset()
+
+    def compare_loss(self, link: Link, now: float) -> None:
+        """Avoid a link that keeps losing packets while another does not, or stop avoiding it."""
+        host, loss = self.hosts[link.nodeid], link.loss
+        if not loss.compare((other.loss for other in host.up if other is not link), now):
+            return
+        name = f"link: host: {link.nodeid} link: {link.number}"
+        if loss.is_avoided:
+            text = (
+                f"{name} keeps losing packets ({loss.losses} of {loss.losses + loss.answers} pings), so other"
+                " links are preferred: check its cables and switch ports"
+            )
+            self._notes.append(Note(LOG_WARNING, text))
+        else:
+            self._notes.append(Note(LOG_NOTICE, f"{name} no longer loses more packets than other links"))
+        self._changed(host)
 
     def note_duplicate(self, link: Link) -> None:
         """Log that the pings on a link come from two machines."""
