@@ -73,6 +73,7 @@ def enter_commit(core: Core, token: wire.CommitToken) -> None:
     core.enter(State.COMMIT)
     send_commit_token(core, token._replace(memb=_fill_entry(core, token), memb_index=index))
     core.flow.reset()
+    core.budget.reset()
     core.widen(False)
     # Consensus shows only that each member reaches the representative. The link to the next member may still
     # be coming up, so retransmit as often as a JOIN at first. The interval doubles from there.

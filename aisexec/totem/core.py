@@ -15,6 +15,7 @@ from typing import Protocol
 from aisexec.totem import wire
 from aisexec.totem._flow_control import FlowControl
 from aisexec.totem._state import CoreState
+from aisexec.totem._visit_budget import VisitBudget
 from aisexec.totem.anomalies import Anomalies
 from aisexec.totem.connectivity import Connectivity
 from aisexec.totem.failure_detector import FailureDetector
@@ -173,6 +174,8 @@ class Core(CoreState):
         """The number of HOLD CANCEL frames received since the last token visit."""
         self.aru_count = 0
         self.flow = FlowControl()
+        self.budget = VisitBudget()
+        """It applies only while `wide`, because corosync members would take the line for themselves."""
         self.last_token_frame = b""
         self.next_hop = self.me
         self.discard_token = False

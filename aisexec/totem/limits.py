@@ -27,6 +27,17 @@ WIDE_ROTATION: Final = 0.002
 message has to wait for a whole rotation.
 """
 
+VISIT_BYTES_MIN: Final = FRAME_SIZE_MAX
+"""A token visit may send this many bytes on any line, so that every frame fits."""
+
+VISIT_TIME_SHARE: Final = 1 / 6
+"""A visit may delay the token by this share of the time that an idle rotation leaves of the token timeout.
+The rest is for members that begin to send in the same rotation.
+"""
+
+VISIT_STEP: Final = 2
+"""A new limit for the bytes of a visit is within this factor of what the last visit sent."""
+
 RESEND_ROTATIONS: Final = 4
 """On a busy ring, the token is retransmitted after this many rotation times."""
 

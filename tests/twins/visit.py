@@ -75,6 +75,8 @@ def token_arrived(core: Core, frame: bytes, sender: str) -> bool:
     core.user.token_received()
     last_aru, core.my_last_aru = core.my_last_aru, token.aru
     core.adapt(token.aru)
+    if not was_reclaimed:
+        core.budget.on_rotation(core.now - core.last_token_at, core.settings.token)
 
     rtr = [item.seq for item in token.rtr_list if item.ring_id == core.ring_id]
     visit = Visit(token, seq, token.aru, token.aru_addr, rtr, sent=early)
@@ -96,6 +98,7 @@ def token_arrived(core: Core, frame: bytes, sender: str) -> bool:
         holding = False
     _respect_queue_window(core, visit)
     _send_new(core, visit)
+    core.budget.end_visit()
     if holding and visit.seq != token.seq:
         # The ring is not idle after all. corosync would still hold the token for the whole hold time.
         core.token_held = holding = False
@@ -216,11 +219,13 @@ def _retransmit(core: Core, visit: Visit) -> int:
     resent = 0
     for seq in visit.rtr:
         frame = queue.get(seq) if resent < visit.allowed else None
-        if frame is None:
+        if frame is None or (core.wide and not core.budget.admits(len(frame))):
             left.append(seq)
         else:
             core.broadcast(frame)
             resent += 1
+            if core.wide:
+                core.budget.spend(len(frame))
     core.stats.mcast_retx += resent
     visit.rtr = left
     visit.allowed -= resent
@@ -264,6 +269,8 @@ def _send_new(core: Core, visit: Visit) -> None:
 
 
 def _send_queued(core: Core, visit: Visit) -> None:
+    if core.wide:
+        visit.allowed = core.budget.fitting(core.send_queue, visit.allowed)
     if visit.allowed <= 0 or not core.send_queue:
         return
     frames = number_queued(
@@ -275,6 +282,8 @@ def _send_queued(core: Core, visit: Visit) -> None:
         core.global_seqno,
         core.ring_id,
     )
+    if core.wide:
+        core.budget.spend(sum(map(len, frames)))
     core.regular_q.add_run(following(visit.seq), frames)
     _count_sent(core, visit, (visit.seq + len(frames)) & MASK, len(frames))
     if window := core.settings.accelerated_window:

@@ -19,7 +19,7 @@ from tests.twins import visit
 pytestmark = pytest.mark.tier("test")
 
 
-COMPARED_OTHERWISE = {"timers", "stats", "effects", "flow"}
+COMPARED_OTHERWISE = {"timers", "stats", "effects", "flow", "budget"}
 NOT_COMPARED = {
     "on_join_from",
     *COMPARED_OTHERWISE,
@@ -65,6 +65,7 @@ def state(totem: Totem) -> dict[str, Any]:
         "timers": core.timers.armed,
         "stats": repr(core.stats),
         "flow": (core.flow.sent_last_visit, core.flow.queued_last_visit),
+        "budget": (core.budget.limit, core.budget.spent_last_visit, core.budget.shortest_rotation),
         "consensus": sorted(core.consensus),
     }
 

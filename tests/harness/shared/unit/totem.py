@@ -50,9 +50,9 @@ def sent_frames(nodeid: int, effects: Iterable[object]) -> Iterator[tuple[int, b
 class Member:
     """One member of an operational two-node ring, driven by hand."""
 
-    def __init__(self) -> None:
+    def __init__(self, settings: Settings | None = None) -> None:
         self.upper = Upper()
-        self.totem = self.upper.totem = Totem(Settings(), 1, 0, self.upper)
+        self.totem = self.upper.totem = Totem(settings or Settings(), 1, 0, self.upper)
         self.core = self.totem.core
         self.core.memb, self.core.memb_set, self.core.next_hop = (1, 2), frozenset((1, 2)), 2
         self.core.waiting_trans_ack = False

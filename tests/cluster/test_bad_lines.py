@@ -1,0 +1,91 @@
+"""With the timeouts of `aisctl init`, real nodes avoid a lossy link and keep their ring on a narrow line."""
+
+from __future__ import annotations
+
+import os
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+
+import pytest
+
+import libais
+from aisexec_tools.aisctl.init import TIMING
+from tests.harness.config_file import Settings, encryption
+from tests.harness.inside import inside
+from tests.harness.lines import Lines
+from tests.harness.wait import wait_until
+
+pytestmark = [pytest.mark.alone, pytest.mark.tier("all"), pytest.mark.timeout(300)]
+
+TIMEOUT = 90.0
+PUTS = 100
+
+
+def settings(directory, timing=TIMING, links=1):
+    totem = {**timing, **encryption(directory)}
+    return Settings("knet", totem, quorum={"provider": "corosync_votequorum"}, links=links)
+
+
+@contextmanager
+def store_of(node):
+    with inside(node), libais.connect(timeout=TIMEOUT) as connection:
+        connection.kv.get("connected")
+        yield connection.kv
+
+
+def time_of_puts(store):
+    began = time.monotonic()
+    for _ in range(PUTS):
+        store.put("key", b"small")
+    return time.monotonic() - began
+
+
+@pytest.mark.parametrize(("mix", "timing"), [("aa", {"token": 3000}), ("aaa", TIMING)], ids=["two", "three"])
+def test_second_link_takes_over_from_a_lossy_one(mix, timing, new_cluster, tmp_path):
+    def set_loss(loss):
+        for nodeid in cluster.nodes:
+            lines.set(nodeid, link=0, direction="out", delay=0.001, loss=loss)
+            lines.set(nodeid, link=1, direction="out", delay=0.001)
+
+    def logged(text):
+        return sum(node.output().count(text) for node in cluster.nodes.values())
+
+    cluster = new_cluster(mix, settings(tmp_path, timing, links=2))
+    pairs = len(mix) * (len(mix) - 1)
+    with Lines(cluster.network) as lines:
+        ring = cluster.start()
+        with store_of(cluster[1]) as store:
+            time_of_puts(store)
+            assert not logged("keeps losing")
+            set_loss(0.1)
+            began = time.monotonic()
+            wait_until(lambda: logged("link: 0 keeps losing") == pairs, TIMEOUT, cluster[1].output, poll=0.5)
+            detection = time.monotonic() - began
+            # The measurements alternate, so that other load on the machine slows both alike.
+            seconds = {0.0: 0.0, 0.1: 0.0}
+            for loss in [*seconds] * 4:
+                set_loss(loss)
+                seconds[loss] += time_of_puts(store)
+        print(f"avoided after {detection:.1f} s; seconds by loss: {seconds}")
+        assert seconds[0.0] / seconds[0.1] >= 0.7
+        assert logged("keeps losing") == pairs
+        assert cluster.wait_formed() == ring
+
+
+@pytest.mark.parametrize("narrow", [(3,), (1, 2, 3)], ids=["one", "all"])
+def test_large_values_on_a_narrow_line_change_no_membership(narrow, new_cluster, tmp_path):
+    value = os.urandom(900_000)
+    cluster = new_cluster("aaa", settings(tmp_path))
+    with Lines(cluster.network) as lines, ExitStack() as stack, ThreadPoolExecutor() as threads:
+        for nodeid in narrow:
+            lines.set(nodeid, mbit=10)
+        ring = cluster.start()
+        stores = [stack.enter_context(store_of(node)) for node in cluster.nodes.values()]
+        began = time.monotonic()
+        for store in stores:
+            store.put("key", value)
+        list(threads.map(lambda store: store.put("key", value), stores))
+        print(f"six puts took {time.monotonic() - began:.1f} s")
+        assert stores[0].get("key").value == value
+        assert cluster.wait_formed() == ring
