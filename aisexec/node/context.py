@@ -26,7 +26,7 @@ from aisexec.services.base.newest_quorum import NewestQuorum
 from aisexec.services.base.service import Service
 from aisexec.services.base.timers import Alarm
 from aisexec.totem.stack import Totem
-from aisexec.totem.types import Log
+from aisexec.totem.types import Log, Stall
 from aisexec_ipc._event_batch import Batches
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer
@@ -132,6 +132,9 @@ class ServiceContext:
     @property
     def ring_ended_at(self) -> float:
         return self._executive.totem.ring_ended_at
+
+    def check_stall(self) -> Stall | None:
+        return self._executive.totem.stalls.check()
 
     @property
     def rotation_began_at(self) -> float:

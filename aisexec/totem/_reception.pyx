@@ -2,11 +2,12 @@
 """Dispatches received frames (see _reception.pyi)."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_GET_SIZE
+from libc.stdint cimport uint32_t
 
 from aisexec.totem._sort_queue cimport SortQueue
 from aisexec.totem._state cimport CoreState
 from aisexec.totem._visit cimport visit
-from aisexec.totem._wire cimport ORF_TOKEN, OrfTokenHead, is_token
+from aisexec.totem._wire cimport ORF_TOKEN, McastHead, OrfTokenHead, is_token, lt
 
 from aisexec.totem._visit import token_arrived
 from aisexec.totem.core import State
@@ -96,6 +97,7 @@ cdef inline bint is_some_token(frame) noexcept:
 cdef Py_ssize_t messages(CoreState core, list frames, Py_ssize_t start) except -1:
     cdef SortQueue queue
     cdef Py_ssize_t taken
+    cdef uint32_t high = core.my_high_seq
     if core.old_saved:
         return 0
     queue = core.regular_q
@@ -103,7 +105,19 @@ cdef Py_ssize_t messages(CoreState core, list frames, Py_ssize_t start) except -
         frames, start, core.ring_rep, core.ring_seq, core.memb_set, core.usual_size, &core.my_high_seq
     )
     if taken:
+        if core.aru_count:
+            note_retransmitted(core, frames[start:start + taken], high)
         core.stats.mcast_rx += taken
         core.my_aru = queue.contiguous_from(core.my_aru)
         core.delivery_due = True
     return taken
+
+
+cdef int note_retransmitted(CoreState core, list frames, uint32_t high) except -1:
+    """Remember those of these valid messages that are not beyond `high`, for stall.py."""
+    cdef const McastHead *head
+    for received in frames:
+        head = <const McastHead *>PyBytes_AS_STRING((<tuple>received)[0])
+        if not lt(high, head.seq):
+            core.retransmitted.append((head.ring_seq, head.seq))
+    return 0

@@ -20,7 +20,7 @@ from aisexec.totem.anomalies import Anomalies
 from aisexec.totem.connectivity import Connectivity
 from aisexec.totem.failure_detector import FailureDetector
 from aisexec.totem.interrupted import InterruptedMessage
-from aisexec.totem.limits import OWN_FRAMES_MAX, RESEND_MIN
+from aisexec.totem.limits import OWN_FRAMES_MAX, RESEND_MIN, RETRANSMITTED_KEPT
 from aisexec.totem.membership_report import MembershipReport
 from aisexec.totem.retransmit_report import RetransmitReport
 from aisexec.totem.sequence import BEFORE_FIRST
@@ -110,6 +110,8 @@ class Core(CoreState):
         """The shortest token timeout since the ring was installed. Other members may still use it."""
         self.change_report = MembershipReport()
         self.retransmits = RetransmitReport(nodeid)
+        self.retransmitted: deque[tuple[int, int]] = deque(maxlen=RETRANSMITTED_KEPT)
+        """The ring's and the message's sequence number of the last retransmissions that have arrived."""
 
         self.change_state(State.OPERATIONAL)
         self._init_membership(ring_seq)

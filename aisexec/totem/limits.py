@@ -173,6 +173,15 @@ DISAGREEMENTS_MAX: Final = 12
 RETRANSMIT_REPORT_INTERVAL: Final = 10.0
 """The seconds between retransmission reports. The first report comes after RETRANSMIT_LOG_INTERVAL."""
 
+STALL_TIME: Final = 5.0
+STALL_REQUESTS: Final = 10
+"""Delivery is stalled once a member has lacked one message for STALL_TIME seconds, and has requested it this
+often. The time excludes a fast ring that loses many packets, and the count excludes a slow ring.
+"""
+
+RETRANSMITTED_KEPT: Final = 256
+"""A node remembers this many received retransmissions, as evidence that their sender's line works."""
+
 RETRANSMIT_REPORT_SEQS_MAX: Final = 256
 """The maximum number of distinct messages that a retransmission report counts."""
 

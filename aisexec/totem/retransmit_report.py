@@ -38,6 +38,8 @@ class RetransmitReport:
         """Sequence numbers requested at the last visit with requests, and when each was first requested."""
         self.unserved: tuple[int, list[int]] = (0, [])
         """The node and the messages that it still requested at the last report, despite retransmissions."""
+        self._token: OrfToken | None = None
+        """The incoming token of the last visit with requests."""
         self._begin(0.0, 0)
 
     def _begin(self, now: float, seq: int) -> None:
@@ -60,6 +62,7 @@ class RetransmitReport:
         `token` is the incoming token, `requested` the outgoing request list, and `resent` the number of
         messages that this node retransmitted.
         """
+        self._token = token
         ring_id, seq = token.ring_id, token.seq
         requested = [*(item.seq for item in token.rtr_list), *requested]
         fresh = not self._visits
@@ -122,6 +125,13 @@ class RetransmitReport:
     def active(self) -> bool:
         """True if a token with requests has arrived in this interval."""
         return self._visits > 0
+
+    def arrived_with_request(self, token_seq: int, seq: int) -> bool:
+        """Return True if the token of the last visit, which had `token_seq`, requested message `seq`."""
+        token = self._token
+        if token is None or token.token_seq != token_seq:
+            return False
+        return any(item.seq == seq for item in token.rtr_list)
 
     def _who(self) -> str:
         known = [n for n, _ in self._requesters.most_common() if n]

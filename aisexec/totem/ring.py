@@ -298,6 +298,8 @@ def _store_mcast(core: Core, key: wire.McastKey, frame: bytes) -> None:
     if len(frame) > core.usual_size and len(queue) >= OVERSIZED_FRAMES_MAX:
         detail = f"mcast of {len(frame)} bytes exceeds {core.usual_size} while {len(queue)} frames are queued"
         raise FrameError("limit", detail)
+    if core.aru_count and not lt(core.my_high_seq, key.seq):
+        core.retransmitted.append((key.ring_seq, key.seq))
     if not queue.add(key.seq, frame):
         return
     if recovery:

@@ -21,6 +21,7 @@ from aisexec.totem.membership_report import CompletedChange
 from aisexec.totem.packing import LENGTH_SIZE, Packer
 from aisexec.totem.ring import Ring
 from aisexec.totem.settings import Settings
+from aisexec.totem.stall import StallDetector
 from aisexec.totem.stats import Stats
 from aisexec.totem.types import Configuration, Effect, RingId, Upper
 from aisexec_ipc.layout import Buffer
@@ -36,6 +37,7 @@ class Totem:
         self._upper = upper
         self.ring = Ring(settings, nodeid, ring_seq, self)
         self.core = self.ring.core
+        self.stalls = StallDetector(self.core)
         # These run for every frame, so bind the ring's methods directly and save a call.
         self.receive = self.ring.receive
         self.receive_next = self.ring.receive_next

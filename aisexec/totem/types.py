@@ -7,6 +7,18 @@ from typing import NamedTuple, Protocol
 from aisexec_ipc.layout import U32, U64
 
 
+class Stall(NamedTuple):
+    """What one node knows about a message that retransmissions do not get to all members."""
+
+    members: tuple[int, ...]
+    lacking: tuple[int, ...]
+    """The members that are known to lack the message. There may be more."""
+    sender: int
+    """The member that retransmits it, unless that one lacks it too. It is 0 if all members lack it."""
+    faulty: int
+    """The member whose line loses the message, or 0 if this node cannot tell."""
+
+
 class RingId(NamedTuple):
     """Identifies a membership by its representative's nodeid and a sequence number that never decreases."""
 

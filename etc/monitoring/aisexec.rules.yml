@@ -72,6 +72,18 @@ groups:
           summary: "Cluster {{ $labels.cluster }} has not been healthy for 15 minutes"
           description: "Run `aisctl status` for the reason and the next step."
 
+      - alert: AisexecDeliveryStalled
+        expr: >-
+          max by (job, cluster)
+          (aisexec_notice{kind="delivery_stalled"} * on (instance, job) group_left (cluster) aisexec_cluster_info) == 1
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} delivers no messages"
+          description: >-
+            A member gets the token, but not all messages. The store and locks wait, and no service can move.
+            Run `aisctl status` for the node and the next step.
+
       - alert: AisexecStateWaits
         expr: >-
           max by (job, cluster)

@@ -74,6 +74,7 @@ class NodeState(StrEnum):
 class NoticeKind(StrEnum):
     """What a notice is about, the most urgent first."""
 
+    DELIVERY_STALLED = "delivery_stalled"
     STORE_FULL = "store_full"
     CATCHING_UP = "catching_up"
     CERTIFICATE_EXPIRED = "certificate_expired"
@@ -93,7 +94,12 @@ class NoticeKind(StrEnum):
     @property
     def degrades(self) -> bool:
         """True if such a notice is a problem, and not only a warning."""
-        return self in (NoticeKind.STORE_FULL, NoticeKind.CATCHING_UP, NoticeKind.CERTIFICATE_EXPIRED)
+        return self in (
+            NoticeKind.DELIVERY_STALLED,
+            NoticeKind.STORE_FULL,
+            NoticeKind.CATCHING_UP,
+            NoticeKind.CERTIFICATE_EXPIRED,
+        )
 
 
 class Release(IntEnum):
@@ -257,7 +263,7 @@ class Problem(_Advised):
 
 @dataclass(frozen=True)
 class Notice(_Advised):
-    """A store, a queue, a disk or a certificate that needs care, or a node that is catching up."""
+    """A line, a store, a queue, a disk or a certificate that needs care, or a node that is catching up."""
 
     kind: NoticeKind
     node: str
@@ -321,10 +327,18 @@ class ClusterHealth(_Record):
         return "; ".join(parts or ["healthy", *self._named(Health.STOPPED)])
 
     @property
+    def stall(self) -> Notice | None:
+        """The notice that delivery is stalled, if there is one."""
+        return next((one for one in self.notices if one.kind is NoticeKind.DELIVERY_STALLED), None)
+
+    @property
     def lock_problems(self) -> tuple[Problem, ...]:
         """The problems that keep a free lock from being granted."""
+        stalled = self.stall.reason if self.stall else None
         return tuple(
-            problem for problem in self.problems if problem.summary == LOCKS_WAIT or not self.quorate
+            problem
+            for problem in self.problems
+            if problem.summary == LOCKS_WAIT or problem.reason == stalled or not self.quorate
         )
 
     def _named(self, *states: Health) -> list[str]:

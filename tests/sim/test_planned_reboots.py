@@ -182,3 +182,14 @@ def test_fault_of_an_already_degraded_service_ends_the_silence(cluster):
     assert cluster.wait(lambda: any(one.reason for one in status.table.fitness.values()), 60)
     cluster.watch(6)
     assert cluster.alerts(since=4) == ABSENCE
+
+
+def test_stalled_delivery_raises_its_alert():
+    need_promtool()
+    cluster = Monitored(2).start()
+    cluster.watch(1)
+    cluster.drop = lambda source, target, frame: len(frame) > 900
+    cluster.say(1, bytes(900))
+    cluster.pass_time(8)
+    cluster.watch(2)
+    assert fired_alerts(cluster.scrapes, INTERVAL) == {"AisexecDeliveryStalled": 60 + INTERVAL}

@@ -178,6 +178,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
         known = _as_command_error(error)
         if known is None:
             raise
+        if known.status in (output.FAILED, output.TEMPORARY):
+            from aisexec_tools.common.health import with_stall
+
+            known.message = with_stall(known.message)
         output.print_error(known, "--json" in takewhile("--".__ne__, words))
         return known.status
     return int(status or output.OK)

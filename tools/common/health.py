@@ -74,6 +74,17 @@ def read_health(amf: amf_admin.Handle | None = None, *, services: bool = True) -
         ) from None
 
 
+def with_stall(message: str) -> str:
+    """Return a command's error message, with the reason and the next step if delivery is stalled."""
+    try:
+        stall = read_health(services=False).stall
+    except HealthUnavailable:
+        return message
+    if stall is None or stall.reason in message:
+        return message
+    return f"{message}\n{stall.reason}\nNext step: {stall.next_step}"
+
+
 def is_refusal(error: CsException) -> bool:
     """Return True if a limit has prevented the connection, so that the daemon may well be running."""
     # As in C, a lack of descriptors has the code of a missing daemon. Only its empty advice tells them apart.

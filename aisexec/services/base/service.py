@@ -21,7 +21,7 @@ from aisexec.services.base.programs import ProgramEvent
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.base.timers import Alarm
 from aisexec.totem.limits import MESSAGE_SIZE_MAX
-from aisexec.totem.types import Configuration, RingId
+from aisexec.totem.types import Configuration, RingId, Stall
 from aisexec_ipc._event_batch import Batches
 from aisexec_ipc.layout import Buffer
 
@@ -106,6 +106,9 @@ class Context(Protocol):
     @property
     def ring_ended_at(self) -> float:
         """The time at which this node last held the token of the previous ring."""
+
+    def check_stall(self) -> Stall | None:
+        """Return the stall of delivery, if there is one. Its time counts from the first call that saw it."""
 
     @property
     def rotation_began_at(self) -> float:

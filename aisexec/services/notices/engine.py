@@ -95,6 +95,7 @@ class Notices(Service):
         self.context.call_later(CHECK_INTERVAL, self._on_timer)
 
     def _on_timer(self) -> None:
+        self.context.check_stall()  # so that the first request for the status already finds a stall
         self.check()
         self.context.call_later(CHECK_INTERVAL, self._on_timer)
 

@@ -38,6 +38,6 @@ def decode(data: bytes) -> tuple[Finding, ...]:
 def _finding(row: Any) -> Finding | None:
     match row:
         case [str(kind), str(subject), str(detail)]:
-            is_known = kind in tuple(NoticeKind)
+            is_known = kind in tuple(NoticeKind) and kind != NoticeKind.DELIVERY_STALLED  # never reported
             return Finding(NoticeKind(kind), printable(subject), printable(detail)) if is_known else None
     raise ValueError

@@ -73,6 +73,9 @@ class StageContext:
         self.known_off: list[int] = []
         self.awaited_nodes = frozenset[int]()
 
+    def check_stall(self) -> None:
+        return None
+
     @property
     def rotation_began_at(self) -> float:
         return self.now if self.away_since is None else self.away_since

@@ -111,7 +111,7 @@ class PendingCommands:
             elif pending.progress is Progress.APPLIED and self._is_safe(pending.command):
                 self._answer(client, *pending.answer)
             elif self._context.now >= pending.deadline:
-                self._answer(client, CsError.BAD_OPERATION, _describe_timeout(pending))
+                self._answer(client, CsError.BAD_OPERATION, self._describe_timeout(pending))
             elif pending.progress is Progress.DROPPED and self._ledger.decision.term is not None:
                 pending.progress = Progress.SENT
                 self._send(pending.command)
@@ -131,8 +131,13 @@ class PendingCommands:
         del self._pending[client]
         self._context.respond(client, pack_text(AmfRequest.ADMIN, error, [text] if text else ()))
 
-
-def _describe_timeout(pending: Pending) -> str:
-    if pending.progress is not Progress.APPLIED:
-        return "the cluster is changing its membership; check the status, and repeat the command if necessary"
-    return "the command is in effect, but not enough nodes have stored it; check their state directories"
+    def _describe_timeout(self, pending: Pending) -> str:
+        if stall := self._context.check_stall():
+            names = ", ".join(map(self._ledger.fences.name_of, stall.lacking))
+            return f"delivery to {names} is stalled; the command may still take effect when that ends"
+        if pending.progress is not Progress.APPLIED:
+            return (
+                "the cluster is changing its membership;"
+                " check the status, and repeat the command if necessary"
+            )
+        return "the command is in effect, but not enough nodes have stored it; check their state directories"

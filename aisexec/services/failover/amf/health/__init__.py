@@ -4,5 +4,6 @@ view                    what this node knows: the table, and the ledger's answer
 service, targets        the state of a service, and the nodes that could take it over
 nodes                   the state of a node
 problems                what the cluster waits for, apart from any one service or node
+stall                   the notice that the ring delivers no messages
 observer                builds a view from the running services; the entry point for the rest of the daemon
 """

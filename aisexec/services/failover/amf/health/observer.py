@@ -24,6 +24,7 @@ from aisexec.services.failover.amf.health.notices import notice_problems, notice
 from aisexec.services.failover.amf.health.pending import pending_work
 from aisexec.services.failover.amf.health.problems import problems, stuck_members
 from aisexec.services.failover.amf.health.service import service_health
+from aisexec.services.failover.amf.health.stall import stall_notices
 from aisexec.services.failover.amf.health.state_disks import disk_problems
 from aisexec.services.failover.amf.health.view import Absence, Here, View
 from aisexec.services.failover.amf.health.waits import removed_in_maintenance
@@ -84,6 +85,7 @@ class Observer:
         instances = view.table.cluster.instances if instances is None else tuple(instances)
         attributes = AgentAttributes(view.table)
         notices = self.notices.notices(view.names)
+        stalls = tuple(stall_notices(view, self._context.check_stall()))
         disks = disk_problems(self._disks.faults, view.names)
         services = tuple(
             replace(service_health(view, instance), attributes=attributes.of(instance))
@@ -98,8 +100,8 @@ class Observer:
             services,
             self._durable_health(view),
             (*self._warnings(view), *notice_warnings(notices)),
-            (*problems(view, self._ledger), *disks, *notice_problems(notices)),
-            notices=tuple(notices),
+            (*notice_problems(stalls), *problems(view, self._ledger), *disks, *notice_problems(notices)),
+            notices=(*stalls, *notices),
             pending=tuple(pending_work(view, zip(groups, services, strict=True), self.loading_members())),
         )
 
@@ -254,6 +256,8 @@ class Observer:
         keys = self._context.map
         if durable is None:
             return DurableHealth(Health.STOPPED, "Durable state is off, because there is no quorum provider.")
+        if self._context.check_stall():
+            return DurableHealth(Health.FAILED, "Durable state is unavailable while delivery is stalled.")
         if not view.is_synchronised and view.quorate:
             return DurableHealth(Health.UNKNOWN, "The membership is changing.", advice=WAIT)
         (awaited, lost) = durable.reported_wait
