@@ -89,3 +89,16 @@ def test_large_values_on_a_narrow_line_change_no_membership(narrow, new_cluster,
         print(f"six puts took {time.monotonic() - began:.1f} s")
         assert stores[0].get("key").value == value
         assert cluster.wait_formed() == ring
+
+
+def test_small_window_outlasts_a_sudden_slowdown(new_cluster, tmp_path):
+    """This follows the advice on narrow lines in docs/operating/tuning.md."""
+    value = os.urandom(900_000)
+    cluster = new_cluster("aaa", settings(tmp_path, {**TIMING, "max_messages": 2, "window_size": 6}))
+    with Lines(cluster.network) as lines:
+        ring = cluster.start()
+        with store_of(cluster[1]) as store:
+            for mbit in (1000, 1000, 10, 10):
+                lines.set(1, mbit=mbit)
+                store.put("key", value)
+        assert cluster.wait_formed() == ring

@@ -147,15 +147,18 @@ class Topology:
         host, loss = self.hosts[link.nodeid], link.loss
         if not loss.compare((other.loss for other in host.up if other is not link), now):
             return
-        name = f"link: host: {link.nodeid} link: {link.number}"
         if loss.is_avoided:
             text = (
-                f"{name} keeps losing packets ({loss.losses} of {loss.losses + loss.answers} pings), so other"
-                " links are preferred: check its cables and switch ports"
+                f"link: host: {link.nodeid} link: {link.number} keeps losing packets ({loss.losses} of"
+                f" {loss.losses + loss.answers} pings), so other links are preferred: check its cables and"
+                " switch ports"
             )
             self._notes.append(Note(LOG_WARNING, text))
         else:
-            self._notes.append(Note(LOG_NOTICE, f"{name} no longer loses more packets than other links"))
+            text = (
+                f"link: host: {link.nodeid} link: {link.number} no longer loses more packets than other links"
+            )
+            self._notes.append(Note(LOG_NOTICE, text))
         self._changed(host)
 
     def note_duplicate(self, link: Link) -> None:

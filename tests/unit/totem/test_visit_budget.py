@@ -18,6 +18,8 @@ from aisexec.totem.types import Broadcast, Broadcasts
 from tests.harness.shared.unit.totem import GROUP, NODES, Member, Upper, sent_frames
 from tests.twins.visit_budget import next_limit
 
+pytestmark = pytest.mark.tier("ci")
+
 TOKEN = 0.7
 SETTINGS = Settings(token=TOKEN, token_retransmit=0.17, hold=0.05, net_mtu=KNET_PACKET_MAX, parks_token=True)
 VALUE = bytes(900_000)
