@@ -532,6 +532,8 @@ class Executive(NodeState):
                 self.complain(nodeid, message)
         elif group == GROUP_SYNC:
             self.sync.deliver(nodeid, message)
+            if self.sync.runs_corosync(nodeid):
+                self.core.set_fast_resend_in_sync(False)
         elif group == GROUP_OFFERS:
             self._offers.deliver(nodeid, message)
 
@@ -549,6 +551,7 @@ class Executive(NodeState):
         for service in self.services.values():
             service.on_configuration(change)
         self._route_messages()
+        self.core.set_fast_resend_in_sync(not change.transitional)  # until a member proves to run corosync
         self.sync.configuration(change)
 
     def _on_join_from(self, nodeid: int, address: str) -> None:
@@ -642,7 +645,7 @@ class Executive(NodeState):
         self.totem.synchronised()
         self.core.widen(self.sync.all_run_aisexec)
         if self.links is not None:
-            self.links.set_corosync_members(frozenset(self.core.memb) - self.sync.aisexec_members)
+            self.links.set_corosync_members(self.core.memb_set - self.sync.aisexec_members)
         if not self.ready and self._has_arrived():
             self._arrive()
         for service in self.services.values():

@@ -190,6 +190,11 @@ class Sync(SyncState):
         """True if no member runs corosync."""
         return self.aisexec_members.issuperset(self._members)
 
+    def runs_corosync(self, nodeid: int) -> bool:
+        """Return True if a member's service list has arrived, and lacks aisexec's mark."""
+        has_arrived = self._state is not State.BUILDING or nodeid in self._received
+        return has_arrived and nodeid not in self.aisexec_members
+
     def members_with(self, service: int) -> frozenset[int]:
         """Return the aisexec members whose service list includes this service."""
         return self.aisexec_members & self._members_by_service.get(service, frozenset())

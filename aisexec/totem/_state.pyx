@@ -121,7 +121,7 @@ cdef class CoreState:
 
     cpdef void adapt(self, uint32_t aru) except *:
         cdef double rotation = self.now - self.last_token_at
-        if not self.wide:
+        if not (self.wide or (self.synchronising and self.resends_fast_in_sync)):
             return
         if self.parking > 1:
             rotation = self.last_rotation  # the time for which the token was parked predicts nothing
@@ -129,6 +129,8 @@ cdef class CoreState:
         self.resend_after = min(
             self.token_retransmit, max(_resend_min, _resend_rotations * min(rotation, self.last_rotation)))
         self.last_rotation = rotation
+        if not self.wide:
+            return
         if lt(aru, self.passed_on):
             self.grown //= 2
         elif rotation > _wide_rotation * len(self.memb):

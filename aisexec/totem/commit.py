@@ -75,6 +75,7 @@ def enter_commit(core: Core, token: wire.CommitToken) -> None:
     core.flow.reset()
     core.budget.reset()
     core.widen(False)
+    core.set_fast_resend_in_sync(False)
     # Consensus shows only that each member reaches the representative. The link to the next member may still
     # be coming up, so retransmit as often as a JOIN at first. The interval doubles from there.
     core.token_held = False

@@ -108,6 +108,8 @@ class Core(CoreState):
         """The settings of the configuration. `settings` has shorter times while there is a detector."""
         self.shortest_token = settings.token
         """The shortest token timeout since the ring was installed. Other members may still use it."""
+        self.resends_fast_in_sync = False
+        """True if adapt() shortens the token's retransmission timeout while the services synchronise."""
         self.change_report = MembershipReport()
         self.retransmits = RetransmitReport(nodeid)
         self.retransmitted: deque[tuple[int, int]] = deque(maxlen=RETRANSMITTED_KEPT)
@@ -220,6 +222,12 @@ class Core(CoreState):
     def broadcast(self, frame: bytes) -> None:
         """Send a frame to all other nodes."""
         self.effects.append(Broadcast(frame))
+
+    def set_fast_resend_in_sync(self, is_enabled: bool) -> None:
+        """Choose how soon a token is retransmitted during synchronisation, for which all clients wait."""
+        if self.resends_fast_in_sync and not is_enabled:
+            self.resend_after = self.settings.token_retransmit
+        self.resends_fast_in_sync = is_enabled
 
     def broadcast_and_own(self, frame: bytes) -> None:
         """Send a frame to all other nodes, and queue it for this node to handle after the current input.

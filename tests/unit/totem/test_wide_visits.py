@@ -127,6 +127,17 @@ def test_configured_timeout_applies_with_corosync_and_on_an_idle_ring() -> None:
     assert sender.core.resend_delay() == Settings().token_retransmit
 
 
+def test_token_is_retransmitted_soon_during_synchronisation_until_corosync_shows() -> None:
+    sender = Sender(wide=False)
+    sender.core.waiting_trans_ack = True
+    sender.core.set_fast_resend_in_sync(True)
+    assert max(sender.visit() for _ in range(3)) <= USUAL
+    assert sender.core.resend_delay() == RESEND_MIN
+    sender.core.set_fast_resend_in_sync(False)
+    sender.visit()
+    assert sender.core.resend_delay() == Settings().token_retransmit
+
+
 def test_hold_cancel_is_repeated_until_the_token_arrives() -> None:
     sender = Sender()
     sender.core.ring_id = RingId(2, 4)  # the other one holds the token
