@@ -15,9 +15,9 @@ from contextlib import closing, suppress
 from typing import Final
 
 from aisexec.config.types.cluster import Component
-from aisexec.config.types.disks import Source, device_of, mount_unit_of, pool_of, source_of
+from aisexec.config.types.disks import device_of, mount_unit_of, pool_of, source_of
+from aisexec.services.base.unit_disks import disks_of_unit
 from aisexec_guard.core.mount_table import Entry, parse
-from aisexec_guard.core.unit_names import mount_point
 from aisexec_guard.kernel.netlink import IFF_LOOPBACK, Netlink
 
 _ESCAPED_BY_UDEV: Final = re.compile(r"[^\w#+\-.:=@\x80-\U0010ffff]")
@@ -41,18 +41,6 @@ def mounts_of(steps: Sequence[Component], proc: str) -> list[list[Entry]]:
         of_zfs = [entry for entry in datasets if entry.is_of_zfs(path, pool_of(step))]
         found.append(of_zfs or by_name.get(_block_number(path) or path, []))
     return found
-
-
-def disks_of_unit(unit: str, table: Sequence[Entry]) -> list[Entry]:
-    """Return the exclusive disks on a mount unit's directory. amf.conf does not name the unit's device."""
-    directory = mount_point(unit)
-    return [entry for entry in table if entry.directory == directory and _is_exclusive(entry)]
-
-
-def _is_exclusive(entry: Entry) -> bool:
-    is_bind = entry.root != "/" and entry.type != "btrfs"  # the root of a subvolume is its path
-    source = Source(entry.source, entry.directory, entry.type, "ro" if entry.is_read_only else "")
-    return source.is_exclusive and not is_bind
 
 
 def _path_of(step: Component) -> str:

@@ -121,6 +121,8 @@ MAY_IMPORT: dict[str, set[str]] = {
         }
         for name in ("changing", "config", "files_client", "init", "membership", "new_nodes", "scripts")
     },
+    # The guard's parser of the mount table has no I/O.
+    "aisexec.services.base.unit_disks": {*BELOW_SERVICES, "aisexec_guard.core.mount_table"},
     # Leaf modules that any package of aisexec may import.
     "aisexec.exit_codes": set(),
     "aisexec.limits": set(),
@@ -221,6 +223,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.services.base.machine",
         "aisexec.services.base.guard_requests",
         "aisexec.services.base.programs",
+        "aisexec.services.base.unit_disks",
         "aisexec.totem.limits",
         "aisexec.totem.types",
         "aisexec_guard.core.mount_table",

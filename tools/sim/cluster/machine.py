@@ -6,9 +6,9 @@ from collections.abc import Collection, Sequence
 
 from aisexec.config.types.cluster import Component
 from aisexec.config.types.disks import mount_unit_of, pool_of, source_of
-from aisexec.host.kernel_tables import disks_of_unit
 from aisexec.journal.steps import Stored
 from aisexec.services.base.machine import DiskProbe, NoMachine, Watchdog, Writes
+from aisexec.services.base.unit_disks import disks_of_unit
 from aisexec_guard.core.mount_table import Entry
 from aisexec_tools.sim.cluster.disk import PROBE, Disk
 from aisexec_tools.sim.guard.kernel import FakeKernel
