@@ -15,10 +15,11 @@ from aisexec.turn import callers, pacing
 from aisexec_ipc.limits import REFUSALS_PER_TURN, REQUESTS_PER_TURN
 
 cdef enum:
-    # Answering queries may extend a wait to at most this multiple of its length.
-    ANSWERS_MAX = 3
+    # Answering queries may extend a wait by this multiple of its length on a LAN.
+    EXTENSIONS_MAX = 2
     NOT_ORDINARY = -2
 
+cdef double _client_wait = pacing.CLIENT_WAIT
 cdef Py_ssize_t _per_turn = REQUESTS_PER_TURN
 cdef Py_ssize_t _callers_max = callers.CALLERS_MAX
 cdef int REFUSALS_MAX = REFUSALS_PER_TURN
@@ -165,7 +166,7 @@ cdef class Clients:
         send.
         """
         cdef double now = self.environment.now()
-        cdef double until = now + (seconds if unless >= 0 else ANSWERS_MAX * seconds)
+        cdef double until = now + seconds + (0 if unless >= 0 else EXTENSIONS_MAX * min(seconds, _client_wait))
         cdef bint asked = False
         while now < until and self.wait_once(min(seconds, until - now), unless):
             if not self.answer_queries():

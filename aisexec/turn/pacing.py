@@ -14,7 +14,8 @@ Expected messages: on a lightly loaded ring, a node that has nothing to send kee
 for its disk, or if it has just answered a client. Passing it on would cost a rotation and a HOLD CANCEL.
 If the token shows that the node's own message is safe, that message is delivered first, so that the client's
 next call leaves with the same token. Waits that are in vain back off, so a slow disk or client soon delays
-nothing (`Turn.linger`).
+nothing (`Turn.linger`). A wait is worth more if the rotation that it saves is long, so the limits of these
+waits grow with the measured rotation.
 """
 
 from __future__ import annotations
@@ -65,21 +66,38 @@ HOLD_MIN: Final = 0.001
 HOLD_MAX: Final = 0.002
 """The lower and upper limit, in seconds, on how long the token may be held for request-reply clients."""
 
-CLIENT_WAIT: Final = 0.0015
-"""The token waits for a client's next message until this many seconds after its answer.
+ROTATION_MIN: Final = 0.005
+ROTATION_MAX: Final = 0.015
+"""In one rotation, all members together wait for expected messages for at most the measured rotation's time,
+within these limits in seconds.
+
+The measurement includes the other members' waits. On a LAN it stays below the lower limit even so, and waits
+cannot prolong each other. The upper limit exists because a daemon does nothing else while it waits.
+"""
+
+ROTATION_GROWTH: Final = 1.1
+"""The measured rotation falls at once, but grows by at most this factor at a visit.
+
+A token that was lost, or that a busy member has delayed, says nothing about the next rotation.
+"""
+
+CLIENT_SHARE: Final = 0.3
+CLIENT_WAIT: Final = CLIENT_SHARE * ROTATION_MIN
+"""The token waits for a client's next message until this share of a rotation after its answer, which is
+CLIENT_WAIT seconds on a LAN.
 
 A call through the gateway needs about 0.7 ms on a slow processor. With a limit near that, the waits back off
 at random, and a call then takes up to three rotations instead of one.
 """
 
-DISK_WAIT: Final = 0.002
-"""The token waits for the disk until this many seconds after the write has begun."""
+DISK_SHARE: Final = 0.4
+DISK_WAIT: Final = DISK_SHARE * ROTATION_MIN
+"""The token waits for the disk until this share of a rotation after the write has begun, which is DISK_WAIT
+seconds on a LAN.
+"""
 
-WAITS_OF_A_ROTATION_MAX: Final = 0.005
-"""The maximum seconds that all members together wait for expected messages in one rotation."""
-
-DISK_IN_USE: Final = 0.01
-"""For this many seconds after a journal write, messages are delivered before the token is passed on.
+DISK_IN_USE: Final = 2.0
+"""For this many rotations after a journal write, messages are delivered before the token is passed on.
 
 Only the delivery shows whether they cause another write, for which the token should wait.
 """
