@@ -173,7 +173,7 @@ DISAGREEMENTS_MAX: Final = 12
 RETRANSMIT_REPORT_INTERVAL: Final = 10.0
 """The seconds between retransmission reports. The first report comes after RETRANSMIT_LOG_INTERVAL."""
 
-STALL_TIME: Final = 5.0
+STALL_TIME: Final = 3.0
 STALL_REQUESTS: Final = 10
 """Delivery is stalled once a member has lacked one message for STALL_TIME seconds, and has requested it this
 often. The time excludes a fast ring that loses many packets, and the count excludes a slow ring.

@@ -72,11 +72,12 @@ groups:
           summary: "Cluster {{ $labels.cluster }} has not been healthy for 15 minutes"
           description: "Run `aisctl status` for the reason and the next step."
 
+      # The range bridges the short breaks in which the member leaves the ring and rejoins.
       - alert: AisexecDeliveryStalled
         expr: >-
           max by (job, cluster)
-          (aisexec_notice{kind="delivery_stalled"} * on (instance, job) group_left (cluster) aisexec_cluster_info) == 1
-        for: 15s
+          (max_over_time(aisexec_notice{kind="delivery_stalled"}[1m])
+          * on (instance, job) group_left (cluster) aisexec_cluster_info) == 1
         labels: {severity: critical}
         annotations:
           summary: "Cluster {{ $labels.cluster }} delivers no messages"

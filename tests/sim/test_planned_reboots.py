@@ -192,4 +192,4 @@ def test_stalled_delivery_raises_its_alert():
     cluster.say(1, bytes(900))
     cluster.pass_time(8)
     cluster.watch(2)
-    assert fired_alerts(cluster.scrapes, INTERVAL) == {"AisexecDeliveryStalled": 60 + INTERVAL}
+    assert fired_alerts(cluster.scrapes, INTERVAL) == {"AisexecDeliveryStalled": 60}

@@ -273,6 +273,7 @@ ILL: dict[str, str] = {
     "durable_disk_failing": "1x80",
     'notice{instance="b",kind="store_nearly_full"}': "1x80",
     'notice{instance="b",kind="store_full"}': "1x80",
+    'notice{instance="b",kind="delivery_stalled",name="beta"}': "1x80",
     'notice{instance="b",kind="queue_nearly_full"}': "1x80",
     'notice{instance="b",kind="disk_nearly_full",name="beta"}': "1x80",
     'notice{instance="b",kind="disk_slow",name="beta"}': "1x80",

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from aisexec_tools.sim.checkers import (
     agreed_order,
     answers,
+    bad_lines,
     boot_time,
     boundedness,
     causal_order,
@@ -85,6 +86,7 @@ ALL: tuple[Checker, ...] = (
     true_health.check,
     next_steps.check,
     notices.check,
+    bad_lines.check,
     ledger_progress.check,
     short_outages.check,
     newcomers.check,

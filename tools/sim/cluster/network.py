@@ -6,6 +6,7 @@ import random
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
+from math import ceil
 
 from greenlet import getcurrent, greenlet
 
@@ -29,6 +30,9 @@ FLIGHT_MAX = 200_000
 RECORDING_MAX = 256
 """The number of old frames kept for the `replay` fault."""
 
+DATAGRAM_SIZE = 1500
+"""The bytes of a frame that count as one datagram."""
+
 MESSAGE_MAX = 1_000_000
 """The largest workload message, in bytes."""
 
@@ -42,12 +46,24 @@ class Fault:
     corrupt: float = 0.0
     jitter: float = 0.0
     delay: float = 0.0
+    datagram_loss: float = 0.0
+    """The probability of losing each datagram of a frame, and with it the frame."""
+    size_max: int = 0
+    """If set, no longer frame passes."""
     source: int = 0
     """The affected sender, or 0 for all."""
     target: int = 0
     """The affected receiver, or 0 for all."""
     sides: dict[int, int] | None = None
     """For a partition, the side of each node. The fault affects links between different sides."""
+
+    def loss_of(self, size: int) -> float:
+        """Return the probability that a frame of this size is lost."""
+        if 0 < self.size_max < size:
+            return 1.0
+        if self.datagram_loss:
+            return 1 - (1 - self.datagram_loss) ** ceil(size / DATAGRAM_SIZE)
+        return self.loss
 
     def concerns(self, source: int, target: int) -> bool:
         """Return True if the fault affects frames from `source` to `target`."""
@@ -193,7 +209,8 @@ class Network(Agenda):
         for fault in self.faults:
             if not fault.concerns(source, target):
                 continue
-            if fault.loss and (fault.loss >= 1 or draw() < fault.loss):
+            loss = fault.loss_of(len(frame))
+            if loss and (loss >= 1 or draw() < loss):
                 self.frame_counts["lost"] += 1
                 return
             if fault.duplicate and draw() < fault.duplicate:

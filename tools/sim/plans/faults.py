@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from aisexec_tools.sim.plans import restarts, slow_data
+from aisexec_tools.sim.plans.bad_lines import draw_bad_line, with_bad_line
 from aisexec_tools.sim.plans.callback_faults import draw_callback_fault
 from aisexec_tools.sim.plans.disks import with_disk
 from aisexec_tools.sim.plans.edits import draw_edits
@@ -60,6 +61,7 @@ PROFILES = {
     "unlisted": "no nodelist: the nodes learn each other, under the faults of other profiles",
     "operator": "an operator changes a cluster from `aisctl init`, and then follows its status",
     "edits": "amf.conf is edited during maintenance, slow and failed stops, restarts and node losses",
+    "lines": "one line loses single datagrams or all long frames; delivery is judged while that lasts",
 }
 
 _FOR_SERVICES = {
@@ -164,7 +166,10 @@ def _draw_with_variations(seed: int, nodes: int | None, profile: str) -> Plan:
         return draw_edits(seed, nodes)
     if profile == "operator":
         return draw_operations(seed, nodes)
+    if profile == "lines":
+        return draw_bad_line(seed, nodes)
     plan = with_drawn_early_token(_draw_plan(seed, nodes, profile))
+    plan = with_bad_line(plan) if profile == "lossy" else plan
     plan = with_disk(plan) if profile in ("amf", "world") else plan
     plan = slow_data.with_slow_data(plan) if profile in slow_data.PROFILES else plan
     return restarts.with_restarts(plan) if profile in restarts.PROFILES else plan

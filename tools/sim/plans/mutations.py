@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from typing import Any
 
+from aisexec.net.knet.retransmission import RetransmissionDetector
 from aisexec.node import sync
 from aisexec.node.arrival import Arrival
 from aisexec.node.executive import Executive
@@ -34,8 +35,9 @@ from aisexec.totem.packing import Packer
 from aisexec.totem.sequence import MASK, following, lte
 from aisexec.totem.sort_queue import SortQueue
 from aisexec.totem.stack import Totem
+from aisexec.totem.stall import StallDetector
 from aisexec.totem.timers import Timer
-from aisexec.totem.types import Configuration
+from aisexec.totem.types import Configuration, Stall
 from aisexec.turn import polling
 from aisexec_ipc.layouts.cpg import Reason
 from aisexec_ipc.server.connection import Connection
@@ -657,3 +659,26 @@ def _half_is_enough() -> Patches:
         return max(1, quorum - 1), total
 
     return [(votequorum_counting.Counting, "needed", needed)]
+
+
+@mutation("stall-only-logged", "the status does not show that delivery is stalled", "bad lines",
+          profile="lines")  # fmt: skip
+def _stall_only_logged() -> Patches:
+    return [(StallDetector, "check", lambda self: None)]
+
+
+@mutation("stall-blames-receiver", "the member that lacks a message is always blamed", "bad lines",
+          profile="lines")  # fmt: skip
+def _stall_blames_receiver() -> Patches:
+    diagnose = StallDetector._diagnose
+
+    def blame(self: StallDetector, behind: int, frame: bytes | None) -> Stall:
+        return diagnose(self, behind, frame)._replace(faulty=behind)
+
+    return [(StallDetector, "_diagnose", blame)]
+
+
+@mutation("fragments-never-add-up", "knet sends each retransmission as a new frame", "bad lines",
+          profile="lines")  # fmt: skip
+def _fragments_never_add_up() -> Patches:
+    return [(RetransmissionDetector, "find", lambda self, *frames: [])]

@@ -105,6 +105,8 @@ VERBS: dict[str, tuple[int, str]] = {
     "partition": (2, "1,2/3,4 SECONDS: drop all frames between the sides"),
     "loss": (2, "PROBABILITY SECONDS: drop frames on all links"),
     "lossy": (4, "FROM TO PROBABILITY SECONDS: drop frames in this direction"),
+    "datagram-loss": (4, "NODE in|out PROBABILITY SECONDS: drop single datagrams, of which a frame has many"),
+    "filter": (4, "NODE in|out SIZE SECONDS: drop all frames that are longer than SIZE"),
     "duplicate": (2, "PROBABILITY SECONDS"),
     "corrupt": (2, "PROBABILITY SECONDS: flip a bit in frames or truncate them"),
     "jitter": (2, "DELAY SECONDS: delay frames randomly by up to DELAY, which reorders them"),

@@ -13,6 +13,7 @@ from aisexec_tools.sim.cluster.boots import boot
 from aisexec_tools.sim.cluster.history import NetworkFault
 from aisexec_tools.sim.cluster.knet import KnetNetwork
 from aisexec_tools.sim.cluster.network import Fault, Network
+from aisexec_tools.sim.cluster.stall_sample import sample_while
 from aisexec_tools.sim.plans.plan import (
     EDIT_VERBS,
     OPERATOR_VERBS,
@@ -236,6 +237,23 @@ class StepRunner:
         fault = Fault(loss=float(loss), source=self._node(source), target=self._node(target))
         return self._temporarily(fault, span)
 
+    def _bad_line(self, step: Step) -> Callable[[], None]:
+        node, direction, amount, span = step.arguments
+        if direction not in ("in", "out"):
+            raise ValueError("the direction must be in or out")
+        fault = Fault(size_max=int(amount)) if step.verb == "filter" else Fault(datagram_loss=float(amount))
+        fault.source, fault.target = (0, self._node(node)) if direction == "in" else (self._node(node), 0)
+        begin = self._temporarily(fault, span)
+        others = (other for other in self.plan.steps if other is not step)
+        if any(other.verb != "raw" and (other.verb, other.at) != ("start", 0) for other in others):
+            return begin  # something else could delay a message
+
+        def begin_and_sample() -> None:
+            begin()
+            sample_while(self.network, fault)
+
+        return begin_and_sample
+
     def _partition(self, step: Step) -> Callable[[], None]:
         sides, span = step.arguments
         side = {self._node(n): i for i, part in enumerate(sides.split("/")) for n in part.split(",")}
@@ -409,6 +427,8 @@ _ACTIONS: dict[str, Callable[[StepRunner, Step], Callable[[], None]]] = {
     "busy": StepRunner._busy,
     "cut": StepRunner._cut,
     "lossy": StepRunner._lossy,
+    "datagram-loss": StepRunner._bad_line,
+    "filter": StepRunner._bad_line,
     "partition": StepRunner._partition,
     "loss": StepRunner._everywhere,
     "duplicate": StepRunner._everywhere,

@@ -18,6 +18,7 @@ from aisexec_ipc.layouts.sa import TIME_END, pack_name
 from aisexec_ipc.status.health import Health, ServiceHealth
 from aisexec_tools.sim.checkers import (
     answers,
+    bad_lines,
     ledger_progress,
     left_behind,
     newcomers,
@@ -53,6 +54,7 @@ from aisexec_tools.sim.cluster.history import (
 from aisexec_tools.sim.cluster.ledger_snapshot import LedgerSnapshot
 from aisexec_tools.sim.cluster.notice_sample import NOTICES, Level
 from aisexec_tools.sim.cluster.programs import BREACH
+from aisexec_tools.sim.cluster.stall_sample import STALLS, LineSample
 from aisexec_tools.sim.operations.logbook import Command, Outage, Refusal
 from aisexec_tools.sim.plans.plan import Votes
 from aisexec_tools.sim.services import amf, ckpt, clm, evs, evt, lck, msg
@@ -658,6 +660,8 @@ BAD: list[tuple[str, Checker, Corruption]] = [
      noted(Refusal(Command(9.0, 9.1, 1, ("aisctl", "node", "confirm-off", "2"), 1, "", "there is no node")))),
     ("nearly full without a notice", notices.check,
      adding(Snapshot(9.0, A, NOTICES, "sample", PAIR, (Level("store", 0.8, False, False),)))),
+    ("a stall without a cause", bad_lines.check,
+     adding(Snapshot(0.0, A, STALLS, "sample", PAIR, (LineSample(1, True, True, ()),)))),
     ("a notice without a cause", notices.check,
      adding(Snapshot(9.0, A, NOTICES, "sample", PAIR, (Level("store", 0.5, True, True),)))),
     ("a short outage stops a service", true_health.check, noted(Outage(5.0, 6.0, 1, 1.5))),

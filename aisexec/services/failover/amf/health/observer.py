@@ -257,7 +257,7 @@ class Observer:
         if durable is None:
             return DurableHealth(Health.STOPPED, "Durable state is off, because there is no quorum provider.")
         if self._context.check_stall():
-            return DurableHealth(Health.FAILED, "Durable state is unavailable while delivery is stalled.")
+            return DurableHealth(Health.FAILED, "Durable state can block while delivery is stalled.")
         if not view.is_synchronised and view.quorate:
             return DurableHealth(Health.UNKNOWN, "The membership is changing.", advice=WAIT)
         (awaited, lost) = durable.reported_wait

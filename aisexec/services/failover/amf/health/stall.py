@@ -18,7 +18,7 @@ def stall_notices(view: View, stall: Stall | None) -> Iterator[Notice]:
         return
     reason = (
         f"Delivery is stalled: messages do not reach {view.named(stall.lacking)}, although the token does."
-        " Until that ends, the store, locks and commands wait, and no service can move."
+        " Until that ends, the store, locks and commands may wait, and no service can move."
     )
     if stall.faulty:
         name = view.named([stall.faulty])
