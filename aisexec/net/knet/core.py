@@ -195,9 +195,11 @@ class Core:
             return bursts + passing
         # The token's node gets it together with the messages, before the other nodes get theirs.
         link, batches = passing[0]
-        messages = [batch for burst in bursts if burst.link is link for batch in burst.batches]
-        others = [burst for burst in bursts if burst.link is not link]
-        return [Burst(link, messages + batches), *others, *passing[1:]]
+        for place, burst in enumerate(bursts):
+            if burst.link is link:
+                batches = bursts.pop(place).batches + batches
+                break
+        return [Burst(link, batches), *bursts, *passing[1:]]
 
     def _first_transmission(self, frames: list[bytes], target: int) -> list[Burst]:
         """Return the datagrams for new frames, on the links that the link mode chooses."""
@@ -258,11 +260,13 @@ class Core:
         count, size = outgoing.count, outgoing.size
         batches = self._batches(frames, target, self.topology.payload)
         count, size = outgoing.count - count, outgoing.size - size
+        bursts = []
         for link in links:
             stats = link.stats
             stats.tx_data_packets += count
             stats.tx_data_bytes += size
-        return [Burst(link, batches) for link in links]
+            bursts.append(Burst(link, batches))
+        return bursts
 
     def _batches(self, frames: list[bytes], target: int, payload: int) -> list[Batch]:
         compression = self.topology.settings.compression
