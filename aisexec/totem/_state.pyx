@@ -125,9 +125,11 @@ cdef class CoreState:
             return
         if self.parking > 1:
             rotation = self.last_rotation  # the time for which the token was parked predicts nothing
-        # Use the shorter of two rotations: one that was slow because of a lost token predicts nothing.
+        else:
+            # Use the shorter of two rotations: one that was slow because of a lost token predicts nothing.
+            self.expected_rotation = min(rotation, self.last_rotation)
         self.resend_after = min(
-            self.token_retransmit, max(_resend_min, _resend_rotations * min(rotation, self.last_rotation)))
+            self.token_retransmit, max(_resend_min, _resend_rotations * <double>self.expected_rotation))
         self.last_rotation = rotation
         if not self.wide:
             return
@@ -139,7 +141,7 @@ cdef class CoreState:
             self.grown += 1
 
     cpdef double resend_delay(self) except? -1:
-        return self.token_retransmit if self.token_held else self.resend_after
+        return self.token_retransmit if self.token_held and self.hold_cancels <= 1 else self.resend_after
 
     cpdef long long visit_max(self) except? -1:
         return self.max_messages + self.grown

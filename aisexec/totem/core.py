@@ -110,6 +110,8 @@ class Core(CoreState):
         """The shortest token timeout since the ring was installed. Other members may still use it."""
         self.resends_fast_in_sync = False
         """True if adapt() shortens the token's retransmission timeout while the services synchronise."""
+        self.expected_rotation = 0.0
+        """The seconds of the shorter of the last two rotations in which the token was not parked."""
         self.change_report = MembershipReport()
         self.retransmits = RetransmitReport(nodeid)
         self.retransmitted: deque[tuple[int, int]] = deque(maxlen=RETRANSMITTED_KEPT)
@@ -357,6 +359,9 @@ class Core(CoreState):
             else:
                 self.stats.memb_commit_token_tx += 1
             self.unicast(self.next_hop, self.last_token_frame)
+            if self.wide and self.token_held and self.hold_cancels > 1:
+                # A member waits for the token, and its further HOLD CANCELs may be dropped as a flood.
+                self.arm(Timer.TOKEN_RETRANSMIT, self.resend_delay())
 
     def cancel_hold(self) -> None:
         """Request a held token because there is something to send (docs/protocol/totem.md 5.2)."""

@@ -173,6 +173,36 @@ def test_second_hold_cancel_retransmits_the_token() -> None:
     assert token.seq == sender.seq
 
 
+def test_requested_token_is_retransmitted_beyond_the_limit_for_hold_cancels() -> None:
+    sender = Sender()
+    sender.core.ring_id = RingId(2, 4)
+    for _ in range(3):
+        sender.visit()
+    sender.core.token_held = True
+    sender.core.arm_token_timers()
+    ask = wire.HOLD_CANCEL.pack(
+        wire.HoldCancelFrame(wire.header(wire.FrameType.HOLD_CANCEL, 2), sender.core.ring_id)
+    )
+    sender.totem.receive([(ask, "sender")] * 10, sender.now)
+    sender.totem.take_effects()
+    for factor in (1, 2, 4):
+        due = sender.totem.next_timer()
+        assert due is not None
+        assert due - sender.now == pytest.approx(factor * RESEND_MIN)
+        sender.now = due
+        sender.totem.handle_timer(due)
+        assert sender.sent()[1] is not None
+
+
+def test_slow_rotation_before_parking_does_not_count_twice() -> None:
+    sender = Sender()
+    for after in (0.01, 0.01, 0.25):
+        sender.visit(after=after)
+    sender.core.parking = 2
+    sender.visit(after=0.5)
+    assert sender.core.resend_delay() == pytest.approx(4 * 0.01)
+
+
 def test_packets_fit_one_datagram_on_a_ring_with_corosync() -> None:
     """In rr and active link modes, libknet loses frames that need several datagrams."""
     sender = Sender(wide=False)
