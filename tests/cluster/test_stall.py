@@ -45,6 +45,7 @@ def test_stall_is_shown_and_its_next_step_restores_service(tmp_path, mix, direct
             (node.directory / "amf.conf").write_text(AMF)
         cluster.start()
         aisctl(first, "status --wait")
+        aisctl(first, "kv put key before")  # the first use of durable state needs all nodes
         lines.set(bad, direction=direction, drops=(850, 1150))
         # A majority can go on writing until a message needs all members, as the move does.
         aisctl(cluster[sender], f"kv put key {'x' * 850}", None)
