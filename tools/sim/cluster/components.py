@@ -170,8 +170,9 @@ class Components:
 
     def on_request(self, request: object) -> None:
         """Note when a service's stop begins. That may be with notifying the other replicas."""
-        is_given_up = type(request) is Keep and request.key in ("", STOPPING_KEY)
-        if isinstance(request, (Stop, RemoveAddress, Unmount)) or is_given_up:
+        if isinstance(request, (Stop, RemoveAddress, Unmount)) or (
+            type(request) is Keep and request.key in ("", STOPPING_KEY)
+        ):
             self._ending_since.setdefault(service_of(request.component), self._node.world.now)
         elif type(request) in (Start, AddAddress, Mount) or (type(request) is Run and request.keeps):
             for name in (request.component, service_of(request.component)):  # type: ignore[attr-defined]
