@@ -28,7 +28,7 @@ TAKEOVER_TIME: Final = 2.0
 """The seconds that a unit gets to begin its start or promotion, which the ring may have to record first."""
 
 ANNOUNCE_TIMEOUT: Final = 5.0
-"""The seconds that an idle daemon waits for its ring or its guard, so that it can announce its shutdown."""
+"""The seconds that a new daemon waits for its guard's report, so that it can announce its shutdown."""
 
 
 class ExitWaits:

@@ -492,13 +492,12 @@ class Supervisor:
     def is_stopping(self) -> bool:
         """True during shutdown while services still run, or while `NodeLeaving` is still to be delivered.
 
-        That message needs a synchronised ring and the guard's report. The daemon waits briefly for those,
-        because the members would take a node that leaves without it for lost, and fence it.
+        The daemon waits for that message only while the ring is synchronised, because this node may be what
+        holds a synchronisation up. Without the message, the members would take the node for lost.
         """
         status = self._status
+        if status.lifecycle is Lifecycle.STARTING_STOP_DEFERRED:
+            is_awaited = self._takeover.ledger.has_provider and len(self._context.members) > 1
+            return is_awaited and status.synchronised and self.exit_waits.may_wait_to_announce()
         is_unfinished = status.is_leaving and status.lifecycle is not Lifecycle.LEFT
-        if is_unfinished and (self._local.is_busy or status.synchronised):
-            return True
-        is_unannounced = is_unfinished or status.lifecycle is Lifecycle.STARTING_STOP_DEFERRED
-        is_awaited = self._takeover.ledger.has_provider and len(self._context.members) > 1
-        return is_unannounced and is_awaited and self.exit_waits.may_wait_to_announce()
+        return is_unfinished and (self._local.is_busy or status.synchronised)
