@@ -29,6 +29,9 @@ WINDOW = 2000
 
 ASYNCIO = "asyncio calls"
 PYTHON_STREAM = "throughput, one sending, 64 bytes, Python client"
+STREAM_GOAL = Goal(2.5)
+STREAM_SHARE_GOAL = Goal(0.5)
+"""The Python stream's rate as a ratio to corosync's with C clients, and to that of libais's C clients."""
 WRITE_GOAL = Goal(0.7)
 THREADS_GOAL = Goal(8, at_least=False)
 RECEIVE_GOAL = Goal(2.0, at_least=False)

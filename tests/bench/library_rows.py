@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from aisexec_tools.bench.figures import Spread
-from tests.bench import idle_patroni, library
+from tests.bench import call_costs, idle_patroni, library
 from tests.bench.plan import (
     GRPC_CPU_GOAL,
     GRPC_SPREAD_GOAL,
@@ -50,6 +50,21 @@ def stream_rows(measured: Measured) -> Iterator[Row]:
         ours = measured.spread(kind, NODES, Part.LIBRARY, run, "rate")
         if base is not None and ours is not None:
             yield Row(f"{point.name}, {client}", "msg/s", base, ours)
+
+
+def call_rows(measured: Measured) -> Iterator[Row]:
+    """Yield the rows that compare Python clients with C clients, the previous release and redis-py."""
+    (point,) = points(Part.LIBRARY)
+    ours = measured.spread(OURS, NODES, Part.LIBRARY, library.PYTHON_STREAM, "rate")
+    for peer, goal in ((LIBAIS, library.STREAM_SHARE_GOAL), (STOCK, library.STREAM_GOAL)):
+        base = measured.spread(peer, NODES, Part.LIBRARY, point.name, "rate")
+        if base is not None and ours is not None:
+            yield Row(f"a stream of 64 bytes, against C clients of {peer}", "msg/s", base, ours, goal)
+    for call in call_costs.CALLS:
+        run = NODES, Part.CALLS, call.name, "value"
+        base, ours, previous = (measured.spread(kind, *run) for kind in (call.peer, OURS, PREVIOUS))
+        if base is not None and ours is not None:
+            yield Row(f"{call.name}, against {call.peer}", call.unit, base, ours, call.goal, previous)
 
 
 def fixed_cost_rows(measured: Measured) -> Iterator[Row]:

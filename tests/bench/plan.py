@@ -82,6 +82,7 @@ class Part(StrEnum):
     DURABLE = "durable"
     STORE = "store"
     LIBRARY = "library"
+    CALLS = "calls"
     PATRONI = "patroni"
     OTHERS = "others"
     SERVICES = "services"
@@ -89,7 +90,7 @@ class Part(StrEnum):
     PAUSE = "pause"
 
 
-PYTHON_PARTS = (Part.CHECK, Part.DURABLE, Part.STORE, Part.LIBRARY, Part.OTHERS, Part.PAUSE)
+PYTHON_PARTS = (Part.CHECK, Part.DURABLE, Part.STORE, Part.LIBRARY, Part.CALLS, Part.OTHERS, Part.PAUSE)
 """The parts whose runs are in tests.bench.workloads."""
 
 
@@ -216,7 +217,7 @@ QUICK = Effort(
     curve_rounds=1,
     parts=frozenset(Part)
     - {Part.CHECK, Part.SERVICES, Part.COPIES, Part.UNITS, Part.DEPLOYMENT, Part.SESSIONS, Part.PATRONI}
-    - {Part.LINES},
+    - {Part.LINES, Part.CALLS},
 )
 """A two-minute smoke test. Its figures are too noisy to use."""
 

@@ -15,7 +15,13 @@ from aisexec_tools.bench.figures import Spread
 from tests.bench import hot_standby, others, services
 from tests.bench.charts import picture
 from tests.bench.counts import GROUPS
-from tests.bench.library_rows import asyncio_rows, fixed_cost_rows, slowest_cluster_rows, stream_rows
+from tests.bench.library_rows import (
+    asyncio_rows,
+    call_rows,
+    fixed_cost_rows,
+    slowest_cluster_rows,
+    stream_rows,
+)
 from tests.bench.plan import (
     BEFORE,
     ETCD,
@@ -131,6 +137,8 @@ def _details(measured: Measured, machine: Mapping[str, object]) -> list[str]:
         lines += ["## libais under asyncio", "", *table("counterpart", "call", found), ""]
     if found := list(stream_rows(measured)):
         lines += ["## CPG throughput by client library", "", *table(STOCK, OURS, found), ""]
+    if found := list(call_rows(measured)):
+        lines += ["## Python clients", "", *table("peer", OURS, found), ""]
     if found := list(service_rows(measured)):
         few, many = (f"{count} services" for count in services.COUNTS)
         lines += ["## AMF's CPU time in the simulator", "", *table(few, many, found), ""]
@@ -314,6 +322,7 @@ def write(directory: Path, measured: Measured, effort: Effort, described: Mappin
         "slowest_cluster": [stored("all", "slowest", row) for row in slowest_cluster_rows(measured)],
         "asyncio": [stored("counterpart", "call", row) for row in asyncio_rows(measured)],
         "libraries": [stored(STOCK, OURS, row) for row in stream_rows(measured)],
+        "calls": [stored("peer", OURS, row) for row in call_rows(measured)],
         "problems": measured.problems,
         "records": [asdict(record) for record in measured.records],
     }

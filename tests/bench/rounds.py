@@ -215,14 +215,14 @@ class Bench:
                 progress(f"{kind} is left out: install {lacking}")
                 continue
             checkout = self._effort.beside if kind == BEFORE else None
-            defaults = part is Part.PAUSE
+            setup = {"defaults": part is Part.PAUSE, "single": part is Part.CALLS}
             try:
                 if kind == PREVIOUS:
                     checkout = released.optimised()
                 with (
                     # /tmp may be in memory.
                     tempfile.TemporaryDirectory(prefix="aisexec-bench-", dir="/var/tmp") as directory,
-                    systems.start(kind, Path(directory), defaults=defaults, checkout=checkout) as system,
+                    systems.start(kind, Path(directory), checkout=checkout, **setup) as system,
                 ):
                     for workload in selected:
                         figures = workload.measure(system, self._effort.seconds)

@@ -1,7 +1,7 @@
 """Run three nodes of aisexec, etcd, Redis or NATS JetStream for Python clients.
 
-Needs root, Debian's etcd-server, redis-server and nats-server, and `pip install redis nats-py`. Variables
-such as AISEXEC_ETCD and AISEXEC_REDIS_SERVER name other programs.
+Needs root, Debian's etcd-server, redis-server and nats-server, and `pip install redis hiredis nats-py`.
+Variables such as AISEXEC_ETCD and AISEXEC_REDIS_SERVER name other programs.
 """
 
 from __future__ import annotations
@@ -125,22 +125,25 @@ def missing(kind: str) -> str:
 
 
 def start(
-    kind: str, directory: Path, *, defaults: bool = False, checkout: Path | None = None
+    kind: str, directory: Path, *, defaults: bool = False, checkout: Path | None = None, single: bool = False
 ) -> contextlib.AbstractContextManager[System]:
-    """Run a cluster. With `defaults`, aisexec has the files of `aisctl init` instead of SETTINGS."""
-    return _peer(kind, directory) if kind in PEERS else _aisexec(directory, defaults, checkout)
+    """Run a cluster. With `defaults`, aisexec has the files of `aisctl init` instead of SETTINGS.
+
+    With `single`, Redis has no replicas.
+    """
+    return _peer(kind, directory, single) if kind in PEERS else _aisexec(directory, defaults, checkout)
 
 
 @contextlib.contextmanager
-def _peer(kind: str, directory: Path) -> Iterator[System]:
+def _peer(kind: str, directory: Path, single: bool) -> Iterator[System]:
     if lacking := missing(kind):
         raise BenchError(f"install {lacking} to measure {kind}")
-    peer = PEERS[kind]
+    peer = PEERS[kind]._replace(ready="Ready to accept connections") if single else PEERS[kind]
     # The forked clients then need not import it one by one.
     importlib.import_module(peer.module)
     with contextlib.ExitStack() as stack:
         network = stack.enter_context(Network(prefix(), SUBNET))
-        hosts = [network.add_host(number) for number in range(1, NODES + 1)]
+        hosts = [network.add_host(number) for number in range(1, 2 if single else NODES + 1)]
         logs, pids = [directory / f"log{number}" for number in network.hosts], []
         for number, host in network.hosts.items():
             place = directory / str(number)

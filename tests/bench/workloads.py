@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
-from tests.bench import check_perf, durable, grpc_calls, library, others, pause
+from tests.bench import call_costs, check_perf, durable, grpc_calls, library, others, pause
 from tests.bench.counts import Figures
 from tests.bench.plan import CHECKS, ETCD, NATS, PAUSE, PREVIOUS, REDIS, Effort, Part
 from tests.bench.systems import System
@@ -46,6 +46,11 @@ def _grpc(call: str, in_flight: int) -> Workload:
     return Workload(Part.STORE, name, (ETCD,), partial(grpc_calls.measure, call, in_flight))
 
 
+def _call_cost(call: call_costs.Call) -> Workload:
+    peers = tuple(dict.fromkeys((call.peer, PREVIOUS)))
+    return Workload(Part.CALLS, call.name, peers, partial(call_costs.measure, call))
+
+
 GRPC_WORKLOADS = tuple(_grpc(call, count) for call in grpc_calls.CALLS for count in grpc_calls.IN_FLIGHT)
 WORKLOADS = (
     *(Workload(Part.CHECK, name, (ETCD,), partial(check_perf.measure, one)) for one, name in CHECKS.items()),
@@ -61,6 +66,7 @@ WORKLOADS = (
     *GRPC_WORKLOADS,
     Workload(Part.LIBRARY, library.ASYNCIO, (), library.measure_asyncio),
     Workload(Part.LIBRARY, library.PYTHON_STREAM, (), library.measure_stream),
+    *map(_call_cost, call_costs.CALLS),
     *map(_queue, others.SENDERS),
     *(_jobs(workers, batch) for workers, batch in others.JOBS),
     *map(_locks, others.LOCKERS),

@@ -1,0 +1,55 @@
+"""Compare the cost of libais's frequent calls with the previous release and with redis-py."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+from typing import NamedTuple
+
+from aisexec_tools.bench.figures import BenchError
+from tests.bench.counts import Figures
+from tests.bench.plan import PREVIOUS, REDIS, Goal
+from tests.bench.systems import NICE, TIMEOUT, System
+from tests.harness.node import python_of
+
+CLIENT = Path(__file__).with_name("call_costs_client.py")
+
+
+class Call(NamedTuple):
+    name: str
+    function: str
+    peer: str
+    goal: Goal
+
+    @property
+    def unit(self) -> str:
+        return "per second" if self.goal.at_least else "client's CPU µs"
+
+
+CALLS = (
+    Call("`group.get`", "group_get", PREVIOUS, Goal(0.1, at_least=False)),
+    Call("`group.send`", "group_send", PREVIOUS, Goal(0.2, at_least=False)),
+    Call("a checkpoint read", "checkpoint_read", PREVIOUS, Goal(0.4, at_least=False)),
+    Call("`queue.put`", "queue_put", REDIS, Goal(1.0, at_least=False)),
+    Call("a job's `get` and `ack`", "job", REDIS, Goal(1.0, at_least=False)),
+    Call("an asyncio lock", "lock", REDIS, Goal(1.0, at_least=False)),
+    Call("`kv.aput` with 100 tasks", "store_rate", REDIS, Goal(0.75)),
+    Call("`queue.aput` with 100 tasks", "queue_rate", REDIS, Goal(0.75)),
+    Call("a job while 100 tasks wait", "awaited_job", PREVIOUS, Goal(0.15, at_least=False)),
+)
+
+
+def measure(call: Call, system: System, seconds: float) -> Figures:
+    """Run the client on node 1, with the library of the system's own checkout."""
+    python = python_of(system.checkout) if system.checkout else sys.executable
+    library = system.address(1) if system.kind == REDIS else "libais"
+    words = [*NICE, str(python), "-P", str(CLIENT), str(seconds), library, call.function]
+    command = system.network.hosts[1].enter(words)
+    try:
+        done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT + seconds, check=False)
+    except subprocess.TimeoutExpired:
+        raise BenchError(f"the client for {call.name} does not end") from None
+    if done.returncode:
+        raise BenchError(f"the client for {call.name} has failed: {done.stderr[-1000:]}")
+    return {"value": float(done.stdout)}
