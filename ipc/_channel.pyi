@@ -28,6 +28,7 @@ class Channel:
     _users: Final[int]
     _closed: Final[bool]
     _foreign: Final[bool]
+    """True in a forked child.  Like every other use of the connection, reading it calls `notice_fork`."""
     _hung_up: Final[bool]
     """True if the daemon had closed the connection before this process did."""
     has_unanswered: Final[bool]
@@ -53,7 +54,7 @@ class Channel:
         """Disconnect.  Threads blocked on the connection get IpcError.  A second call has no effect."""
 
     def _disown(self) -> None:
-        """Mark the connection as that of the parent process."""
+        """Stop using the descriptor in a forked child."""
 
     def call(
         self,

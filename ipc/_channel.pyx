@@ -3,6 +3,7 @@
 
 from libc.errno cimport EAGAIN, EINTR, errno
 
+from aisexec_ipc._forks cimport notice_fork
 from aisexec_ipc._ring cimport Ring
 
 from time import monotonic
@@ -49,9 +50,11 @@ cdef class Responses:
 
     cdef Ring ring
     cdef object kept
+    cdef long generation
 
     cpdef read(self, int timeout_ms=0):
-        if self.kept is None:
+        # A fork copies a waiting greenlet, which must not take the parent's response.
+        if self.kept is None and self.generation == notice_fork():
             self.kept = self.ring.read(timeout_ms)
         return self.kept
 
@@ -78,33 +81,49 @@ cdef class Channel:
     cdef object late, on_response  # the callbacks of the call that is unanswered
     cdef readonly object _send_lock, _call_lock
     cdef readonly Py_ssize_t _users
-    cdef readonly bint _closed, _foreign, _hung_up, has_unanswered
+    cdef readonly bint _closed, _hung_up, has_unanswered
+    cdef long generation  # the fork generation of the process that has connected
     cdef Py_ssize_t unannounced, unreceived
 
     def __cinit__(self):
         self.fd, self._closed = -1, True
+        self.generation = notice_fork()
 
     def __init__(self, int fd, Ring requests not None, Ring responses not None, Ring events not None, waiter):
         self.fd, self.requests, self.events, self.waiter_ = fd, requests, events, waiter
         self.responses = Responses()
         self.responses.ring = responses
+        self.responses.generation = self.generation
         self._send_lock, self._call_lock, self._closed = waiter.lock(), waiter.lock(), False
 
     # --- life cycle -------------------------------------------------------------------------------
 
+    cdef inline bint is_foreign(self) except -1:
+        return self.generation != notice_fork()
+
+    cdef inline int check_owner(self) except -1:
+        """Call this after each wait, because a fork copies the waiting greenlets."""
+        if self.is_foreign():
+            raise self._unusable()
+        return 0
+
+    @property
+    def _foreign(self):
+        return self.is_foreign()
+
     @property
     def closed(self):
-        return self._closed or self._foreign
+        return self.is_foreign() or self._closed
 
     @property
     def is_broken(self):
-        return self._closed or self._foreign or poll_now(self.fd, 0) & GONE != 0
+        return self.is_foreign() or self._closed or poll_now(self.fd, 0) & GONE != 0
 
     def _is_gone(self):
         return poll_now(self.fd, 0) & GONE != 0
 
     cpdef check_usable(self):
-        if self._closed or self._foreign:
+        if self.is_foreign() or self._closed:
             raise self._unusable()
 
     cdef _enter(self):
@@ -113,7 +132,7 @@ cdef class Channel:
 
     cdef _leave(self):
         self._users -= 1
-        if self._closed and not self._users:
+        if self._closed and not self._users and not self.is_foreign():
             self.fd = -1
             complete(self._tear_down)
 
@@ -121,7 +140,7 @@ cdef class Channel:
         return Pinned(self)
 
     def close(self):
-        if self._closed or self._foreign:
+        if self.is_foreign() or self._closed:
             return
         self._enter()
         self._closed, self._hung_up = True, poll_now(self.fd, 0) & GONE != 0
@@ -130,7 +149,7 @@ cdef class Channel:
         self._leave()
 
     def _disown(self):
-        self._foreign, self.fd = True, -1
+        self.fd = -1
 
     # --- requests ---------------------------------------------------------------------------------
 
@@ -184,6 +203,7 @@ cdef class Channel:
         try:
             while responses.kept is None:
                 self.waiter_.response(responses, ALIVE_CHECK_INTERVAL if bound is None else bound.check())
+                self.check_owner()
                 # The daemon may have responded just before it exited.
                 if responses.kept is None and self._is_gone() and responses.read() is None:
                     raise self._gone()
@@ -219,6 +239,7 @@ cdef class Channel:
         return count
 
     cdef check_accepting(self, long limit):
+        self.check_owner()
         if self.requests.ref_count != 2:
             raise self._gone()
         level = self.requests.flow_level
@@ -245,6 +266,7 @@ cdef class Channel:
     cdef _announce(self):
         cdef Py_ssize_t sent, count
         while self.unannounced:
+            self.check_owner()
             count = min(self.unannounced, <Py_ssize_t>BYTES_PER_CALL)
             sent = c_send(self.fd, ZEROS, count, MSG_NOSIGNAL | MSG_DONTWAIT)
             if sent >= 0:

@@ -17,6 +17,7 @@ from typing import Final
 
 from aisexec_ipc._channel import LIMIT_NORMAL as LIMIT_NORMAL
 from aisexec_ipc._channel import Channel
+from aisexec_ipc._forks import after_fork
 from aisexec_ipc._ring import Ring, RingError
 from aisexec_ipc.structure import NamedTuple
 from aisexec_ipc.waiting import Waiter
@@ -157,4 +158,4 @@ def _abandon_all() -> None:
 
 
 # A child's copy of the descriptor would hide the parent's exit from the daemon.
-os.register_at_fork(after_in_child=_abandon_all)
+after_fork(_abandon_all)

@@ -7,7 +7,6 @@ up after a timeout.
 from __future__ import annotations
 
 import math
-import os
 import time
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
@@ -15,6 +14,7 @@ from types import TracebackType
 from typing import Any, Final
 
 from aisexec_ipc._cleanup import LockGuard, Override, contextmanager, on_failure
+from aisexec_ipc._forks import after_fork, notice_fork
 from aisexec_ipc.addresses import socket_directory
 from aisexec_ipc.waiting import Waiter
 
@@ -63,6 +63,7 @@ class Deadline:
 
     @on_failure(_end)
     def __enter__(self) -> Deadline:
+        notice_fork()  # its hook would otherwise remove this deadline later
         self._outer = current.get()
         current.set(self)
         return self
@@ -101,7 +102,7 @@ current: Final[ContextVar[Deadline | None]] = ContextVar("deadline", default=Non
 """The innermost deadline of this thread or task."""
 
 # The worker of a process pool never leaves the block in which it was forked, so all its calls would expire.
-os.register_at_fork(after_in_child=lambda: current.set(None))
+after_fork(lambda: current.set(None))
 
 
 def check() -> None:

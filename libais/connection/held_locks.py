@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import os
 import threading
 from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Final
 
+from aisexec_ipc._forks import after_fork, notice_fork
 from aisexec_ipc.waiting import Waiter
 from libais import lck
 from libais.lck._owners import current_owner
@@ -51,6 +51,7 @@ class HeldLocks:
 
     def remove(self, held: HeldLock) -> None:
         """Forget a lock.  A second call has no effect."""
+        notice_fork()
         with self._changing:
             by_name = self._by_owner.get(held.owner, {})
             if others := [one for one in by_name.get(held.lock.name, ()) if one is not held]:
@@ -74,6 +75,7 @@ class HeldLocks:
 
     def of_caller(self, waiter: Waiter) -> tuple[HeldLock, ...]:
         """Return the locks of the current thread or task, and those that were `recorded` for it."""
+        notice_fork()
         if not self._by_owner:
             return recorded.get()
         own = [held for held in self._of_owner(current_owner(waiter)) if not held.lock.released]
@@ -85,4 +87,4 @@ class HeldLocks:
 
 
 held_locks: Final = HeldLocks()
-os.register_at_fork(after_in_child=held_locks.reset)
+after_fork(held_locks.reset)

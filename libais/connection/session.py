@@ -6,7 +6,6 @@ import contextlib
 import functools
 import logging
 import math
-import os
 import threading
 import weakref
 from collections.abc import Awaitable, Callable, Iterable
@@ -16,6 +15,7 @@ from typing import Any, Final, Generic, Literal, TypeVar
 
 from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import Override
+from aisexec_ipc._forks import after_fork, notice_fork
 from aisexec_ipc.addresses import socket_directory, using_directory
 from aisexec_ipc.waiting import Waiter, default_waiter
 from libais import lck, quorum
@@ -85,6 +85,7 @@ class Link(Generic[H, R]):
         losses: Callable[[R], Iterable[Loss]] = lambda _: (),
         retry_for: float = math.inf,
     ) -> None:
+        notice_fork()
         self.session = session
         self.closed = False
         self._connect, self._prepare, self._losses, self._retry_for = connect, prepare, losses, retry_for
@@ -145,6 +146,7 @@ class Link(Generic[H, R]):
         assignment: Assignment | None = None,
     ) -> T:
         """Run an action as `call` does, in the link's thread.  The timeout includes the wait for it."""
+        notice_fork()
         check_seconds(timeout)
         seconds = self.session.timeout if timeout is None else timeout
         run = functools.partial(self._run, what, action, None, 0.0, repeatable, is_read)
@@ -165,6 +167,7 @@ class Link(Generic[H, R]):
 
     async def aopened(self, what: str, timeout: float | None) -> R:
         """Return the object, and open it first if necessary.  None waits indefinitely for the daemon."""
+        notice_fork()
         call = self._opening_thread.call(lambda: self.call(what, lambda opened: opened, math.inf), timeout)
         return await self._timed(what, call, timeout, True)
 
@@ -312,6 +315,7 @@ class Link(Generic[H, R]):
 
     def drop_if_broken(self) -> None:
         """Close a handle whose daemon has gone, and report its losses once."""
+        notice_fork()
         with self._changing:
             ready = self._ready
             if ready is None or not self._is_broken(ready):
@@ -324,6 +328,7 @@ class Link(Generic[H, R]):
 
     def close(self) -> None:
         """Close the handle permanently.  This never fails, and blocked calls raise an error."""
+        notice_fork()
         was_closed, self.closed = self.closed, True
         ready = self._ready
         try:
@@ -371,6 +376,7 @@ class Session:
     @property
     def waiter(self) -> Waiter:
         """The waiter is chosen on first use, because gunicorn applies gevent's patches after it forks."""
+        notice_fork()
         if self._waiter is None:
             self._waiter = default_waiter()
         return self._waiter
@@ -491,4 +497,4 @@ def _on_fork() -> None:
         session.on_fork()
 
 
-os.register_at_fork(after_in_child=_on_fork)
+after_fork(_on_fork)

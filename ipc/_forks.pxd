@@ -1,0 +1,1 @@
+cpdef long notice_fork() except -1
