@@ -6,13 +6,16 @@ import asyncio
 import functools
 import inspect
 import sys
+import warnings
 from collections.abc import Awaitable, Callable, Coroutine
 from types import FunctionType
-from typing import Any, ParamSpec, TypeVar, cast
+from typing import Any, Final, ParamSpec, TypeVar, cast
 
 from aisexec_ipc._cleanup import Finally, Override
 from aisexec_ipc.waiting import default_waiter
+from libais import errors
 from libais._common import send_check
+from libais._common.misuse import MisuseWarning
 from libais._common.sa_types import decode
 from libais.connection.held_locks import HeldLock, held_locks, recorded
 from libais.connection.session import RETRY_PAUSE, Session
@@ -20,6 +23,19 @@ from libais.errors import CsException, LibraryError, NoQuorumError, NotExistErro
 
 P = ParamSpec("P")
 T = TypeVar("T")
+
+REFUSALS: Final = (
+    KeyError,
+    TypeError,
+    errors.AccessError,
+    errors.ExistError,
+    errors.InvalidParamError,
+    errors.NameTooLongError,
+    errors.NoSpaceError,
+    errors.NotExistError,
+    errors.TooBigError,
+)
+"""The errors that are a call's final answer.  After any other, the program may be about to repeat it."""
 
 
 class LockLostError(NotExistError):
@@ -45,9 +61,21 @@ class _Change:
     """
 
     def __init__(self, locks: tuple[HeldLock, ...]) -> None:
-        self.has_succeeded = False
+        self.has_finished = False
         self._locks = locks
         self._lost_before = {held for held in locks if held.lock._lost}
+
+    def warn_if_lost(self, what: str) -> None:
+        """Warn of a first attempt that will pass although its lock is known to be lost."""
+        if not self._lost_before or any(held.has_unfinished_change for held in self._lost_before):
+            return
+        name = min(decode(held.lock.name) for held in self._lost_before)
+        advice = "call lock.check() before the change, or release the lock before you report its loss"
+        text = f"{what}: lock {name!r} is lost, so it does not protect this change: {advice}"
+        warnings.warn(text, MisuseWarning, stacklevel=_level_of_program())
+
+    def on_refusal(self, error: Exception) -> None:
+        self.has_finished = not isinstance(error, LockLostError)
 
     def before_send(self) -> None:
         for held in self._locks:
@@ -60,12 +88,20 @@ class _Change:
 
     def end(self) -> None:
         for held in self._locks:
-            if not self.has_succeeded or self._has_outlasted(held):
+            if not self.has_finished or self._has_outlasted(held):
                 held.has_unfinished_change = True
         self._locks = ()  # a copy of the call's context may outlive the call
 
     def _has_outlasted(self, held: HeldLock) -> bool:
         return held.lock._lost and held not in self._lost_before
+
+
+def _level_of_program() -> int:
+    """Return the caller's `stacklevel` for the nearest frame outside this library."""
+    level, frame = 1, sys._getframe(1)
+    while frame.f_back is not None and frame.f_globals.get("__name__", "").startswith("libais."):
+        level, frame = level + 1, frame.f_back
+    return level
 
 
 def _check(held: HeldLock) -> None:
@@ -83,17 +119,30 @@ def _error(kind: type[ChangeLockLostError], what: str, stopped: _Stopped) -> CsE
 
 
 def run_change(
-    session: Session, what: str, call: Callable[[], T], kind: type[ChangeLockLostError] = ChangeLockLostError
+    session: Session,
+    what: str,
+    call: Callable[[], T],
+    kind: type[ChangeLockLostError] = ChangeLockLostError,
+    needs_lock: bool = True,
 ) -> T:
-    """Run a call that changes something.  Raise `kind` instead of repeating it without the caller's locks."""
+    """Run a call that changes something.  Raise `kind` instead of repeating it without the caller's locks.
+
+    needs_lock: False if a first attempt is safe after a known loss, so that it causes no warning.
+    """
     if not (locks := held_locks.of_caller(session.waiter)):
         return call()
     change = _Change(locks)
+    if needs_lock:
+        change.warn_if_lost(what)
     try:
         with Finally(change.end), Override(send_check.current, change):
             change.before_send()
-            result = call()
-            change.has_succeeded = True
+            try:
+                result = call()
+            except REFUSALS as error:
+                change.on_refusal(error)
+                raise
+            change.has_finished = True
             return result
     except _Stopped as stopped:
         session.waiter.sleep(RETRY_PAUSE)  # a handler that retries at once must not starve the program
@@ -105,16 +154,23 @@ async def arun_change(
     what: str,
     call: Callable[[], Awaitable[T]],
     kind: type[ChangeLockLostError] = ChangeLockLostError,
+    needs_lock: bool = True,
 ) -> T:
     """The asyncio form of `run_change`."""
     if not (locks := held_locks.of_caller(session.waiter)):
         return await call()
     change = _Change(locks)
+    if needs_lock:
+        change.warn_if_lost(what)
     try:
         with Finally(change.end), Override(send_check.current, change):
             change.before_send()
-            result = await call()
-            change.has_succeeded = True
+            try:
+                result = await call()
+            except REFUSALS as error:
+                change.on_refusal(error)
+                raise
+            change.has_finished = True
             return result
     except _Stopped as stopped:
         await asyncio.sleep(RETRY_PAUSE)

@@ -21,7 +21,7 @@ class HeldLock:
     owner: int
     session: object
     has_unfinished_change: bool = False
-    """True once a change has failed or has outlasted the lock.  Any later one may repeat or continue it."""
+    """True once a change has got no final answer or has outlasted the lock.  A later one may repeat it."""
 
 
 recorded: Final[ContextVar[tuple[HeldLock, ...]]] = ContextVar("recorded_locks", default=())

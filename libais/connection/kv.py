@@ -54,6 +54,11 @@ def _is_change(request: Request) -> bool:
     return kv.may_write(request) and not isinstance(request, kv.Revoke)
 
 
+def _needs_lock(request: Request) -> bool:
+    """Return False for a transaction with a condition, and for a new lease, which overwrites nothing."""
+    return not (request.compares if isinstance(request, kv.Txn) else isinstance(request, kv.Grant))
+
+
 def _left(end: float) -> float:
     return max(0.0, end - time.monotonic())
 
@@ -91,7 +96,7 @@ class KeyValue(Operations):
         if not (held_locks.of_caller(self._session.waiter) and _is_change(request)):
             return self._call(request, timeout)
         call = functools.partial(self._call, request, timeout)
-        return run_change(self._session, describe(request), call, StoreLockLostError)
+        return run_change(self._session, describe(request), call, StoreLockLostError, _needs_lock(request))
 
     def _call(self, request: Request, timeout: float | None) -> Answer:
         end = end_of(self._session.timeout if timeout is None else timeout)
@@ -161,7 +166,8 @@ class KeyValue(Operations):
         if not (held_locks.of_caller(self._session.waiter) and _is_change(request)):
             return await self._acall(request, timeout)
         call = functools.partial(self._acall, request, timeout)
-        return await arun_change(self._session, describe(request), call, StoreLockLostError)
+        what = describe(request)
+        return await arun_change(self._session, what, call, StoreLockLostError, _needs_lock(request))
 
     async def _acall(self, request: Request, timeout: float | None) -> Answer:
         end, link = end_of(self._timeout(timeout)), self._background.link

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
@@ -111,7 +112,8 @@ class Leadership(Lock):
             self._lock.say(value)
 
         what = f"leader {self.name!r}"
-        run_change(self._session, what, lambda: self._session.locks.call(what, publish, timeout))
+        call = functools.partial(self._session.locks.call, what, publish, timeout)
+        run_change(self._session, what, call, needs_lock=False)  # `publish` checks the leadership
 
     asay = with_callers_locks(threaded(say))
 

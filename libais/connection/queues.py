@@ -33,7 +33,7 @@ class PutLockLostError(ChangeLockLostError, QueueFullError):
 
 
 class AckLockLostError(ChangeLockLostError, msg.JobLostError):
-    """The LockLostError of an acknowledgement."""
+    """No call raises this, because a lost lock stops no acknowledgement.  Programs may still name it."""
 
 
 class QueueOptions(TypedDict, total=False):
@@ -92,7 +92,6 @@ class Job:
                 self._job._begin_keeping(block, seconds)
             yield
 
-    @with_callers_locks
     async def aack(self, *, timeout: float | None = None) -> None:
         """The asyncio form of `ack`."""
         await self._queue.aack_many([self], timeout=timeout)
@@ -245,28 +244,15 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
 
     def ack_many(self, jobs: Iterable[Job], *, timeout: float | None = None) -> None:
         """Acknowledge several jobs at once.  JobLostError is raised after the others are acknowledged."""
-        done = list(jobs)
+        with self._using("acknowledging", list(jobs), settles=True) as held:
+            if held:
+                held[0]._queue.ack_many(held, timeout=self._seconds(timeout))
 
-        def acknowledge() -> None:
-            with self._using("acknowledging", done, settles=True) as held:
-                if held:
-                    held[0]._queue.ack_many(held, timeout=self._seconds(timeout))
-
-        what = f"acknowledging a job of {self._what}"
-        run_change(self._link.session, what, acknowledge, AckLockLostError)
-
-    @with_callers_locks
     async def aack_many(self, jobs: Iterable[Job], *, timeout: float | None = None) -> None:
         """The asyncio form of `ack_many`."""
-        done = list(jobs)
-
-        async def acknowledge() -> None:
-            with self._using("acknowledging", done, settles=True) as held:
-                if held:
-                    await held[0]._queue.aack_many(held, timeout=self._seconds(timeout))
-
-        what = f"acknowledging a job of {self._what}"
-        await arun_change(self._link.session, what, acknowledge, AckLockLostError)
+        with self._using("acknowledging", list(jobs), settles=True) as held:
+            if held:
+                await held[0]._queue.aack_many(held, timeout=self._seconds(timeout))
 
     def nack_many(
         self, jobs: Iterable[Job], *, delay: Delay | None = None, timeout: float | None = None

@@ -7,6 +7,7 @@ import contextvars
 import errno
 import inspect
 import threading
+import warnings
 from concurrent.futures import ThreadPoolExecutor, wait
 from types import SimpleNamespace
 from unittest import mock
@@ -25,6 +26,8 @@ from tests.harness.config_file import Settings
 from tests.harness.inside import inside
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.filterwarnings("ignore:.*is lost:libais.MisuseWarning")
+
 TIMEOUT = 60.0
 
 CHANGES = {
@@ -40,7 +43,6 @@ CHANGES = {
     "put": ("queue", "put", "aput", [b"new"]),
     "put_many": ("queue", "put_many", "aput_many", [[b"new"]]),
     "requeue": ("queue", "requeue", "arequeue", []),
-    "ack": ("job", "ack", "aack", []),
     "publish": ("events", "publish", "apublish", [b"new"]),
     "send": ("group", "send", "asend", [b"new"]),
     "long send": ("group", "send", "asend", [bytes(2_000_000)]),
@@ -48,21 +50,19 @@ CHANGES = {
 }
 """The object, the blocking method, the asyncio method and the arguments of each change."""
 
-OWN_HANDLERS = {"kv": [OutcomeUnknownError], "queue": [QueueFullError], "job": [libais.JobLostError]}
+OWN_HANDLERS = {"kv": [OutcomeUnknownError], "queue": [QueueFullError]}
 
 
 @pytest.fixture(scope="module")
 def opened():
     with dev_node() as node, node.selected(), libais.connect(timeout=TIMEOUT) as cluster:
         queue = cluster.queue("jobs", max_deliveries=3)
-        queue.put(b"old")
         cluster.kv.lease(600).revoke()
         yield SimpleNamespace(
             cluster=cluster,
             kv=cluster.kv,
             settings=cluster.settings("app"),
             queue=queue,
-            job=queue.get(TIMEOUT),
             events=cluster.events("news"),
             group=cluster.group("peers"),
             lead=cluster.leader("chief"),
@@ -95,7 +95,7 @@ class BusyOnce:
 
 def busy_once(opened, name, meanwhile=lambda: None, *, is_async=False):
     """Return a context in which the daemon refuses the first request of one of the opened objects."""
-    if name in ("queue", "job"):
+    if name == "queue":
         sender = opened.queue._link.current()
     elif name == "lead":
         sender = opened.lead._lock.handle._leaders()._handle
@@ -221,6 +221,50 @@ def test_program_can_report_its_loss_but_cannot_retry_after_a_timeout(opened):
         take_away(lock)
         with stopped():
             opened.settings["key"] = b"stale"
+
+
+@pytest.mark.parametrize("ack", [lambda job: job.ack(), lambda job: asyncio.run(job.aack())])
+def test_lost_lock_does_not_stop_an_ack(opened, ack):
+    opened.queue.put(b"job")
+    with opened.cluster.lock("guard") as lock:
+        job = opened.queue.get(TIMEOUT)
+        fail_a_change(opened, lock)
+        ack(job)
+        with pytest.raises(libais.JobLostError):
+            job.extend()
+
+
+def test_first_write_after_a_known_loss_warns_at_the_programs_line(opened):
+    async def main():
+        async with libais.aconnect() as cluster, cluster.lock("guard") as lock:
+            take_away(lock)
+            opened.settings["report"] = b"warned"
+            await opened.kv.aput("report", b"warned")
+            opened.kv.transaction([], [libais.kv.Put("second report", b"warned")])
+
+    with pytest.warns(libais.MisuseWarning, match="lock 'guard' is lost") as caught:
+        asyncio.run(main())
+    assert [one.filename for one in caught if one.category is libais.MisuseWarning] == [__file__] * 3
+    assert opened.settings["report"] == opened.kv.get("report").value == b"warned"
+
+
+def test_write_with_a_condition_after_a_known_loss_does_not_warn(opened):
+    with opened.cluster.lock("guard") as lock, warnings.catch_warnings():
+        warnings.simplefilter("error", libais.MisuseWarning)
+        take_away(lock)
+        assert opened.kv.compare_and_swap("fenced", None, b"1", ttl=600)
+        assert asyncio.run(opened.kv.acompare_and_swap("fenced", b"1", b"2"))
+
+
+def test_refused_call_is_no_unfinished_change(opened):
+    with opened.cluster.lock("guard") as lock:
+        with pytest.raises(KeyError):
+            del opened.settings["missing"]
+        with pytest.raises(libais.kv.LeaseLostError):
+            asyncio.run(opened.kv.aput("report", b"", lease=12345))
+        take_away(lock)
+        opened.settings["report"] = b"after a refusal"
+    assert opened.settings["report"] == b"after a refusal"
 
 
 def test_release_of_a_lost_lock_does_not_let_a_running_change_through(opened):
