@@ -246,7 +246,7 @@ class ServiceHandle(Generic[E]):
         single = kind in (Dispatch.ONE, Dispatch.ONE_NONBLOCKING)
         handled = 0
         try:
-            while not self.closed:
+            while not self._connection.closed:
                 with self._dispatch_lock:
                     event = self._take()
                     if event is not None:
@@ -281,7 +281,7 @@ class ServiceHandle(Generic[E]):
     def _events(self, timeout: float | None) -> Generator[E, None, None]:
         handled = 0
         try:
-            while not self.closed:
+            while not self._connection.closed:
                 with self._dispatch_lock:
                     event = self._take()
                 if event is not None:
@@ -307,7 +307,7 @@ class ServiceHandle(Generic[E]):
         self._check_open("aevents")
         handled = 0
         try:
-            while not self.closed:
+            while not self._connection.closed:
                 event = await self._atake()
                 if event is not None:
                     yield event

@@ -17,13 +17,16 @@ class MulticastHandle(ContextHandle[E]):
     """A handle that retries a multicast for `retry_for` seconds while flow control rejects it."""
 
     def _multicast(self, what: str, request: Sequence[Buffer]) -> None:
-        retry = Retry(self.retry_for) if self.retry_for > 0 else None
+        retry = None
         while True:
             try:
                 self._send(what, request, wait=True)
                 return
             except TryAgainError:
-                pause = retry.next_pause() if retry else None
+                if self.retry_for <= 0:
+                    raise
+                retry = retry or Retry(self.retry_for)
+                pause = retry.next_pause()
                 if pause is None:
                     raise
                 self._waiter.sleep(pause)

@@ -40,7 +40,7 @@ from libais.ckpt._following import Follower, await_report
 from libais.ckpt._handle import CheckpointHandle
 from libais.ckpt._iteration import ContentIteration, SectionIteration
 from libais.ckpt._types import Changes, ReadParts, Section, Status, WriteParts, attributes_of
-from libais.ckpt._vectors import Reading, section_id, write_batches
+from libais.ckpt._vectors import Reading, pack_section_read, section_id, whole_section, write_batches
 from libais.errors import (
     BadHandleError,
     InvalidParamError,
@@ -259,7 +259,17 @@ class Checkpoint(Closing):
         The local replica serves the read.  Raises NotExistError, InvalidParamError if `offset` is past the
         end, and AccessError without OpenFlag.READ.
         """
-        return self.read_parts([(section, offset, size)])[0]
+        if size is not None or offset != 0:
+            return self.read_parts([(section, offset, size)])[0]
+        what = "saCkptCheckpointRead"
+        response = self._query(what, pack_section_read(self._number, section_id(section, what)))
+        if (data := whole_section(response)) is not None:
+            return data
+        reading = Reading([(section, 0, None)], what)
+        first = reading.next_batch()
+        assert first is not None
+        reading.take(first, response)
+        return self._read_rest(what, reading)[0]
 
     def read_parts(self, parts: ReadParts) -> list[bytes]:
         """Perform several reads, each (section, offset, size or None), and return their data.
@@ -267,7 +277,9 @@ class Checkpoint(Closing):
         The reads see one consistent state if they total at most 1,000,000 bytes.
         """
         what = "saCkptCheckpointRead"
-        reading = Reading(parts, what)
+        return self._read_rest(what, Reading(parts, what))
+
+    def _read_rest(self, what: str, reading: Reading) -> list[bytes]:
         while batch := reading.next_batch():
             try:
                 response = self._query(what, pack_vectors(CkptRequest.READ, self._number, batch.vectors))

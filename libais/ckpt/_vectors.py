@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -9,6 +10,7 @@ from aisexec_ipc.layouts.ckpt import (
     CKPT_READ_RESPONSE,
     CKPT_READ_RESULT,
     CKPT_VECTOR,
+    CKPT_VECTORS_REQUEST,
     DATA_MAX,
     HEADS_MAX,
     SECTION_ID_MAX,
@@ -26,6 +28,10 @@ PAYLOAD_SIZE_OFFSETS: dict[int, int] = {
     CkptRequest.READ: CKPT_READ_RESPONSE.size + CKPT_READ_RESULT.offset_of("read_size")
 }
 """The size of the first part is that of the whole payload if a request reads one section."""
+
+_READ = int(CkptRequest.READ)
+_READ_ONE = struct.Struct("<" + CKPT_VECTORS_REQUEST.format + CKPT_VECTOR.format)
+_ONE_RESULT = struct.Struct("<" + CKPT_READ_RESPONSE.format + CKPT_READ_RESULT.format)
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +80,23 @@ def write_batches(parts: WriteParts, what: str) -> Iterator[Batch]:
 def _piece(key: bytes, offset: int, content: memoryview, start: int) -> Vector:
     data = content[start : start + DATA_MAX]
     return Vector(key, offset + start, len(data), len(content) - start, data)
+
+
+def pack_section_read(checkpoint: int, key: bytes) -> bytes:
+    """Encode the first request of a `Reading` of one whole section."""
+    size = _READ_ONE.size + len(key)
+    return _READ_ONE.pack(_READ, size, checkpoint, 1, 0, UNLIMITED, UNLIMITED, len(key)) + key
+
+
+def whole_section(response: bytes) -> bytes | None:
+    """Return the data in the response to `pack_section_read`, or None unless it is the whole section."""
+    if len(response) < _ONE_RESULT.size:
+        return None
+    data = response[_ONE_RESULT.size :]
+    if isinstance(response, SplitMessage):
+        data += response.payload
+    vector_count, read_size, section_size = _ONE_RESULT.unpack_from(response)[-3:]
+    return data if vector_count == 1 and read_size == section_size == len(data) else None
 
 
 class Reading:

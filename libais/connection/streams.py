@@ -17,7 +17,7 @@ from libais._common.handle import ServiceHandle
 from libais._common.timeouts import Countdown, check_seconds
 from libais.connection.base import Named
 from libais.connection.changes import arun_change, with_callers_locks
-from libais.connection.session import DISCONNECTED, H, Link, Loss, R, Session, in_python_terms
+from libais.connection.session import DISCONNECTED, DISCONNECTION, H, Link, Loss, R, Session, in_python_terms
 from libais.errors import FORKED, BadHandleError, BadOperationError, CsException, TimedOutError, TryAgainError
 from libais.evt._types import Pattern
 from libais.limits import EVENTS_PER_TURN
@@ -83,6 +83,9 @@ class Subscription(Stream[H, R, E]):
 
     async def aget(self, timeout: float | None = None) -> E:
         await self._share_loop()
+        return await self._await_item(timeout)
+
+    async def _await_item(self, timeout: float | None) -> E:
         return await self._link.await_action(f"receiving from {self._what}", self._aget, timeout)
 
     async def _share_loop(self) -> None:
@@ -218,6 +221,32 @@ class Group(Subscription[cpg.Handle, cpg.Handle, cpg.Deliver | cpg.ConfigChange]
             pass
         self._unread.append(event)
         return handle
+
+    def get(self, timeout: float | None = None) -> cpg.Deliver | cpg.ConfigChange:
+        """Wait for the next item.  None waits indefinitely, also for the daemon.
+
+        After `timeout` seconds, it raises TimeoutError, or ConnectionError if the daemon is not running.
+        """
+        check_seconds(timeout)
+        return self._take_pending() or super().get(timeout)
+
+    async def aget(self, timeout: float | None = None) -> cpg.Deliver | cpg.ConfigChange:
+        check_seconds(timeout)
+        await self._share_loop()
+        return self._take_pending() or await self._await_item(timeout)
+
+    def _take_pending(self) -> cpg.Deliver | cpg.ConfigChange | None:
+        """Return the next item if that needs neither a wait nor a new connection."""
+        ready = self._link._ready
+        if ready is None or self._unread or ready[0]._connection.closed:
+            return None
+        try:
+            event = ready[0]._take_pending()
+        except CsException as error:
+            if isinstance(error, DISCONNECTION) and ready[0]._connection.is_broken:
+                return None
+            raise in_python_terms(error, f"receiving from {self._what}") from None
+        return None if isinstance(event, cpg.TotemChange) else event
 
     def send(self, data: Buffer, timeout: float | None = None) -> None:
         """Send a message to all members, including this one.

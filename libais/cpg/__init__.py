@@ -24,6 +24,7 @@ import os
 from collections.abc import Callable, Sequence
 
 from aisexec_ipc._cleanup import Finally, LockGuard, complete
+from aisexec_ipc._cpg_reader import Reader
 from aisexec_ipc.client import LIMIT_BULK
 from aisexec_ipc.connection import IpcError
 from aisexec_ipc.layout import Buffer
@@ -48,7 +49,6 @@ from aisexec_ipc.layouts.cpg import (
     JoinFlag,
     JoinRequest,
     LeaveRequest,
-    McastRequest,
     MembershipGetRequest,
     PartialMcastRequest,
     PartialType,
@@ -115,6 +115,9 @@ DeliverCallback = Callable[["Handle", Deliver], object]
 ConfigChangeCallback = Callable[["Handle", ConfigChange], object]
 TotemChangeCallback = Callable[["Handle", TotemChange], object]
 
+_MCAST = int(CpgRequest.MCAST)
+_pack_mcast = MCAST_REQUEST.struct.pack
+
 
 class Handle(MulticastHandle[Event]):
     """A connection to the CPG service, which can join one group at a time (cpg_model_initialize(3)).
@@ -154,6 +157,10 @@ class Handle(MulticastHandle[Event]):
         self.context = context
         self._flags = JoinFlag.DELIVER_INITIAL_TOTEM_CONF if initial_totem_confchg else JoinFlag(0)
         self._decoder = Decoder()
+        reader: Reader[Event] = Reader(Deliver, self._decoder.decode)
+        self._decode_event = reader.decode
+        self._unacknowledged = 0
+        """The calls of `_take_pending` since it has last read the notification bytes."""
         self._ahead = ReadAhead()
         self._sleepers: set[object] = set()
         """The threads that are blocked on the descriptor, and would sleep through what is read ahead."""
@@ -250,6 +257,9 @@ class Handle(MulticastHandle[Event]):
         also raise NotExistError if no group is joined, and InterruptError if the membership changed; no
         member has received it then, so send it again.
         """
+        if type(message) is bytes and len(message) <= ATOMIC_MESSAGE_MAX:
+            self._multicast("cpg_mcast_joined", (_mcast_head(len(message), guarantee), message))
+            return
         parts = flatten(message)
         size = total_size(parts)
         if size > MESSAGE_MAX:
@@ -443,7 +453,16 @@ class Handle(MulticastHandle[Event]):
                 raise MessageError(f"dispatch: {error}") from None
             if event is not None:
                 return event
-        return self._process_events(self._decode)
+        return self._process_events(self._decode_event)
+
+    def _take_pending(self) -> Event | None:
+        """Return the next event, if any.  The descriptor may stay readable until the next `_wait`."""
+        with self._dispatch_lock:
+            self._unacknowledged += 1
+            if self._unacknowledged >= EVENTS_PER_TURN:
+                self._unacknowledged = 0
+                self._acknowledge()
+            return self._take()
 
     def _decode_ahead(self, message: bytes) -> Event | None:
         self._ahead.remove(message)
@@ -464,7 +483,7 @@ class Handle(MulticastHandle[Event]):
             pass
 
     def _decode(self, message: bytes) -> Event | None:
-        return self._decoder.decode(message)
+        return self._decode_event(message)
 
     def _call_back(self, event: Event) -> None:
         if isinstance(event, Deliver):
@@ -478,9 +497,7 @@ class Handle(MulticastHandle[Event]):
 
 
 def _mcast_head(size: int, guarantee: Guarantee) -> bytes:
-    return MCAST_REQUEST.pack(
-        McastRequest(CpgRequest.MCAST, MCAST_REQUEST.size + size, 0, guarantee, size)
-    )
+    return _pack_mcast(_MCAST, MCAST_REQUEST.size + size, 0, guarantee, size)
 
 
 def _unlink(path: str) -> None:
