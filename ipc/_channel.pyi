@@ -5,6 +5,7 @@ GIL except while they wait, so only requests need locks.  A message is counted i
 moves it, where no signal handler can run in between.
 """
 
+from asyncio import AbstractEventLoop
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from typing import Any, Final, TypeVar
@@ -77,10 +78,19 @@ class Channel:
     def settle(self) -> None:
         """Wait for the response to an interrupted call, and pass it on.  Raises the errors of `call`."""
 
-    def send(self, parts: Sequence[Buffer] | Buffer, *, limit: int = ..., wait: bool = True) -> None:
+    def send(
+        self,
+        parts: Sequence[Buffer] | Buffer,
+        *,
+        limit: int = ...,
+        wait: bool = True,
+        loop: AbstractEventLoop | None = None,
+    ) -> None:
         """Send a request that has no response.  Raises the errors of `Connection.call`.
 
         If `wait` is False and the socket is full, raise EAGAIN instead of blocking.
+        loop: the running event loop, which then wakes the daemon once for all requests of this turn.  The
+        request is in the ring at once, so it keeps its order.  Other requests and `close` announce it too.
         """
 
     def send_some(self, messages: list[bytes]) -> int:

@@ -29,6 +29,7 @@ cdef extern from "<sys/socket.h>" nogil:
 
 cdef enum:
     BYTES_PER_CALL = 4096
+    DEFERRED_MAX = 128  # the daemon starts on a longer burst while the client writes the rest
 
 cdef int GONE = POLLHUP | POLLERR | POLLNVAL
 cdef char ZEROS[BYTES_PER_CALL]
@@ -78,6 +79,7 @@ cdef class Channel:
     cdef Ring requests, events
     cdef Responses responses
     cdef object waiter_
+    cdef object announcer  # the event loop that will announce the deferred requests
     cdef object late, on_response  # the callbacks of the call that is unanswered
     cdef readonly object _send_lock, _call_lock
     cdef readonly Py_ssize_t _users
@@ -144,6 +146,7 @@ cdef class Channel:
             return
         self._enter()
         self._closed, self._hung_up = True, poll_now(self.fd, 0) & GONE != 0
+        self.announce_deferred()
         # This wakes polling threads.  The descriptor stays open until its last user has finished.
         shutdown(self.fd, SHUT_RDWR)
         self._leave()
@@ -214,10 +217,10 @@ cdef class Channel:
             complete(self.on_response, response)
         return response
 
-    def send(self, parts, *, limit=LIMIT_NORMAL, bint wait=True):
+    def send(self, parts, *, limit=LIMIT_NORMAL, bint wait=True, loop=None):
         self._enter()
         try:
-            self._post(parts, limit, False, wait)
+            self._post(parts, limit, False, wait, loop)
         finally:
             self._leave()
 
@@ -249,11 +252,12 @@ cdef class Channel:
                 "its send queue is full or the membership is changing"
             )
 
-    cdef _post(self, parts, long limit, bint answered, bint wait):
+    cdef _post(self, parts, long limit, bint answered, bint wait, loop=None):
         with self._send_lock:
             try:
                 self.check_accepting(limit)
-                if not wait and not poll_now(self.fd, POLLOUT) & POLLOUT:
+                # The first deferred request has found room in the socket, and nothing was sent since.
+                if not wait and self.announcer is None and not poll_now(self.fd, POLLOUT) & POLLOUT:
                     raise self._try_again("does not keep up with requests")
                 if not self.requests.write(parts):
                     raise self._try_again("has a full request ring")
@@ -261,10 +265,29 @@ cdef class Channel:
                 raise self._ring_failed(error) from None
             self.unannounced += 1
             self.has_unanswered |= answered
-            self._announce()
+            if loop is None or self.unannounced >= DEFERRED_MAX:
+                self._announce()
+            elif loop is not self.announcer:
+                loop.call_soon(self._on_next_turn)
+                self.announcer = loop
+
+    def _on_next_turn(self):
+        if not self.closed and not self.announce_deferred() and not self._is_gone():
+            with self.pinned(), self._send_lock:
+                self._announce()
+
+    cdef bint announce_deferred(self) noexcept:
+        """Announce without blocking, and return True if no request is left."""
+        cdef Py_ssize_t sent, count = min(self.unannounced, <Py_ssize_t>BYTES_PER_CALL)
+        if count:
+            sent = c_send(self.fd, ZEROS, count, MSG_NOSIGNAL | MSG_DONTWAIT)
+            self.unannounced -= max(sent, 0)
+        self.announcer = None
+        return not self.unannounced
 
     cdef _announce(self):
         cdef Py_ssize_t sent, count
+        self.announcer = None
         while self.unannounced:
             self.check_owner()
             count = min(self.unannounced, <Py_ssize_t>BYTES_PER_CALL)
