@@ -93,6 +93,19 @@ class Channel:
         request is in the ring at once, so it keeps its order.  Other requests and `close` announce it too.
         """
 
+    def try_send(self, parts: tuple[bytes, ...], limit: int) -> bool:
+        """Like `send`, but never wait.  Return False if nothing was written; `send` then finds the reason.
+
+        After True, the request must not be sent again.  Check `needs_flush`, because the socket may be full.
+        """
+
+    @property
+    def needs_flush(self) -> bool:
+        """True if the ring has a request of which the daemon has not been notified."""
+
+    def flush(self) -> None:
+        """Notify the daemon of all requests, within the current `deadline`.  Raises the errors of `call`."""
+
     def send_some(self, messages: list[bytes]) -> int:
         """Like `send`, for as many of these requests as the ring takes.  Return their number.
 

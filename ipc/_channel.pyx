@@ -224,6 +224,29 @@ cdef class Channel:
         finally:
             self._leave()
 
+    def try_send(self, parts, long limit):
+        if self._send_lock.locked() or self.is_broken or self.unannounced:
+            return False
+        # Nothing below runs bytecode or releases the GIL, so it needs no lock.
+        try:
+            if self.requests.ref_count != 2 or 0 < <long>self.requests.flow_level <= limit:
+                return False
+            if not self.requests.write(parts):
+                return False
+        except RingError:
+            return False
+        self.unannounced += 1
+        self.announce_deferred()
+        return True
+
+    @property
+    def needs_flush(self):
+        return self.unannounced != 0
+
+    def flush(self):
+        with self.pinned(), self._send_lock:
+            self._announce()
+
     def send_some(self, list messages not None):
         cdef Py_ssize_t count = 0
         self._enter()
@@ -273,8 +296,7 @@ cdef class Channel:
 
     def _on_next_turn(self):
         if not self.closed and not self.announce_deferred() and not self._is_gone():
-            with self.pinned(), self._send_lock:
-                self._announce()
+            self.flush()
 
     cdef bint announce_deferred(self) noexcept:
         """Announce without blocking, and return True if no request is left."""
