@@ -17,6 +17,7 @@ from libais._common.handle import ServiceHandle
 from libais._common.timeouts import Countdown, check_seconds
 from libais.connection.base import Named
 from libais.connection.changes import arun_change, with_callers_locks
+from libais.connection.held_locks import held_locks
 from libais.connection.session import DISCONNECTED, DISCONNECTION, H, Link, Loss, R, Session, in_python_terms
 from libais.errors import FORKED, BadHandleError, BadOperationError, CsException, TimedOutError, TryAgainError
 from libais.evt._types import Pattern
@@ -253,8 +254,16 @@ class Group(Subscription[cpg.Handle, cpg.Handle, cpg.Deliver | cpg.ConfigChange]
 
         Raises ConnectionError if the daemon exits during the call; the message may have been sent.
         """
-        what = f"sending to {self._what}"
-        self._change(what, lambda handle: handle.mcast_joined(data), timeout, repeatable=False)
+        check_seconds(timeout)
+        link = self._link
+        ready = None if held_locks.of_caller(link.session.waiter) else link._ready
+        if ready is None or not ready[0]._try_mcast(data):
+            self._send_waiting(lambda handle: handle.mcast_joined(data), timeout)
+        elif ready[0]._connection.needs_flush:
+            self._send_waiting(lambda _: ready[0]._flush(), timeout)  # a newer handle lacks the message
+
+    def _send_waiting(self, action: Callable[[cpg.Handle], None], timeout: float | None) -> None:
+        self._change(f"sending to {self._what}", action, timeout, repeatable=False)
 
     def members(self, timeout: float | None = None) -> tuple[cpg.Process, ...]:
         """Return the processes that are in the group."""

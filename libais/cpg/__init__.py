@@ -116,6 +116,7 @@ ConfigChangeCallback = Callable[["Handle", ConfigChange], object]
 TotemChangeCallback = Callable[["Handle", TotemChange], object]
 
 _MCAST = int(CpgRequest.MCAST)
+_AGREED = Guarantee.AGREED
 _pack_mcast = MCAST_REQUEST.struct.pack
 
 
@@ -288,6 +289,18 @@ class Handle(MulticastHandle[Event]):
             return False
         self._send("cpg_mcast_joined", (_mcast_head(size, Guarantee.AGREED), *parts), wait=False)
         return True
+
+    def _try_mcast(self, message: Buffer) -> bool:
+        """Send unfragmented bytes as `Connection.try_send` does.  Return False if nothing was sent."""
+        if type(message) is not bytes or len(message) > ATOMIC_MESSAGE_MAX:
+            return False
+        return self._connection.try_send((_mcast_head(len(message), _AGREED), message), LIMIT_BULK)
+
+    def _flush(self) -> None:
+        try:
+            self._connection.flush()
+        except IpcError:
+            raise LibraryError("cpg_mcast_joined: the daemon has exited or closed the connection") from None
 
     def max_atomic_msgsize_get(self) -> int:
         """Return the size of the largest message sent unfragmented (cpg_max_atomic_msgsize_get(3))."""
