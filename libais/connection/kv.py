@@ -14,18 +14,17 @@ from aisexec_ipc._cleanup import Override
 from aisexec_ipc.kv import Answer, Branch, Compare, Entry, Found, Operation, Request
 from libais._common import send_check
 from libais._common.timeouts import end_of
-from libais._common.waking import Signal
 from libais.connection.base import Opening
 from libais.connection.changes import ChangeLockLostError, arun_change, run_change, with_callers_locks
 from libais.connection.held_locks import held_locks, recorded
-from libais.connection.kv_background import Background, CompactPipeline, Dispatcher
+from libais.connection.kv_background import Background, CompactPipeline
 from libais.connection.kv_leases import RENEWALS_PER_TTL, Lease
 from libais.connection.kv_pause import TtlCheck
 from libais.connection.kv_watches import Watch
 from libais.connection.session import RETRY_PAUSE, H, Link, R, Session
 from libais.errors import LibraryError, TimedOutError, TryAgainError
 from libais.kv import _expiry
-from libais.kv._errors import OutcomeUnknownError, describe, error_of, unanswered
+from libais.kv._errors import OutcomeUnknownError, describe
 from libais.kv._operations import (
     Data,
     Operations,
@@ -37,7 +36,7 @@ from libais.kv._operations import (
     swap_request,
     transaction_request,
 )
-from libais.kv._pipeline import CONNECTION_LOST, NO_ANSWER, Calls, Pipeline
+from libais.kv._pipeline import Calls, Pipeline
 
 REPEATABLE: Final = (TryAgainError, TimedOutError, LibraryError)
 """The errors of a call that has had no effect.  A write that may have had one raises OutcomeUnknownError."""
@@ -174,7 +173,7 @@ class KeyValue(Operations):
         while True:
             dispatcher = link.current() or await link.aopened(describe(request), _left(end))
             try:
-                return await _call_once(dispatcher, request, end)
+                return await dispatcher.acall(request, end)
             except REPEATABLE:
                 if time.monotonic() + 2 * RETRY_PAUSE >= end:
                     raise
@@ -276,26 +275,3 @@ class KeyValue(Operations):
                 return self.lease(ttl, renew=renew, timeout=timeout)
 
         return Opening(grant)
-
-
-async def _call_once(dispatcher: Dispatcher, request: Request, end: float) -> Answer:
-    signal = Signal()
-    answers: list[Answer | None] = []
-
-    def receive(answer: Answer | None) -> None:
-        answers.append(answer)
-        signal.notify()
-
-    await dispatcher.asubmit(request, receive, end)
-    try:
-        await signal.await_(lambda: bool(answers), end)
-    except deadline.Expired:
-        if not kv.may_write(request):
-            raise
-    if not answers:
-        raise unanswered(request, TimedOutError, NO_ANSWER)
-    if (answer := answers[0]) is None:
-        raise unanswered(request, LibraryError, CONNECTION_LOST)
-    if isinstance(answer.result, kv.Failure):
-        raise error_of(request, answer.result)
-    return answer

@@ -17,15 +17,18 @@ import weakref
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from aisexec_ipc import kv
-from aisexec_ipc._cleanup import LockGuard
+from aisexec_ipc import deadline, kv
+from aisexec_ipc._cleanup import Finally, LockGuard, complete
 from aisexec_ipc.kv import Answer, Request
 from aisexec_ipc.limits import MESSAGE_SIZE_MIN
 from aisexec_ipc.ring_sizes import RingSizes
+from libais._common import send_check
+from libais._common.waking import until_ready
 from libais.connection.session import Link, Session
-from libais.errors import CsException
-from libais.kv._pipeline import Pipeline
-from libais.limits import KV_ANSWER_RING, KV_REQUEST_RING
+from libais.errors import CsException, LibraryError, TimedOutError
+from libais.kv._errors import error_of, unanswered
+from libais.kv._pipeline import CONNECTION_LOST, NO_ANSWER, Pipeline
+from libais.limits import EVENTS_PER_TURN, KV_ANSWER_RING, KV_REQUEST_RING
 
 TICK: Final = 0.1
 """The seconds between two checks of the watches and leases."""
@@ -49,6 +52,10 @@ class Dispatcher:
     def __init__(self, pipeline: Pipeline) -> None:
         self._pipeline = pipeline
         self._receivers: dict[int, tuple[Receiver, bool]] = {}
+        self._calling: set[int] = set()
+        """The numbers of the calls that tasks are making."""
+        self._answered: dict[asyncio.AbstractEventLoop, list[asyncio.Future[None]]] = {}
+        """The tasks that the reading thread wakes after its current run of answers."""
         threading.Thread(target=self._read, name="libais.kv.answers", daemon=True).start()
 
     def submit(self, request: Request, receiver: Receiver) -> int:
@@ -62,17 +69,36 @@ class Dispatcher:
             raise
         return number
 
-    async def asubmit(self, request: Request, receiver: Receiver, end: float) -> None:
-        """Send a request that has one answer, and wait for room in the ring until `end`."""
-        number = next(self._pipeline._numbers)
-        self._receivers[number] = receiver, False
-        try:
+    async def acall(self, request: Request, end: float) -> Answer:
+        """Send a request once, and wait until the monotonic time `end` for an answer that is no Failure."""
+        number, loop = next(self._pipeline._numbers), asyncio.get_running_loop()
+        woken: asyncio.Future[None] = loop.create_future()
+        answers: list[Answer | None] = []
+
+        def receive(answer: Answer | None) -> None:
+            answers.append(answer)
+            self._answered.setdefault(loop, []).append(woken)
+
+        # A single task gains nothing from the loop's next turn, and a lock could be lost before that.
+        busy_loop = loop if self._calling and send_check.current.get() is None else None
+        with Finally(self._calling.discard, number), Finally(self._receivers.pop, number, None):
+            self._calling.add(number)
+            self._receivers[number] = receive, False
             with LockGuard(self._pipeline._sending_parts) as turn:
-                for pause in self._pipeline._sending(number, request, end, turn):
+                for pause in self._pipeline._sending(number, request, end, turn, busy_loop):
                     await asyncio.sleep(pause)
-        except BaseException:
-            self._receivers.pop(number, None)
-            raise
+            try:
+                await until_ready(woken, end - time.monotonic())
+            except deadline.Expired:
+                if not (answers or kv.may_write(request)):
+                    raise
+        if not answers:
+            raise unanswered(request, TimedOutError, NO_ANSWER)
+        if (answer := answers[0]) is None:
+            raise unanswered(request, LibraryError, CONNECTION_LOST)
+        if isinstance(answer.result, kv.Failure):
+            raise error_of(request, answer.result)
+        return answer
 
     def cancel(self, number: int) -> None:
         """End a watch.  If the daemon cannot be told now, that is repeated with the watch's next answer."""
@@ -83,12 +109,27 @@ class Dispatcher:
     def _read(self) -> None:
         try:
             with contextlib.suppress(CsException):
-                for answer in self._pipeline.events():
-                    self._dispatch(answer)
+                while self._pipeline._wait(None):
+                    self._dispatch_pending()
+                    self._wake_tasks()
         finally:
             self._pipeline.close()  # from here on, `submit` fails
             for receiver, _ in list(self._receivers.values()):
                 receiver(None)
+            self._wake_tasks()
+
+    def _dispatch_pending(self) -> None:
+        for _ in range(EVENTS_PER_TURN):
+            if (answer := self._pipeline._take()) is None:
+                return
+            self._dispatch(answer)
+        self._pipeline._pause()
+
+    def _wake_tasks(self) -> None:
+        while self._answered:
+            loop, futures = self._answered.popitem()
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(complete, _resume, futures)
 
     def _dispatch(self, answer: Answer) -> None:
         known = self._receivers.get(answer.call)
@@ -100,6 +141,12 @@ class Dispatcher:
         if not is_watch or isinstance(answer.result, kv.Failure):
             self._receivers.pop(answer.call, None)
         receiver(answer)
+
+
+def _resume(futures: list[asyncio.Future[None]]) -> None:
+    for woken in futures:
+        if not woken.done():
+            woken.set_result(None)
 
 
 OnProgress = Callable[[Dispatcher, int], None]

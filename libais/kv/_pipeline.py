@@ -8,7 +8,7 @@ import struct
 import threading
 import time
 from collections.abc import Callable, Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from aisexec_ipc import deadline, kv
 from aisexec_ipc._cleanup import Finally, LockGuard
@@ -32,6 +32,9 @@ from libais.errors import (
 )
 from libais.kv._errors import describe, error_of, unanswered
 from libais.limits import EVENTS_PER_TURN, RETRY_PAUSE_MAX
+
+if TYPE_CHECKING:
+    import asyncio
 
 CONNECTION_LOST: Final = "the connection to the daemon has ended"
 NO_ANSWER: Final = "no answer within the timeout"
@@ -77,11 +80,19 @@ class Pipeline(ServiceHandle[Answer]):
             for pause in self._sending(number, request, end, turn):
                 self._waiter.sleep(pause)
 
-    def _sending(self, number: int, request: Request, end: float | None, turn: LockGuard) -> Iterator[float]:
+    def _sending(
+        self,
+        number: int,
+        request: Request,
+        end: float | None,
+        turn: LockGuard,
+        loop: asyncio.AbstractEventLoop | None = None,
+    ) -> Iterator[float]:
         """Send a request, and yield a pause whenever the ring is full, until the monotonic time `end`.
 
         Without an `end`, only the later parts of a long request wait.  The daemon drops an incomplete one.
         turn: the caller's guard of `_sending_parts`, which a long request acquires.
+        loop: see `Connection.send`.
         """
         try:
             parts = split_call(pack_call(number, request, is_local=True), self._connection.max_msg_size)
@@ -100,7 +111,7 @@ class Pipeline(ServiceHandle[Answer]):
                 pause = RING_FULL_PAUSE
                 while True:
                     try:
-                        self._connection.send(part, wait=False)
+                        self._connection.send(part, wait=False, loop=loop)
                         break
                     except IpcError as error:
                         if error.errno != errno.EAGAIN or end is None or time.monotonic() >= end:

@@ -6,15 +6,15 @@ blocking, and `Channel.arun` in an event loop.
 
 from __future__ import annotations
 
-import contextlib
 import time
 from collections.abc import Callable, Generator
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
-from aisexec_ipc._cleanup import Finally
+from aisexec_ipc._cleanup import Finally, complete
 from aisexec_ipc.connection import Connection
 from aisexec_ipc.deadline import current
 from libais._common.gate import Gate
+from libais.msg._tasks import WaitingTasks, resume
 
 if TYPE_CHECKING:
     import asyncio  # imported late at run time, because it slows down short commands
@@ -30,6 +30,8 @@ class Wait(NamedTuple):
 
     is_over: Callable[[], object]
     deadline: float
+    is_shared: bool = False
+    """True for a channel's one condition that many wait for.  `is_over` returns how many can proceed."""
 
     @property
     def left(self) -> float:
@@ -57,8 +59,13 @@ class Channel:
         self._poller: object = None
         """The operation whose thread blocks on the descriptor."""
         self._sleepers: set[Callable[[], object]] = set()
-        self._watchers: dict[asyncio.AbstractEventLoop, int] = {}
-        """The number of tasks for which each event loop watches the descriptor."""
+        self._tasks: dict[asyncio.AbstractEventLoop, WaitingTasks] = {}
+        self.busy_loop: asyncio.AbstractEventLoop | None = None
+        """During the step of a task: its loop, if other tasks wait there.  See `Connection.send`."""
+
+    def _has_unread(self) -> bool:
+        """Return True if `_read` has work.  Raises IpcError if the daemon has exited."""
+        return self._poller is None and self.connection.wait_event(0.0)
 
     def _read(self) -> None:
         if self._poller is None:
@@ -85,8 +92,9 @@ class Channel:
             self._stop_polling(steps)
             steps.close()
 
-    def _step(self, steps: Steps[T], wait: Wait | None) -> Wait:
+    def _step(self, steps: Steps[T], wait: Wait | None, busy_loop: asyncio.AbstractEventLoop | None) -> Wait:
         """Run an operation until it has to wait.  Raises StopIteration with its result."""
+        self.busy_loop = busy_loop
         self._read()
         while wait is None or wait.is_over() or not wait.left:
             wait = next(steps)
@@ -100,7 +108,7 @@ class Channel:
                 while True:
                     with self.lock:
                         self._stop_polling(steps)
-                        wait = self._step(steps, wait)
+                        wait = self._step(steps, wait, None)
                         if self._poller is None:
                             self._poller = steps
                         else:
@@ -121,48 +129,31 @@ class Channel:
         loop, wait = asyncio.get_running_loop(), None
         try:
             while True:
-                woken = asyncio.Event()
-
-                def wake(woken: asyncio.Event = woken) -> None:
-                    with contextlib.suppress(RuntimeError):  # the loop is closed
-                        loop.call_soon_threadsafe(woken.set)
-
-                with self.lock:
-                    wait = self._step(steps, wait)
-                    watches = self._poller is None
-                    if watches and self.connection.wait_event(0.0):  # raises if the daemon has exited
-                        continue
-                    pause = wait.left
-                    self._sleepers.add(wake)
-                timer = loop.call_later(pause, woken.set)
-                try:
-                    with self._watched(loop) if watches else contextlib.nullcontext():
-                        await woken.wait()
-                finally:
-                    timer.cancel()
+                woken, earlier = loop.create_future(), wait
+                with self.connection.pinned() as descriptor, Finally(self._forget, loop, woken):
                     with self.lock:
-                        self._sleepers.discard(wake)
+                        wait = self._step(steps, wait, loop if loop in self._tasks else None)
+                        if earlier is not None and self._has_unread():
+                            continue
+                        pause = wait.left
+                        if loop not in self._tasks:
+                            self._tasks[loop] = WaitingTasks(self, loop)
+                        self._tasks[loop].add(woken, wait, descriptor)
+                    with Finally(loop.call_later(pause, resume, woken).cancel):
+                        await woken
         except StopIteration as end:
             result: T = end.value
             return result
         finally:
-            self._end(steps)
+            complete(self._end_task, loop, steps)
 
-    @contextlib.contextmanager
-    def _watched(self, loop: asyncio.AbstractEventLoop) -> Generator[None, None, None]:
-        """Let a loop watch the descriptor.  Its tasks share one callback, because a loop allows no more."""
-        with self.connection.pinned() as descriptor:
-            if loop not in self._watchers:
-                loop.add_reader(descriptor, self._on_readable)
-            self._watchers[loop] = self._watchers.get(loop, 0) + 1
-            try:
-                yield
-            finally:
-                self._watchers[loop] -= 1
-                if not self._watchers[loop]:
-                    del self._watchers[loop]
-                    loop.remove_reader(descriptor)
-
-    def _on_readable(self) -> None:
+    def _forget(self, loop: asyncio.AbstractEventLoop, woken: asyncio.Future[None]) -> None:
         with self.lock:
-            self._wake_all()
+            if loop in self._tasks and self._tasks[loop].remove(woken):
+                del self._tasks[loop]
+
+    def _end_task(self, loop: asyncio.AbstractEventLoop, steps: Steps[T]) -> None:
+        with self.lock:
+            steps.close()
+            if loop in self._tasks:
+                self._tasks[loop].wake_next()

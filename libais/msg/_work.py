@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import functools
 import itertools
 import math
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Generator, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from aisexec_ipc._cleanup import Finally, complete, contextmanager, on_failure
 from aisexec_ipc.connection import Connection, IpcError
@@ -57,6 +58,9 @@ from libais.limits import RETRY_PAUSE_MAX, RETRY_PAUSE_MIN
 from libais.msg._backoff import Backoff, Delay, to_delay
 from libais.msg._channel import Channel, Steps, Wait
 from libais.msg._types import UNAVAILABLE, CancelledError, EmptyError, MessageId
+
+if TYPE_CHECKING:
+    import asyncio
 
 T = TypeVar("T")
 
@@ -443,7 +447,7 @@ class WorkQueue(Closing):
                 if not self._want and self._send(WorkRequest.WANT, call := next(self._calls)):
                     self._want = call
                 if self._want:
-                    yield Wait(lambda: self._ready or not self._want, deadline)
+                    yield Wait(self._getters_with_work, deadline, is_shared=True)
                 else:
                     yield from _sleep(RETRY_PAUSE_MAX, deadline)
                 if time.monotonic() >= deadline:
@@ -454,6 +458,10 @@ class WorkQueue(Closing):
             self._want = 0
             error, _ = yield from self._call(WorkRequest.CANCEL, 0, b"", deadline)
             return error
+
+    def _getters_with_work(self) -> int:
+        """Return how many waiting calls can proceed: one for each job, and one to ask for more."""
+        return len(self._ready) + (not self._want)
 
     def _stop_waiting(self, getter: object) -> None:
         self._getters.discard(getter)
@@ -660,11 +668,18 @@ class WorkQueue(Closing):
             return NoQuorumError(what)
         return TimedOutError(what, advice="`aisctl status` shows what the cluster is waiting for")
 
-    def _send(self, request: WorkRequest, call: int = 0, number: int = 0, body: bytes = b"") -> bool:
+    def _send(
+        self,
+        request: WorkRequest,
+        call: int = 0,
+        number: int = 0,
+        body: bytes = b"",
+        loop: asyncio.AbstractEventLoop | None = None,
+    ) -> bool:
         """Send a request.  Return False if the daemon takes none at the moment."""
         head = WORK_CALL_REQUEST.struct.pack(request, WORK_CALL_REQUEST.size + len(body), call, number)
         try:
-            self._connection.send((head, body), wait=False)
+            self._connection.send((head, body), wait=False, loop=loop)
         except IpcError as error:
             if error.errno != errno.EAGAIN:
                 raise
@@ -675,8 +690,11 @@ class WorkQueue(Closing):
         self, request: WorkRequest, number: int, body: bytes, deadline: float
     ) -> Steps[tuple[int, int]]:
         call, pause = next(self._calls), RETRY_PAUSE_MIN
-        send_check.before_send()
-        while not self._send(request, call, number, body):
+        loop = self._channel.busy_loop
+        if (check := send_check.current.get()) is not None:
+            check.before_send()
+            loop = None  # the caller's locks could be lost before the loop's next turn
+        while not self._send(request, call, number, body, loop):
             if time.monotonic() >= deadline:
                 return CsError.TIMEOUT, 0
             pause = yield from _sleep(pause, deadline)
@@ -685,7 +703,7 @@ class WorkQueue(Closing):
     def _result(self, call: int, deadline: float) -> Steps[tuple[int, int]]:
         with Finally(self._results.pop, call, None):
             self._results[call] = None
-            yield Wait(lambda: self._results[call], max(deadline, time.monotonic() + ROUND_TRIP))
+            yield Wait(functools.partial(self._results.get, call), max(deadline, time.monotonic() + ROUND_TRIP))
             return self._results[call] or (CsError.TIMEOUT, 0)
 
     def _on_notice(self, notice: bytes) -> None:
