@@ -7,6 +7,7 @@ import functools
 import logging
 import math
 import threading
+import time
 import weakref
 from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import Future
@@ -69,6 +70,15 @@ class Loss:
 
     def __str__(self) -> str:
         return f"lost {self.kind}{f' {self.name!r}' if self.name else ''}: {self.reason}"
+
+
+@dataclass(frozen=True, slots=True)
+class _FailedAttempt(Generic[H, R]):
+    """A first attempt that ran outside the retry loop, which then treats it as one of its own."""
+
+    ready: tuple[H, R]
+    error: CsException
+    seconds: float
 
 
 class Link(Generic[H, R]):
@@ -171,6 +181,22 @@ class Link(Generic[H, R]):
         call = self._opening_thread.call(lambda: self.call(what, lambda opened: opened, math.inf), timeout)
         return await self._timed(what, call, timeout, True)
 
+    def wait_directly(self, what: str, action: Callable[[R, float | None], T], timeout: float | None) -> T:
+        """Like `wait`, but prepare for retries only after a failure.  The action must bound all its waits."""
+        ready = self._ready
+        if ready is None or self._is_broken(ready) or send_check.current.get() is not None:
+            return self.wait(what, action, timeout)
+        check_seconds(timeout)
+        began = time.monotonic()
+        try:
+            return action(ready[1], timeout)
+        except deadline.Expired as expired:
+            expired.directory = self.session.directory
+            raise
+        except CsException as error:
+            spent = time.monotonic() - began
+            return self.wait(what, action, timeout, failed=_FailedAttempt(ready, error, spent))
+
     def wait(
         self,
         what: str,
@@ -178,15 +204,19 @@ class Link(Generic[H, R]):
         timeout: float | None,
         *,
         needs_quorum: bool = False,
+        failed: _FailedAttempt[H, R] | None = None,
     ) -> T:
         """Run an action that waits for other programs.  It gets the seconds left, and enforces them.
 
         needs_quorum: if the action times out, check whether that is for lack of quorum.
         """
-        countdown = Countdown(timeout)
+        countdown = Countdown(max(0.0, timeout - failed.seconds) if failed and timeout else timeout)
+        unhandled = [failed.error] if failed else []
 
         def attempt(opened: R) -> T:
             try:
+                if unhandled:
+                    raise unhandled.pop()
                 return action(opened, countdown.left)
             except NoQuorumError:
                 if countdown.left == 0:
@@ -197,7 +227,10 @@ class Link(Generic[H, R]):
                     raise NoQuorumError(what) from None
                 raise
 
-        return self._run(what, attempt, timeout, ANSWER_MARGIN, True)
+        try:
+            return self._run(what, attempt, timeout, ANSWER_MARGIN, True, failed=failed)
+        finally:
+            failed = None  # the error refers to this frame, and that cycle would keep a dropped queue open
 
     async def await_action(
         self, what: str, action: Callable[[R, float | None], Awaitable[T]], timeout: float | None
@@ -225,8 +258,10 @@ class Link(Generic[H, R]):
         margin: float,
         repeatable: bool,
         is_read: bool = False,
+        failed: _FailedAttempt[H, R] | None = None,
     ) -> T:
-        limit = deadline.Deadline(None if seconds is None else seconds + margin)
+        spent = failed.seconds if failed else 0.0
+        limit = deadline.Deadline(None if seconds is None else seconds + margin - spent)
         unreachable: CsException | None = None
         with using_directory(self.session.directory):
             try:
@@ -235,7 +270,8 @@ class Link(Generic[H, R]):
                         unreachable = None
                         has_begun = False
                         try:
-                            ready = self._get()
+                            ready = failed.ready if failed else self._get()
+                            failed = None
                             send_check.before_send()
                             has_begun = True
                             return action(ready[1])
