@@ -119,14 +119,19 @@ def test_stream_between_threads_is_complete(group):
 
 def test_send_to_a_paused_daemon_times_out_and_repeats_nothing(group):
     daemon, numbers = group._link.current().executive_pid, itertools.count()
+
+    def flood():
+        for number in numbers:
+            group.send(b"%d" % number, 0.05)
+
     os.kill(daemon, signal.SIGSTOP)
     try:
         with pytest.raises(TimeoutError):
-            for number in numbers:
-                group.send(b"%d" % number, 0.05)
+            flood()
     finally:
         os.kill(daemon, signal.SIGCONT)
-    assert list(map(int, received(group))) in (list(range(number)), list(range(number + 1)))
+    attempted = list(range(next(numbers)))
+    assert list(map(int, received(group))) in (attempted[:-1], attempted)
 
 
 def test_invalid_timeout_moves_no_message(group):
