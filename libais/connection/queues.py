@@ -6,11 +6,13 @@ import contextlib
 import functools
 import itertools
 import math
+import operator
 import weakref
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterable, Iterator, Mapping
 from typing import Any, Final, TypedDict, TypeVar
 
 from aisexec_ipc._cleanup import Finally, contextmanager
+from aisexec_ipc.deadline import CHECK_INTERVAL
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.limits import MESSAGE_SIZE_MIN
 from libais import msg
@@ -69,7 +71,14 @@ class Job:
 
     def ack(self, *, timeout: float | None = None) -> None:
         """Remove the job, because it is done.  Raises JobLostError if this worker no longer holds it."""
-        self._queue.ack_many([self], timeout=timeout)
+        queue, job = self._queue, self._job
+        if job._queue._connection.is_broken:
+            raise queue._lost("acknowledging", [self])
+        try:
+            job.ack(timeout=queue._seconds(timeout))
+        except CsException as error:
+            raise queue._failure("acknowledging", [self], error) from None
+        queue._held.discard(self)
 
     def nack(self, *, delay: Delay | None = None, timeout: float | None = None) -> None:
         """Return the job to its queue, or move it to the dead-letter queue.  Raises JobLostError.
@@ -131,17 +140,20 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
         link: Link[msg.Handle, msg.WorkQueue] = Link(
             session,
             _QueueHandle,
-            lambda handle: handle.work_queue(name, timeout=math.inf, **options),
+            functools.partial(_declare, name, options),
             functools.partial(_losses, name, self._held),  # the link must not keep this object alive
             ANSWER_MARGIN,
         )
-        link.is_object_broken = lambda queue: queue._connection.is_broken
+        link.is_object_broken = operator.attrgetter("_connection.is_broken")
         link.is_busy = msg.WorkQueue._has_unsettled
         link.forget_received = self._held.clear
         super().__init__("queue", name, link, timeout)
+        self._sending = f"sending to {self._what}"
+        self._receiving = f"receiving from {self._what}"
 
     def _seconds(self, timeout: float | None) -> float:
-        return _or_forever(self._link.session.timeout if timeout is None else timeout)
+        seconds = self._link.session.timeout if timeout is None else timeout
+        return math.inf if seconds is None else seconds
 
     # --- senders -------------------------------------------------------------------------------
 
@@ -150,7 +162,12 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
 
         The call does not wait for the delay, which may be a timedelta.  A negative delay counts as none.
         """
-        self._put([data], delay, timeout)
+
+        def send(queue: msg.WorkQueue, left: float | None) -> None:
+            queue.put(data, delay=delay, timeout=math.inf if left is None else left)
+
+        call = functools.partial(self._link.wait_directly, self._sending, send, self._seconds(timeout))
+        run_change(self._link.session, self._sending, call, PutLockLostError)
 
     def put_many(self, items: Iterable[Buffer], *, delay: Delay = 0.0, timeout: float | None = None) -> None:
         """Append jobs in order.  If the call fails, the first ones may have been queued."""
@@ -160,7 +177,11 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
     @with_callers_locks
     async def aput(self, data: Buffer, *, delay: Delay = 0.0, timeout: float | None = None) -> None:
         """The asyncio form of `put`."""
-        await self._aput([data], delay, timeout)
+        await self._aadd(
+            self._sending,
+            lambda queue, left: queue.aput(data, delay=delay, timeout=_or_forever(left)),
+            self._seconds(timeout),
+        )
 
     @with_callers_locks
     async def aput_many(
@@ -172,14 +193,14 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
 
     def _put(self, jobs: list[Buffer], delay: Delay, timeout: float | None) -> None:
         self._add(
-            f"sending to {self._what}",
+            self._sending,
             lambda queue, left: queue.put_many(jobs, delay=delay, timeout=_or_forever(left)),
             self._seconds(timeout),
         )
 
     async def _aput(self, jobs: list[Buffer], delay: Delay, timeout: float | None) -> None:
         await self._aadd(
-            f"sending to {self._what}",
+            self._sending,
             lambda queue, left: queue.aput_many(jobs, delay=delay, timeout=_or_forever(left)),
             self._seconds(timeout),
         )
@@ -218,10 +239,10 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
 
         After `timeout` seconds, it raises TimeoutError, or ConnectionError if the daemon is not running.
         """
-        what = f"receiving from {self._what}"
         taken: list[msg.Job] = []
         try:
-            return self._hold(self._link.wait(what, lambda queue, left: queue._take(left, taken), timeout))
+            take = functools.partial(msg.WorkQueue._take, taken=taken)
+            return self._hold(self._link.wait_directly(self._receiving, take, timeout))
         except BaseException:
             if taken:
                 taken[0]._queue._give_back(taken)
@@ -229,8 +250,7 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
 
     async def aget(self, timeout: float | None = None) -> Job:
         """The asyncio form of `get`.  If it is cancelled, its job returns to the queue uncounted."""
-        what = f"receiving from {self._what}"
-        return self._hold(await self._link.await_action(what, msg.WorkQueue.aget, timeout))
+        return self._hold(await self._link.await_action(self._receiving, msg.WorkQueue.aget, timeout))
 
     @property
     def prefetched(self) -> int:
@@ -273,24 +293,37 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
     @contextmanager
     def _using(self, verb: str, jobs: list[Job], *, settles: bool = False) -> Iterator[list[msg.Job]]:
         """Yield those of the jobs whose connection still exists, and report the others as lost."""
-        what = f"{verb} a job of {self._what}"
         if any(job._queue is not self for job in jobs):
-            raise ValueError(f"{what}: the job belongs to another queue object")
+            raise ValueError(f"{verb} a job of {self._what}: the job belongs to another queue object")
         held = [job._job for job in jobs if not job._job._queue._connection.is_broken]
         try:
             yield held
-        except DISCONNECTION:
-            held = []
         except CsException as error:
-            raise in_python_terms(error, what) from None
+            raise self._failure(verb, jobs, error) from None
         if len(held) < len(jobs):
-            if any(job._job._queue._connection.is_inherited for job in jobs):
-                raise in_python_terms(msg.JobLostError("", advice=FORKED), what)
-            self._link.drop_if_broken()
-            cause = "the queue was closed" if self.closed else DISCONNECTED
-            raise in_python_terms(msg.JobLostError("", advice=f"{cause}; another worker may get it"), what)
+            raise self._lost(verb, jobs)
         if settles:
             self._held.difference_update(jobs)
+
+    def _failure(self, verb: str, jobs: list[Job], error: CsException) -> CsException:
+        if isinstance(error, DISCONNECTION):
+            return self._lost(verb, jobs)
+        return in_python_terms(error, f"{verb} a job of {self._what}")
+
+    def _lost(self, verb: str, jobs: list[Job]) -> CsException:
+        """Report that the connection of these jobs has ended, and return the call's error."""
+        what = f"{verb} a job of {self._what}"
+        if any(job._job._queue._connection.is_inherited for job in jobs):
+            return in_python_terms(msg.JobLostError("", advice=FORKED), what)
+        self._link.drop_if_broken()
+        cause = "the queue was closed" if self.closed else DISCONNECTED
+        return in_python_terms(msg.JobLostError("", advice=f"{cause}; another worker may get it"), what)
+
+
+def _declare(name: str, options: Mapping[str, Any], handle: msg.Handle) -> msg.WorkQueue:
+    queue = handle.work_queue(name, timeout=math.inf, **options)
+    queue._channel.longest_block = CHECK_INTERVAL
+    return queue
 
 
 def _losses(name: str, held: weakref.WeakSet[Job], _: msg.WorkQueue) -> list[Loss]:

@@ -56,6 +56,8 @@ class Channel:
         self._on_notice = on_notice
         self.lock = connection.waiter.recursive_lock()
         """Held while `on_notice` or an operation's step runs."""
+        self.longest_block = LONGEST_WAIT
+        """A blocked thread wakes up after these seconds, to run the handlers of other threads' signals."""
         self._poller: object = None
         """The operation whose thread blocks on the descriptor."""
         self._sleepers: set[Callable[[], object]] = set()
@@ -73,23 +75,24 @@ class Channel:
             self.connection.acknowledge()
 
     def _receive(self, notice: bytes) -> None:
-        self._wake_all()  # they continue only when the lock is free
+        if self._sleepers:
+            self._wake_all()  # they continue only when the lock is free
         self._on_notice(notice)
 
     def _wake_all(self) -> None:
-        if self._sleepers:
-            for wake in list(self._sleepers):
-                wake()
-            self._sleepers.clear()
+        for wake in list(self._sleepers):
+            wake()
+        self._sleepers.clear()
 
-    def _stop_polling(self, steps: Steps[T]) -> None:
-        if self._poller is steps:
+    def _stop_polling(self) -> None:
+        if self._sleepers:
             self._wake_all()
-            self._poller = None
+        self._poller = None
 
     def _end(self, steps: Steps[T]) -> None:
         with self.lock:
-            self._stop_polling(steps)
+            if self._poller is steps:
+                self._stop_polling()
             steps.close()
 
     def _step(self, steps: Steps[T], wait: Wait | None, busy_loop: asyncio.AbstractEventLoop | None) -> Wait:
@@ -107,17 +110,19 @@ class Channel:
             with Finally(self._end, steps):
                 while True:
                     with self.lock:
-                        self._stop_polling(steps)
+                        if self._poller is steps:
+                            self._stop_polling()
                         wait = self._step(steps, wait, None)
                         if self._poller is None:
                             self._poller = steps
                         else:
                             gate = Gate(self.connection.waiter.lock())
                             self._sleepers.add(gate.wake)
+                    pause = min(wait.left, self.longest_block)
                     if self._poller is steps:
-                        self.connection.wait_event(wait.left)
+                        self.connection.wait_event(pause)
                     else:
-                        gate.wait(wait.left)
+                        gate.wait(pause)
         except StopIteration as end:
             result: T = end.value
             return result

@@ -32,7 +32,7 @@ class WaitingTasks:
         self._loop = loop
         self._waits: dict[asyncio.Future[None], Wait] = {}
         self._shared_waits: dict[asyncio.Future[None], Wait] = {}
-        """Oldest first.  A woken task stays here until it runs, so that no other one is woken in its place."""
+        """Oldest first.  A woken task stays here until it runs, so that no other is woken in its place."""
         self._watched: int | None = None
 
     def add(self, woken: asyncio.Future[None], wait: Wait, descriptor: int) -> None:

@@ -10,7 +10,7 @@ import math
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Generator, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final, NoReturn, TypeVar
 
 from aisexec_ipc._cleanup import Finally, complete, contextmanager, on_failure
 from aisexec_ipc.connection import Connection, IpcError
@@ -23,6 +23,7 @@ from aisexec_ipc.layouts.msg_work import (
     MILLISECONDS,
     PREFETCH_MAX,
     PUT_JOBS_MAX,
+    TAG,
     WORK_CALL_REQUEST,
     WORK_NOTICE,
     WORK_OPEN_REQUEST,
@@ -116,7 +117,7 @@ class Job:
 
     def ack(self, *, timeout: float | None = None) -> None:
         """Remove the job, because it is done.  Raises JobLostError if this worker no longer holds it."""
-        self._queue.ack_many([self], timeout=timeout)
+        self._queue._run(self._queue._ack(self._tag, timeout))
 
     def nack(self, *, delay: Delay | None = None, timeout: float | None = None) -> None:
         """Move the job to the end of its queue, or after `max_deliveries` to the dead-letter queue.
@@ -150,7 +151,7 @@ class Job:
 
     async def aack(self, *, timeout: float | None = None) -> None:
         """The asyncio form of `ack`."""
-        await self._queue.aack_many([self], timeout=timeout)
+        await self._queue._arun(self._queue._ack(self._tag, timeout))
 
     async def anack(self, *, delay: Delay | None = None, timeout: float | None = None) -> None:
         """The asyncio form of `nack`."""
@@ -251,7 +252,8 @@ class WorkQueue(Closing):
         Raises QueueFullError if the queue stays full until the timeout.  After NoQuorumError or TimedOutError
         the job may have been queued.
         """
-        self._run(self._put(self._batch([data]), delay, timeout))
+        jobs = [data] if type(data) is bytes and len(data) <= DATA_MAX else self._batch([data])
+        self._run(self._put(jobs, delay, timeout))
 
     def put_many(self, items: Iterable[Buffer], *, delay: Delay = 0.0, timeout: float | None = None) -> None:
         """Append jobs in order, many with each request.  The timeout applies to each request.
@@ -263,7 +265,8 @@ class WorkQueue(Closing):
 
     async def aput(self, data: Buffer, *, delay: Delay = 0.0, timeout: float | None = None) -> None:
         """The asyncio form of `put`."""
-        await self._arun(self._put(self._batch([data]), delay, timeout))
+        jobs = [data] if type(data) is bytes and len(data) <= DATA_MAX else self._batch([data])
+        await self._arun(self._put(jobs, delay, timeout))
 
     async def aput_many(
         self, items: Iterable[Buffer], *, delay: Delay = 0.0, timeout: float | None = None
@@ -487,6 +490,16 @@ class WorkQueue(Closing):
             if self._send(WorkRequest.SETTLE, next(self._calls), WorkOutcome.UNSEEN, tags):
                 self._ready.clear()
 
+    def _ack(self, tag: int, timeout: float | None) -> Steps[None]:
+        """The frequent case of `_settle`."""
+        deadline = self._deadline(timeout)
+        self._unsettled.discard(tag)
+        error, missed = yield from self._call(WorkRequest.SETTLE, WorkOutcome.DONE, TAG.pack(tag), deadline)
+        if error != CsError.OK:
+            raise self._error("ack", error)
+        if missed:
+            raise JobLostError(f"{self._what}: ack: 1 of 1 jobs are no longer held")
+
     def _settle(
         self, jobs: list[Job], outcome: WorkOutcome, timeout: float | None, delay: Delay | None = None
     ) -> Steps[None]:
@@ -628,14 +641,16 @@ class WorkQueue(Closing):
     # --- requests and notices ------------------------------------------------------------------
 
     def _run(self, steps: Steps[T]) -> T:
-        self._check_open()
+        if self._connection.closed:
+            self._raise_closed()
         try:
             return self._channel.run(steps)
         except IpcError as error:
             raise self._failure(error) from None
 
     async def _arun(self, steps: Steps[T]) -> T:
-        self._check_open()
+        if self._connection.closed:
+            self._raise_closed()
         try:
             return await self._channel.arun(steps)
         except IpcError as error:
@@ -645,10 +660,9 @@ class WorkQueue(Closing):
         if self._connection.is_inherited:
             raise BadHandleError(self._what, advice=FORKED)
 
-    def _check_open(self) -> None:
+    def _raise_closed(self) -> NoReturn:
         self._check_owner()
-        if self._connection.closed:
-            raise BadHandleError(f"{self._what} is closed", advice="open it again with work_queue()")
+        raise BadHandleError(f"{self._what} is closed", advice="open it again with work_queue()")
 
     def _failure(self, error: OSError) -> CsException:
         if self._connection.closed_here:
@@ -703,7 +717,8 @@ class WorkQueue(Closing):
     def _result(self, call: int, deadline: float) -> Steps[tuple[int, int]]:
         with Finally(self._results.pop, call, None):
             self._results[call] = None
-            yield Wait(functools.partial(self._results.get, call), max(deadline, time.monotonic() + ROUND_TRIP))
+            answer = functools.partial(self._results.get, call)
+            yield Wait(answer, max(deadline, time.monotonic() + ROUND_TRIP))
             return self._results[call] or (CsError.TIMEOUT, 0)
 
     def _on_notice(self, notice: bytes) -> None:
