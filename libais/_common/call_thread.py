@@ -193,15 +193,23 @@ class CallThread:
         return True
 
     def _take_neighbours(self) -> list[_Call[Any]]:
-        """Take the first call, and the assignments behind it that fit into the same request."""
+        """Take the first call, and the assignments behind it that fit into the same request.
+
+        A repeated key ends the request.  An assignment that is not stored runs again afterwards, and would
+        then overwrite the later value.
+        """
         calls = [self._queued.popleft()]
         if (first := calls[0].assignment) is None:
             return calls
         size = first.size
+        keys = {first.key}
         while self._queued and len(calls) < STORE_SECTIONS_MAX:
             following = self._queued[0].assignment
             if following is None or following.store != first.store or size + following.size > DATA_MAX:
                 break
+            if following.key in keys:
+                break
+            keys.add(following.key)
             size += following.size
             calls.append(self._queued.popleft())
         return calls
@@ -228,13 +236,10 @@ def _store_together(calls: Sequence[_Call[Any]]) -> Sequence[_Call[Any]]:
     except BaseException:
         return calls
     left = []
-    unfinished_keys = set()
-    for call, key, is_stored in zip(calls, keys, stored, strict=True):
-        if is_stored and key not in unfinished_keys:
+    for call, is_stored in zip(calls, stored, strict=True):
+        if is_stored:
             call.future.set_result(None)
         else:
-            # The later values of this key follow it again, so that the last one stays.
-            unfinished_keys.add(key)
             left.append(call)
     return left
 

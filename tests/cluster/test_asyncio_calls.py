@@ -106,6 +106,48 @@ def test_calls_keep_their_order_also_for_new_keys(node):
     run(main)
 
 
+async def assign_together(shared, pairs, after_request):
+    """Queue all assignments before the first one runs, and call `after_request` after each success."""
+    request, queued = shared.checkpoint._request, threading.Event()
+
+    def observed(*arguments, **options):
+        response = request(*arguments, **options)
+        after_request()
+        return response
+
+    with mock.patch.object(shared.checkpoint, "_request", observed):
+        shared.call_thread.submit(lambda: queued.wait(TIMEOUT))
+        tasks = await started(shared.aset(*pair) for pair in pairs)
+        queued.set()
+        return await asyncio.gather(*tasks, return_exceptions=True)
+
+
+def test_assignment_behind_a_refused_one_is_applied_once(node):
+    with ckpt.Handle(retry_for=TIMEOUT) as handle, ckpt.Handle(retry_for=TIMEOUT) as second:
+        shared = handle.mapping("once", ckpt.Attributes(max_sections=4, max_section_size=8))
+        other = second.mapping("once")
+        other["key"] = b"old"
+        seen = []
+
+        def overwrite():
+            seen.append(other["key"])
+            other["key"] = b"other"
+
+        pairs = [("key", b"far too long"), ("key", b"mine")]
+        refused, stored = asyncio.run(assign_together(shared, pairs, overwrite))
+        assert isinstance(refused, InvalidParamError)
+        assert (stored, seen.count(b"mine")) == (None, 1)
+
+
+def test_assignment_does_not_overtake_those_of_a_new_key(node):
+    with ckpt.Handle(retry_for=TIMEOUT) as handle, ckpt.Handle(retry_for=TIMEOUT) as second:
+        shared, other = handle.mapping("overtake"), second.mapping("overtake")
+        seen = []
+        pairs = [("key", b"1"), ("key", b"2"), ("key", b"3"), ("done", b"")]
+        asyncio.run(assign_together(shared, pairs, lambda: seen.append(dict(other))))
+        assert {state["key"] for state in seen if "done" in state} == {b"3"}
+
+
 def test_messages_keep_their_order_when_the_daemon_refuses_one(node):
     async def main(cluster):
         group = await cluster.group("order")
