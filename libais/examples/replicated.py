@@ -7,6 +7,7 @@ import contextlib
 import json
 import math
 import os
+import queue
 import sys
 import threading
 import uuid
@@ -22,8 +23,12 @@ printing = threading.Lock()
 
 
 def show(line: str) -> None:
-    with printing:  # otherwise the lines of the two threads can mix
+    with printing:  # otherwise the lines of two threads can mix
         print(line, flush=True)
+
+
+def encode(kind: str, **fields: Any) -> bytes:
+    return json.dumps({"kind": kind, **fields}).encode()
 
 
 class Replica:
@@ -40,10 +45,19 @@ class Replica:
         self.exchange = ""  # the id of the running exchange of states, or of the last one
         self.offers: dict[Member, dict[str, Any]] = {}
         self.is_ready = False
+        self.replies: queue.SimpleQueue[bytes] = queue.SimpleQueue()  # at most three for each exchange
 
-    def send(self, kind: str, **fields: Any) -> None:
+    def send(self, message: bytes) -> None:
         with contextlib.suppress(ConnectionError):  # the group is joined again, which starts an exchange
-            self.group.send(json.dumps({"kind": kind, **fields}).encode(), timeout=math.inf)
+            self.group.send(message, timeout=math.inf)
+
+    def reply(self, kind: str, **fields: Any) -> None:
+        """Send from another thread, because a member with a large backlog cannot send until it has read."""
+        self.replies.put(encode(kind, **fields))
+
+    def send_replies(self) -> None:
+        while True:
+            self.send(self.replies.get())
 
     def run(self) -> None:
         for event in self.group:
@@ -57,7 +71,7 @@ class Replica:
         self.is_ready = False
         self.exchange = ""
         if self.me == min(members):
-            self.send("begin", exchange=uuid.uuid4().hex)
+            self.reply("begin", exchange=uuid.uuid4().hex)
 
     def on_message(self, sender: Member, message: dict[str, Any]) -> None:
         if message["kind"] == "set":
@@ -67,13 +81,13 @@ class Replica:
             self.exchange = message["exchange"]
             self.offers = {}
             rank = [self.epoch, self.changes]
-            self.send("offer", exchange=self.exchange, rank=rank, quorum=self.cluster.has_quorum(math.inf))
+            self.reply("offer", exchange=self.exchange, rank=rank, quorum=self.cluster.has_quorum(math.inf))
         elif message["exchange"] != self.exchange:
             pass  # a change of the members has cut that exchange short
         elif message["kind"] == "offer":
             self.offers[sender] = message
             if self.offers.keys() == self.members and self.me == self.winner():
-                self.send("state", exchange=self.exchange, table=self.table)
+                self.reply("state", exchange=self.exchange, table=self.table)
         else:
             self.table = message["table"]
             self.epoch, self.changes = self.offers[sender]["rank"]
@@ -97,10 +111,11 @@ def main() -> None:
     with libais.connect() as cluster:
         replica = Replica(cluster)
         threading.Thread(target=replica.run, daemon=True).start()
+        threading.Thread(target=replica.send_replies, daemon=True).start()
         for line in sys.stdin:
             match line.split(maxsplit=2):
                 case ["set", key, value] if cluster.has_quorum(math.inf):
-                    replica.send("set", key=key, value=value.strip())
+                    replica.send(encode("set", key=key, value=value.strip()))
                 case ["set", key, _]:
                     show(f"refused {key}: this node has no quorum")
                 case ["get", key]:

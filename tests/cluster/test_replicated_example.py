@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import queue
 import re
+import signal
 import subprocess
 import sys
 import threading
+
+import pytest
 
 from tests.harness.config_file import Settings
 from tests.harness.node import ROOT
@@ -79,3 +82,22 @@ def test_table_survives_joins_crashes_a_partition_and_a_restart(new_cluster):
     wait_together(first, second, third, colour="blue")
     first.store("shape", "round")
     wait_together(first, second, third, colour="blue", shape="round")
+
+
+@pytest.mark.tier("all")
+def test_paused_member_catches_up_with_a_backlog_that_stops_its_sends(new_cluster):
+    nodes = new_cluster("a")
+    nodes.start()
+    members = [Program(nodes[1]), Program(nodes[1])]
+    wait_together(*members)
+    first, paused = members
+    paused.process.send_signal(signal.SIGSTOP)
+    for _ in range(3):
+        members.append(Program(nodes[1]))
+        assert members[-1].ask("get key") == "key = None"
+    for _ in range(62):
+        assert first.ask(f"set key {'x' * 1_000_000}") == "refused key: the group is changing"
+    paused.process.send_signal(signal.SIGCONT)
+    wait_together(*members)
+    first.store("key", "value")
+    wait_together(*members, key="value")
