@@ -138,7 +138,7 @@ def test_openais_quickstart_scenario(amf: AmfCluster, places: list[int]) -> None
 
 
 @pytest.mark.parametrize("places", [[1, 1, 2, 3]], ids=["three nodes"])
-@pytest.mark.alone  # The components of a group must answer a heartbeat within 0.1 s.
+@pytest.mark.alone  # The components of a group must answer a heartbeat within 2 s.
 def test_standby_unit_takes_over_when_the_active_node_dies(amf: AmfCluster, places: list[int]) -> None:
     for one in [amf.component("a_in_x", places[0]), amf.component("b_in_x", places[1])]:
         one.expect(*ACTIVE)
@@ -152,7 +152,7 @@ def test_standby_unit_takes_over_when_the_active_node_dies(amf: AmfCluster, plac
 
 @pytest.mark.tier("ci")
 @pytest.mark.parametrize("places", [[1, 1]], ids=["one node"])
-@pytest.mark.alone  # The components of a group must answer a heartbeat within 0.1 s.
+@pytest.mark.alone  # The components of a group must answer a heartbeat within 2 s.
 def test_components_query_and_track_protection_groups(amf: AmfCluster) -> None:
     xa = amf.component("a_in_x", 1)
     xa.command("state a")

@@ -157,7 +157,7 @@ def wait_for_members(machines: Sequence[Machine], logfile: str) -> None:
             log.wait_for(f"at {machine.address} joined", TIMEOUT)
 
 
-@pytest.mark.alone  # The document's components must answer a heartbeat within 0.1 s.
+@pytest.mark.alone  # The document's components must answer a heartbeat within 2 s.
 def test_quickstart(machines: list[Machine]) -> None:
     first, second, third = machines
     for machine in machines:

@@ -77,7 +77,7 @@ def test_openais_walkthrough_gives_the_documented_callbacks(places):
     assert xa.take_callbacks() == xb.take_callbacks() == []
     assert xa.checked > 10
     xa.hangs = True
-    cluster.pass_time(0.5)
+    cluster.pass_time(2.5)
     assert xb.take_callbacks() == ["QUIESCED", "OUT_OF_SERVICE"]
     assert ya.take_callbacks() == yb.take_callbacks() == ["ACTIVE"]
     xa.exit()
@@ -153,8 +153,10 @@ def test_external_component_that_misses_a_healthcheck_is_logged():
     cluster, _, standby = active_and_standby()
     standby.hangs = True
     assert standby.healthcheck("heartbeat", Invoked.BY_AMF) is CsError.OK
+    cluster.pass_time(1.9)
+    assert "failed component" not in "\n".join(cluster.log(2))  # A busy machine can pause it for this long.
     cluster.pass_time(0.5)
-    reason = "b has not answered healthcheck heartbeat in 0.1 s"
+    reason = "b has not answered healthcheck heartbeat in 2 s"
     assert "\n".join(cluster.log(2)).count(f"Unregistering a failed component: {reason}; restart it") == 1
 
 

@@ -8,7 +8,7 @@ from typing import Final
 from aisexec.config.amf.building import Builder, capability
 from aisexec.config.amf.grammar import Block
 from aisexec.config.types.cluster import (
-    Check,
+    HEARTBEAT,
     Component,
     Group,
     Instance,
@@ -18,9 +18,6 @@ from aisexec.config.types.cluster import (
     Redundancy,
     Unit,
 )
-
-HEARTBEAT: Final = Check("heartbeat", period=0.1, duration=0.1)
-"""The health check that these OpenAIS versions ran on every component without being asked."""
 
 MODELS: Final = ("2n", "nplusm", "noredundancy")
 CAPABILITIES: Final = (

@@ -100,6 +100,13 @@ class Check(NamedTuple):
     duration: float = 5.0
 
 
+HEARTBEAT: Final = Check("heartbeat", period=0.1, duration=0.1)
+"""The health check of every component in a `group` block, as in OpenAIS. Its values are part of digests."""
+
+HEARTBEAT_TIMEOUT: Final = 2.0
+"""The seconds that apply instead of HEARTBEAT's duration, which is too short for a busy machine."""
+
+
 class CheckOptions(NamedTuple):
     """How a component's check is run and judged."""
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import Any
 
-from aisexec.config.types.cluster import Check, Component, Recovery
+from aisexec.config.types.cluster import HEARTBEAT, HEARTBEAT_TIMEOUT, Check, Component, Recovery
 from aisexec.services.failover.amf.drivers.dispatcher import TimerFired
 from aisexec.services.failover.amf.drivers.environment import Host
 from aisexec_ipc.errors import CsError
@@ -44,6 +44,13 @@ class Healthcheck:
     invocation: int = 0
     fails_at: float = inf
     """When the running timer fails the check, unless a pause extends it. That happens only once."""
+
+    @property
+    def timeout(self) -> float:
+        """The seconds in which the component must answer a callback."""
+        # A `safComp` block can set the same values explicitly, and they then apply.
+        is_implicit = self.check == HEARTBEAT and not self.component.name.startswith("safComp=")
+        return HEARTBEAT_TIMEOUT if is_implicit else self.check.duration
 
     def start(self) -> None:
         """Start the next period."""
@@ -83,15 +90,15 @@ class Healthcheck:
             self.start()
         elif self.invocation and error is None:
             self.stop()
-            late = f"has not answered healthcheck {self.check.key} in {self.check.duration:g} s"
+            late = f"has not answered healthcheck {self.check.key} in {self.timeout:g} s"
             self.on_failed(late, self.recovery)
         elif self.invocation:
             self.invocation = 0
             self.confirm(error if error is not None else CsError.OK)
         else:
             self.invocation = self.host.dispatcher.register(self._on_event)
-            self.fails_at = self.host.context.now + self.check.duration
-            self.timer = self.host.dispatcher.call_later(self._on_event, self.check.duration)
+            self.fails_at = self.host.context.now + self.timeout
+            self.timer = self.host.dispatcher.call_later(self._on_event, self.timeout)
             self.host.registry.invoke(
                 AmfNotice.HEALTHCHECK, self.component.name, self.invocation, key=self.check.key
             )
