@@ -46,7 +46,15 @@ from libais.ckpt._checkpoint import Checkpoint
 from libais.ckpt._handle import CheckpointHandle
 from libais.ckpt._mapping import DEFAULT, Mapping, with_max_keys
 from libais.ckpt._types import Attributes, Changes, Section, Status
-from libais.errors import CsException, ExistError, InvalidParamError, LibraryError, NotExistError, from_code
+from libais.errors import (
+    CsException,
+    ExistError,
+    InvalidParamError,
+    LibraryError,
+    NotExistError,
+    NotSupportedError,
+    from_code,
+)
 
 __all__ = [
     "Attributes",
@@ -73,6 +81,8 @@ SectionState = CkptSectionState
 SectionsChosen = CkptSectionsChosen
 
 READ_WRITE = OpenFlag.READ | OpenFlag.WRITE
+
+_NEEDS_PROVIDER = "durable state needs a quorum provider: add one to corosync.conf, or pass durable=False"
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,9 +156,12 @@ class Handle(CheckpointHandle[Event, Checkpoint]):
         what = "saCkptCheckpointOpen"
         identifier = CkptRequest.CHECKPOINT_OPEN
         flags |= _durable(durable)
-        return self._open(
-            what, name, lambda number: _open_request(what, identifier, 0, number, name, attributes, flags)
-        )
+        try:
+            return self._open(
+                what, name, lambda number: _open_request(what, identifier, 0, number, name, attributes, flags)
+            )
+        except NotSupportedError:
+            raise NotSupportedError(what, advice=_NEEDS_PROVIDER) from None
 
     def open_async(
         self,
@@ -166,11 +179,14 @@ class Handle(CheckpointHandle[Event, Checkpoint]):
         what = "saCkptCheckpointOpenAsync"
         identifier = CkptRequest.CHECKPOINT_OPEN_ASYNC
         flags |= _durable(durable)
-        self._open_async(
-            what,
-            name,
-            lambda number: _open_request(what, identifier, invocation, number, name, attributes, flags),
-        )
+        try:
+            self._open_async(
+                what,
+                name,
+                lambda number: _open_request(what, identifier, invocation, number, name, attributes, flags),
+            )
+        except NotSupportedError:
+            raise NotSupportedError(what, advice=_NEEDS_PROVIDER) from None
 
     async def aopen(
         self,
