@@ -7,6 +7,7 @@ thread at a time takes them.
 
 from __future__ import annotations
 
+import _socket
 import contextlib
 import errno
 import os
@@ -50,6 +51,20 @@ def _peer_pid(sock: socket.socket) -> int:
     return int(struct.unpack("3i", credentials)[0])
 
 
+def _identity(descriptor: int) -> tuple[int, int] | None:
+    """Return the device and inode of a descriptor, or None if it is closed."""
+    try:
+        status = os.fstat(descriptor)
+    except OSError:
+        return None
+    return status.st_dev, status.st_ino
+
+
+def _close_if_same(descriptor: int, identity: tuple[int, int] | None) -> None:
+    if _identity(descriptor) == identity:
+        os.close(descriptor)
+
+
 class Connection(Channel):
     """A connection to one service, returned by `connect`.  Threads and greenlets may share it."""
 
@@ -64,6 +79,7 @@ class Connection(Channel):
         self.waiter = waiter
         self.server_pid = _peer_pid(sock)
         self._sock = sock
+        self._socket_identity = _identity(sock.fileno())
         self._rings = rings
         self._owner = os.getpid()
         _connections.add(self)
@@ -143,9 +159,22 @@ class Connection(Channel):
         return False
 
     def _abandon(self) -> None:
-        """Close a forked child's copy of the descriptor, and leave the rings to the parent."""
+        """Drop a forked child's reference to the socket, and leave the rings to the parent.
+
+        A dead socket takes its number, because gevent's libev aborts if a watched descriptor is closed.
+        """
         self._disown()
-        self._sock.close()
+        descriptor = self._sock.detach()
+        if _identity(descriptor) != self._socket_identity:
+            return  # the program closed it before the fork was noticed, and may have reused the number
+        try:
+            dead = _socket.socket(socket.AF_UNIX)  # gevent does not patch this class
+        except OSError:
+            os.close(descriptor)
+            return
+        with contextlib.closing(dead):
+            os.dup2(dead.fileno(), descriptor, inheritable=False)
+        weakref.finalize(self, _close_if_same, descriptor, _identity(descriptor)).atexit = False
 
 
 _connections: weakref.WeakSet[Connection] = weakref.WeakSet()

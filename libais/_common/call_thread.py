@@ -16,6 +16,7 @@ from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import Override
 from aisexec_ipc.layouts.ckpt import DATA_MAX, STORE_SECTIONS_MAX, STRING_OVERHEAD
 from libais._common import send_check
+from libais._common.background import start_thread
 from libais._common.threads import wake_when_done
 from libais._common.waking import until_ready
 
@@ -166,7 +167,7 @@ class CallThread:
             self._reset()
         with self._changed:
             if not self._has_thread:
-                threading.Thread(target=self._work, name="libais", daemon=True).start()
+                start_thread("libais", self._work)
                 self._has_thread = True
             self._queued.append(call)
             self._changed.notify()

@@ -8,11 +8,11 @@ from __future__ import annotations
 import contextlib
 import contextvars
 import functools
-import threading
 from collections.abc import Callable, Coroutine, Iterable
 from typing import TYPE_CHECKING, Any, ParamSpec, Protocol, TypeVar
 
 from aisexec_ipc.deadline import Deadline
+from libais._common.background import start_thread
 from libais.errors import CsException
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ def in_thread(call: Callable[[], T]) -> Future[T]:
             future.set_result(result)
 
     future.set_running_or_notify_cancel()
-    threading.Thread(target=run, name="libais", daemon=True).start()
+    start_thread("libais", run)
     return future
 
 

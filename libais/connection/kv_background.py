@@ -23,6 +23,7 @@ from aisexec_ipc.kv import Answer, Request
 from aisexec_ipc.limits import MESSAGE_SIZE_MIN
 from aisexec_ipc.ring_sizes import RingSizes
 from libais._common import send_check
+from libais._common.background import start_thread
 from libais._common.waking import until_ready
 from libais.connection.session import Link, Session
 from libais.errors import CsException, LibraryError, TimedOutError
@@ -56,7 +57,7 @@ class Dispatcher:
         """The numbers of the calls that tasks are making."""
         self._answered: dict[asyncio.AbstractEventLoop, list[asyncio.Future[None]]] = {}
         """The tasks that the reading thread wakes after its current run of answers."""
-        threading.Thread(target=self._read, name="libais.kv.answers", daemon=True).start()
+        start_thread("libais.kv.answers", self._read)
 
     def submit(self, request: Request, receiver: Receiver) -> int:
         """Send a request without blocking, and return its number.  Raises the errors of `Pipeline.send`."""
@@ -170,8 +171,8 @@ class Background:
         self.link.user = weakref.ref(self)  # its thread keeps this object while there are members
         self._members: dict[Member, OnProgress | None] = {}
         self._changing = threading.Lock()
-        self._thread: threading.Thread | None = None
-        """The thread that calls the members.  Another one, whose start was interrupted, exits."""
+        self._thread: object | None = None
+        """Identifies the thread that calls the members.  Another one, whose start was interrupted, exits."""
         self._progress_at = 0.0
         """When the next progress request is due.  It is infinite while one is unanswered."""
 
@@ -189,8 +190,8 @@ class Background:
         """Call a member from now on."""
         with self._changing:
             if self._thread is None:
-                thread = threading.Thread(target=self._run, name="libais.kv.timers", daemon=True)
-                thread.start()
+                thread = object()
+                start_thread("libais.kv.timers", self._run, thread)
                 self._thread = thread
             self._members[member] = on_progress
 
@@ -198,11 +199,11 @@ class Background:
         """Stop calling a member."""
         self._members.pop(member, None)
 
-    def _run(self) -> None:
+    def _run(self, thread: object) -> None:
         while True:
             time.sleep(TICK)
             with self._changing:
-                if self._thread is not threading.current_thread():
+                if self._thread is not thread:
                     return
                 if self.closed or not self._members:
                     self._thread = None

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from aisexec_ipc import kv
 from aisexec_ipc._cleanup import complete
 from aisexec_ipc.kv import Answer, Error, Event, Failure
+from libais._common.background import stop_copied_greenlet
 from libais._common.timeouts import end_of, timeout_error
 from libais._common.waking import Signal
 from libais.connection.kv_background import Background, Dispatcher
@@ -99,6 +100,8 @@ class Watch(Source[Event]):
         while (event := self._take()) is None:
             if not self._signal.wait(self._has_news, end):
                 raise self._timed_out()
+            if self._background.is_inherited:
+                stop_copied_greenlet()
         return event
 
     async def aget(self, timeout: float | None = None) -> Event:

@@ -12,7 +12,7 @@ import weakref
 from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import Future
 from dataclasses import dataclass
-from typing import Any, Final, Generic, Literal, TypeVar
+from typing import Any, Final, Generic, Literal, NoReturn, TypeVar
 
 from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import Override
@@ -21,6 +21,7 @@ from aisexec_ipc.addresses import socket_directory, using_directory
 from aisexec_ipc.waiting import Waiter, default_waiter
 from libais import lck, quorum
 from libais._common import send_check
+from libais._common.background import is_thread_harmful, start_thread, stop_copied_greenlet
 from libais._common.call_thread import Assignment, CallThread, CallTimedOutError
 from libais._common.handle import ServiceHandle
 from libais._common.sa_types import decode
@@ -29,6 +30,7 @@ from libais._common.timeouts import Countdown, NodeState, check_seconds, node_st
 from libais._common.waking import Signal
 from libais.connection.held_locks import held_locks, recorded
 from libais.errors import (
+    FORKED,
     AccessError,
     BadHandleError,
     CsException,
@@ -263,6 +265,7 @@ class Link(Generic[H, R]):
         spent = failed.seconds if failed else 0.0
         limit = deadline.Deadline(None if seconds is None else seconds + margin - spent)
         unreachable: CsException | None = None
+        generation = notice_fork()
         with using_directory(self.session.directory):
             try:
                 with limit:
@@ -279,15 +282,19 @@ class Link(Generic[H, R]):
                             if isinstance(error, NoQuorumError) and margin and has_begun:
                                 raise
                         except (*DISCONNECTION, NotSupportedError) as error:
-                            self._check_usable()
-                            if has_begun and not (repeatable and self._is_broken(ready)):
-                                raise
                             if has_begun and ready[0]._connection.is_inherited:
-                                raise  # a fork has copied this greenlet, and the parent completes the call
+                                _leave_to_parent(what)
+                            self._check_usable()
+                            if has_begun and not self._is_broken(ready):
+                                raise
+                            if has_begun and not repeatable:
+                                raise _as_disconnection(error) from None
                             if isinstance(error, NotSupportedError) and self._handle is not None:
                                 raise  # otherwise the daemon may be loading or unloading its services
-                            unreachable = error
+                            unreachable = _as_disconnection(error)
                         self.session.waiter.sleep(RETRY_PAUSE)
+                        if notice_fork() != generation:
+                            _leave_to_parent(what)
                         limit.check()
                         send_check.before_retry()
             except deadline.Expired as expired:
@@ -377,6 +384,19 @@ class Link(Generic[H, R]):
             self.call_thread.close()
             self._opening_thread.close()
             self.session.links.discard(self)  # only now, so that the session can finish an interrupted close
+
+
+def _leave_to_parent(what: str) -> NoReturn:
+    """End the copy that a fork has made of a running call.  Each child would otherwise repeat the call."""
+    stop_copied_greenlet()
+    raise BadHandleError(what, advice=FORKED)
+
+
+def _as_disconnection(error: CsException) -> CsException:
+    """Name the daemon's exit if the connection's thread has noticed it first, and has closed the handle."""
+    if isinstance(error, BadHandleError | InterruptError):
+        return LibraryError(f"connection: {DISCONNECTED}", advice="check that the daemon is running")
+    return error
 
 
 def in_python_terms(error: CsException, what: str) -> CsException:
@@ -476,7 +496,8 @@ class Session:
             log.exception("on_lost failed for: %s", loss)
 
     def _start_watching(self, handle: lck.Handle) -> lck.Handle:
-        threading.Thread(target=self._watch, args=(handle,), name="libais.connection", daemon=True).start()
+        if not is_thread_harmful():  # without the thread, the next call reports the daemon's exit
+            start_thread("libais.connection", self._watch, handle)
         return handle
 
     def _watch(self, handle: lck.Handle) -> None:

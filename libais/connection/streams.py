@@ -286,7 +286,7 @@ class Group(Subscription[cpg.Handle, cpg.Handle, cpg.Deliver | cpg.ConfigChange]
                 if handle._mcast_at_once(data):
                     await self._share_loop()
                     return
-            except TryAgainError:
+            except (TryAgainError, BadHandleError):  # the connection's thread may have closed the handle
                 send_check.before_retry()
             except CsException as error:
                 raise in_python_terms(error, what) from None

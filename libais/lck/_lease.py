@@ -12,6 +12,7 @@ from typing import Final, Protocol
 
 from aisexec_ipc import deadline
 from aisexec_ipc.waiting import GeventWaiter, Waiter
+from libais._common.background import is_thread_harmful
 from libais.errors import CsException
 from libais.lck._lease_clock import LeaseClock, now, time_suspended
 
@@ -119,6 +120,8 @@ class LeaseWatch:
 
             gevent.spawn(self._run)
             return
+        if is_thread_harmful():
+            return  # each check of a lock then settles its own doubt
         starter = threading.get_native_id()
 
         def run() -> None:

@@ -12,6 +12,7 @@ from typing import Any, Final, TypeVar
 
 from aisexec_ipc import deadline
 from aisexec_ipc.layouts.lck import LckGrantedNotice
+from libais._common.background import start_thread
 from libais._common.threads import in_thread, wake_when_done
 from libais._common.waking import until_ready
 from libais.errors import CsException
@@ -55,7 +56,7 @@ class Waiters:
         with self._lock:
             self._calls.put((future, call))
             if not self._is_calling:
-                threading.Thread(target=self._run_calls, name="libais.lck.calls", daemon=True).start()
+                start_thread("libais.lck.calls", self._run_calls)
                 self._is_calling = True
         return future
 
@@ -134,7 +135,7 @@ class Waiters:
         with self._lock:
             self._outcomes[number] = outcome
             if not self._is_reading:
-                threading.Thread(target=self._read, args=[read], name="libais.lck.read", daemon=True).start()
+                start_thread("libais.lck.read", self._read, read)
                 self._is_reading = True
 
     def _read(self, read: Reader) -> None:

@@ -1,0 +1,45 @@
+"""Starts the library's threads so that they do no harm in a forked child."""
+
+from __future__ import annotations
+
+import sys
+import threading
+from collections.abc import Callable
+
+_stopped: list[object] = []
+"""The greenlets that `stop_copied_greenlet` has stopped.  Collecting one would unwind it."""
+
+
+def start_thread(name: str, target: Callable[..., object], *arguments: object) -> None:
+    """Run `target` in a daemon thread, or in a greenlet if gevent has patched the threads."""
+    monkey = sys.modules.get("gevent.monkey")
+    if monkey is not None and monkey.is_module_patched("threading"):
+        import gevent
+
+        # A fork copies a patched thread, but `threading` forgets it, and raises KeyError when it ends.
+        gevent.spawn(target, *arguments).name = name
+    else:
+        threading.Thread(target=target, args=arguments, name=name, daemon=True).start()
+
+
+def is_thread_harmful() -> bool:
+    """Return True in the master of a uWSGI that runs without --enable-threads.
+
+    That process never releases the GIL.  If a thread waits for it, all workers that are forked later hang.
+    """
+    uwsgi = sys.modules.get("uwsgi")
+    if uwsgi is None or not hasattr(uwsgi, "worker_id"):
+        return False
+    return uwsgi.worker_id() == 0 and not getattr(uwsgi, "has_threads", False)
+
+
+def stop_copied_greenlet() -> None:
+    """Stop a greenlet that a fork has copied during a call, just as a fork stops the other threads.
+
+    The parent completes the call.  This returns only if gevent has not spawned the caller.
+    """
+    gevent = sys.modules.get("gevent")
+    if gevent is not None and isinstance(current := gevent.getcurrent(), gevent.Greenlet):
+        _stopped.append(current)
+        while True:
+            gevent.get_hub().switch()
