@@ -11,6 +11,7 @@ from typing import Final, SupportsInt
 
 from aisexec_ipc import deadline, kv
 from aisexec_ipc._cleanup import Override
+from aisexec_ipc._forks import notice_fork
 from aisexec_ipc.kv import Answer, Branch, Compare, Entry, Found, Operation, Request
 from libais._common import send_check
 from libais._common.timeouts import end_of
@@ -21,8 +22,8 @@ from libais.connection.kv_background import Background, CompactPipeline
 from libais.connection.kv_leases import RENEWALS_PER_TTL, Lease
 from libais.connection.kv_pause import TtlCheck
 from libais.connection.kv_watches import Watch
-from libais.connection.session import RETRY_PAUSE, H, Link, R, Session
-from libais.errors import LibraryError, TimedOutError, TryAgainError
+from libais.connection.session import RETRY_PAUSE, H, Link, R, Session, leave_to_parent
+from libais.errors import CsException, LibraryError, TimedOutError, TryAgainError
 from libais.kv import _expiry
 from libais.kv._errors import OutcomeUnknownError, describe
 from libais.kv._operations import (
@@ -99,17 +100,21 @@ class KeyValue(Operations):
 
     def _call(self, request: Request, timeout: float | None) -> Answer:
         end = end_of(self._session.timeout if timeout is None else timeout)
-        while True:
+        generation = notice_fork()
+        while notice_fork() == generation:
             calls = self._link.current() or _reopen(self._link, request, end)
             try:
                 return calls.call(request, end)
-            except REPEATABLE:
+            except CsException as error:
+                if notice_fork() != generation:
+                    break
                 # With less time left, the last attempt would hide the cause, or leave a write in doubt.
-                if time.monotonic() + 2 * RETRY_PAUSE >= end:
+                if not isinstance(error, REPEATABLE) or time.monotonic() + 2 * RETRY_PAUSE >= end:
                     raise
             self._session.waiter.sleep(RETRY_PAUSE)
             deadline.check()
             send_check.before_retry()
+        leave_to_parent(describe(request))
 
     def watch(
         self,

@@ -283,7 +283,7 @@ class Link(Generic[H, R]):
                                 raise
                         except (*DISCONNECTION, NotSupportedError) as error:
                             if has_begun and ready[0]._connection.is_inherited:
-                                _leave_to_parent(what)
+                                leave_to_parent(what)
                             self._check_usable()
                             if has_begun and not self._is_broken(ready):
                                 raise
@@ -294,7 +294,7 @@ class Link(Generic[H, R]):
                             unreachable = _as_disconnection(error)
                         self.session.waiter.sleep(RETRY_PAUSE)
                         if notice_fork() != generation:
-                            _leave_to_parent(what)
+                            leave_to_parent(what)
                         limit.check()
                         send_check.before_retry()
             except deadline.Expired as expired:
@@ -386,7 +386,7 @@ class Link(Generic[H, R]):
             self.session.links.discard(self)  # only now, so that the session can finish an interrupted close
 
 
-def _leave_to_parent(what: str) -> NoReturn:
+def leave_to_parent(what: str) -> NoReturn:
     """End the copy that a fork has made of a running call.  Each child would otherwise repeat the call."""
     stop_copied_greenlet()
     raise BadHandleError(what, advice=FORKED)
