@@ -111,6 +111,15 @@ def check() -> None:
         deadline.check()
 
 
+def seconds_left() -> float:
+    """Return the time until the earliest deadline, for a wait that no thread cancels.  Raises `Expired`."""
+    check()
+    end, deadline = math.inf, current.get()
+    while deadline is not None:
+        end, deadline = min(end, deadline._at), deadline._outer
+    return max(0.0, end - time.monotonic())
+
+
 def suspended() -> Override:
     """Return a context in which the caller's deadlines do not apply."""
     return Override(current, None)

@@ -92,8 +92,15 @@ class Lock(Closing):
         with contextlib.suppress(deadline.Expired, TryAgainError), deadline.Deadline(ANSWER_MARGIN):
             self._lock.release()
 
+    async def aclose(self) -> None:
+        """Release the lock from asyncio.  It is released even if the task is cancelled meanwhile."""
+        if self._lock._release_briefly():
+            held_locks.remove(self._held)
+        else:
+            await super().aclose()
+
     release = close
-    arelease = Closing.aclose
+    arelease = aclose
 
     def __repr__(self) -> str:
         return f"<libais lock {self.name!r} {'ended' if self._is_known_ended() else self.number}>"

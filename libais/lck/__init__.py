@@ -43,7 +43,6 @@ from aisexec_ipc.layouts.lck import (
     LCK_LOCK_RESPONSE,
     LCK_LOST_NOTICE,
     LCK_RESOURCE_REQUEST,
-    LCK_UNLOCK_REQUEST,
     LCK_WAIT_REQUEST,
     SERVICE_NAME,
     LckFreeRequest,
@@ -55,7 +54,7 @@ from aisexec_ipc.layouts.lck import (
     LckStatus,
     LckWaitRequest,
 )
-from aisexec_ipc.waiting import Waiter
+from aisexec_ipc.waiting import GeventWaiter, Waiter
 from libais._common.sa_types import NANOSECONDS, Name, encode, packed_name
 from libais._common.threads import cancellable, in_thread, threaded, threaded_list, to_completion
 from libais._common.types import Dispatch
@@ -71,7 +70,16 @@ from libais.errors import (
     from_code,
     from_os_error,
 )
-from libais.lck._codec import LEASE_QUERY, LOCK_CALL, listed_lock, lock_request, refusal, seconds_left
+from libais.lck._brief_call import BriefCall, can_call_briefly
+from libais.lck._codec import (
+    LEASE_QUERY,
+    LOCK_CALL,
+    listed_lock,
+    lock_request,
+    refusal,
+    seconds_left,
+    unlock_request,
+)
 from libais.lck._idle import IdleResources
 from libais.lck._lease import LeaseWatch
 from libais.lck._locks import Leadership, Lock, Lost, give_up
@@ -82,6 +90,7 @@ from libais.lck._watch import Watch
 from libais.limits import RETRY_PAUSE_MAX, SHORT_MESSAGE_SIZE
 
 if TYPE_CHECKING:
+    from libais.lck._greenlets import GreenletWaiters
     from libais.lck._leaders import Leader, LeaderValues
     from libais.lck._pending import PendingLock
     from libais.lck._waiters import Waiters
@@ -143,6 +152,11 @@ class Handle(WaitingHandle[Lost]):
         self._waiters: Waiters | None = None
         super().__init__(SERVICE_NAME, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
         self._lease = LeaseWatch(self, self._waiter)
+        self._greenlets: GreenletWaiters | None = None
+        if isinstance(self._waiter, GeventWaiter):
+            from libais.lck import _greenlets  # imported late, because it loads gevent
+
+            self._greenlets = _greenlets.GreenletWaiters()
 
     # --- locks ---------------------------------------------------------------------------------
 
@@ -197,8 +211,8 @@ class Handle(WaitingHandle[Lost]):
     def _acquire(self, lock: Lock, timeout: float | None, owner: int) -> None:
         lock._owner = owner
         provide_resource(self, lock)
-        request = lock_request(LckRequest.LOCK, lock, owner, timeout)
-        is_queued = False
+        greenlets = self._greenlets if timeout is None or timeout > 0 else None
+        is_queued = greenlets is not None
 
         def wait_for(ticket: int) -> bytes:
             nonlocal is_queued
@@ -210,20 +224,27 @@ class Handle(WaitingHandle[Lost]):
         try:
             if self._abandoned:
                 self._unlock_abandoned()
-            outcome, _ = self._resolve(LOCK_CALL, request, LCK_LOCK_RESPONSE, wait_for)
+            if greenlets is not None:
+                status, number = greenlets.acquire(self, lock, timeout)
+            else:
+                request = lock_request(LckRequest.LOCK, lock, owner, timeout)
+                outcome, _ = self._resolve(LOCK_CALL, request, LCK_LOCK_RESPONSE, wait_for)
+                status, number = outcome.status, outcome.number
         except TimedOutError:
-            self._discard(lock)
+            if greenlets is None:  # otherwise the timeout may not be the daemon's
+                self._discard(lock)
             raise self._timed_out(lock.name, timeout) from None
         except CsException as error:
-            if not is_queued:  # otherwise the daemon may still grant the request
+            is_refused = greenlets is not None and isinstance(error, TryAgainError)
+            if is_refused or not is_queued:  # otherwise the daemon may still grant the request
                 self._discard(lock)
             if type(error) is TryAgainError and self.retry_for and (advice := self._obstacles()):
                 raise TryAgainError(error.what, advice=advice) from None
             raise
-        if outcome.status != LckStatus.GRANTED:
+        if status != LckStatus.GRANTED:
             self._discard(lock)
-            raise refusal(lock.name, outcome.status)
-        lock.number = outcome.number
+            raise refusal(lock.name, status, self._waiter)
+        lock.number = number
         if self._lease.on_granted():
             self._lease.settle()
 
@@ -235,14 +256,24 @@ class Handle(WaitingHandle[Lost]):
         self._check_open(LOCK_CALL)
         lock = kind(self, next(self._numbers), 0, encode(name), mode, 0)
         lock._owner = owner
-        waiters = self._task_waiters()
+        waiters = self._waiters or self._task_waiters()
+        brief = BriefCall(self._connection)
         end = None if timeout is None else time.monotonic() + timeout
 
         def timed_out() -> Awaitable[LockedError]:
             return to_completion(lambda: self._timed_out(lock.name, timeout))  # the calls thread may be busy
 
+        def request_briefly() -> bool:
+            if self._abandoned or not can_call_briefly(self._connection) or not self._idle.lend(lock):
+                return False
+            self._locks[lock.id] = lock
+            return brief.run(lock_request(LckRequest.LOCK_ASYNC, lock, owner, timeout))
+
         def request() -> None:
-            provide_resource(self, lock)
+            if brief.settle():
+                return
+            if not lock._resource:
+                provide_resource(self, lock)
             self._locks[lock.id] = lock
             self._unlock_abandoned()
             left = None if end is None else max(end - time.monotonic(), 1 / NANOSECONDS)  # 0 means NO_QUEUE
@@ -256,7 +287,14 @@ class Handle(WaitingHandle[Lost]):
 
         try:
             notice = await waiters.acquire(
-                lock.id, request, accept, lambda: self._withdraw(lock), self._read_notices, timeout
+                lock.id,
+                request_briefly,
+                request,
+                accept,
+                lambda: self._withdraw(lock),
+                self._read_notices,
+                bool(self._watches),
+                timeout,
             )
         except BaseException as error:
             if lock.id in self._locks:
@@ -271,7 +309,7 @@ class Handle(WaitingHandle[Lost]):
             raise await timed_out()
         if notice.error != CsError.OK:
             raise from_code(notice.error, LOCK_CALL)
-        raise refusal(lock.name, notice.status)
+        raise refusal(lock.name, notice.status, self._waiter)
 
     def _task_waiters(self) -> Waiters:
         from libais.lck._waiters import Waiters  # imported late, because it loads asyncio
@@ -284,7 +322,7 @@ class Handle(WaitingHandle[Lost]):
         """Cancel a task's request, or release the lock that it has been granted."""
         if lock.id in self._locks:
             self._unlock_eventually(lock.id)
-            self._discard(lock)
+        self._discard(lock)
 
     def _discard(self, lock: Lock) -> None:
         """Forget a lock that the program has not got."""
@@ -306,6 +344,15 @@ class Handle(WaitingHandle[Lost]):
         if lock._resource and not self.closed:
             self._request_unlock(lock.id)
             self._idle.reclaim(lock)
+            if self._greenlets is not None and lock.number:
+                self._greenlets.on_release(lock)
+
+    def _release_briefly(self, lock: Lock) -> bool:
+        self._locks.pop(lock.id, None)
+        if can_call_briefly(self._connection) and BriefCall(self._connection).run(unlock_request(lock.id)):
+            self._idle.reclaim(lock)
+            return True
+        return False
 
     def _release_later(self, lock: Lock) -> None:
         self._locks.pop(lock.id, None)
@@ -321,9 +368,8 @@ class Handle(WaitingHandle[Lost]):
             self._waiter.sleep(RETRY_PAUSE_MAX)
 
     def _request_unlock(self, number: int) -> None:
-        request = LCK_UNLOCK_REQUEST.struct.pack(LckRequest.UNLOCK, LCK_UNLOCK_REQUEST.size, number, 0)
         try:  # noqa: SIM105 - contextlib.suppress costs three calls in every release
-            self._request("saLckResourceUnlock", request)
+            self._request("saLckResourceUnlock", unlock_request(number))
         except (NotExistError, LibraryError, BadHandleError):
             pass  # the lock is already lost
         self._abandoned.discard(number)
@@ -527,14 +573,27 @@ class Handle(WaitingHandle[Lost]):
         if timeout is not None and timeout <= 0:
             return bool(self._seen)
         try:
-            with self._watch_events() as descriptor:
-                return bool(deadline.poll(self._waiter, descriptor, select.POLLIN, timeout))
+            with self._watching() as watch:
+                while deadline.poll(self._waiter, watch.fileno(), select.POLLIN, timeout):
+                    if timeout is not None or watch.is_set or self.closed:
+                        return True
+                    # A grant is no event, and a new watch would cost more than the whole lock call.
+                    with self._dispatch_lock:
+                        self._collect()
+                    if self._seen or super()._wait(0.0):
+                        return True
+                return False
         except OSError as error:
             raise from_os_error(error, "dispatch") from None
 
     @contextlib.contextmanager
     def _watch_events(self) -> Iterator[int]:
         """Yield a descriptor that also becomes readable if `Lock.lost` takes the event off the socket."""
+        with self._watching() as watch:
+            yield watch.fileno()
+
+    @contextlib.contextmanager
+    def _watching(self) -> Iterator[Watch]:
         with super()._watch_events() as socket:
             watch = Watch(socket)
             try:
@@ -542,15 +601,17 @@ class Handle(WaitingHandle[Lost]):
                     self._watches.add(watch)
                     if self._seen:
                         watch.set()
-                yield watch.fileno()
+                yield watch
             finally:
                 with self._dispatch_lock:
                     self._watches.discard(watch)
 
     def _decode(self, message: bytes) -> Lost | None:
         kind = RESPONSE_HEADER.unpack(message).id
-        if kind == LckNotice.GRANTED and self._waiters is not None:
-            self._waiters.notify(LCK_GRANTED_NOTICE.unpack(message))
+        if kind == LckNotice.GRANTED:
+            for waiters in self._waiters, self._greenlets:
+                if waiters is not None:
+                    waiters.notify(LCK_GRANTED_NOTICE.unpack(message))
         if kind != LckNotice.LOST:
             return None
         lock = self._locks.get(LCK_LOST_NOTICE.unpack(message).lock)

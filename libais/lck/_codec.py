@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import sys
 from typing import Final
 
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RequestHeader
@@ -11,18 +12,25 @@ from aisexec_ipc.layouts.lck import (
     LCK_LISTED,
     LCK_LOCK_REQUEST,
     LCK_LOCK_RESPONSE,
+    LCK_UNLOCK_REQUEST,
     LckFlag,
     LckHolding,
     LckRequest,
     LckStatus,
 )
 from aisexec_ipc.layouts.sa import name_of
+from aisexec_ipc.waiting import GeventWaiter, Waiter
 from libais._common.sa_types import to_time
 from libais.errors import CsException
 from libais.lck._locks import Lock
 from libais.lck._types import DeadlockError, LockedError, Mode, Taken
 
 LOCK_CALL: Final = "saLckResourceLock"
+
+UNPATCHED: Final = (
+    "without gevent's patches, all greenlets of a thread count as one owner: "
+    "call gevent.monkey.patch_all() before you connect"
+)
 
 LEASE_QUERY: Final = REQUEST_HEADER.pack(RequestHeader(LckRequest.LIMIT_GET, REQUEST_HEADER.size))
 
@@ -34,10 +42,23 @@ def lock_request(kind: LckRequest, lock: Lock, owner: int, timeout: float | None
     return LCK_LOCK_REQUEST.struct.pack(kind, LCK_LOCK_REQUEST.size, *fields)
 
 
-def refusal(name: bytes, status: int | None) -> CsException:
+def unlock_request(number: int) -> bytes:
+    """Return the request that releases the lock with this id, or cancels the wait for it."""
+    return LCK_UNLOCK_REQUEST.struct.pack(LckRequest.UNLOCK, LCK_UNLOCK_REQUEST.size, number, 0)
+
+
+def _is_unpatched_greenlet(waiter: Waiter) -> bool:
+    gevent = sys.modules.get("gevent")
+    if gevent is None or isinstance(waiter, GeventWaiter):
+        return False
+    return isinstance(gevent.getcurrent(), gevent.Greenlet)
+
+
+def refusal(name: bytes, status: int | None, waiter: Waiter) -> CsException:
     """Return the exception for a lock that the daemon has not granted."""
     if status in (LckStatus.DEADLOCK, LckStatus.DUPLICATE_EX):
-        return DeadlockError(f"{LOCK_CALL}: the holder of {name!r} waits for this thread")
+        advice = UNPATCHED if _is_unpatched_greenlet(waiter) else None
+        return DeadlockError(f"{LOCK_CALL}: the holder of {name!r} waits for this thread", advice=advice)
     return LockedError(f"{LOCK_CALL}: {name!r} is not free")
 
 

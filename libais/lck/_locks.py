@@ -49,6 +49,8 @@ class Lock:
         self._has_expired = False
         """True if the library has reported the loss, so that the daemon's notice is no further event."""
         self._released = False
+        self._needs_unlock = False
+        """True if `_release_briefly` has begun a release that `release` must finish."""
         self._watch: Watch | None = None
 
     @property
@@ -122,13 +124,23 @@ class Lock:
     @on_failure(_abandon)
     def release(self) -> None:
         """Release the lock.  This has no effect if the lock is already released or lost."""
-        if not self._released:
-            self._released = True
+        if not self._released or self._needs_unlock:
+            self._released, self._needs_unlock = True, False
             self._handle._release(self)
+
+    @on_failure(_abandon)
+    def _release_briefly(self) -> bool:
+        """Try to release the lock in an event loop.  Return False if a thread must call `release`."""
+        if self._released:
+            return False
+        self._released = True
+        self._needs_unlock = not self._handle._release_briefly(self)
+        return not self._needs_unlock
 
     async def arelease(self) -> None:
         """Release the lock from asyncio.  It is released even if the task is cancelled meanwhile."""
-        await to_completion(self.release)
+        if not self._release_briefly():
+            await to_completion(self.release)
 
     @on_failure(_abandon)
     def __enter__(self) -> Self:
@@ -162,6 +174,9 @@ class Leadership(Lock):
         self._handle._leaders().store(self.name, self.number, encode(value))
 
     asay = threaded(say)
+
+    def _release_briefly(self) -> bool:
+        return False  # deleting the value waits for the ring
 
     @on_failure(Lock._abandon)
     def release(self) -> None:

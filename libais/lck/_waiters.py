@@ -1,4 +1,4 @@
-"""The lock requests of asyncio tasks.  Two threads serve all tasks that wait on one handle."""
+"""The lock requests of asyncio tasks.  At most two threads serve all tasks that wait on one handle."""
 
 from __future__ import annotations
 
@@ -22,6 +22,9 @@ IDLE_TIME: Final = 0.25
 
 TAKING_TIME: Final = 0.1
 """The seconds beyond its timeout in which the daemon may take a request.  Even 1 ns then gets a free lock."""
+
+READER_DELAY: Final = 0.02
+"""The seconds for which a task relies on a thread that waits for the handle's events to read its notice."""
 
 T = TypeVar("T")
 
@@ -75,54 +78,63 @@ class Waiters:
                     future.set_result(call())
                 except Exception as error:
                     future.set_exception(error)
+            self._calls.task_done()
 
     async def acquire(
         self,
         number: int,
+        request_briefly: Callable[[], bool],
         request: Callable[[], object],
         accept: Callable[[LckGrantedNotice], Callable[[], object] | None],
         withdraw: Callable[[], object],
         read: Reader,
+        is_watched: bool,
         timeout: float | None,
     ) -> LckGrantedNotice:
         """Run `request` for the lock id `number`, and return the daemon's notice of the outcome.
 
+        request_briefly: runs first, in the event loop.  It returns True if `request` is not needed.
         accept: gets the notice in the event loop.  It may return a short call, which must run before the
         task continues.
         withdraw: runs after `request` if the task gets no notice, even though the lock may be granted.
         read: only a running thread keeps it, so that an unused handle can be collected.
+        is_watched: another thread or task is reading the notices just now.
         timeout: raise NotTakenError if `request` has not returned by then.  Otherwise the daemon watches it.
         """
         outcome: Future[LckGrantedNotice] = Future()
 
         def begin() -> None:
             try:
-                self._expect(number, outcome, read)
+                self._start_reading(read)
                 request()
             except Exception as error:
                 self._fail(number, error)
 
-        def end() -> None:
-            self._outcomes.pop(number, None)
-            withdraw()
-
-        def give_up() -> None:
-            if begun.cancel():
-                outcome.set_exception(NotTakenError())
-            elif not begun.done():
+        def give_up(begun: Future[None]) -> None:
+            if begun.cancel() or not begun.done():
                 self._fail(number, NotTakenError())
 
-        begun = self.submit(begin)
         loop = asyncio.get_running_loop()
-        timer = None if timeout is None else loop.call_later(timeout + TAKING_TIME, give_up)
+        begun = timer = None
+        is_first = not self._calls.unfinished_tasks  # a request must not overtake earlier calls
         try:
+            self._outcomes[number] = outcome
+            if not (is_first and request_briefly()):
+                begun = self.submit(begin)
+                if timeout is not None:
+                    timer = loop.call_later(timeout + TAKING_TIME, give_up, begun)
+            elif is_watched:
+                timer = loop.call_later(READER_DELAY, self._start_reading, read)
+            else:
+                self._start_reading(read)
             notice = await result_of(outcome)
             if (call := accept(notice)) is not None:
                 await result_of(in_thread(call))  # the calls thread may be busy for a long time
             return notice
         except BaseException as error:
-            if not begun.cancel():
-                ended = self.submit(end)
+            self._outcomes.pop(number, None)
+            if begun is None or not begun.cancel() or is_first:
+                ended = self.submit(withdraw)
                 if not isinstance(error, GeneratorExit):
                     # The program's next call should find the lock free.  A daemon that hangs delays no task.
                     await asyncio.wait([wake_when_done(ended)], timeout=deadline.CLEAN_UP_TIME)
@@ -131,9 +143,8 @@ class Waiters:
             if timer is not None:
                 timer.cancel()
 
-    def _expect(self, number: int, outcome: Future[LckGrantedNotice], read: Reader) -> None:
+    def _start_reading(self, read: Reader) -> None:
         with self._lock:
-            self._outcomes[number] = outcome
             if not self._is_reading:
                 start_thread("libais.lck.read", self._read, read)
                 self._is_reading = True

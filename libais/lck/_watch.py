@@ -17,6 +17,7 @@ class Watch:
         self._epoll = (epoll or sys.modules["gevent.monkey"].get_original("select", "epoll"))()
         self._flag = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
         weakref.finalize(self, os.close, self._flag).atexit = False
+        self.is_set = False
         self._pid = os.getpid()
         for descriptor in socket, self._flag:
             self._epoll.register(descriptor, select.EPOLLIN)
@@ -27,5 +28,6 @@ class Watch:
 
     def set(self) -> None:
         """Make the descriptor readable.  A forked child does not, because it shares it with its parent."""
+        self.is_set = True
         if os.getpid() == self._pid:
             os.eventfd_write(self._flag, 1)

@@ -1,0 +1,115 @@
+"""The lock requests of greenlets.  They sleep, while one greenlet of their hub reads the daemon's notices."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import time
+from typing import TYPE_CHECKING, Final
+
+import gevent
+
+from aisexec_ipc import deadline
+from aisexec_ipc._cleanup import Finally
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.lck import LCK_LOCK_RESPONSE, LckGrantedNotice, LckRequest, LckStatus
+from libais._common.gate import Gate
+from libais.errors import CsException, TimedOutError, TryAgainError, from_code
+from libais.lck._codec import LOCK_CALL, lock_request
+from libais.lck._locks import Lock
+from libais.limits import ANSWER_MARGIN
+
+if TYPE_CHECKING:
+    from libais.lck import Handle
+
+READ_TIME: Final = 1.0
+"""The seconds after which a reader checks whether it is still needed."""
+
+SLEEP_MAX: Final = 3600.0
+"""The seconds for which a greenlet without a deadline sleeps at a time."""
+
+RELOCK_TIME: Final = 0.005
+"""The seconds after a release in which the daemon is likely to grant that lock again without the ring."""
+
+
+class _Request:
+    def __init__(self, gate: Gate) -> None:
+        self.gate = gate
+        self.hub = gevent.get_hub()
+        self.outcome: LckGrantedNotice | CsException | None = None
+
+
+class GreenletWaiters:
+    """The greenlets that wait on one handle.  Only a running reader keeps that handle alive."""
+
+    def __init__(self) -> None:
+        self._requests: dict[int, _Request] = {}
+        """By lock id.  The daemon's limit lck.opens bounds them."""
+        self._readers: dict[object, gevent.Greenlet[..., None]] = {}
+        """By hub, because the hub of another thread may stop running."""
+        self._last_released = 0, b""
+        self._relock_until = -math.inf
+
+    def on_release(self, lock: Lock) -> None:
+        """Remember the lock that its owner may take again at once."""
+        self._last_released = lock._owner, lock.name
+        self._relock_until = time.monotonic() + RELOCK_TIME
+
+    def acquire(self, handle: Handle, lock: Lock, timeout: float | None) -> tuple[int, int]:
+        """Return the status and the fencing token of a request.  After an error, the caller withdraws it."""
+        if self._may_relock(lock) and (number := _try_lock(handle, lock, timeout)):
+            return LckStatus.GRANTED, number
+        request = _Request(Gate(handle._waiter.lock()))
+        with Finally(self._requests.pop, lock.id, None):
+            self._requests[lock.id] = request
+            handle._request(LOCK_CALL, lock_request(LckRequest.LOCK_ASYNC, lock, lock._owner, timeout))
+            while (outcome := request.outcome) is None:
+                if not self._readers.get(request.hub):  # a greenlet is false once it has ended
+                    self._readers[request.hub] = gevent.spawn(self._read, handle, request.hub)
+                request.gate.wait(min(deadline.seconds_left(), SLEEP_MAX))
+        handle._check_owner(LOCK_CALL)  # a fork copies this greenlet, but the grant is the parent's
+        if isinstance(outcome, CsException):
+            raise outcome
+        if outcome.error != CsError.OK:
+            raise from_code(outcome.error, LOCK_CALL)
+        return outcome.status, outcome.number
+
+    def _may_relock(self, lock: Lock) -> bool:
+        is_recent = time.monotonic() < self._relock_until
+        return is_recent and not self._requests and self._last_released == (lock._owner, lock.name)
+
+    def notify(self, notice: LckGrantedNotice) -> None:
+        """Wake the greenlet that waits for this notice, unless it has withdrawn its request."""
+        if (request := self._requests.get(notice.lock)) is not None:
+            request.outcome = notice
+            request.gate.wake()
+
+    def _read(self, handle: Handle, hub: object) -> None:
+        with Finally(self._on_reader_exit, hub):
+            try:
+                while self._requests:
+                    handle._read_notices(READ_TIME)
+            except CsException as error:
+                for request in list(self._requests.values()):
+                    request.outcome = type(error)(error.what, code=error.code, advice=error.advice)
+
+    def _on_reader_exit(self, hub: object) -> None:
+        """Wake all greenlets.  If a signal has ended the reader, one of them starts the next."""
+        self._readers.pop(hub, None)
+        for request in list(self._requests.values()):
+            request.gate.wake()
+
+
+def _try_lock(handle: Handle, lock: Lock, timeout: float | None) -> int:
+    """Return the fencing token of a free lock, or 0.  The daemon's fast path serves only this request."""
+    request = lock_request(LckRequest.LOCK, lock, lock._owner, 0)
+    limit = deadline.Deadline(None if timeout is None else timeout + ANSWER_MARGIN)
+    try:
+        with limit, contextlib.suppress(TryAgainError):
+            outcome = LCK_LOCK_RESPONSE.unpack(handle._request(LOCK_CALL, request, retry_for=0.0))
+            return outcome.number if outcome.status == LckStatus.GRANTED else 0
+    except deadline.Expired as expired:
+        if expired.deadline is not limit:
+            raise
+        raise TimedOutError(LOCK_CALL) from None
+    return 0
