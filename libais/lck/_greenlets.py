@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import math
 import time
 from typing import TYPE_CHECKING, Final
@@ -17,6 +16,7 @@ from libais._common.gate import Gate
 from libais.errors import CsException, TimedOutError, TryAgainError, from_code
 from libais.lck._codec import LOCK_CALL, lock_request
 from libais.lck._locks import Lock
+from libais.lck._watch import READER_DELAY
 from libais.limits import ANSWER_MARGIN
 
 if TYPE_CHECKING:
@@ -63,6 +63,8 @@ class GreenletWaiters:
         with Finally(self._requests.pop, lock.id, None):
             self._requests[lock.id] = request
             handle._request(LOCK_CALL, lock_request(LckRequest.LOCK_ASYNC, lock, lock._owner, timeout))
+            if request.outcome is None and handle._watches and not self._readers:
+                request.gate.wait(READER_DELAY)
             while (outcome := request.outcome) is None:
                 if not self._readers.get(request.hub):  # a greenlet is false once it has ended
                     self._readers[request.hub] = gevent.spawn(self._read, handle, request.hub)
@@ -105,11 +107,12 @@ def _try_lock(handle: Handle, lock: Lock, timeout: float | None) -> int:
     request = lock_request(LckRequest.LOCK, lock, lock._owner, 0)
     limit = deadline.Deadline(None if timeout is None else timeout + ANSWER_MARGIN)
     try:
-        with limit, contextlib.suppress(TryAgainError):
+        with limit:
             outcome = LCK_LOCK_RESPONSE.unpack(handle._request(LOCK_CALL, request, retry_for=0.0))
             return outcome.number if outcome.status == LckStatus.GRANTED else 0
+    except TryAgainError:
+        return 0
     except deadline.Expired as expired:
         if expired.deadline is not limit:
             raise
         raise TimedOutError(LOCK_CALL) from None
-    return 0

@@ -16,15 +16,13 @@ from libais._common.background import start_thread
 from libais._common.threads import in_thread, wake_when_done
 from libais._common.waking import until_ready
 from libais.errors import CsException
+from libais.lck._watch import READER_DELAY
 
 IDLE_TIME: Final = 0.25
 """The seconds after which a thread without work exits."""
 
 TAKING_TIME: Final = 0.1
 """The seconds beyond its timeout in which the daemon may take a request.  Even 1 ns then gets a free lock."""
-
-READER_DELAY: Final = 0.02
-"""The seconds for which a task relies on a thread that waits for the handle's events to read its notice."""
 
 T = TypeVar("T")
 

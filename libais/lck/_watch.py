@@ -6,6 +6,10 @@ import os
 import select
 import sys
 import weakref
+from typing import Final
+
+READER_DELAY: Final = 0.02
+"""The seconds for which a lock request leaves its notice to a thread that watches the handle's events."""
 
 
 class Watch:

@@ -23,6 +23,7 @@ from greenlet import GreenletExit
 import libais
 from aisexec_ipc import deadline, kv
 from libais import cpg, lck, msg
+from libais._common.gate import Gate
 from libais.connection import session
 from libais.kv._pipeline import _Call
 from libais.limits import KV_ANSWER_RING, KV_REQUEST_RING
@@ -152,6 +153,14 @@ def lock_after_waiting(client):
         return type(waiting).call(waiting, *arguments)
 
     waiting.call = grant_and_wait
+    if client.locks._greenlets is not None:  # a greenlet waits at a gate instead
+
+        class GrantingGate(Gate):
+            def wait(self, seconds):
+                untraced(held.release)
+                return super().wait(seconds)
+
+        lck._greenlets.Gate = GrantingGate
     yield block(client.cluster.lock, client.name)
     held.release()
     client.assert_free(client.name)
