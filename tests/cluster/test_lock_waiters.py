@@ -71,10 +71,12 @@ FORKED = """
 waiter = gevent.spawn(request, "parent")
 until_waiting(1)
 if (child := os.fork()) == 0:
-    os._exit(0 if isinstance(waiter.get(timeout=30), libais.errors.BadHandleError) else 1)
-assert os.waitpid(child, 0)[1] == 0
+    request("child")
+    os._exit(0 if order == ["child"] else 1)
+until_waiting(2)
 held.release()
 waiter.get()
+assert os.waitpid(child, 0)[1] == 0
 assert order == ["parent"]
 """
 NOT_PATCHED = """
@@ -97,7 +99,11 @@ def node():
 
 
 def succeeds(node, program):
-    return node.popen([sys.executable, "-c", program]).wait(100) == 0
+    with node.popen([sys.executable, "-c", program]) as process:
+        try:
+            return process.wait(100) == 0
+        finally:
+            process.kill()
 
 
 @pytest.mark.parametrize("count", [20, pytest.param(1000, marks=pytest.mark.tier("all"))])
