@@ -131,7 +131,8 @@ class Channel:
         """Run an operation without blocking the event loop.  Raises OSError if the connection fails."""
         import asyncio
 
-        loop, wait = asyncio.get_running_loop(), None
+        loop = asyncio.get_running_loop()
+        wait: Wait | None = None
         try:
             while True:
                 woken, earlier = loop.create_future(), wait
