@@ -344,8 +344,6 @@ class Handle(WaitingHandle[Lost]):
         if lock._resource and not self.closed:
             self._request_unlock(lock.id)
             self._idle.reclaim(lock)
-            if self._greenlets is not None and lock.number:
-                self._greenlets.on_release(lock)
 
     def _release_briefly(self, lock: Lock) -> bool:
         self._locks.pop(lock.id, None)

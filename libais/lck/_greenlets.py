@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import time
 from typing import TYPE_CHECKING, Final
 
@@ -13,11 +12,11 @@ from aisexec_ipc._cleanup import Finally
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.lck import LCK_LOCK_RESPONSE, LckGrantedNotice, LckRequest, LckStatus
 from libais._common.gate import Gate
+from libais._common.sa_types import NANOSECONDS
 from libais.errors import CsException, TimedOutError, TryAgainError, from_code
 from libais.lck._codec import LOCK_CALL, lock_request
 from libais.lck._locks import Lock
 from libais.lck._watch import READER_DELAY
-from libais.limits import ANSWER_MARGIN
 
 if TYPE_CHECKING:
     from libais.lck import Handle
@@ -28,8 +27,8 @@ READ_TIME: Final = 1.0
 SLEEP_MAX: Final = 3600.0
 """The seconds for which a greenlet without a deadline sleeps at a time."""
 
-RELOCK_TIME: Final = 0.005
-"""The seconds after a release in which the daemon is likely to grant that lock again without the ring."""
+TRY_MARGIN: Final = 0.1
+"""The seconds beyond its timeout for which a first attempt waits, because the daemon does not time it."""
 
 
 class _Request:
@@ -47,18 +46,14 @@ class GreenletWaiters:
         """By lock id.  The daemon's limit lck.opens bounds them."""
         self._readers: dict[object, gevent.Greenlet[..., None]] = {}
         """By hub, because the hub of another thread may stop running."""
-        self._last_released = 0, b""
-        self._relock_until = -math.inf
-
-    def on_release(self, lock: Lock) -> None:
-        """Remember the lock that its owner may take again at once."""
-        self._last_released = lock._owner, lock.name
-        self._relock_until = time.monotonic() + RELOCK_TIME
 
     def acquire(self, handle: Handle, lock: Lock, timeout: float | None) -> tuple[int, int]:
         """Return the status and the fencing token of a request.  After an error, the caller withdraws it."""
-        if self._may_relock(lock) and (number := _try_lock(handle, lock, timeout)):
+        began = time.monotonic()
+        if not self._requests and (number := _try_lock(handle, lock, timeout)):
             return LckStatus.GRANTED, number
+        if timeout is not None:
+            timeout = max(began + timeout - time.monotonic(), 1 / NANOSECONDS)  # 0 means NO_QUEUE
         request = _Request(Gate(handle._waiter.lock()))
         with Finally(self._requests.pop, lock.id, None):
             self._requests[lock.id] = request
@@ -75,10 +70,6 @@ class GreenletWaiters:
         if outcome.error != CsError.OK:
             raise from_code(outcome.error, LOCK_CALL)
         return outcome.status, outcome.number
-
-    def _may_relock(self, lock: Lock) -> bool:
-        is_recent = time.monotonic() < self._relock_until
-        return is_recent and not self._requests and self._last_released == (lock._owner, lock.name)
 
     def notify(self, notice: LckGrantedNotice) -> None:
         """Wake the greenlet that waits for this notice, unless it has withdrawn its request."""
@@ -103,9 +94,9 @@ class GreenletWaiters:
 
 
 def _try_lock(handle: Handle, lock: Lock, timeout: float | None) -> int:
-    """Return the fencing token of a free lock, or 0.  The daemon's fast path serves only this request."""
+    """Return the fencing token of a free lock, or 0.  This costs less than a notice."""
     request = lock_request(LckRequest.LOCK, lock, lock._owner, 0)
-    limit = deadline.Deadline(None if timeout is None else timeout + ANSWER_MARGIN)
+    limit = deadline.Deadline(None if timeout is None else timeout + TRY_MARGIN)
     try:
         with limit:
             outcome = LCK_LOCK_RESPONSE.unpack(handle._request(LOCK_CALL, request, retry_for=0.0))
