@@ -101,6 +101,8 @@ class KeyValue(Operations):
     def _call(self, request: Request, timeout: float | None) -> Answer:
         end = end_of(self._session.timeout if timeout is None else timeout)
         generation = notice_fork()
+        if (background := self._newest_background.link._ready) is not None:
+            background[1].announce_deferred()  # this call would otherwise overtake the requests of tasks
         while notice_fork() == generation:
             calls = self._link.current() or _reopen(self._link, request, end)
             try:

@@ -19,6 +19,7 @@ from typing import Final, Protocol
 
 from aisexec_ipc import deadline, kv
 from aisexec_ipc._cleanup import Finally, LockGuard, complete
+from aisexec_ipc.connection import IpcError
 from aisexec_ipc.kv import Answer, Request
 from aisexec_ipc.limits import MESSAGE_SIZE_MIN
 from aisexec_ipc.ring_sizes import RingSizes
@@ -110,7 +111,12 @@ class Dispatcher:
     def _read(self) -> None:
         try:
             with contextlib.suppress(CsException):
-                while self._pipeline._wait(None):
+                announce_at = 0.0
+                while True:
+                    self._pipeline._wait(TICK if self._calling else None)
+                    if (now := time.monotonic()) >= announce_at:
+                        announce_at = now + TICK
+                        self.announce_deferred()
                     self._dispatch_pending()
                     self._wake_tasks()
         finally:
@@ -118,6 +124,13 @@ class Dispatcher:
             for receiver, _ in list(self._receivers.values()):
                 receiver(None)
             self._wake_tasks()
+
+    def announce_deferred(self) -> None:
+        """Wake the daemon for the requests of tasks, whose loop may be blocked or stopped."""
+        connection = self._pipeline._connection
+        if connection.needs_flush:
+            with contextlib.suppress(IpcError):  # the next wait reports it, after the remaining answers
+                connection.flush()
 
     def _dispatch_pending(self) -> None:
         for _ in range(EVENTS_PER_TURN):

@@ -68,6 +68,9 @@ T = TypeVar("T")
 ROUND_TRIP: Final = 1.0
 """Seconds that a call waits for the answer to a request that it has sent, even after a shorter timeout."""
 
+BLOCKED_LOOP: Final = 0.1
+"""A timer that is late by more than these seconds shows that a task has blocked the event loop."""
+
 CLOSE_TIMEOUT: Final = 5.0
 """Seconds for which `close` waits until the prefetched jobs are back in their queue."""
 
@@ -704,7 +707,8 @@ class WorkQueue(Closing):
         self, request: WorkRequest, number: int, body: bytes, deadline: float
     ) -> Steps[tuple[int, int]]:
         call, pause = next(self._calls), RETRY_PAUSE_MIN
-        loop = self._channel.busy_loop
+        # Only a put may wait for the loop's next turn.  A held job could expire while another task blocks.
+        loop = self._channel.busy_loop if request is WorkRequest.PUT else None
         if (check := send_check.current.get()) is not None:
             check.before_send()
             loop = None  # the caller's locks could be lost before the loop's next turn
@@ -712,13 +716,16 @@ class WorkQueue(Closing):
             if time.monotonic() >= deadline:
                 return CsError.TIMEOUT, 0
             pause = yield from _sleep(pause, deadline)
-        return (yield from self._result(call, deadline))
+        return (yield from self._result(call, deadline, loop is not None))
 
-    def _result(self, call: int, deadline: float) -> Steps[tuple[int, int]]:
+    def _result(self, call: int, deadline: float, is_deferred: bool = False) -> Steps[tuple[int, int]]:
         with Finally(self._results.pop, call, None):
             self._results[call] = None
             answer = functools.partial(self._results.get, call)
-            yield Wait(answer, max(deadline, time.monotonic() + ROUND_TRIP))
+            end = max(deadline, time.monotonic() + ROUND_TRIP)
+            yield Wait(answer, end)
+            if is_deferred and not answer() and time.monotonic() > end + BLOCKED_LOOP:
+                yield Wait(answer, time.monotonic() + ROUND_TRIP)  # the daemon may have just been woken
             return self._results[call] or (CsError.TIMEOUT, 0)
 
     def _on_notice(self, notice: bytes) -> None:

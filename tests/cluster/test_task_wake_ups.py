@@ -7,6 +7,7 @@ import os
 import signal
 import sys
 import termios
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -14,6 +15,7 @@ import pytest
 
 import libais
 from aisexec_tools.testing import dev_node
+from libais.connection import kv_background
 from tests.harness.function_calls import function_calls
 from tests.harness.wait import wait_until
 
@@ -62,7 +64,9 @@ def socket_memory(connection):
 
 
 @pytest.mark.parametrize("kind", ["queue", "kv"])
-def test_single_task_wakes_the_daemon_at_once_and_many_share_a_wake_up(cluster, queue, kind):
+def test_single_task_wakes_the_daemon_at_once_and_many_share_a_wake_up(cluster, queue, kind, monkeypatch):
+    monkeypatch.setattr(kv_background, "TICK", TIMEOUT)  # the reading thread must not split the burst
+
     def put():
         return queue.aput(b"job") if kind == "queue" else cluster.kv.aput("key", b"value")
 
@@ -152,5 +156,56 @@ def test_closing_wakes_all_tasks(queue):
         errors = await asyncio.gather(*tasks, return_exceptions=True)
         assert all(isinstance(error, libais.errors.CsException) for error in errors)
         assert (channel._tasks, channel.connection._users) == ({}, 0)
+
+    run(main())
+
+
+@pytest.mark.parametrize("call", ["aack", "anack", "aextend"])
+def test_request_for_a_held_job_does_not_wait_for_the_loop(queue, call):
+    async def main():
+        queue.put(b"job")
+        job = queue.get(TIMEOUT)
+        _, settling = await started([queue.aget(), getattr(job, call)()])
+        assert not queue._link.current()._connection.needs_flush
+        await settling
+
+    run(main())
+
+
+def test_put_does_not_time_out_because_another_task_blocks_the_loop(queue, monkeypatch):
+    async def main():
+        connection = queue._link.current()._connection
+        with paused(connection.server_pid):
+            getting, putting = await started([queue.aget(), queue.aput(b"job", timeout=1)])
+            assert connection.needs_flush
+            clock = time.monotonic
+            monkeypatch.setattr(time, "monotonic", lambda: clock() + 2)
+            for _ in range(5):
+                await asyncio.sleep(0)
+        await putting
+        assert (await getting).data == b"job"
+
+    run(main())
+
+
+def test_store_gets_all_requests_while_the_loop_is_blocked(cluster):
+    async def main(store):
+        await store.aput("first", b"")
+        tasks = await started(store.aput(key, b"value") for key in ("second", "third"))
+        wait_until(lambda: cluster.kv.get("third"), TIMEOUT / 4, "the deferred write")
+        await asyncio.gather(*tasks)
+
+    with libais.connect(timeout=TIMEOUT) as writer:
+        run(main(writer.kv))
+
+
+def test_blocking_call_of_the_store_announces_the_requests_of_tasks_first(cluster):
+    async def main():
+        await cluster.kv.aput("key", b"")
+        connection = cluster.kv._background.link._get()[0]._connection
+        tasks = await started(cluster.kv.aput("key", b"old") for _ in range(2))
+        cluster.kv.put("key", b"new")
+        assert not connection.needs_flush
+        await asyncio.gather(*tasks)
 
     run(main())
