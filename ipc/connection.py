@@ -55,7 +55,9 @@ def _identity(descriptor: int) -> tuple[int, int] | None:
     """Return the device and inode of a descriptor, or None if it is closed."""
     try:
         status = os.fstat(descriptor)
-    except OSError:
+    except OSError as error:
+        if error.errno != errno.EBADF:  # a signal handler's TimeoutError is an OSError, too
+            raise
         return None
     return status.st_dev, status.st_ino
 

@@ -37,6 +37,8 @@ from libais.kv._operations import (
     swap_request,
     transaction_request,
 )
+from libais.kv._pipeline import CONNECTION_LOST as CONNECTION_LOST
+from libais.kv._pipeline import NO_ANSWER as NO_ANSWER
 from libais.kv._pipeline import Calls, Pipeline
 
 REPEATABLE: Final = (TryAgainError, TimedOutError, LibraryError)
