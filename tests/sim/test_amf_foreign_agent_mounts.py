@@ -100,3 +100,32 @@ def test_mount_unit_that_starts_at_boot_is_stopped_without_a_report():
     assert cluster.start().runs("db", "alpha")
     assert not copy.is_attached
     assert not is_reported(cluster)
+
+
+def start_mount_unit(cluster, name):
+    """Start the mount unit as systemd does for another unit that requires it."""
+    machine = kernel(cluster, name)
+    machine.systemd.start_at_boot("srv.mount")
+    copy = machine.mounts.mount("/dev/sdb", "/srv")
+    machine.systemd.on_stopped = lambda unit: machine.mounts.unmount(copy)
+    return copy
+
+
+def test_failover_stops_a_reported_mount_unit_on_the_successor():
+    cluster = started(UNIT)
+    copy = start_mount_unit(cluster, "beta")
+    cluster.pass_time(NOTICE)
+    cluster.node("alpha").leave()
+    assert cluster.runs("db", "beta", within=2 * NOTICE)
+    assert not copy.is_attached
+
+
+def test_mount_unit_that_an_earlier_step_pulls_in_is_no_copy():
+    cluster = started(f"unit = storage.service\n {UNIT}")
+    storage = kernel(cluster, "beta").systemd.unit("storage.service")
+    storage.start_time = NOTICE + 1
+    assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
+    assert cluster.wait(lambda: storage.state == "activating", NOTICE)
+    copy = start_mount_unit(cluster, "beta")
+    assert cluster.runs("db", "beta", within=2 * NOTICE)
+    assert copy.is_attached

@@ -23,7 +23,14 @@ RECHECK_INTERVAL: Final = 1.0
 class MountWatch:
     """Reads the mount table periodically, and on request."""
 
-    def __init__(self, host: Host, inventory: Inventory, should_be_absent: Callable[[Record], bool]) -> None:
+    def __init__(
+        self,
+        host: Host,
+        inventory: Inventory,
+        should_be_absent: Callable[[Record], bool],
+        probe: Callable[[Record], None],
+    ) -> None:
+        self._probe = probe
         self._host = host
         self._inventory = inventory
         self._should_be_absent = should_be_absent
@@ -62,3 +69,4 @@ class MountWatch:
         for record, text in self.copies.items():
             if record not in known:
                 context.log(LOG_WARNING, f"Found outside cluster control: {text}")
+                self._probe(record)  # a failover to this node stops only what a probe has found

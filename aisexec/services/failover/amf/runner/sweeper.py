@@ -9,7 +9,7 @@ from itertools import islice
 from typing import Any, Final
 
 from aisexec.config.types.cluster import DEFAULT_TIMES, Kind
-from aisexec.config.types.disks import has_exclusive_disk, may_be_disk
+from aisexec.config.types.disks import has_exclusive_disk, may_be_disk, mount_unit_of
 from aisexec.config.types.stop_time import command_timeout
 from aisexec.services.base.programs import Busy, Ran, describe_failure
 from aisexec.services.failover.amf.drivers.dispatcher import Task, Waiter
@@ -68,7 +68,7 @@ class Sweeper:
         self._due_lookups: dict[Record, None] = {}
         self._copies: dict[Record, str] = {}
         """The disks and addresses that their last lookup has found, each with a description."""
-        self._watch = MountWatch(host, self._inventory, self._should_be_absent)
+        self._watch = MountWatch(host, self._inventory, self._should_be_absent, self._enqueue)
         self._unclear: set[Record] = set()
         """The boot strays whose agent has failed its probe."""
         self._open_probes = 0
@@ -420,6 +420,8 @@ class Sweeper:
         step = record.component
         if step.kind is Kind.ADDRESS:  # a start does not wait for it, but is refused by the guard
             is_watched = self._should_be_stopped(record)
+        elif mount_unit_of(step) and (unit := self._unit(record)).is_active and unit.is_assigned_active:
+            is_watched = record in self._watch.copies  # systemd may have started it for an earlier step
         else:  # a second mount destroys files in maintenance, too
             group = self._unit(record).group
             is_watched = may_be_disk(step) and has_exclusive_disk(self._host.table.cluster, group)
