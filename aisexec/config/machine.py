@@ -406,11 +406,7 @@ def validate_resource(step: Component) -> str:
         return "timed out"
     except (OSError, ValueError):
         return ""  # another check reports a missing agent
-    metadata = ""
-    if answer.returncode:
-        with suppress(ValueError):
-            metadata = describe_resource(command[0])
-    if not fails_validation(answer.returncode, metadata):
+    if not fails_validation(answer.returncode):
         return ""
     last_line = answer.stderr.decode("utf-8", "replace").strip().rpartition("\n")[2]
     return last_line.removeprefix("ocf-exit-reason:") or f"exit status {answer.returncode}"

@@ -16,9 +16,10 @@ from aisexec.config.types.disks import may_be_disk, mount_unit_of, pool_of, sour
 
 VALIDATE: Final = "validate-all"
 _REJECTIONS: Final = (4, 5, 6)
-"""The OCF exit statuses for "insufficient permissions", "not installed" and "not configured"."""
-_GENERAL_ERRORS: Final = (1, 2)
-"""Some agents also answer an unknown action with these exit statuses."""
+"""The OCF exit statuses for "insufficient permissions", "not installed" and "not configured".
+
+The general errors 1 and 2 prove nothing: the stock nginx agent exits with 2 for a configuration that starts.
+"""
 
 
 class Need(StrEnum):
@@ -185,6 +186,6 @@ def first_agent(steps: Sequence[Component]) -> Component | None:
     return next((step for step in steps if step.kind is Kind.AGENT), None)
 
 
-def fails_validation(status: int, metadata: str) -> bool:
+def fails_validation(status: int) -> bool:
     """Return True if this exit status of the optional action validate-all shows a problem."""
-    return status in _REJECTIONS or (status in _GENERAL_ERRORS and VALIDATE in metadata)
+    return status in _REJECTIONS

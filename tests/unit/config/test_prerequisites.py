@@ -13,7 +13,7 @@ from aisexec.config.machine import Machine, validate_resource
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
 from aisexec.config.types.cluster import Component, Kind
-from aisexec.config.types.prerequisites import Need, Prerequisite, fails_validation, prerequisites
+from aisexec.config.types.prerequisites import Need, Prerequisite, prerequisites
 from aisexec.host.machine import LocalMachine
 from aisexec_guard.protocol import OUTPUT_MAX
 from tests.harness.failover import described
@@ -131,8 +131,16 @@ def test_validation_is_optional_for_an_agent(tmp_path, monkeypatch, status, expe
     assert validate_resource(step) == expected
 
 
-def test_general_error_counts_if_the_agent_lists_the_action():
-    assert fails_validation(1, '<action name="validate-all" timeout="20s"/>')
+@pytest.mark.parametrize(("status", "is_finding"), [(1, False), (2, False), (4, True), (5, True), (6, True)])
+def test_general_error_is_no_finding_even_if_the_action_is_listed(tmp_path, monkeypatch, status, is_finding):
+    """The stock nginx agent exits with 2 for Debian's nginx.conf, with which it starts."""
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    agent = tmp_path / "agent"
+    metadata = '<resource-agent><parameters/><action name="validate-all"/></resource-agent>'
+    agent.write_text(f"#!/bin/sh\n[ $1 = meta-data ] || exit {status}\necho '{metadata}'\n")
+    agent.chmod(0o755)
+    step = Component("", Kind.AGENT, instantiate=(str(agent), "start"))
+    assert bool(validate_resource(step)) == is_finding
 
 
 def test_answer_fits_into_the_output_that_the_guard_keeps(inspection):

@@ -147,7 +147,7 @@ class Amf(Service):
             context, status.table, self._reports, self.settle, lambda: status.is_guard_ready, history
         )
         self._fitness = NodeFitness(local, lambda: status.synchronised and status.participates)
-        self._start_checks = StartChecks(local, lambda: self.agent_metadata)
+        self._start_checks = StartChecks(local)
 
         # The coordination with the other nodes.
         self.sync = sync = TableSync(context, status)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final
 
@@ -48,9 +48,7 @@ _LOOK_FOR_HANG: Final = "look for a hung file system or an overload"
 class StartChecks:
     """Runs the rounds, and keeps `LocalUnit.finding` up to date."""
 
-    def __init__(self, local: LocalUnits, metadata: Callable[[], Mapping[str, str]]) -> None:
-        """`metadata` returns the metadata of the agents, by path."""
-        self._metadata = metadata
+    def __init__(self, local: LocalUnits) -> None:
         self._local = local
         self._host = local.host
         self._machine = local.host.context.machine
@@ -211,7 +209,7 @@ class StartChecks:
         problem = f"{agent.rpartition('/')[2]} {VALIDATE}: {ocf.describe_result(result)}"
         if result.timed_out:
             self._record(wanted, Unmet(problem, _LOOK_FOR_HANG), TroubleCause.UNCHECKED)
-        elif fails_validation(result.status, self._metadata().get(agent, "")):
+        elif fails_validation(result.status):
             self._record(wanted, Unmet(problem, "provide what the agent needs"))
         else:
             self._record(wanted, None)
