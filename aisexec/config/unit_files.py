@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from functools import cache, cached_property
+from itertools import pairwise
 from os.path import basename, realpath
 from typing import Final
 
@@ -115,7 +116,7 @@ class UnitFiles:
         the other. The program alone proves nothing, because many units run the same interpreter.
         """
         name = basename(command[0])
-        units = [f"{name.removesuffix('d')}.service", f"{name}.service"]
+        units = [] if _is_engine_client(command) else [f"{name.removesuffix('d')}.service", f"{name}.service"]
         for unit, arguments in self._linked_services.get(self._program(command[0]), ()):
             if all(word == other for word, other in zip(arguments, command[1:], strict=False)):
                 units.append(unit)
@@ -138,6 +139,12 @@ class UnitFiles:
             if lines and not _ONESHOT.search(text) and (words := lines[-1].split()):
                 services.setdefault(self._program(words[0]), []).append((unit, words[1:]))
         return services
+
+
+def _is_engine_client(command: Sequence[str]) -> bool:
+    """Return True if the unit with the program's name runs a container engine, and not this command."""
+    is_server = ("system", "service") in pairwise(command)
+    return basename(command[0]) in ("docker", "podman") and not is_server
 
 
 def _find_program(name: str) -> str:

@@ -24,6 +24,9 @@ UNITS = {
     "ssh": "ExecStart=/usr/sbin/sshd -D $SSHD_OPTS",
     "haproxy": 'Environment="CONFIG=/etc/haproxy/haproxy.cfg"\nExecStart=/usr/sbin/haproxy -f $CONFIG',
     "shop": "ExecStart=-/usr/bin/python3 \\\n /srv/shop.py",
+    "docker": "ExecStart=/usr/sbin/dockerd -H fd:// $DOCKER_OPTS",
+    "podman": "ExecStart=/usr/bin/podman $LOGGING system service",
+    "mail": "ExecStart=/usr/bin/podman run localhost/mail",
     "all": "Type=oneshot\nExecStart=/bin/true",
 }
 
@@ -80,6 +83,8 @@ def test_a_change_is_refused_only_by_the_nodes_of_the_service(
         "address = 198.51.100.10/24 eth0",
         "run = openvpn\naddress = 10.8.0.9/24 tun0\nrun = app",
         "run = /usr/sbin/nginx -c /srv/second.conf",
+        "run = docker run --rm --name web --network host localhost/shop",
+        "run = podman run --rm --name web --network host localhost/shop",
     ],
 )
 def test_what_can_work_is_accepted(tmp_path: Path, node: Machine, lines: str) -> None:
@@ -95,6 +100,11 @@ def test_what_can_work_is_accepted(tmp_path: Path, node: Machine, lines: str) ->
         ("/usr/bin/python3 /srv/shop.py --verbose", OwnUnit("shop.service", True)),
         ("/usr/bin/python3 /srv/other.py", None),
         ("/bin/true", None),
+        ("/usr/bin/docker compose -f /srv/shop.yml up", None),
+        ("/usr/bin/podman --remote run localhost/shop", None),
+        ("/usr/bin/podman run localhost/mail", OwnUnit("mail.service", True)),
+        ("podman system service", OwnUnit("podman.service", True)),
+        ("dockerd", OwnUnit("docker.service", True)),
     ],
 )
 def test_the_unit_of_a_program_is_found(node: Machine, command: str, unit: OwnUnit | None) -> None:
