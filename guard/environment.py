@@ -24,8 +24,12 @@ def inherited(names: tuple[str, ...] = INHERITED_VARIABLES) -> dict[str, str]:
 
 def inherited_by(component: str, env: Mapping[str, str]) -> dict[str, str]:
     """Return what a component's command inherits. `env` has the command's own variables."""
-    is_agent = "OCF_RESOURCE_INSTANCE" in env or component.startswith(FENCE_PREFIXES)
-    return inherited(AGENT_VARIABLES if is_agent else INHERITED_VARIABLES)
+    return inherited(AGENT_VARIABLES if is_agent(component, env) else INHERITED_VARIABLES)
+
+
+def is_agent(component: str, env: Mapping[str, str]) -> bool:
+    """Return True for the command of a resource agent or a fence device."""
+    return "OCF_RESOURCE_INSTANCE" in env or component.startswith(FENCE_PREFIXES)
 
 
 def proxy_secrets(env: Mapping[str, str]) -> list[str]:

@@ -17,6 +17,7 @@ from typing import Final
 from aisexec_guard.core.effects import Identity
 from aisexec_guard.kernel.child import describe_exec_error, input_file, set_parent_death_signal
 from aisexec_guard.kernel.identity import NotPreparedError, apply_identity
+from aisexec_guard.kernel.scripts import execute
 from aisexec_guard.protocol import Notification
 
 NOT_EXECUTED: Final = 127
@@ -43,7 +44,7 @@ def main() -> None:
     for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them, and the command would inherit that
         signal.signal(number, signal.SIG_DFL)
     try:
-        os.execvp(notification.argv[0], notification.argv)
+        execute(notification.argv, os.environ)
     except OSError as error:
         print(describe_exec_error(notification.argv[0], error), file=sys.stderr)
         sys.exit(NOT_EXECUTED)

@@ -14,6 +14,7 @@ from typing import Final
 
 from aisexec_guard.core.effects import Identity
 from aisexec_guard.kernel.identity import NotPreparedError, apply_identity
+from aisexec_guard.kernel.scripts import shell_command
 from aisexec_guard.protocol import DECLARED_TIMEOUT, STOP_SETTINGS, StopSettings
 
 NOT_FOUND: Final = 127
@@ -33,8 +34,15 @@ def _run(argv: list[str], settings: StopSettings) -> int:
     directory = settings.directory if os.path.isdir(settings.directory) else "/"
     try:
         login = apply_identity(Identity(settings.user, directory, settings.limits))
-        status = subprocess.call(argv, env={**os.environ, **login, **settings.env})
+        status = _call(argv, {**os.environ, **login, **settings.env})
     except (NotPreparedError, OSError) as error:
         print(error, file=sys.stderr)
         return NOT_FOUND if isinstance(error, FileNotFoundError) else 1
     return status if status >= 0 else 128 - status
+
+
+def _call(argv: list[str], env: dict[str, str]) -> int:
+    try:
+        return subprocess.call(argv, env=env)
+    except OSError as error:
+        return subprocess.call(shell_command(error, argv, env), env=env)

@@ -15,9 +15,10 @@ from typing import Final, NoReturn
 
 from aisexec_guard._linux import PR_SET_CHILD_SUBREAPER, PR_SET_PDEATHSIG, close_range, memfd_create, prctl
 from aisexec_guard.core.effects import Spawn
-from aisexec_guard.environment import inherited_by
+from aisexec_guard.environment import inherited_by, is_agent
 from aisexec_guard.kernel import cgroups
 from aisexec_guard.kernel.identity import NotPreparedError, apply_identity
+from aisexec_guard.kernel.scripts import execute
 
 LIMITS: Final = {
     resource.RLIMIT_NOFILE: (1024, 524288),
@@ -160,7 +161,11 @@ def _exec_program(effect: Spawn, cgroup: str, output: int, report: int, shim: in
         own = apply_identity(identity)
         set_parent_death_signal(shim)  # must follow the change of user, which clears the parent-death signal
         inherited = inherited_by(effect.component, effect.env)
-        os.execvpe(argv[0], list(argv), {**inherited, **own, **effect.env})
+        env = {**inherited, **own, **effect.env}
+        if is_agent(effect.component, effect.env):
+            # An agent's success proves a stop or a fence, so the guard does not guess its interpreter.
+            os.execvpe(argv[0], list(argv), env)
+        execute(argv, env)
     except NotPreparedError as error:
         os.write(report, str(error).encode("utf-8", "replace"))
     except OSError as error:

@@ -18,6 +18,7 @@ from aisexec_guard.codec import decode_report
 from aisexec_guard.kernel import cgroups
 from aisexec_guard.kernel.executives import find_guard
 from aisexec_guard.kernel.processes import parent_of
+from aisexec_guard.launch import launch
 from aisexec_guard.protocol import (
     OUTPUT_MAX,
     UNKNOWN_STATUS,
@@ -25,6 +26,7 @@ from aisexec_guard.protocol import (
     Clean,
     Ended,
     Lease,
+    Notification,
     Ran,
     Run,
     Start,
@@ -439,3 +441,37 @@ def test_process_that_has_inherited_a_guard_is_not_taken_for_its_parent(guard, t
     finally:
         go.touch()
         wait_until(lambda: not alive(pid), TIMEOUT, "the guard has exited")
+
+
+def executable(path, content):
+    path.write_bytes(content)
+    path.chmod(0o755)
+    return str(path)
+
+
+@pytest.mark.tier("ci")
+def test_script_without_interpreter_line_runs_in_the_shell(guard, tmp_path):
+    script = executable(tmp_path / "check", b'echo "$1"; exit 3\n')
+    for program in (script, "check"):
+        ran = guard.call(Run, "web", [program, "a  b"], {"PATH": str(tmp_path)}, [], TIMEOUT, answer=Ran)
+        assert (ran.status, ran.output) == (3, "a  b")
+
+
+@pytest.mark.tier("ci")
+def test_damaged_file_or_agent_without_interpreter_line_does_not_succeed(guard, tmp_path):
+    for component, env, content in [
+        ("web", {}, b""),
+        ("web", {}, b"\0" * 100),
+        ("web", {"OCF_RESOURCE_INSTANCE": "web"}, b"exit 0\n"),
+        ("fence=beta", {}, b"exit 0\n"),
+    ]:
+        program = executable(tmp_path / "program", content)
+        ran = guard.call(Run, component, [program], env, [], TIMEOUT, answer=Ran)
+        assert ran.output == f"{program} cannot be started: Exec format error"
+
+
+@pytest.mark.tier("ci")
+def test_hook_without_interpreter_line_runs_in_the_shell(tmp_path):
+    hook = executable(tmp_path / "hook", b'echo "$1"\n')
+    request = json.dumps(Notification([hook, "MASTER"], env={}, user="", timeout=TIMEOUT)._asdict())
+    assert subprocess.check_output(launch("notifier"), input=request, text=True) == "MASTER\n"

@@ -34,3 +34,10 @@ def test_status_counts_only_for_a_command_that_succeeds_when_nothing_runs():
 def test_unmounted_directory_or_command_does_not_block_the_node(tmp_path):
     assert stop(STRICT._replace(directory=str(tmp_path / "gone")), "pwd").stdout == "/\n"
     assert stop(STRICT, str(tmp_path / "gone")).returncode == 0
+
+
+def test_script_without_interpreter_line_runs_in_the_shell(tmp_path):
+    script = tmp_path / "stop"
+    script.write_text('exit "$1"\n')
+    script.chmod(0o755)
+    assert stop(STRICT, str(script), "3").returncode == 3
