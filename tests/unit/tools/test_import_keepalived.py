@@ -559,6 +559,30 @@ def test_script_that_stops_keepalived_is_reported(interpreter, line, warns, tmp_
     assert (f"line 2 of {tmp_path}/check stops keepalived" in report(result)) == warns
 
 
+@pytest.mark.parametrize(
+    ("line", "warns"),
+    [
+        ("/usr/bin/killall -0 keepalived", True),
+        ("pgrep -x keepalived", True),
+        ("pidof /usr/sbin/keepalived", True),
+        ("systemctl is-active --quiet keepalived.service", True),
+        ("killall -0 haproxy", False),
+        ("pgrep keepalived-exporter", False),
+        ("pgrep -u keepalived haproxy", False),
+        ("pgrep -F /etc/keepalived/haproxy.pid", False),
+    ],
+)
+def test_check_for_keepalived_itself_is_reported(line, warns, tmp_path):
+    (tmp_path / "check").write_text(f"#!/bin/sh\n{line} >/dev/null || exit 1\n")
+    for script in (line, tmp_path / "check"):
+        assert ("can never pass" in report(imported(tracking(f'script "{script}"')))) == warns
+
+
+def test_tracked_process_keepalived_is_reported():
+    definition = "vrrp_track_process own {\nprocess keepalived\n}\n"
+    assert "can never pass" in report(imported(definition + instance("track_process {\nown\n}")))
+
+
 def test_script_that_cannot_be_read_gets_a_note(tmp_path):
     os.mkfifo(tmp_path / "check")
     result = imported(tracking(f"script {tmp_path}/check"))

@@ -14,7 +14,7 @@ DEFAULT_USER: Final = "keepalived_script"
 """keepalived runs scripts as this user if it exists and the file names no other."""
 
 SCRIPT_SIZE_MAX: Final = 1 << 16
-"""How many bytes of a tracked script are searched for a command that stops keepalived."""
+"""How many bytes of a tracked script are searched for a command that stops keepalived or looks for it."""
 
 _PLAIN_TESTS: Final = ("test", "[", "true", "false", "killall", "pkill", "pgrep", "pidof", "ping", "curl")
 """The commonly tracked programs that start no other process."""
@@ -22,6 +22,10 @@ _PLAIN_TESTS: Final = ("test", "[", "true", "false", "killall", "pkill", "pgrep"
 _STOPS_KEEPALIVED: Final = re.compile(
     r"\bkeepalived(?:\.service)?[\"']?\s+(?:stop|restart)\b"
     r"|\b(?:stop|restart|disable\s+--now|p?kill|killall)\s(?!\s*-0\b)[^;&|]{0,200}\bkeepalived\b"
+)
+_LOOKS_FOR_KEEPALIVED: Final = re.compile(
+    r"\b(?:(?:killall|pkill)\s+(?:-q\s+)?-(?:s\s*)?0|pgrep|pidof|is-active|systemctl\s+status)"
+    r"(?:\s+-[\w-]+){0,4}\s+[\"']?(?:/[\w/]{0,40}bin/)?keepalived(?:\.service)?[\"']?\s*(?:$|[;&|)`]|\d?>)"
 )
 _PART: Final = re.compile(r"""\\(x[0-9a-fA-F]+|c.|[0-7]{1,3}|.)|([^\\])|\\""", re.S)
 _SHELL_SYNTAX: Final = re.compile(r"\|\|?|&&?|;|[12&]?>>?(&[12]|/\S*)?|<(/\S*)?")
@@ -88,17 +92,31 @@ def command_of(statement: Statement, most: int) -> tuple[list[str], list[str]]:
 
 def warn_if_it_stops_keepalived(statement: Statement, command: list[str]) -> None:
     """Report a tracked script that causes a failover by stopping keepalived, and not by its exit status."""
+    if place := _find(_STOPS_KEEPALIVED, command):
+        statement.differ(
+            f"{place} stops keepalived, which no longer moves the address; make the script exit with"
+            " status 1 instead"
+        )
+
+
+def warn_if_it_needs_keepalived(statement: Statement, command: list[str]) -> None:
+    """Report a tracked script that tests whether keepalived itself runs."""
+    if place := _find(_LOOKS_FOR_KEEPALIVED, command):
+        statement.differ(
+            f"{place} looks for keepalived, so it can never pass once keepalived is stopped; remove that test"
+        )
+
+
+def _find(pattern: re.Pattern[str], command: list[str]) -> str:
+    """Return where a command or its script first has the pattern outside a comment, or ""."""
     places = {"the command": " ".join(command)}
     for path in command[:2]:  # the script itself, or an interpreter and its script
         lines = enumerate(_script_text(path).split("\n"), start=1)
         places |= {f"line {number} of {path}": line for number, line in lines}
     for place, line in places.items():
-        if _STOPS_KEEPALIVED.search(re.sub(r"(^|\s)#.*", "", line)):
-            statement.differ(
-                f"{place} stops keepalived, which no longer moves the address; make the script exit with"
-                " status 1 instead"
-            )
-            return
+        if pattern.search(re.sub(r"(^|\s)#.*", "", line)):
+            return place
+    return ""
 
 
 def warn_of_killed_processes(statement: Statement, command: list[str]) -> None:

@@ -15,6 +15,7 @@ from aisexec.config.amf.check_options import COUNT_MAX, SECONDS_MAX, SECONDS_MIN
 from aisexec_tools.importing.keepalived.scripts import (
     Users,
     command_of,
+    warn_if_it_needs_keepalived,
     warn_if_it_stops_keepalived,
     warn_of_killed_processes,
 )
@@ -196,6 +197,7 @@ def _script(block: Statement, users: Users) -> Check:
         script.refuse("the block has several scripts")
     command = command_of(script, 0)[0] if script else []
     warn_if_it_stops_keepalived(script or block, command)
+    warn_if_it_needs_keepalived(script or block, command)
     warn_of_killed_processes(script or block, command)
     user = users.of(named, named.arguments or [""]) if named else users.of(script or block, [])
     every = _seconds(block, "interval") or 1.0
@@ -242,6 +244,8 @@ def _process(block: Statement) -> Check:
     least, most = _count(block, "quorum", 1, 65535), _count(block, "quorum_max", 0, 65535)
     least = least or (0 if most == 0 else 1)
     command = ["pgrep", *selection]
+    if least:
+        warn_if_it_needs_keepalived(block, command)
     if (least, most) != (1, None):
         limits = f'[ "$n" -ge {least} ]' + ("" if most is None else f' && [ "$n" -le {most} ]')
         command = ["/bin/sh", "-c", f'n=$(pgrep -c "$@"); {limits}', "count", *selection]
