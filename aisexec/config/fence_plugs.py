@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from aisexec.config.fence_keys import fence_topology
 from aisexec.config.schema import Values
-from aisexec.services.fencing.fence_agents import SECRET_OPTION
+from aisexec.services.fencing.fence_agents import LOGIN_OPTION
 from aisexec.services.fencing.fence_topology import Device
 
 REMEDY: Final = "give each node its own plug or address, as in 'node: NAME plug=PLUG'"
@@ -72,7 +72,7 @@ def _plugs(device: Device) -> Iterator[object]:
         (name, value)
         for name, value in options.items()
         if not (name in _PLUGS or _TUNING.fullmatch(name))
-        and not (has_address and (_LOGIN.fullmatch(name) or SECRET_OPTION.fullmatch(name)))
+        and not (has_address and (_LOGIN.fullmatch(name) or LOGIN_OPTION.fullmatch(name)))
     )
     if has_address and _WITHOUT_PLUGS.fullmatch(device.kind):
         yield identity

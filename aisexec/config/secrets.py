@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from aisexec.services.fencing.fence_agents import SECRET_OPTION
+from aisexec.config.types.secret_names import SECRET_NAME
 
 SECRET: Final = frozenset(
     {
@@ -41,7 +41,7 @@ def has_password(options: str) -> bool:
     """Return True if a command or its options have a secret, in any of the forms that agents accept."""
     text = _QUOTES.sub("", options)
     names = (assigned or long for assigned, long in _OPTION_NAME.findall(text))
-    return any(map(SECRET_OPTION.fullmatch, names)) or _WITHOUT_NAME.search(text) is not None
+    return any(map(SECRET_NAME.fullmatch, names)) or _WITHOUT_NAME.search(text) is not None
 
 
 def file_has_password(content: bytes) -> bool:
@@ -96,7 +96,7 @@ def _is_secret_name(option: str) -> bool:
     name = option.lstrip("-")
     is_near = bool(get_close_matches(name, ("password", "passwd", "secret", "token"), cutoff=0.75))
     is_path = name.endswith(("script", "file", "path"))
-    return bool(SECRET_OPTION.fullmatch(name)) or (not is_path and (is_near or name in ("pw", "pwd")))
+    return bool(SECRET_NAME.fullmatch(name)) or (is_near and not is_path)
 
 
 def may_be_secret(line: str) -> bool:

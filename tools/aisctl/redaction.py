@@ -15,16 +15,14 @@ from typing import Any, Final
 from aisexec.config.amf.grammar import Block, Item, parse
 from aisexec.config.encoding import without_mark
 from aisexec.config.problems import Problems
+from aisexec.config.types.secret_names import SUSPECT_WORDS
 
 HIDDEN: Final = "***"
 
 SECRET_LENGTH_MIN: Final = 4
 """Shorter hidden words stay in the logs unless they are named as secrets, because they occur by chance."""
 
-_SECRET: Final = (
-    r"[\w.-]{0,40}?(?:pass|pwd|secret|token|community|credential|auth|(?:api|access)[_-]?key|[_-]kg)"
-    r"[\w.-]{0,40}"
-)
+_SECRET: Final = rf"[\w.-]{{0,40}}?(?:{SUSPECT_WORDS})[\w.-]{{0,40}}"
 _SECRET_NAME: Final = re.compile(rf"{_SECRET}|-p|key", re.I)
 
 _PUBLIC_KEY: Final = re.compile(

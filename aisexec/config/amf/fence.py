@@ -13,9 +13,9 @@ from aisexec.config.machine import Machine
 from aisexec.config.problems import Problems, Where
 from aisexec.config.schema import Values, nearest
 from aisexec.config.secrets import has_password
+from aisexec.config.types.secret_names import SECRET_NAME
 from aisexec.services.fencing.fence_agents import (
     POISON_PILL,
-    SECRET_OPTION,
     read_agent,
     split_options,
     wants_unfencing,
@@ -250,7 +250,7 @@ def _mistakes(device: Device, metadata: str, is_plug_written: bool) -> Iterator[
     """Yield (problem, fix) for each mistake in a device's settings for one node."""
     options = device.options or {}
     described = read_parameters(metadata)
-    has_secret = any(map(SECRET_OPTION.fullmatch, options))
+    has_secret = any(map(SECRET_NAME.fullmatch, options))
     for name in options if described else ():
         if name in described or (name == "plug" and not is_plug_written) or name == "disable_timeout":
             continue

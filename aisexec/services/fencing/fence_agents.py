@@ -10,6 +10,8 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
+from aisexec.config.types.secret_names import SECRET_NAME
+
 IS_ON: Final = 0
 IS_OFF: Final = 2
 """IS_ON and IS_OFF are the exit statuses of the `status` action."""
@@ -85,11 +87,15 @@ CRASH_DUMP: Final = frozenset({"fence_kdump"})
 HEURISTICS: Final = frozenset({"fence_heuristics_ping"})
 """The agents that only decide whether the rest of their level is tried, and do nothing to the node."""
 
-SECRET_OPTION: Final = re.compile(
+LOGIN_OPTION: Final = re.compile(
     r"(?!.*[_-](?:script|file|path)$).*(?:pass|secret|token|community|(?:api|access)[_-]?key|[_-]kg$).*",
     re.IGNORECASE,
 )
-"""Matches the names of the options whose values are secret."""
+"""Matches the options that always take a value, and that select no device.
+
+This is syntax: another pattern would change the meaning of existing files.
+SECRET_NAME decides what is hidden.
+"""
 
 HIDDEN: Final = "***"
 
@@ -148,7 +154,7 @@ def hide_secrets(output: str, options: Mapping[str, str]) -> str:
     or the rest of a password with a space, which has become an option with the value 1.
     """
     for name, value in sorted(options.items(), key=lambda option: -len(option[1])):
-        if value and SECRET_OPTION.fullmatch(name):
+        if value and SECRET_NAME.fullmatch(name):
             output = output.replace(value, HIDDEN)
         if value == "1":
             output = output.replace(f"'{name}=1'", f"'{HIDDEN}'")
@@ -194,7 +200,7 @@ def read_options(words: Sequence[str], program: str = "") -> Iterator[tuple[str,
             value = value or "1"
             name = short.get(name) or SHORT_ALONE.get(name, name)
         if not has_value:
-            is_secret = word.startswith("-") and SECRET_OPTION.fullmatch(name)  # it may look like an option
+            is_secret = word.startswith("-") and LOGIN_OPTION.fullmatch(name)  # it may look like an option
             is_next = rest and (is_secret or not (rest[0].startswith("-") or "=" in rest[0]))
             value = rest.pop(0) if is_next else "1"
         yield name.replace("-", "_"), value

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
+from aisexec.config.types.secret_names import SUSPECT_WORDS
 from aisexec_tools.importing.accounting import TEXT_MAX, Element
 from aisexec_tools.importing.reading import UnreadableError, visible
 
@@ -38,7 +39,7 @@ COMPARISONS: Final = ("lt", "gt", "lte", "gte", "eq", "ne")
 EXISTENCE_TESTS: Final = ("defined", "not_defined")
 VALUE_TYPES: Final = ("string", "integer", "number", "version")
 
-_SECRET: Final = re.compile(r"pass|secret|token|key|community|credential", re.I)
+_SECRET: Final = re.compile(rf"{SUSPECT_WORDS}|key", re.I)
 """Matches the names of parameters whose values a report must not quote."""
 
 NAME: Final = re.compile(r"[\w.-]+")

@@ -13,10 +13,10 @@ from aisexec.config.fence_plugs import shared_plugs
 from aisexec.config.limits import LINE_LENGTH_MAX
 from aisexec.config.problems import Problems
 from aisexec.config.types.failover_time import RESET_FACTOR
+from aisexec.config.types.secret_names import SECRET_NAME
 from aisexec.services.fencing.fence_agents import (
     FABRIC,
     HEURISTICS,
-    SECRET_OPTION,
     UNFENCING,
     WITHOUT_STATUS,
     cycles,
@@ -84,7 +84,7 @@ class Device:
 
     def lines(self, *, hides_secrets: bool) -> Iterator[str]:
         def words(first: str, options: Mapping[str, str]) -> str:
-            hidden = {name: "..." for name in options if hides_secrets and SECRET_OPTION.fullmatch(name)}
+            hidden = {name: "..." for name in options if hides_secrets and SECRET_NAME.fullmatch(name)}
             return " ".join([first, *values.assignments({**options, **hidden})])
 
         yield f"name: {self.name}"

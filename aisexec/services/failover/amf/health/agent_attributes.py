@@ -6,10 +6,10 @@ from collections import defaultdict
 from functools import cached_property
 
 from aisexec.config.types.cluster import Instance
+from aisexec.config.types.secret_names import SECRET_NAME
 from aisexec.services.failover.amf.limits import SHOWN_ATTRIBUTE_TEXT_MAX, SHOWN_ATTRIBUTES_MAX
 from aisexec.services.failover.amf.names import resource_name
 from aisexec.services.failover.amf.table.state import Table
-from aisexec.services.fencing.fence_agents import SECRET_OPTION
 from aisexec_guard.protocol import NOT_SHOWN
 
 
@@ -45,6 +45,6 @@ class AgentAttributes:
         for key, (value, _) in sorted(table.attributes.items()):
             if key.nodeid and value is not None:
                 owner = next((one for one in resources if one in key.name), "")
-                is_secret = SECRET_OPTION.fullmatch(key.name.replace(owner, ""))
+                is_secret = SECRET_NAME.fullmatch(key.name.replace(owner, ""))
                 found[key.nodeid, owner].setdefault(key.name[:size], NOT_SHOWN if is_secret else value[:size])
         return found

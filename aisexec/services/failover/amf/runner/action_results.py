@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from typing import Final
 
 from aisexec.config.types.cluster import META, Component
+from aisexec.config.types.secret_names import SECRET_NAME
 from aisexec.services.base.programs import UNKNOWN_STATUS, Command, Ended, Ran
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.process import NO_OPERATION
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
-from aisexec.services.fencing.fence_agents import SECRET_OPTION
 from aisexec_guard.core.unit_members import SHOW_TIMEOUTS
 from aisexec_guard.protocol import NOT_SHOWN, SECRET_MIN
 
@@ -89,5 +89,5 @@ def _secrets(component: Component) -> Iterator[str]:
     words = (*component.instantiate, *component.terminate, *component.cleanup, *component.prepare, *check)
     settings = [*component.env, *(word.partition("=")[::2] for word in words)]
     return (
-        setting for name, setting in settings if len(setting) >= SECRET_MIN and SECRET_OPTION.fullmatch(name)
+        setting for name, setting in settings if len(setting) >= SECRET_MIN and SECRET_NAME.fullmatch(name)
     )
