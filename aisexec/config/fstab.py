@@ -73,9 +73,16 @@ class Fstab:
 
     def source_of_unit(self, unit: str) -> Source | None:
         """Return what a mount unit mounts, if systemd generates that unit from the file."""
-        directory = _without_hex_escapes("/" + unit.removesuffix(".mount").replace("-", "/"))
-        sources = (entry.source for entry in self._entries)
-        return next((source for source in sources if self._directory(source) == directory), None)
+        entry = self.entry_of_unit(unit)
+        return None if entry is None else entry.source
+
+    def entry_of_unit(self, unit: str) -> Entry | None:
+        """Return the line from which systemd generates a mount or automount unit."""
+        name, _, kind = unit.rpartition(".")
+        if kind not in ("mount", "automount"):
+            return None
+        directory = _without_hex_escapes("/" + name.replace("-", "/"))
+        return next((entry for entry in self._entries if self._directory(entry.source) == directory), None)
 
     @cached_property
     def _entries(self) -> list[Entry]:

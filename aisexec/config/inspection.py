@@ -74,7 +74,16 @@ class Inspection:
             case Need.NO_OWN_UNIT:
                 own = None if _appears_later(wanted.words[0], wanted) else self._files.own_unit(wanted.words)
                 enabled = own.name if own is not None and own.has_same_files else ""
-        return Unmet(f"{enabled} is enabled", f"run `systemctl disable {enabled}`") if enabled else None
+        return self._describe_enabled(enabled) if enabled else None
+
+    def _describe_enabled(self, unit: str) -> Unmet:
+        # `systemctl disable` does not remove the links that systemd generates from fstab.
+        entry = self._fstab.entry_of_unit(unit)
+        if entry is not None and entry.remedy:
+            return Unmet(f"line {entry.number} of {FSTAB} starts {unit}", entry.remedy)
+        if f"SourcePath={FSTAB}" in self._directories.text(unit).split():
+            return Unmet(f"{unit} is still enabled by an earlier {FSTAB}", "run `systemctl daemon-reload`")
+        return Unmet(f"{unit} is enabled", f"run `systemctl disable {unit}`")
 
     def _check_usable(self, unit: str, wanted: Prerequisite) -> Unmet | None:
         if self._files.is_masked(unit):

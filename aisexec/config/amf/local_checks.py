@@ -100,7 +100,7 @@ def _check_unit(item: Item, unit: str, builder: Builder) -> None:
         is_other = enabled in members and enabled not in (unit, f"{unit}.service")
         subject = f"{enabled} belongs to {unit} and" if is_other else enabled
         what = f"{subject} starts at boot, even if the service runs on another node"
-        _object(item, what, f"systemctl disable --now {enabled}", builder)
+        _object(item, what, _how_to_disable(enabled, builder), builder)
     if parts := machine.grouped_units(unit):
         what = f"{unit} only groups other units, so their failures would go unnoticed"
         _object(item, what, f"write unit = {' and unit = '.join(parts)} instead", builder)
@@ -114,6 +114,14 @@ def _check_unit(item: Item, unit: str, builder: Builder) -> None:
     if unit.endswith(".automount"):
         what = f"the stop of {unit} detaches its file system even while that is in use"
         _warn(item, what, "write a mount line instead", builder)
+
+
+def _how_to_disable(unit: str, builder: Builder) -> str:
+    fstab = builder.machine.fstab
+    entry = None if fstab is None else fstab.entry_of_unit(unit)
+    if entry is None or not entry.remedy:
+        return f"systemctl disable --now {unit}"
+    return f"edit line {entry.number} of {FSTAB}: {entry.remedy}; then run `systemctl daemon-reload`"
 
 
 def _is_shipped(item: Item, component: Component) -> bool:

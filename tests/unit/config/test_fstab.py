@@ -158,3 +158,13 @@ def test_a_missing_or_damaged_file_raises_nothing(tmp_path):
     assert Fstab(str(table)).mounted_at_boot(source) == []
     table.write_bytes(b"/dev/\xff\0 /a\\000\\777\nLABEL=\\x00 /b\n" + LINE.encode())
     assert [entry.number for entry in Fstab(str(table), os.path.realpath).mounted_at_boot(source)] == [3]
+
+
+def test_unit_from_fstab_is_not_to_be_disabled(tmp_path):
+    (tmp_path / "fstab").write_text(f"{LINE} defaults\n")
+    file = tmp_path / "amf.conf"
+    file.write_text("service db {\nunit = srv-data.mount\n}\n")
+    loaded = configure(tmp_path)
+    node = replace(machine(), fstab=Fstab(str(tmp_path / "fstab")), started_at_boot=lambda unit: unit)
+    assert strictly_effective(loaded, node, [str(file)]) is None
+    assert all(ADD in str(error) for error in loaded.errors)

@@ -154,3 +154,17 @@ def test_inspector_runs_as_the_guard_starts_it():
     request = json.dumps([Prerequisite(Need.PROGRAM, [name]) for name in ("/bin/sh", "/gone")])
     output = subprocess.check_output(LocalMachine().inspector, input=request, text=True, env={}, cwd="/")
     assert json.loads(output) == [0, ["there is no program /gone on this node", "install it"]]
+
+
+@pytest.mark.parametrize(
+    ("unit", "text", "remedy"),
+    [
+        ("a.mount", "SourcePath=/etc/fstab", "add noauto to the options in the line's fourth field"),
+        ("b.mount", "SourcePath=/etc/fstab", "run `systemctl daemon-reload`"),
+        ("b.mount", "", "run `systemctl disable b.mount`"),
+    ],
+)
+def test_unit_from_fstab_is_not_to_be_disabled(inspection, tmp_path, unit, text, remedy):
+    (tmp_path / "system" / unit).write_text(f"[Unit]\n{text}\n")
+    (tmp_path / "system/multi-user.target.wants" / unit).symlink_to(f"../{unit}")
+    assert inspection.unmet(Prerequisite(Need.DISABLED_UNIT, (unit,))).remedy == remedy
