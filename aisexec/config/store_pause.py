@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from math import ceil
 from typing import Final, NamedTuple
 
@@ -11,6 +12,7 @@ from aisexec.config.model import Effective
 from aisexec.config.schema import Values
 from aisexec.config.types.failover_time import QNETD_WAIT, failover_times
 from aisexec.icmap import Value, u32
+from aisexec.services.fencing.fence_topology import Level
 from aisexec_ipc.state_keys import STORE_PAUSE_KEY
 
 RESUME_TIME: Final = 1.0
@@ -47,12 +49,32 @@ def longest_pause(root: Values, config: Effective) -> Pause | None:
             loss = loss._replace(fence_delay=delay)
             saved = delay if root.one("kv").value("leader_key") else 0.0
             terms += " + fence_delay"
+        if timeouts := _earlier_levels(root):
+            allowed += timeouts
+            terms += f" + {timeouts:g} s for the timeouts of earlier fence levels"
         allowed += FENCE_TIME
         terms += f" + an assumed {FENCE_TIME:g} s for the fence device"
     elif quorum.device is None and len(config.nodes) <= 2:
         return None
     seconds = failover_times(loss).released + allowed
     return Pause(seconds, f"{terms} + {RESUME_TIME:g} s to resume", seconds - saved)
+
+
+def _earlier_levels(root: Values) -> float:
+    """Return the most seconds that dead devices use up before a node's last fence level is tried."""
+    topology, targets = fence_topology(root)
+    longest = 0.0
+    for target in targets:
+        with suppress(ValueError):  # the check of the fence devices reports invalid levels
+            earlier = topology.levels(target)[:-1]
+            longest = max(longest, sum(map(_timeout_of, earlier)))
+    return longest
+
+
+def _timeout_of(level: Level) -> float:
+    # After a reset has timed out, the device is also asked to switch the node off.
+    runs = 2 if level[0].tries_reset(is_alone=len(level) == 1) else 1
+    return runs * sum(device.timeout for device in level)
 
 
 def pause_key(root: Values, config: Effective) -> dict[str, Value]:

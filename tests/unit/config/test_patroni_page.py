@@ -41,8 +41,9 @@ def test_timeouts_follow_the_rule_and_outlast_the_pause_and_a_hang(tmp_path, cou
     fencing = 0
     setting = r": (\d+)"
     if count == 2:
-        fencing = number(r" timeout: (\d+)s") + number(r"outlet then needs up to (\d+) s")
-        pause += fencing - FENCE_TIME
+        outlet = number(r"outlet then needs up to (\d+) s")
+        fencing = number(r" timeout: (\d+)s") + outlet
+        pause += outlet - FENCE_TIME  # the estimate already has the board's timeout
         setting = r":.*two fence levels: (\d+)"
     retry_timeout = number(f"retry_timeout{setting}")
     ttl = number(f"ttl{setting}")

@@ -85,6 +85,22 @@ def test_store_pauses_until_the_fence(tmp_path: Path) -> None:
     assert "(token + consensus + an assumed 5 s for the fence device" in store_report(loaded, derived(loaded))
 
 
+@pytest.mark.parametrize(("levels", "seconds"), [("a + b + c", 17.6), ("a, b + c", 47.6), ("a, b, c", 77.6)])
+def test_pause_includes_the_timeouts_of_earlier_levels(tmp_path: Path, levels: str, seconds: float) -> None:
+    devices = "".join(f"fence_device {{\nname: {name}\nagent: /bin/off\ntimeout: 30s\n}}\n" for name in "abc")
+    loaded = cluster(tmp_path, 2, "two_node: 1", f"{STORE}amf {{\nfence_levels: {levels}\n{devices}}}\n")
+    line = store_report(loaded, derived(loaded))
+    assert f"up to {seconds} s" in line
+    assert ("earlier fence levels" in line) == ("," in levels)
+
+
+def test_dead_device_that_tries_a_reset_first_times_out_twice(tmp_path: Path) -> None:
+    devices = "fence_device {\nname: a\nagent: fence_gce action=reboot\ntimeout: 30s\n}\n"
+    devices += "fence_device {\nname: b\nagent: /bin/off\n}\n"
+    loaded = cluster(tmp_path, 2, "two_node: 1", f"{STORE}amf {{\nfence_levels: a, b\n{devices}}}\n")
+    assert "+ 60 s for the timeouts" in store_report(loaded, derived(loaded))
+
+
 def test_command_prints_the_line(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     nodes = nodelist("nodeid:1 name:alpha ring0_addr:127.0.0.1", "nodeid:2 name:beta ring0_addr:127.0.0.2")
     system = f"system {{\nstate_dir: {tmp_path}\n}}\n"
