@@ -8,6 +8,7 @@ from typing import Final
 
 import pytest
 
+from aisexec_guard.environment import INHERITED_VARIABLES
 from aisexec_ipc.errors import CsError
 from docs.generate import commands
 from tests.harness.pages import PAGES, ROOT
@@ -130,3 +131,9 @@ def test_page_of_limits_names_no_source_constant() -> None:
     }
     assert "CLIENTS_MAX" in defined
     assert names & defined == set()
+
+
+def test_variables_that_a_step_only_inherits_are_not_promised() -> None:
+    sentences = " ".join((ROOT / "docs/reference/amf-conf.md").read_text().split()).split(". ")
+    (inherited,) = (one for one in sentences if "`AISEXEC_SOCKET_DIR` if the daemon has" in one)
+    assert tuple(re.findall(r"`(\w+)`", inherited)) == INHERITED_VARIABLES

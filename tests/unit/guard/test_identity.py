@@ -38,6 +38,12 @@ def test_program_runs_as_its_user_with_the_login_environment(guard):
     assert run(guard, "id -u; id -g", f"{nobody.pw_uid}:daemon").splitlines()[1] != str(nobody.pw_gid)
 
 
+@pytest.mark.tier("ci")
+def test_root_gets_the_login_variables_only_if_it_is_named(guard):
+    assert run(guard, "echo ${LOGNAME-unset}") == "unset"
+    assert run(guard, "echo $LOGNAME $HOME", "root") == f"root {pwd.getpwnam('root').pw_dir}"
+
+
 def test_unprivileged_program_can_open_dev_stderr(guard):
     assert run(guard, "echo here >/dev/stderr", "nobody") == "here"
 
