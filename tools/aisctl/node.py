@@ -177,9 +177,20 @@ def what_if(nodes: Sequence[str]) -> None:
         }
         for row in rows
     ]
-    table = [(row.label, row.of, row.note, takeover_delay(row)) for row in rows]
-    text = output.table(("SERVICE", "FROM", "TO", "AFTER AT MOST"), table)
-    output.result({"moves": moves}, text or "No service would have to move.")
+    output.result({"moves": moves}, _table_of_moves(rows) or "No service would have to move.")
+
+
+def _table_of_moves(rows: Sequence[Row]) -> str:
+    """Return the table of `what-if`. A reason stands below its row, so that the columns stay narrow."""
+    table = []
+    reasons = []
+    for row in rows:
+        # Without a target, the note begins with "nobody" or "unknown".
+        target, _, reason = (row.note, "", "") if row.nodeid else row.note.partition(" ")
+        table.append((row.label, row.of, target.removesuffix(":"), takeover_delay(row)))
+        reasons.append(f"\n  {output.cell(reason)}" if reason else "")
+    head, *lines = output.table(("SERVICE", "FROM", "TO", "AFTER AT MOST"), table).split("\n")
+    return "\n".join([head, *(line + reason for line, reason in zip(lines, reasons, strict=True))])
 
 
 @click.command()
