@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import os
 import socket
-import subprocess
 from collections.abc import MutableMapping
 from contextlib import suppress
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from subprocess import Popen
 
 
 class Notifier:
@@ -75,7 +78,7 @@ class StopJobWatch:
 
     def __init__(self) -> None:
         self._unit = os.environ.get("AISEXEC_UNIT", "")
-        self._query: subprocess.Popen[bytes] | None = None
+        self._query: Popen[bytes] | None = None
 
     def poll(self) -> bool:
         """Return True if the last query has found a stop job. Otherwise ask again, without waiting."""
@@ -87,6 +90,8 @@ class StopJobWatch:
             if b"stop" in jobs.split():
                 return True
         if self._unit:
+            import subprocess  # imported late, because a start does not need it
+
             argv = "systemctl", "list-jobs", "--no-legend", self._unit
             with suppress(OSError):
                 self._query = subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)

@@ -121,8 +121,6 @@ MAY_IMPORT: dict[str, set[str]] = {
         }
         for name in ("changing", "config", "files_client", "init", "membership", "new_nodes", "scripts")
     },
-    # The guard's parser of the mount table has no I/O.
-    "aisexec.services.base.unit_disks": {*BELOW_SERVICES, "aisexec_guard.core.mount_table"},
     # Leaf modules that any package of aisexec may import.
     "aisexec.exit_codes": set(),
     "aisexec.limits": set(),
@@ -456,7 +454,9 @@ def test_client_library_needs_only_the_standard_library() -> None:
     compiled = {"cpython", "libc", "cython"}
     when_it_is_used = {"gevent", "posix_ipc", "sysv_ipc"}  # test_dependencies.py imports libais without them
     allowed = {"aisexec_ipc", "libais", *compiled, *when_it_is_used, *sys.stdlib_module_names}
-    found = offenders(modules_in("aisexec_ipc", "libais"), lambda name: name not in allowed)
+    build_file = "libais.examples.extension.setup"  # only pip runs it
+    modules = set(modules_in("aisexec_ipc", "libais")) - {build_file}
+    found = offenders(modules, lambda name: name not in allowed)
     assert not found, found
 
 

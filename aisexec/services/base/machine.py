@@ -76,6 +76,18 @@ class MountEntry(Protocol):
         """The type of the file system."""
 
     @property
+    def source(self) -> str:
+        """The name of what is mounted."""
+
+    @property
+    def root(self) -> str:
+        """The directory of the file system that the mount shows."""
+
+    @property
+    def is_read_only(self) -> bool:
+        """True if the mount allows no writes."""
+
+    @property
     def reference(self) -> str:
         """The word that names this mount to the unmounter."""
 

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import TypeVar
 
 from aisexec.config.types.disks import Source
-from aisexec_guard.core.mount_table import Entry
+from aisexec.services.base.machine import MountEntry
 from aisexec_guard.core.unit_names import mount_point
+
+Entry = TypeVar("Entry", bound=MountEntry)
 
 
 def disks_of_unit(unit: str, table: Sequence[Entry]) -> list[Entry]:
@@ -15,7 +18,7 @@ def disks_of_unit(unit: str, table: Sequence[Entry]) -> list[Entry]:
     return [entry for entry in table if entry.directory == directory and _is_exclusive(entry)]
 
 
-def _is_exclusive(entry: Entry) -> bool:
+def _is_exclusive(entry: MountEntry) -> bool:
     is_bind = entry.root != "/" and entry.type != "btrfs"  # the root of a subvolume is its path
     source = Source(entry.source, entry.directory, entry.type, "ro" if entry.is_read_only else "")
     return source.is_exclusive and not is_bind
