@@ -5,8 +5,6 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING, Final
 
-import gevent
-
 from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import Finally
 from aisexec_ipc.errors import CsError
@@ -19,6 +17,8 @@ from libais.lck._locks import Lock
 from libais.lck._watch import READER_DELAY
 
 if TYPE_CHECKING:
+    from gevent import Greenlet
+
     from libais.lck import Handle
 
 READ_TIME: Final = 1.0
@@ -32,9 +32,9 @@ TRY_MARGIN: Final = 0.1
 
 
 class _Request:
-    def __init__(self, gate: Gate) -> None:
+    def __init__(self, gate: Gate, hub: object) -> None:
         self.gate = gate
-        self.hub = gevent.get_hub()
+        self.hub = hub
         self.outcome: LckGrantedNotice | CsException | None = None
 
 
@@ -42,9 +42,13 @@ class GreenletWaiters:
     """The greenlets that wait on one handle.  Only a running reader keeps that handle alive."""
 
     def __init__(self) -> None:
+        import gevent  # imported late, because libais works without it
+
+        self._get_hub = gevent.get_hub
+        self._spawn = gevent.spawn
         self._requests: dict[int, _Request] = {}
         """By lock id.  The daemon's limit lck.opens bounds them."""
-        self._readers: dict[object, gevent.Greenlet[..., None]] = {}
+        self._readers: dict[object, Greenlet[..., None]] = {}
         """By hub, because the hub of another thread may stop running."""
 
     def acquire(self, handle: Handle, lock: Lock, timeout: float | None) -> tuple[int, int]:
@@ -54,7 +58,7 @@ class GreenletWaiters:
             return LckStatus.GRANTED, number
         if timeout is not None:
             timeout = max(began + timeout - time.monotonic(), 1 / NANOSECONDS)  # 0 means NO_QUEUE
-        request = _Request(Gate(handle._waiter.lock()))
+        request = _Request(Gate(handle._waiter.lock()), self._get_hub())
         with Finally(self._requests.pop, lock.id, None):
             self._requests[lock.id] = request
             handle._request(LOCK_CALL, lock_request(LckRequest.LOCK_ASYNC, lock, lock._owner, timeout))
@@ -62,7 +66,7 @@ class GreenletWaiters:
                 request.gate.wait(READER_DELAY)
             while (outcome := request.outcome) is None:
                 if not self._readers.get(request.hub):  # a greenlet is false once it has ended
-                    self._readers[request.hub] = gevent.spawn(self._read, handle, request.hub)
+                    self._readers[request.hub] = self._spawn(self._read, handle, request.hub)
                 request.gate.wait(min(deadline.seconds_left(), SLEEP_MAX))
         handle._check_owner(LOCK_CALL)  # a fork copies this greenlet, but the grant is the parent's
         if isinstance(outcome, CsException):

@@ -37,7 +37,7 @@ def started(monkeypatch):
     kinds = []
     rates = itertools.cycle((100.0, 900.0, 200.0))
 
-    def start(kind, directory, defaults, checkout):
+    def start(kind, directory, defaults, checkout, single):
         kinds.append(kind)
         return contextlib.nullcontext(kind)
 

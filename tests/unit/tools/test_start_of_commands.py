@@ -21,7 +21,7 @@ OURS = {
     "libais._common", "libais._common.handle", "libais._common.iteration", "libais._common.records",
     "libais._common.misuse", "libais._common.types", "libais.cmap", "libais.cmap._iteration",
     "libais.cmap._keys", "libais.cmap._mapping", "libais.cmap._types", "libais.errors", "libais.limits",
-    "libais._common.send_check",
+    "libais._common.send_check", "aisexec_ipc._forks",
     "libais._cmap_types", "libais._types",  # second names of two of these, for pickles
 }  # fmt: skip
 """The project's modules that all three commands need."""
@@ -33,7 +33,7 @@ COMMANDS = {
         "aisexec_tools.corosync.connections", "aisexec_tools.corosync.quorum_report",
         "aisexec_tools.corosync.quorum_state", "aisexec_ipc.layouts.cfg", "aisexec_ipc.layouts.quorum",
         "aisexec_ipc.layouts.votequorum", "libais.cfg", "libais._common.threads", "libais.quorum",
-        "libais.votequorum",
+        "libais.votequorum", "libais._common.background",
     },
 }  # fmt: skip
 
