@@ -13,7 +13,7 @@ HEALTH_INTERVAL: Final = 2.0
 
 
 class DefaultTimeout(float):
-    """A timeout that the operator has not chosen. It begins anew while a step is stopping."""
+    """A timeout that the operator has not chosen. It begins again while a step is stopping."""
 
 
 class Deadline:

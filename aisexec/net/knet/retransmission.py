@@ -67,7 +67,7 @@ class _Kept:
     renumber_at: int
     """The value of `sent` at which the frame gets a new sequence number.
 
-    A receiver ignores a number for good once it has evicted the fragments, or has completed the frame at a
+    A receiver always ignores a number once it has evicted the fragments, or has completed the frame at a
     moment when Totem could not use it.
     """
 
