@@ -3,10 +3,23 @@
 import gc
 import os
 import resource
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 
 
-def settled_descriptors():
+def open_files():
+    """Return the number and the target of each open descriptor.
+
+    A test subtracts an earlier result to see what it has opened. A count would be wrong, because a thread or
+    a greenlet of an earlier test can close a descriptor meanwhile.
+    """
+    files = set()
+    for number in os.listdir("/proc/self/fd"):
+        with suppress(FileNotFoundError):
+            files.add((int(number), os.readlink(f"/proc/self/fd/{number}")))
+    return files
+
+
+def _settled_descriptors():
     """Return the open descriptors, after closing those that only garbage holds."""
     gc.collect()  # a later collection could close them in the middle of the test
     return set(os.listdir("/proc/self/fd"))
@@ -16,7 +29,7 @@ def settled_descriptors():
 def descriptors_left(count):
     """Lower the limit so that exactly `count` descriptors are free, all of them above the open ones."""
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
-    highest = max(map(int, settled_descriptors()))
+    highest = max(map(int, _settled_descriptors()))
     with ExitStack() as stack:
         while True:
             filler = os.open(os.devnull, os.O_RDONLY)

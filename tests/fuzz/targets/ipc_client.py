@@ -34,6 +34,7 @@ from tests.fuzz.hostile import Leaf, leaves
 from tests.fuzz.records import Step, join, mutation_of, steps
 from tests.fuzz.shared_ring import Scribbler
 from tests.fuzz.targets import libais_events
+from tests.harness.descriptors import open_files
 
 if TYPE_CHECKING:
     from hypothesis.strategies import SearchStrategy
@@ -130,14 +131,14 @@ def _callback(handle: Handle, event: object) -> None:
 def fuzz(data: bytes) -> None:
     """Check that every call returns or raises one of the library's exceptions, and leaks no descriptor."""
     directory = tempfile.mkdtemp(prefix="aisexec-fuzz-client-", dir="/dev/shm")
-    before = len(os.listdir("/proc/self/fd"))
+    before = open_files()
     try:
         executive = Executive(directory)
         try:
             _session(executive, list(steps(data)))
         finally:
             executive.close()
-        assert len(os.listdir("/proc/self/fd")) == before, "descriptors are left open"
+        assert not open_files() - before, "descriptors are left open"
     finally:
         shutil.rmtree(directory, ignore_errors=True)
 

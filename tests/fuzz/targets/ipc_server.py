@@ -36,6 +36,7 @@ from tests.fuzz.hostile import Leaf, leaves
 from tests.fuzz.hub import ManualLoop
 from tests.fuzz.records import Step, join, mutation_of, steps
 from tests.fuzz.shared_ring import HEADER_LEAVES, Scribbler
+from tests.harness.descriptors import open_files
 
 if TYPE_CHECKING:
     from hypothesis.strategies import SearchStrategy
@@ -200,7 +201,7 @@ class World:
 def fuzz(data: bytes) -> None:
     """Check that the server keeps serving other clients, and leaks nothing after clients disconnect."""
     run_dir = tempfile.mkdtemp(prefix="aisexec-fuzz-ipc-", dir="/dev/shm")
-    before = _descriptors()
+    before = open_files()
     try:
         world = World(run_dir)
         try:
@@ -213,13 +214,9 @@ def fuzz(data: bytes) -> None:
         assert not world.toy.alive
         assert not world.server.connections
         assert not world.loop.watches
-        assert _descriptors() == before, "descriptors are left open"
+        assert not open_files() - before, "descriptors are left open"
     finally:
         shutil.rmtree(run_dir, ignore_errors=True)
-
-
-def _descriptors() -> int:
-    return len(os.listdir("/proc/self/fd"))
 
 
 def _take(world: World, step: Step) -> None:

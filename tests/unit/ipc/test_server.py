@@ -50,7 +50,7 @@ from aisexec_ipc.server.stats import CutOff, Refusal
 from aisexec_ipc.server.sweep import sweep
 from aisexec_ipc.zerocopy import PREFIX, BufferCount, BufferTable
 from tests.harness import abilities
-from tests.harness.descriptors import descriptors_left, settled_descriptors
+from tests.harness.descriptors import descriptors_left, open_files
 
 ROOT = Path(__file__).parents[3]
 SERVICE = f"aisexec-test-{os.getpid()}"
@@ -490,15 +490,15 @@ def test_foreign_protocol_is_closed_without_a_response(world: World, data: bytes
 
 def test_passed_descriptors_are_dropped(world: World) -> None:
     sock = raw_connection()
-    before = len(settled_descriptors())
     pipe = os.pipe()
+    passed = os.readlink(f"/proc/self/fd/{pipe[0]}")
     rights = struct.pack("2i", *pipe)
     data = CONNECT_REQUEST.pack(ConnectRequest(-1, 24, 20000))
     sock.sendmsg([data], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, rights)])
     for fd in pipe:
         os.close(fd)
     until(lambda: world.toy.alive)
-    assert len(os.listdir("/proc/self/fd")) == before + 1
+    assert passed not in {target for _, target in open_files()}
     sock.close()
     until(lambda: not world.toy.alive)
 
@@ -1070,7 +1070,7 @@ def test_requests_sent_before_a_disconnect_are_handled(world: World) -> None:
 
 def test_stop_closes_all_and_leaves_nothing() -> None:
     assert gevent.get_hub().loop is not None  # the loop opens its own descriptors on first use
-    before = settled_descriptors()
+    before = open_files()
     world = World()
     world.server.start()
     clients = [world.client() for _ in range(3)]
@@ -1083,7 +1083,7 @@ def test_stop_closes_all_and_leaves_nothing() -> None:
     for client in clients:
         client.close()
     half.close()
-    assert set(os.listdir("/proc/self/fd")) == before
+    assert not open_files() - before
     os.rmdir(world.run_dir)
 
 
@@ -1188,10 +1188,10 @@ def test_two_hundred_connections_leave_nothing(world: World) -> None:
         world.toy.seen.clear()
 
     round_of(25)  # fills the allocator's pools
-    descriptors, memory = len(settled_descriptors()), resident_kib()
+    descriptors, memory = open_files(), resident_kib()
     for _ in range(4):
         round_of(25)
-    assert len(os.listdir("/proc/self/fd")) == descriptors
+    assert not open_files() - descriptors
     assert os.listdir(world.run_dir) == []
     assert resident_kib() - memory < 8192
     assert not any((world.server.by_fd, world.server.waiting, world.server._by_process))
