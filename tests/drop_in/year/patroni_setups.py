@@ -64,8 +64,12 @@ class ThirdNode(PatroniRecipe):
         return text + self.block("fence_required: no")
 
     def services(self) -> str:
-        (line,) = re.findall(r"Add `(nodes = .*?)` to each service", self._page.read_text())
-        return re.sub(r"^service .*\n", rf"\g<0>    {line}\n", super().services(), flags=re.M)
+        page = self._page.read_text()
+        (line,) = re.findall(r"Add `(nodes = .*?)` to each service", page)
+        text = super().services()
+        for block, use in re.findall(r"leave out the block `(.*?)` and the line `(.*?)`", page):
+            text = re.sub(rf"{block} \{{[^}}]*\}}\n| +{use}\n", "", text)
+        return re.sub(r"^service .*\n", rf"\g<0>    {line}\n", text, flags=re.M)
 
 
 class QuorumDevice(PatroniRecipe):
