@@ -474,7 +474,9 @@ UNIT_KINDS: Final = (
 )  # fmt: skip
 
 
-def started_at_boot(unit: str, directories: UnitDirectories) -> str:
+def started_at_boot(
+    unit: str, directories: UnitDirectories, is_boot_target: Callable[[str], bool] = lambda target: True
+) -> str:
     """Return the unit through which a target starts `unit` at boot, usually `unit` itself, or "" if none
     does.
     """
@@ -485,7 +487,7 @@ def started_at_boot(unit: str, directories: UnitDirectories) -> str:
             continue
         seen.add(name)
         wanting = directories.wanted_by.get(name, [])
-        if any(dependent.endswith(".target") for dependent in wanting):
+        if any(dependent.endswith(".target") and is_boot_target(dependent) for dependent in wanting):
             return name
         left += wanting
     return ""

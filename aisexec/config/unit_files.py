@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import cache, cached_property
 from itertools import pairwise
 from os.path import basename, realpath
@@ -109,7 +109,9 @@ class UnitFiles:
         wanted = " ".join(_WANTS.findall(text)).split()
         return bool(_EARLIER_WORK.search(text)) or any(not name.startswith("network") for name in wanted)
 
-    def own_unit(self, command: Sequence[str]) -> OwnUnit | None:
+    def own_unit(
+        self, command: Sequence[str], is_boot_target: Callable[[str], bool] = lambda target: True
+    ) -> OwnUnit | None:
         """Return the service unit that starts the program of a command at boot, or None.
 
         That unit has the program's name, with or without the "d" of a daemon, or one list of arguments begins
@@ -122,7 +124,7 @@ class UnitFiles:
                 units.append(unit)
         for unit in units:
             text = self._directories.text(unit)
-            if text and (enabled := started_at_boot(unit, self._directories)):
+            if text and (enabled := started_at_boot(unit, self._directories, is_boot_target)):
                 paths = (path for word in command[1:] for path in _PATH.findall(word))
                 return OwnUnit(enabled, all(path in text for path in paths))
         return None

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import math
 import re
+import time
 from collections.abc import Callable, Iterable, Sequence
 from functools import cached_property
 from typing import Final
 
+from aisexec.config.types.unit_definition import SHOW_DEFINITION, UnitDefinition
 from aisexec.config.types.unit_groups import SHOW_GROUP, parse_parts
 from aisexec_guard.core.unit_members import ROOT_SLICE, SHOW, Query, find_members
 from aisexec_guard.core.unit_names import full_name
@@ -27,7 +30,9 @@ Command = tuple[str, ...]
 class UnitQueries:
     """Remembers systemd's answers. A new check needs a new object."""
 
-    def __init__(self, may_be_group: Callable[[str], bool]) -> None:
+    def __init__(self, may_be_group: Callable[[str], bool], seconds: float = math.inf) -> None:
+        """Once the commands have taken `seconds` in total, all further units count as not shown."""
+        self._seconds_left = seconds
         self._may_be_group = may_be_group
         self._shown: dict[tuple[Command, str], str] = {}
         self._members: dict[str, list[str]] = {}
@@ -60,6 +65,11 @@ class UnitQueries:
         name = full_name(unit)
         return parse_parts(name, self._show([(*_SHOW_GROUP, name)])[0]) if self._may_be_group(name) else []
 
+    def definitions(self, units: Iterable[str]) -> dict[str, UnitDefinition]:
+        """Return the definitions of the units with these full names. One that is not shown is empty."""
+        commands = {unit: (*SHOW_DEFINITION, unit) for unit in units}
+        return dict(zip(commands, map(UnitDefinition, self._show(commands.values())), strict=True))
+
     def _show(self, commands: Iterable[Command]) -> list[str]:
         """Return the output of each command, which is empty if systemd does not show all of its units."""
         queries = list(map(_split, commands))
@@ -82,7 +92,12 @@ class UnitQueries:
             self._shown[prefix, unit] = shown[unit] if unit in shown else self._ask(*prefix, unit)
 
     def _ask(self, *command: str) -> str:
-        return _output_of(command).strip() if self._has_systemd else ""
+        if self._seconds_left <= 0:
+            return ""
+        began = time.monotonic()
+        output = _output_of(command).strip() if self._has_systemd else ""
+        self._seconds_left -= time.monotonic() - began
+        return output
 
     @cached_property
     def _has_systemd(self) -> bool:
