@@ -1,0 +1,80 @@
+"""How often systemd is asked about units, and what counts without its answer.
+
+tests/drop_in/test_false_alarms.py compares the findings with a real systemd.
+"""
+
+from types import SimpleNamespace
+
+import pytest
+
+from aisexec.config import machine, unit_inspection, unit_queries
+from aisexec.config.types.prerequisites import Need, Prerequisite
+from aisexec.config.unit_inspection import UnitInspection
+
+UNITS = [f"app{number}.service" for number in range(40)]
+
+
+class Systemd:
+    """Shows the same properties for each service. Commands after the first `answers` time out."""
+
+    def __init__(self):
+        self.properties = ""
+        self.answers = 1000
+        self.commands = 0
+        self.now = 0.0
+
+    def show(self, command):
+        self.commands += 1
+        if self.commands > self.answers:
+            self.now += unit_queries.SHOW_TIMEOUT
+            return ""
+        units = command[command.index("--") + 1 :]
+        return "\n\n".join(f"LoadState=loaded\nActiveState=active{self.properties}" for _ in units)
+
+
+@pytest.fixture
+def systemd(tmp_path, monkeypatch):
+    fake = Systemd()
+    monkeypatch.setattr(unit_queries, "_output_of", fake.show)
+    monkeypatch.setattr(unit_queries, "time", SimpleNamespace(monotonic=lambda: fake.now))
+    monkeypatch.setattr(unit_inspection, "is_systemd_running", lambda: True)
+    monkeypatch.setattr(machine, "UNIT_FILES", [str(tmp_path)])
+    monkeypatch.setattr(machine, "UNIT_DIRECTORIES", [str(tmp_path)])
+    return fake
+
+
+def problems(inspection):
+    inspection.prefetch(UNITS)
+    found = (inspection.unmet(Prerequisite(Need.USABLE_UNIT, (unit,)), lambda *_: False) for unit in UNITS)
+    return [unmet.problem for unmet in found if unmet]
+
+
+def test_many_units_share_the_commands(systemd):
+    systemd.properties = "\nUser=gone\nRequires=sysinit.target db.service"
+    assert problems(UnitInspection()) == [f"there is no user gone for {unit} on this node" for unit in UNITS]
+    assert systemd.commands == 3
+
+
+@pytest.mark.parametrize("answers", [0, 1, 2])
+def test_silent_systemd_costs_one_timeout_and_gives_no_finding(systemd, answers):
+    systemd.properties = "\nUser=gone\nRequires=setup.service"
+    systemd.answers = answers
+    assert problems(UnitInspection()) == []
+    assert systemd.now == unit_queries.SHOW_TIMEOUT
+
+
+@pytest.mark.parametrize(("answers", "properties"), [(0, ""), (9, "\nNeedDaemonReload=yes")])
+def test_files_count_if_systemd_is_silent_or_has_not_read_them(systemd, tmp_path, answers, properties):
+    systemd.answers, systemd.properties = answers, properties
+    (tmp_path / "app0.service").symlink_to("/dev/null")
+    (tmp_path / "app1.service").write_text("[Service]\nExecStart=/gone\n")
+    missing = "there is no program /gone for app1.service on this node"
+    assert problems(UnitInspection()) == ["app0.service is masked", missing]
+
+
+def test_links_show_a_start_at_boot_without_a_command(systemd, tmp_path):
+    (tmp_path / "shop.target.wants/app.service").mkdir(parents=True)
+    assert UnitInspection(asks=False).started_at_boot("app.service") == ""
+    (tmp_path / "multi-user.target.wants/shop.target").mkdir(parents=True)
+    assert UnitInspection(asks=False).started_at_boot("app.service") == "app.service"
+    assert systemd.commands == 0
