@@ -152,6 +152,8 @@ class Icmap:
         """Each value's type and data as one bytes object, which unlike a tuple costs the GC nothing."""
         self._keys = SortedKeys()
         self._size = 0
+        self.revision = 0
+        """The number of changes so far. What a reader has derived from the map is valid while this stays."""
         self._read_only: set[str] = set()
         self._read_only_prefixes: set[str] = set()
         self._configured_by_clients: set[str] = set()
@@ -345,6 +347,7 @@ class Icmap:
 
         Tracks on the same prefix are called oldest first; those on a key or on the whole map, newest first.
         """
+        self.revision += 1
         if not self._live:
             return
         key = change.key

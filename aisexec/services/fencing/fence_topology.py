@@ -152,10 +152,20 @@ Level = tuple[Device, ...]
 
 
 class Topology:
-    """A view of the fence devices in cmap. It caches nothing, so a reload takes effect at once."""
+    """A view of the fence devices in cmap. Each change of cmap, such as a reload, takes effect at once."""
 
     def __init__(self, values: Icmap) -> None:
         self._values = values
+        self._levels: dict[Target, list[Level]] = {}
+        self._devices: dict[Target, dict[str, Device]] = {}
+        self._revision = values.revision
+        """The revision of cmap for which both caches hold. Each lease renewal and health check reads them."""
+
+    def _forget_outdated(self) -> None:
+        if self._revision != self._values.revision:
+            self._revision = self._values.revision
+            self._levels.clear()
+            self._devices.clear()
 
     @property
     def is_configured(self) -> bool:
@@ -173,6 +183,12 @@ class Topology:
 
     def devices(self, target: Target) -> dict[str, Device]:
         """Return the devices that can fence a node, by name. Raise ValueError for open quotes."""
+        self._forget_outdated()
+        if target not in self._devices:
+            self._devices[target] = self._read_devices(target)
+        return dict(self._devices[target])
+
+    def _read_devices(self, target: Target) -> dict[str, Device]:
         values = self._values
         found: dict[str, Device] = {}
         if command := values.text("amf.fence"):
@@ -194,6 +210,12 @@ class Topology:
     def levels(self, target: Target) -> list[Level]:
         """Return a node's levels in the order in which they are tried. Raise ValueError if they are invalid.
         """
+        self._forget_outdated()
+        if target not in self._levels:
+            self._levels[target] = self._read_levels(target)
+        return list(self._levels[target])
+
+    def _read_levels(self, target: Target) -> list[Level]:
         devices = self.devices(target)
         written = self.written_levels(target)
         if not written:

@@ -56,7 +56,7 @@ LEAVE_TIMEOUT_LEASES: Final = 3
 
 
 class FenceConfig(Topology):
-    """The fencing settings, read from cmap on every use so that a reload takes effect at once."""
+    """The fencing settings as cmap has them now, so that a reload takes effect at once."""
 
     def __init__(self, context: Context) -> None:
         super().__init__(context.map)
