@@ -10,7 +10,7 @@ from aisexec.config.types.options import Principals, Right
 from aisexec.services.base.service import Client, Request, Service
 from aisexec_ipc.layouts.amf import AmfRequest
 from aisexec_ipc.layouts.cfg import CfgRequest
-from aisexec_ipc.layouts.cmap import GET_REQUEST, CmapRequest
+from aisexec_ipc.layouts.cmap import GET_REQUEST, TRACK_ADD_REQUEST, CmapRequest, TrackEvent
 from aisexec_ipc.layouts.cpg import CpgRequest
 from aisexec_ipc.layouts.lck import LckRequest
 from aisexec_ipc.layouts.msg import MsgRequest
@@ -127,6 +127,12 @@ def restrict(
         is_shown = GATEWAY_KEYS.fullmatch(request.key[: request.key_length])
         (requests[CmapRequest.GET].handler if is_shown else refused)(client, message)
 
+    def track_catching_up(client: Client, message: bytes) -> None:
+        request = TRACK_ADD_REQUEST.unpack(message)
+        is_exact = not request.track_type & TrackEvent.PREFIX.value
+        is_shown = is_exact and request.key[: request.key_length] == CATCHING_UP_KEY.encode()
+        (requests[CmapRequest.TRACK_ADD].handler if is_shown else refused)(client, message)
+
     restricted = {
         number: request
         if allowed(number)
@@ -135,4 +141,7 @@ def restrict(
     }
     if service == "cmap" and all(table == STORE["cmap"] for table in tables):
         restricted[CmapRequest.GET] = restricted[CmapRequest.GET]._replace(handler=get_gateway_key)
+        if Right.STORE in rights:  # applications must not use up the tracks, which all clients share
+            track_add = requests[CmapRequest.TRACK_ADD]
+            restricted[CmapRequest.TRACK_ADD] = track_add._replace(handler=track_catching_up)
     return restricted

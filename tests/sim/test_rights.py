@@ -13,7 +13,16 @@ from aisexec.node.effects import Event, Respond
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import AmfRequest, Operation
-from aisexec_ipc.layouts.cmap import GET_REQUEST, KEY_REQUEST, CmapRequest, GetRequest, KeyRequest
+from aisexec_ipc.layouts.cmap import (
+    GET_REQUEST,
+    KEY_REQUEST,
+    TRACK_ADD_REQUEST,
+    CmapRequest,
+    GetRequest,
+    KeyRequest,
+    TrackAddRequest,
+    TrackEvent,
+)
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
 from aisexec_ipc.layouts.sa import pack_name
 from aisexec_ipc.state_keys import CATCHING_UP_KEY, DISK_KEY
@@ -101,6 +110,21 @@ def test_right_store_shows_only_the_settings_of_the_gateway(executive, key, is_s
     for uid in (EMIL, FRED, GINA):
         assert (answer_to(executive, uid, 1, "cmap", get) is not CsError.ACCESS) is is_shown
     assert answer_to(executive, ANNA, 1, "cmap", get) is not CsError.ACCESS
+
+
+@pytest.mark.parametrize(
+    ("uid", "key", "events", "answer"),
+    [
+        (EMIL, CATCHING_UP_KEY, TrackEvent.MODIFY, CsError.OK),
+        (EMIL, CATCHING_UP_KEY, TrackEvent.MODIFY | TrackEvent.PREFIX, CsError.ACCESS),
+        (EMIL, DISK_KEY, TrackEvent.MODIFY, CsError.ACCESS),
+        (FRED, CATCHING_UP_KEY, TrackEvent.MODIFY, CsError.ACCESS),
+    ],
+)
+def test_right_store_tracks_only_the_catch_up(executive, uid, key, events, answer):
+    size = TRACK_ADD_REQUEST.size
+    request = TrackAddRequest(CmapRequest.TRACK_ADD, size, len(key), key.encode(), events, 1)
+    assert answer_to(executive, uid, 1, "cmap", TRACK_ADD_REQUEST.pack(request)) is answer
 
 
 @pytest.mark.parametrize("number", sorted(set(CmapRequest) - {CmapRequest.GET}))

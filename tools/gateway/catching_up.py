@@ -2,28 +2,42 @@
 
 from __future__ import annotations
 
+from typing import Final
+
+import gevent
+
 from aisexec_ipc import kv
 from aisexec_ipc.state_keys import CATCHING_UP_KEY
 from aisexec_ipc.waiting import GeventWaiter
 from libais import cmap
-from libais.errors import AccessError, CsException, NotExistError, TryAgainError
+from libais.errors import AccessError, CsException, NoResourcesError, NotExistError, TryAgainError
+
+POLL_INTERVAL: Final = 0.25
+"""A daemon that does not report changes is asked this often. Release 1.9.0 allows `store` no tracking."""
 
 
 class CatchingUp:
-    """Reads CATCHING_UP_KEY of one daemon. The right `store` allows no tracking, so its owner has to poll."""
+    """Reads and tracks CATCHING_UP_KEY of one daemon."""
 
     def __init__(self) -> None:
         self._keys: cmap.Handle | None = None
         self._state = ""
+        self._is_tracked: bool | None = None
+        """Whether the daemon reports changes on this connection, or None until it has answered that."""
+        self._is_stale = False
+        """True if the daemon has put off the last read, which must then be repeated without a change."""
 
     def state(self) -> str:
         """Return the key's value. It is empty if the daemon is ready, has gone, or does not know the key."""
+        self._is_stale = False
         try:
             if self._keys is None:
                 self._keys = cmap.Handle(connect_timeout=kv.CALL_TIMEOUT, waiter=GeventWaiter())
+            if self._is_tracked is None:
+                self._is_tracked = _track(self._keys)
             self._state = self._keys.get_string(CATCHING_UP_KEY)
         except TryAgainError:
-            pass
+            self._is_stale = True
         except (NotExistError, AccessError):
             self._state = ""
         except CsException:
@@ -31,8 +45,28 @@ class CatchingUp:
             self.close()
         return self._state
 
+    def wait_for_change(self) -> None:
+        """Wait until `state` may return another value than it did last."""
+        if self._keys is None or not self._is_tracked or self._is_stale:
+            gevent.sleep(POLL_INTERVAL)
+            return
+        try:
+            self._keys.dispatch(cmap.Dispatch.ONE)
+        except CsException:
+            self.close()
+
     def close(self) -> None:
         """Close the connection."""
         keys, self._keys = self._keys, None
+        self._is_tracked = None
         if keys is not None:
             keys.close()
+
+
+def _track(keys: cmap.Handle) -> bool:
+    """Subscribe to the key. Return False if the daemon refuses that."""
+    try:
+        keys.track_add(CATCHING_UP_KEY)
+    except (AccessError, NoResourcesError):
+        return False
+    return True

@@ -27,8 +27,6 @@ from aisexec_tools.gateway.limits import LONG_BYTES
 from aisexec_tools.gateway.log import log
 
 RECONNECT_INTERVAL: Final = 0.1
-CATCH_UP_INTERVAL: Final = 0.25
-"""The daemon is asked this often whether it is loading or copying the store."""
 RING_FULL_PAUSE: Final = 0.001
 BATCH_CALLS: Final = 256
 """The daemon is woken once for up to this many calls."""
@@ -236,13 +234,13 @@ def _wait_until_caught_up(catching_up: CatchingUp) -> None:
         if state != logged:
             logged = state
             log(f"Refusing connections while the daemon is {state} the store")
-        gevent.sleep(CATCH_UP_INTERVAL)
+        catching_up.wait_for_change()
 
 
 def _fail_when_catching_up(catching_up: CatchingUp, connection: Connection) -> None:
     """Treat a daemon that has fallen behind like one that has gone, so that clients use another endpoint."""
     while not (state := catching_up.state()):
-        gevent.sleep(CATCH_UP_INTERVAL)
+        catching_up.wait_for_change()
     raise IpcError(errno.EAGAIN, f"it is {state} the store")
 
 
