@@ -61,7 +61,10 @@ class Run(NamedTuple):
     ending: list[str]
     """A cleanup command, run whenever the component is stopped, for resources other than its processes."""
     timeout: float
-    """Seconds after which the command and its descendants are killed."""
+    """Seconds after which the command and its descendants are killed.
+
+    From release 1.10.0 on, they count for each test of a resident check (see repeating.py).
+    """
     keeps: bool = True
     """If True, background processes of a successful command join the component instead of being killed."""
     leased: bool = True
@@ -170,7 +173,7 @@ class WatchLink(NamedTuple):
 
 
 class Unwatch(NamedTuple):
-    """Cancel the Watch, WatchUnit or WatchLink request with this number. There is no reply."""
+    """Cancel the Watch, WatchUnit, WatchLink or resident check with this number. There is no reply."""
 
     number: int
 
@@ -351,6 +354,9 @@ stop. Queuing the stop first keeps systemd from restarting the unit. It is part 
 
 The guard recognises a unit by a cleanup command that ends in this prefix and a name.
 """
+
+PINGER: Final = "aisexec-pinger"
+"""Stands for the program in pinger.py at the start of a command. The executive replaces it."""
 
 UNMOUNTER: Final = "aisexec-unmounter"
 """Stands for the program in unmounter.py at the start of a command. The executive replaces it."""

@@ -404,6 +404,8 @@ class GuardedPrograms(GuardRequests):
             return launch("notifier")
         if tuple(argv[:1]) == (STOPPER,):
             return launch("stopper", *argv[1:])
+        if tuple(argv[:1]) == (protocol.PINGER,):
+            return launch("pinger", *argv[1:])
         if tuple(argv[:1]) == (UNMOUNTER,):
             return launch("unmounter", *argv[1:])
         return [str(AGENTS_COMMANDS / "aisexec-dlm") if word == DLM_AGENT else word for word in argv]

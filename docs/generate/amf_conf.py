@@ -251,7 +251,9 @@ SERVICE_HOOKS: Final = {
 
 TESTS: Final = {
     "ping": Key(
-        "HOST ...", "Passes if at least one host answers within a second. The node needs the `ping` program."
+        "HOST ...",
+        "Asks all hosts at once, and passes if one answers within a second. The node skips the addresses that"
+        " it has at that moment, unless the list has no others. It needs the `ping` program.",
     ),
     "link": Key("DEVICE", "Passes if the network device exists, is up and has a carrier."),
     "space": Key(

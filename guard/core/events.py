@@ -113,6 +113,8 @@ class ProcessesSeen(NamedTuple):
     output: str
     names: str
     """Some of the processes, for an error text."""
+    next_test_at: float = 0.0
+    """The latest time that a resident check has announced for the beginning of a test, or 0."""
 
 
 class CgroupSeen(NamedTuple):

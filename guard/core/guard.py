@@ -44,7 +44,7 @@ from aisexec_guard.core.events import (
 )
 from aisexec_guard.core.handover import Handover
 from aisexec_guard.core.mounts import FileSystem
-from aisexec_guard.core.processes import HUNG_TIMEOUT, LEFTOVERS, Processes, Role, spawn
+from aisexec_guard.core.processes import HUNG_TIMEOUT, LEFTOVERS, Processes, Role, end_resident_checks, spawn
 from aisexec_guard.core.record import Json
 from aisexec_guard.core.requests import REQUESTS_MAX, Requests, is_harmless, needs_lease
 from aisexec_guard.core.resource import (
@@ -478,6 +478,7 @@ class Guard:
             self._stop_all("the daemon has exited")
             return
         requests.stop_watching()
+        end_resident_checks(context, 0)
         for resource in context.resources.values():
             if isinstance(resource, Processes) and resource.role != Role.SERVICE:
                 resource.is_inherited = True

@@ -89,6 +89,8 @@ class Processes(Resource):
     keeps: bool = False
     """True if what a successful command leaves running is not killed."""
     timeout: float = inf
+    is_resident: bool = False
+    """True for a check that repeats its test. `timeout` and `began_at` then apply to the latest test."""
     began_at: float = 0.0
     is_executed: bool = False
     is_running: bool = True
@@ -174,7 +176,8 @@ class Processes(Resource):
         self.state = ABSENT
 
     def _on_timeout(self, context: Context, event: Timeout) -> None:
-        if self.is_leased and (self.state is FROZEN or context.resumed_at > self.began_at):
+        was_paused = self.state is FROZEN or context.resumed_at > self.began_at
+        if was_paused and (self.is_leased or self.is_resident):
             self.began_at = context.now  # the command has not had its time
             context.set_deadline(self, context.now + self.timeout)
         else:
@@ -184,6 +187,10 @@ class Processes(Resource):
         has_new_deadline = self.deadline < inf
         is_started_service = self.role == Role.SERVICE and self.is_executed
         if not self.is_running or has_new_deadline or is_started_service:
+            return
+        if self.is_resident and context.now < event.next_test_at + self.timeout:
+            self.began_at = event.next_test_at
+            context.set_deadline(self, self.began_at + self.timeout)
             return
         if self.role != Role.SERVICE:
             output = event.output if self.is_executed else HUNG_BEFORE_EXEC
@@ -200,6 +207,9 @@ class Processes(Resource):
     def _thaw(self, context: Context, event: Resume) -> None:
         self.state = HELD if self.is_executed else ACQUIRING
         context.emit(Thaw(self.id))
+        if self.is_resident and self.is_running:
+            self.began_at = context.now
+            context.set_deadline(self, context.now + self.timeout)
 
     def _release(self, context: Context, event: Release) -> None:
         self.mute()
@@ -285,6 +295,13 @@ def run_tool(
         timeout=timeout,
     )
     return spawn(context, tool, argv, env, is_urgent=owner.is_awaiting_commands)
+
+
+def end_resident_checks(context: Context, number: int) -> None:
+    """Kill the resident check of a request. The number 0 selects those whose executive has exited."""
+    for check in list(context.resources.values()):
+        if isinstance(check, Processes) and check.is_resident and check.number == number:
+            context.deliver(check, Release(timeout=0.0, is_urgent=True))
 
 
 def is_changing(context: Context, component: str) -> bool:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from math import inf
 from typing import Any, Final
 
+from aisexec_guard.check_protocol import RESIDENT
 from aisexec_guard.core import units
 from aisexec_guard.core.addresses import Address
 from aisexec_guard.core.commands import StopCommand
@@ -15,7 +16,7 @@ from aisexec_guard.core.disk_reads import DiskReads
 from aisexec_guard.core.effects import AnnounceAddresses, Identity, Observe, SetDropIn
 from aisexec_guard.core.mount_probes import probe_mounts
 from aisexec_guard.core.mounts import FileSystem
-from aisexec_guard.core.processes import KILLED, Processes, Role, spawn
+from aisexec_guard.core.processes import KILLED, Processes, Role, end_resident_checks, spawn
 from aisexec_guard.core.resource import ACQUIRING, Acquire, Context, Resource
 from aisexec_guard.core.stops import StopRequest, Stops
 from aisexec_guard.core.unit_names import parse_command, unit_stopped_by
@@ -194,6 +195,7 @@ class Requests:
             is_leased=request.leased,
             keeps=request.keeps,
             timeout=request.timeout,
+            is_resident=RESIDENT in request.env,
         )
         identity = Identity(request.user, request.directory, request.limits, request.input)
         argv = request.argv
@@ -234,7 +236,8 @@ class Requests:
 
     def watch(self, request: WatchRequest | Unwatch) -> None:
         if isinstance(request, Unwatch):
-            self.watches.pop(request.number, None)
+            if self.watches.pop(request.number, None) is None:
+                end_resident_checks(self._context, request.number)
         else:
             self.watches[request.number] = request
         self._context.emit(Observe(request))

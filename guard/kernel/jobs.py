@@ -7,6 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final
 
+from aisexec_guard.check_protocol import RESIDENT
 from aisexec_guard.core.effects import Spawn
 from aisexec_guard.core.events import Emptied, Event, Executed, Exited, Observed, ProcessesSeen
 from aisexec_guard.core.processes import KILLED, NOT_EXECUTED
@@ -140,6 +141,7 @@ class Jobs:
         try:
             output, writer = Output.open(self._loop, effect.log, secrets)
             output.limit = output_max
+            output.is_resident = RESIDENT in effect.env
             try:
                 shim, errors, statuses = start_child(effect, cgroup, writer, self._shim, lock)
             finally:
@@ -167,7 +169,8 @@ class Jobs:
     def look(self, resource: int) -> None:
         if (job := self.by_resource.get(resource)) is not None:
             job.poll()
-            self._emit(ProcessesSeen(resource, job.output.text(), job.names()))
+            text = job.output.text()
+            self._emit(ProcessesSeen(resource, text, job.names(), job.output.next_test_at))
         else:
             left = (
                 pid for leftover in self._leftovers.get(resource, ()) for pid in cgroups.pids_in(leftover)

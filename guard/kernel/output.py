@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterable
 from typing import Any, Final
 
+from aisexec_guard.check_protocol import NEXT_TEST
 from aisexec_guard.kernel.loop import Loop
 from aisexec_guard.kernel.secrets import SecretFilter
 from aisexec_guard.kernel.system_log import SystemLog
@@ -15,6 +17,10 @@ CHUNK: Final = 64 * 1024
 """Bytes read at once, which is the default capacity of a pipe."""
 THROTTLE_DELAY: Final = 0.01
 """Seconds between two reads. At real-time priority, the guard would otherwise wake for every line."""
+RESIDENT_DELAY: Final = 2.0
+"""The same for a resident check, whose lines matter only at its timeout. The pipe holds one for each ms."""
+
+_NEXT_TEST: Final = re.compile(NEXT_TEST + rb"(\d{1,15})\n")
 
 
 class Output:
@@ -28,6 +34,10 @@ class Output:
         self._filter = SecretFilter(self._settings[1])
         self.fd = fd
         self.limit = OUTPUT_MAX
+        self.is_resident = False
+        self.next_test_at = 0.0
+        """The latest time that a resident check has announced. Those lines are no part of the text."""
+        self._is_throttled = False
         self._tail = b""
         self._truncated = False
         if fd >= 0:
@@ -47,13 +57,15 @@ class Output:
 
     def snapshot(self) -> list[Any]:
         unlogged = b"" if self._log is None else self._log.rest
-        return [*self._settings, self._truncated, self._tail.hex(), self._filter.held.hex(), unlogged.hex()]
+        buffers = self._tail.hex(), self._filter.held.hex(), unlogged.hex()
+        return [*self._settings, self._truncated, *buffers, self.is_resident, self.next_test_at]
 
     @classmethod
     def resume(cls, loop: Loop, fd: int, snapshot: list[Any]) -> Output:
         output = cls(loop, fd, *snapshot[:2])
         output._truncated = snapshot[2]
         output._tail, output._filter.held, unlogged = map(bytes.fromhex, snapshot[3:6])
+        output.is_resident, output.next_test_at = snapshot[6:8] or (False, 0.0)  # release 1.9.0 has neither
         if output._log is not None:
             output._log.rest = unlogged
         return output
@@ -86,14 +98,20 @@ class Output:
         if not data:
             self.close()
             return
+        if self.is_resident and (times := _NEXT_TEST.findall(data)):  # a pipe never splits so short a write
+            self.next_test_at = int(times[-1]) / 1000
+            data = _NEXT_TEST.sub(b"", data)
         shown = self._filter.feed(data)
         self._truncated = self._truncated or len(self._tail) + len(shown) > self.limit
         self._tail = (self._tail + shown)[-self.limit :]
         if self._log is not None:
             self._log.write(shown)
-        self._loop.forget(self.fd)
-        self._loop.call_later(THROTTLE_DELAY, self._resume)
+        if not self._is_throttled:
+            self._is_throttled = True
+            self._loop.forget(self.fd)
+            self._loop.call_later(RESIDENT_DELAY if self.is_resident else THROTTLE_DELAY, self._resume)
 
     def _resume(self) -> None:
+        self._is_throttled = False
         if self.fd >= 0:
             self._loop.watch(self.fd, self._read)

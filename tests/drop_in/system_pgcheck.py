@@ -10,6 +10,7 @@ from types import ModuleType
 
 if __name__ == "__main__":
     tools = Path(__file__).parents[2] / "tools"
-    package = sys.modules["aisexec_tools"] = ModuleType("aisexec_tools")
-    package.__path__ = [str(tools)]
+    for name in ("tools", "guard"):
+        package = sys.modules[f"aisexec_{name}"] = ModuleType(f"aisexec_{name}")
+        package.__path__ = [str(tools.with_name(name))]
     runpy.run_path(str(tools / "postgresql/scripts/aisexec-pgcheck"))

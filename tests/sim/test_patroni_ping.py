@@ -4,7 +4,6 @@ import re
 
 import pytest
 
-from aisexec.services.base.programs import NODE_CHECK_PREFIX
 from aisexec.services.failover.amf.runner.node_probes import Probe
 from aisexec_tools.sim.cluster.software import Software
 from tests.harness.failover import Failover
@@ -24,14 +23,15 @@ class Pair(Failover):
     """Two servers whose pings are a quarter of a second apart."""
 
     def __init__(self, monkeypatch):
-        find = Software._find
+        check = Software._check
 
-        def find_with_slow_ping(software, process):
-            if process.component.startswith(NODE_CHECK_PREFIX) and "public" in software.failing_checks:
-                return lambda process: software.kernel.later(PING_WAIT, lambda: process.exit(1))
-            return find(software, process)
+        def slow_ping(software, process, exit_at):
+            if "public" in software.failing_checks:
+                process.finish(PING_WAIT, 1)
+            else:
+                check(software, process, exit_at)
 
-        monkeypatch.setattr(Software, "_find", find_with_slow_ping)
+        monkeypatch.setattr(Software, "_check", slow_ping)
         super().__init__(CHECK + SERVICE, nodes=2)
         self.node("alpha").start()
         self.pass_time(0.25)

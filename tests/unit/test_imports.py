@@ -31,6 +31,7 @@ UNIT_DEFINITION = {"aisexec_guard.core.unit_members", "aisexec_guard.core.unit_n
 
 BELOW_SERVICES = {
     *UNIT_DEFINITION,
+    "aisexec_guard.check_protocol",
     "aisexec.config.types", "aisexec.journal", "aisexec.totem", "aisexec_guard.protocol", *SHARED, *BORDER,
 }
 
@@ -163,6 +164,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     "aisexec_tools.sim": {
         "aisexec_guard.codec",
         "aisexec_guard.core",
+        "aisexec_guard.check_protocol",
         "aisexec_guard.protocol",
         "aisexec.config.types",
         "aisexec.diagnostics._timing",

@@ -4,6 +4,7 @@ import _socket
 
 GATEWAY_ADVICE = "check that aisexec-gateway is running"
 RESPONSE_BYTES_MAX = 1 << 20
+RECEIVE_SIZE = 1 << 14
 RESPONSE_TIMEOUT = 10.0
 
 RETRY_INTERVAL = 0.5
@@ -49,7 +50,7 @@ def _request(host: str, port: int, path: str, timeout: float | None, *, uses_tls
             connection = _with_tls(connection)
         connection.sendall(f"GET {path} HTTP/1.0\r\n\r\n".encode())
         response = b""
-        while received := connection.recv(RESPONSE_BYTES_MAX):
+        while received := connection.recv(RECEIVE_SIZE):
             response += received
             if len(response) > RESPONSE_BYTES_MAX:
                 raise OSError("the response is too long")

@@ -3,13 +3,13 @@
 Each check returns its problem, or "" if it passes. A problem has no changing numbers, because the cluster
 multicasts each new text. The cluster also enforces the timeout.
 
-`alive` and `leader` run every second or two, so they import nothing that loads `re`, `enum` or `typing`.
+`alive` and `leader` must start quickly, so they import nothing that loads `re`, `enum` or `typing`.
 """
 
-import os
 import sys
 import time
 
+from aisexec_guard.repeating import repeat
 from aisexec_tools.postgresql.api import GATEWAY_ADVICE, RETRY_INTERVAL, RETRY_TIME, UsageError, get
 
 USAGE = """\
@@ -93,29 +93,12 @@ def _test(arguments: list[str]) -> str:
         return f"cannot ask Patroni at {arguments[-1]}: {error.strerror or error}"
 
 
-def _repeat(arguments: list[str]) -> str:
-    """Repeat the test while it confirms the cluster's verdict, because a start costs more than a test."""
-    try:
-        failure = os.environ["AISEXEC_CHECK_FAILURE"]
-        every = float(os.environ["AISEXEC_CHECK_EVERY"])
-        # The last test keeps the other half of the timeout.
-        deadline = time.monotonic() + float(os.environ["AISEXEC_CHECK_TIMEOUT"]) / 2
-    except (KeyError, ValueError):
-        return _test(arguments)
-    while True:
-        problem = _test(arguments)
-        is_known = failure.endswith(problem) if problem else not failure
-        if not (is_known and 0 < every <= deadline - time.monotonic()):
-            return problem
-        time.sleep(every)
-
-
 def main(arguments: list[str]) -> int:
     if "-h" in arguments or "--help" in arguments:
         print(USAGE)
         return 0
     try:
-        problem = _repeat(arguments)
+        problem = repeat(lambda: _test(arguments))
     except UsageError as error:
         print(f"{USAGE}\naisexec-pgcheck: {error}", file=sys.stderr)
         return 2

@@ -12,6 +12,7 @@ from aisexec.config.amf.check_options import count, duration, user
 from aisexec.config.amf.commands import argv
 from aisexec.config.amf.grammar import Block, Item
 from aisexec.config.types.cluster import LINK_CHECK, Group, NodeCheck
+from aisexec.config.types.wrappers import PING
 
 NODE_CHECKS_MAX: Final = 256
 """The most `node_check` blocks in a file."""
@@ -21,11 +22,6 @@ SWITCHOVER_MAX: Final = 200
 """The most characters in the command of a `leader_check` line."""
 
 # These scripts are part of the configuration digest, so a change would break rolling upgrades.
-PING: Final = """\
-command -v ping >/dev/null || { echo "ping is not installed"; exit 127; }
-for host; do ping -n -c1 -W1 "$host" >/dev/null 2>&1 && exit 0; done
-echo "no answer from $*"; exit 1
-"""
 SPACE: Final = """\
 found=$(stat -f -c '%a %S %b' "$1") || exit
 set -- "$@" $found
@@ -173,7 +169,7 @@ def _ping(item: Item, builder: Builder) -> NodeCheck:
     elif problem := builder.machine.command_problem("ping"):
         builder.problems.objection(item.where, f"ping: {problem}", "install it")
     # A single lost packet must not move a service.
-    return _script(PING, *hosts)._replace(fall=3, timeout=4.0 + len(hosts))
+    return NodeCheck("", (*PING, *hosts), fall=3, timeout=4.0 + len(hosts))
 
 
 def _link(item: Item, builder: Builder) -> NodeCheck:

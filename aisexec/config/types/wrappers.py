@@ -1,4 +1,4 @@
-"""The shell scripts that wrap stop commands, and their removal from what an operator reads."""
+"""The shell scripts that wrap commands, and their removal from what an operator reads."""
 
 from __future__ import annotations
 
@@ -22,6 +22,17 @@ STOP_REPLICA: Final = (
 
 The guard stops a primary by itself when the lease expires. It tries the stop first, because a demotion may
 restart the database, and all actions share the stop timeout for which the other nodes wait.
+"""
+
+_PING_IN_TURN: Final = """\
+command -v ping >/dev/null || { echo "ping is not installed"; exit 127; }
+for host; do ping -n -c1 -W1 "$host" >/dev/null 2>&1 && exit 0; done
+echo "no answer from $*"; exit 1
+"""
+PING: Final = ("/bin/sh", "-c", _PING_IN_TURN, "node_check")
+"""A prefix for the hosts of a `ping` check. It is part of the configuration digest, so it must not change.
+
+The daemon runs it only if guard/pinger.py cannot run.
 """
 
 _SHOWN_AS: Final = {KILL_UNIT: "systemctl stop ", UNLESS_MISSING: "", STOP_REPLICA: ""}

@@ -47,6 +47,7 @@ RELEASE_WITH_STOP_PLANS: Final = (1, 6)
 RELEASE_WITH_DISK_PROBES: Final = (1, 8)
 
 RELEASE_WITH_MOUNT_PROBES: Final = (1, 10)
+RELEASE_WITH_RESIDENT_CHECKS: Final = (1, 10)
 
 
 def is_at_least(release: str, first: tuple[int, ...]) -> bool:
@@ -175,7 +176,7 @@ class Programs(Protocol):
         """
 
     def unwatch(self, number: int) -> None:
-        """Cancel the `watch`, `watch_unit` or `watch_link` request with this number."""
+        """Cancel the `watch`, `watch_unit`, `watch_link` or resident check with this number."""
 
     def add_address(
         self, number: int, component: str, address: str, device: str, *, probes: bool = True

@@ -99,3 +99,23 @@ def test_check_options_leave_the_key_of_a_step_alone(step):
 
 def test_check_option_needs_a_check():
     assert "'fall' without a 'check'" in str(build("service a {\n run = x\n fall = 2\n}")[1].errors[0])
+
+
+OWN_CHECKS = """
+node_check public {
+    ping = 192.0.2.254, router fe80::1%eth0
+}
+node_check leader {
+    run = aisexec-pgcheck leader http://127.0.0.1:8008
+}
+service db {
+    unit = patroni.service
+    check = aisexec-pgcheck alive http://127.0.0.1:8008
+    node_checks = public
+    leader_check = leader
+}
+"""
+
+
+def test_own_checks_have_the_digest_of_release_1_9_0():
+    assert build(OWN_CHECKS)[0].digest == 5857556793362546110

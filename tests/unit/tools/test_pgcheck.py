@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from aisexec_guard import repeating
 from aisexec_tools.postgresql import candidate, check, standby
 from aisexec_tools.postgresql.api import RESPONSE_BYTES_MAX
 
@@ -31,7 +32,7 @@ class Clock:
 @pytest.fixture(autouse=True)
 def clock(monkeypatch):
     clock = Clock()
-    for module in (check, candidate):
+    for module in (check, candidate, repeating):
         monkeypatch.setattr(module, "time", clock)
     return clock
 

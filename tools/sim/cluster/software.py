@@ -15,6 +15,7 @@ from aisexec.config.types.wrappers import UNLESS_MISSING
 from aisexec.services.base.programs import DECLARED_TIMEOUT, STOP_SETTINGS, STOPPER, Command
 from aisexec.services.failover.amf.drivers.process import NO_OPERATION
 from aisexec.services.fencing.fence_agents import UNFENCING
+from aisexec_guard.check_protocol import EVERY, FAILURE, LIFETIME, RESIDENT
 from aisexec_tools.sim.cluster import components, notifier, slow_switches
 from aisexec_tools.sim.cluster.agents import ACTED, SimulatedAgents, is_agent_action
 from aisexec_tools.sim.cluster.fence_devices import FENCE_COMPONENTS, Action
@@ -108,8 +109,8 @@ class Software:
             return self._fence
         if component.startswith(notifier.NOTIFIER_COMPONENTS):
             return lambda process: notifier.notify(process, self._records.record)
-        if component.startswith(CHECK_PREFIX):
-            return lambda process: process.exit(int(component[len(CHECK_PREFIX) :] in self.failing_checks))
+        if component.startswith(CHECK_PREFIX) or RESIDENT in process.env:
+            return lambda process: self._check(process, self.kernel.clock.now + LIFETIME)
         if component.startswith("metadata=") and process.argv[0] in self.fence_metadata:
             return lambda process: process.exit(*self.fence_metadata[process.argv[0]])
         if tuple(process.argv[: len(UNLESS_MISSING)]) == UNLESS_MISSING:
@@ -119,6 +120,20 @@ class Software:
         if self.kernel.holds(process):
             return self._serve
         return self._stop if (component, tuple(process.argv)) in self._endings else self._run
+
+    def _check(self, process: Process, exit_at: float) -> None:
+        """A node check, or a step's resident check, which behaves like aisexec_guard.repeating."""
+        component, env = process.component, process.env
+        if component.startswith(CHECK_PREFIX):
+            fails = component.removeprefix(CHECK_PREFIX) in self.failing_checks
+        else:
+            fails = self.has_fault("ill", component)
+        now = self.kernel.clock.now
+        if RESIDENT in env and fails == bool(env[FAILURE]) and now + float(env[EVERY]) <= exit_at:
+            process.next_test_at = now + float(env[EVERY])
+            process.after(float(env[EVERY]), lambda: self._check(process, exit_at))
+        else:
+            process.exit(int(fails))
 
     # Services and their commands.
 

@@ -178,7 +178,9 @@ class FakeKernel(Machine):
     def _look_at_processes(self, effect: effects.LookAtProcesses) -> None:
         processes = self.steps.get(effect.resource, Group()).processes
         names = ", ".join(process.name for process in processes)
-        self.post(ProcessesSeen(effect.resource, "".join(process.output for process in processes), names))
+        output = "".join(process.output for process in processes)
+        next_test_at = max((process.next_test_at for process in processes), default=0.0)
+        self.post(ProcessesSeen(effect.resource, output, names, next_test_at))
 
     # Units and workloads.
 

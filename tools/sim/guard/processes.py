@@ -35,6 +35,8 @@ class Process(Thing):
     is_harmless = False
     stop_time = 0.0
     """The seconds from SIGTERM to the exit. Infinity ignores the signal."""
+    next_test_at = 0.0
+    """The time that a resident check has announced last."""
     terminations = 0
     waits = 0
     """The number of uninterruptible waits, each of which delays a fatal signal."""

@@ -26,7 +26,7 @@ from aisexec.config.types.cluster import (
 )
 from aisexec.config.types.disks import FILESYSTEM_AGENT
 from aisexec.config.types.options import ExecutiveOptions
-from aisexec.config.types.wrappers import KILL_UNIT
+from aisexec.config.types.wrappers import KILL_UNIT, PING
 from aisexec_tools.sim.cluster.software import FAILING_CHECK, RUN_CONTAINER, SA_AWARE_COMMAND, STOP_CONTAINER
 from aisexec_tools.sim.services.amf.placed_editions import (
     FOLLOWER,
@@ -85,7 +85,7 @@ CHECKED = "checked"
 LED = "led"
 """The edition in which NODE_CHECK is the extra service's leader check, and its takeover check fails."""
 
-NODE_CHECK = NodeCheck("gateway", ("/bin/ping",), period=0.3, fall=2, rise=2)
+NODE_CHECK = NodeCheck("gateway", (*PING, "192.0.2.254"), period=0.3, fall=2, rise=2)
 VIRTUAL_IP = "192.0.2.1/24"
 
 ALERTING = "alerting"

@@ -41,11 +41,13 @@ from aisexec.services.failover.amf.runner.action_results import (
     outcome_of,
     without_secrets,
 )
+from aisexec.services.failover.amf.runner.own_checks import was_killed
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.history.engine import History
 from aisexec.services.history.entries import RUN, Entry, Running
 from aisexec.services.history.limits import RUNNING_ACTIONS_MAX
 from aisexec.totem.types import LOG_WARNING
+from aisexec_guard.check_protocol import RESIDENT
 from aisexec_ipc.history import EventKind
 
 FIRST_CHECK: Final = "first check"
@@ -73,6 +75,8 @@ class _Action:
     """True if an exit status other than 0 is a normal answer."""
     last_result: Ran | None = None
     """The latest failure of a first check."""
+    is_resident: bool = False
+    """True for a check that repeats its test. The duration of its latest test is not known."""
 
 
 class ActionRecorder:
@@ -105,6 +109,11 @@ class ActionRecorder:
         if (found := self._find(component.removeprefix("copies="))) is not None:
             self._begin(number, self._action_of(*found, command))
         self._programs.run(number, component, command, timeout)
+
+    def unwatch(self, number: int) -> None:
+        if number in self._actions and self._actions[number].is_resident:
+            self._take(number)
+        self._programs.unwatch(number)
 
     def start(self, number: int, component: str, command: Command) -> None:
         self._begin_named(number, component, START)
@@ -139,6 +148,8 @@ class ActionRecorder:
         name = action_name(component, command, check)
         is_starting = unit.is_starting(component)
         action = _Action(unit, component, name, self._context.now, self._context.wall_time)
+        if RESIDENT in command.env:
+            return replace(action, name=CHECK, is_resident=True)
         if component.name not in unit.running and name != STOP:
             action.name = PROBE
         elif is_starting and name == CHECK:
@@ -195,6 +206,8 @@ class ActionRecorder:
             self._publish_soon()
 
     def _on_ran(self, action: _Action, result: Ran) -> None:
+        if action.is_resident and was_killed(result):
+            return
         unit = action.unit
         is_ignored = result.number not in unit.checks and result.number != unit.env.waiter.awaited
         if action.name == CHECK and is_ignored and not (result.timed_out or self._is_slow(action)):
@@ -333,7 +346,7 @@ class ActionRecorder:
             nodeid=context.nodeid,
             step=short_name(action.component.name),
             action=action.name,
-            milliseconds=round(1000 * (context.now - action.began)),
+            milliseconds=None if action.is_resident else round(1000 * (context.now - action.began)),
             output=last_output(action.unit, output),
             has_failed=has_failed,
         )
@@ -345,7 +358,7 @@ class ActionRecorder:
         return [*requests, *self._first_checks.values()]
 
     def _is_slow(self, action: _Action) -> bool:
-        return self._context.now >= action.began + SLOW_ACTION_TIME
+        return not action.is_resident and self._context.now >= action.began + SLOW_ACTION_TIME
 
     def _shown(self) -> list[_Action]:
         """Return the unfinished actions that a service may be waiting for, oldest first."""
@@ -374,4 +387,6 @@ class ActionRecorder:
 
 def _holds_up(action: _Action) -> bool:
     """Return False for the checks and probes that run in the background."""
+    if action.is_resident:
+        return False
     return action.name not in (CHECK, PROBE) or action.unit.starting is not None

@@ -7,7 +7,7 @@ from collections.abc import Callable, Container, Iterable, Mapping
 from functools import partial
 from typing import Any
 
-from aisexec.config.types.cluster import Component, Kind
+from aisexec.config.types.cluster import Check, Component, Kind
 from aisexec.services.base.programs import Watched
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.dispatcher import TimerFired
@@ -15,6 +15,7 @@ from aisexec.services.failover.amf.drivers.environment import Fault, UnitEnviron
 from aisexec.services.failover.amf.drivers.process import ProcessDriver
 from aisexec.services.failover.amf.drivers.systemd import is_systemd_check, watch_systemd_unit
 from aisexec.services.failover.amf.limits import ROLE_CHECK_INTERVAL
+from aisexec.services.failover.amf.runner import own_checks
 from aisexec.services.failover.amf.runner.disk_probes import DiskProbes
 from aisexec.services.failover.amf.runner.mount_probes import MountProbes
 
@@ -41,6 +42,8 @@ class Checks:
         self.mounts = MountProbes(env)
         self._pending: dict[int, Component] = {}
         """The monitored components, keyed by the request number of their timer or of their running check."""
+        self._resident: dict[str, int] = {}
+        """The request number of each check that keeps running while it passes, by the component's name."""
         self._failures: Counter[str] = Counter()
         """The number of consecutive failed checks of each component."""
         self.problems: dict[str, str] = {}
@@ -55,6 +58,8 @@ class Checks:
         """Cancel all checks."""
         self.disks.clear()
         self.mounts.clear()
+        for name in list(self._resident):
+            self._end_resident(name)
         self._pending.clear()
         self._postponed.clear()
         self._watched.clear()
@@ -75,6 +80,12 @@ class Checks:
         name = component.name
         self._postponed.pop(name, None)
         self._pending = {number: other for number, other in self._pending.items() if other.name != name}
+        self._end_resident(name)
+
+    def _end_resident(self, name: str) -> None:
+        if number := self._resident.pop(name, 0):
+            self._env.host.dispatcher.cancel(number)
+            self._env.host.programs.unwatch(number)
 
     def cancel_queued(self, component: Component) -> None:
         """Cancel a component's check if it is waiting for a slot, and end the probe of its disk."""
@@ -87,6 +98,12 @@ class Checks:
         check = self._drivers[component.kind].effective(component).check
         if check is not None and not (component.name in self._watched and is_systemd_check(component)):
             self._pending[self._env.host.dispatcher.call_later(self._env.waiter, check.period)] = component
+
+    def suspend(self) -> None:
+        """End the resident checks. The other checks are postponed when they become due."""
+        for component in [self._pending[number] for number in self._resident.values()]:
+            self.pause(component)
+            self.schedule(component)
 
     def resume(self) -> None:
         """Run the checks that became due while checks were suspended."""
@@ -127,6 +144,9 @@ class Checks:
     def on_event(self, event: Any, running: Container[str]) -> Fault | None:
         """Start a check that is due, or evaluate a finished one. Return the fault that it found, if any."""
         component = self._pending.pop(event.number)
+        was_resident = self._resident.get(component.name) == event.number
+        if was_resident:
+            del self._resident[component.name]
         host = self._env.host
         host.slots.release(component.name)
         driver = self._drivers[component.kind]
@@ -146,9 +166,10 @@ class Checks:
             if not host.slots.take(component.name, partial(self._env.waiter, event)):
                 self._pending[event.number] = component
                 return None
-            number = host.dispatcher.register(self._env.waiter)
-            self._pending[number] = component
-            host.programs.run(number, component.name, driver.check_command(component, check), check.duration)
+            self._run(component, check, may_repeat=not self._failures[component.name])
+            return None
+        if was_resident and own_checks.was_killed(event):
+            self._run(component, check, may_repeat=False)
             return None
         problem = driver.check_problem(component, event)
         self._failures[component.name] = failures = self._failures[component.name] + 1 if problem else 0
@@ -159,3 +180,16 @@ class Checks:
             self.problems[component.name] = problem
         self.schedule(component)
         return None
+
+    def _run(self, component: Component, check: Check, *, may_repeat: bool) -> None:
+        host = self._env.host
+        number = host.dispatcher.register(self._env.waiter)
+        self._pending[number] = component
+        command = self._drivers[component.kind].check_command(component, check)
+        # In another directory, the process could keep an operator from unmounting it during maintenance.
+        may_repeat &= command.directory == "/"
+        if may_repeat and own_checks.can_be_resident(command.argv, host.programs):
+            variables = own_checks.repeat_variables("", check.period, check.duration, is_resident=True)
+            command = command._replace(env={**command.env, **variables})
+            self._resident[component.name] = number
+        host.programs.run(number, component.name, command, check.duration)

@@ -19,11 +19,12 @@ from aisexec.services.base.programs import (
 from aisexec.services.failover.amf.cause_codec import encode_trouble
 from aisexec.services.failover.amf.drivers.environment import Host
 from aisexec.services.failover.amf.drivers.systemd import MISSING_STATES, SHOW_LOAD_STATE
-from aisexec.services.failover.amf.limits import TEXT_MAX
 from aisexec.services.failover.amf.messages import TroubleCause
+from aisexec.services.failover.amf.runner import own_checks
 from aisexec.services.failover.amf.runner.prober import PROBE_TIMEOUT, UNITS_PER_QUERY
 from aisexec.services.failover.amf.table.records import MAKE_IT_A_STEP
 from aisexec.totem.types import LOG_WARNING
+from aisexec_guard.check_protocol import RESIDENT
 
 KILLS_REPORTED_AFTER: Final = 3
 """A check is reported after so many runs in a row have left processes, as a child may just exit slowly."""
@@ -58,6 +59,9 @@ class Probe:
         self._request = 0
         """The request number of the pending timer or of the running command."""
         self._watch = 0
+        """The request number of the link's watch or of the resident command, or 0."""
+        self._argv = own_checks.substituted(check.argv)
+        self._has_logged_fallback = False
         self._link_problem = ""
         self._kills = 0
         """The number of consecutive runs after which the guard has killed processes."""
@@ -108,7 +112,7 @@ class Probe:
         was_settled = self.is_settled
         self._results_due = max(self._results_due, self._results_to_confirm())
         if was_settled:
-            self._host.dispatcher.cancel(self._request)
+            self.stop()
             self._run()
 
     def _results_to_confirm(self) -> int:
@@ -122,27 +126,50 @@ class Probe:
         return check.rise + 2 * check.fall if has_nearly_failed else 1
 
     def _run(self, timer: object = None) -> None:
+        if self._argv:
+            self._execute(self._argv, self._environment())
+        else:
+            self._count(self._link_problem)
+
+    def _execute(self, argv: tuple[str, ...], env: dict[str, str]) -> None:
         check = self._check
         host = self._host
-        if not check.argv:
-            self._count(self._link_problem)
-            return
-        self._request = host.dispatcher.register(self._on_ran)
-        command = Command(check.argv, self._environment(), keeps=False, leased=False, user=check.user)
+        command = Command(argv, env, keeps=False, leased=False, user=check.user)
+        self._request = host.dispatcher.register(partial(self._on_ran, command))
+        self._watch = self._request if RESIDENT in env else 0
         host.programs.run(self._request, NODE_CHECK_PREFIX + check.name, command, check.timeout)
 
     def _environment(self) -> dict[str, str]:
         """Return what a command needs to repeat its test in one process, unless a result is awaited."""
-        if not self.is_settled:
+        # Only results that arrive here push a failure out of `_recent`.
+        has_recent_failure = not self.problem and any(self._recent)
+        if not self.is_settled or (has_recent_failure and own_checks.is_own(self._argv)):
             return {}
+        check = self._check
         failure = self.last_failure if self.problem else ""
-        return {
-            "AISEXEC_CHECK_FAILURE": "".join(filter(str.isprintable, failure[:TEXT_MAX])),
-            "AISEXEC_CHECK_EVERY": str(self._check.period),
-            "AISEXEC_CHECK_TIMEOUT": str(self._check.timeout),
-        }
+        is_resident = own_checks.can_be_resident(self._argv, self._host.programs)
+        return own_checks.repeat_variables(failure, check.period, check.timeout, is_resident=is_resident)
 
-    def _on_ran(self, result: Ran) -> None:
+    def _on_ran(self, command: Command, result: Ran) -> None:
+        self._watch = 0
+        if RESIDENT in command.env and own_checks.was_killed(result):
+            self._execute(command.argv, {})
+        elif command.argv != self._check.argv and own_checks.is_pinger_broken(result):
+            self._log_fallback(result)
+            self._execute(self._check.argv, {})
+        else:
+            self._count_run(result)
+
+    def _log_fallback(self, result: Ran) -> None:
+        if not self._has_logged_fallback:
+            self._has_logged_fallback = True
+            text = (
+                f"Node check {self._check.name} pings its hosts in turn, including this node, because its"
+                f" program has failed: {describe_failure(result)}; check that its user can run aisexec"
+            )
+            self._host.context.log(LOG_WARNING, text)
+
+    def _count_run(self, result: Ran) -> None:
         self._kills = self._kills + 1 if result.output.startswith(SURVIVORS_KILLED) else 0
         if self._kills == KILLS_REPORTED_AFTER:
             names = result.output.removeprefix(SURVIVORS_KILLED)

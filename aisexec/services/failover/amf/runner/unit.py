@@ -140,6 +140,7 @@ class UnitRunner:
         unit.set_wait(None)
         probed_for, self._probed_for = self._probed_for, None
         if unit.is_left_to_owner:
+            unit.checks.suspend()
             return None
         unit.checks.resume()
         if mode is Mode.HOLD and not unit.restarts_in_place:

@@ -1,0 +1,51 @@
+"""Recognises aisexec's own checks, which keep running while their result stays (see guard/repeating.py).
+
+Their commands are changed only when they are run, because the configured ones are part of the digest.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aisexec.config.types.wrappers import PING
+from aisexec.services.base.programs import RELEASE_WITH_RESIDENT_CHECKS, Programs, Ran, is_at_least
+from aisexec.services.failover.amf.limits import TEXT_MAX
+from aisexec_guard.check_protocol import EVERY, FAILURE, NO_ANSWER, RESIDENT, TIMEOUT
+from aisexec_guard.protocol import PINGER
+
+PGCHECK: Final = "aisexec-pgcheck"
+
+
+def substituted(argv: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the command to run for a node check."""
+    return (PINGER, *argv[len(PING) :]) if argv[: len(PING)] == PING else argv
+
+
+def is_own(argv: tuple[str, ...]) -> bool:
+    """Return True if the command is one of aisexec's checks itself, and no script that calls one."""
+    return argv[0].rpartition("/")[2] in (PINGER, PGCHECK)
+
+
+def can_be_resident(argv: tuple[str, ...], programs: Programs) -> bool:
+    """Return True if both the command and the running guard count the timeout for each test."""
+    return is_own(argv) and is_at_least(programs.guard_release(), RELEASE_WITH_RESIDENT_CHECKS)
+
+
+def repeat_variables(failure: str, period: float, timeout: float, *, is_resident: bool) -> dict[str, str]:
+    """Return what a command needs to repeat its test in one process."""
+    variables = {
+        FAILURE: "".join(filter(str.isprintable, failure[:TEXT_MAX])),
+        EVERY: str(period),
+        TIMEOUT: str(timeout),
+    }
+    return {**variables, RESIDENT: "1"} if is_resident else variables
+
+
+def was_killed(result: Ran) -> bool:
+    """Return True if a signal has ended a command. A resident check mostly sleeps, so that is no result."""
+    return result.status < 0 and not result.timed_out
+
+
+def is_pinger_broken(result: Ran) -> bool:
+    """Return True if the pinger has printed an error instead of a result, as when its Python is gone."""
+    return bool(result.status and result.output) and not result.timed_out and NO_ANSWER not in result.output
