@@ -1,160 +1,189 @@
-"""Checks the prerequisites of services on this machine. The guard runs `main` for the start checks."""
+"""Checks the prerequisites of services on a machine, for `config check` and for the start checks.
+
+The guard runs `main` for the start checks.
+"""
 
 from __future__ import annotations
 
-import json
 import os
 import sys
-from collections.abc import Sequence
-from contextlib import suppress
-from functools import cached_property
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from functools import partial
 from typing import Final
 
-from aisexec.config import machine
 from aisexec.config.fstab import FSTAB, Fstab
+from aisexec.config.machine import Machine, this_machine, unit_problem
 from aisexec.config.types.disks import Source
-from aisexec.config.types.prerequisites import Need, Prerequisite, Unmet
-from aisexec.config.unit_directories import UnitDirectories
-from aisexec.config.unit_files import UnitFiles
+from aisexec.config.types.prerequisites import Need, Prerequisite, Unmet, key_of_finding
+from aisexec.config.unit_inspection import UnitInspection, is_systemd_running
 from aisexec_guard.core.unit_names import full_name
 
 SYSTEM_DIRECTORIES: Final = ("/usr", "/bin", "/sbin", "/lib")
 """The directories whose content comes from an installation, and not from an earlier step's program."""
 
-HARDWARE_LINKS: Final = ("/dev/disk/by-id", "/dev/disk/by-path")
-"""Unlike a link for a label or a UUID, these exist even if another node has formatted the disk."""
-
 ANSWER_MAX: Final = 4000
 """The most bytes of an answer, because the guard keeps only the end of a longer output."""
 PROBLEM_MAX: Final = 160
 
+_ON_ANY_NODE: Final = "at boot, even if the service runs on another node"
+
 
 class Inspection:
-    """One look at the machine. It remembers the files that it has read."""
+    """One look at a machine.
 
-    def __init__(self, units: Sequence[str] = (), fstab: str = FSTAB) -> None:
-        """`units` replaces systemd's directories."""
-        self._has_systemd = bool(units) or os.path.isdir("/run/systemd/system")
-        self._directories = UnitDirectories(units or machine.UNIT_FILES)
-        self._links = UnitDirectories(units or machine.UNIT_DIRECTORIES)
-        self._files = UnitFiles(units or machine.UNIT_FILES)
-        self._fstab = Fstab(fstab, _resolve_device)
+    A periodic one makes no guesses, and so keeps off the services' disks. Its texts fit into the status, and
+    its remedies stop nothing, because the service may be running here.
+    """
 
-    def unmet(self, wanted: Prerequisite) -> Unmet | None:
-        """Return why a prerequisite is not met, or None if it is met or that is unknown."""
-        found = self._check(wanted)
-        return found if found is not None and found.problem else None
+    def __init__(self, machine: Machine, *, is_periodic: bool = False) -> None:
+        self._machine = machine
+        self._is_periodic = is_periodic
 
-    def _check(self, wanted: Prerequisite) -> Unmet | None:
-        name = wanted.words[0]
+    def unmet(self, wanted: Prerequisite) -> list[Unmet]:
+        """Return why a prerequisite is not met, or [] if it is met or that is unknown."""
+        found = (unmet for unmet in self._check(wanted) if unmet.problem)
+        return [unmet for unmet in found if not (self._is_periodic and unmet.is_guess)]
+
+    def _check(self, wanted: Prerequisite) -> Iterator[Unmet]:
+        machine, name = self._machine, wanted.words[0]
         match wanted.need:
-            case Need.PROGRAM if not _appears_later(name, wanted):
-                return Unmet(machine.command_problem(name), "install it")
+            case Need.PROGRAM if not self._is_spared(name, wanted):
+                if problem := machine.command_problem(name):
+                    is_guess = wanted.is_guess or self._may_appear(name, wanted)
+                    yield Unmet(problem, "install it", refuses=True, is_guess=is_guess)
             case Need.USER:
-                return Unmet(machine.account_problem(name), "create it")
-            case Need.DIRECTORY | Need.MOUNT_POINT if self._lacks_directory(name, wanted):
-                return Unmet(f"there is no {wanted.need} {name} on this node", "create it")
-            case Need.DEVICE if os.path.dirname(name) in ("/dev", *HARDWARE_LINKS):
-                problem = "" if os.path.exists(name) else f"there is no device {name} on this node"
-                return Unmet(problem, "attach it")
-            case Need.NO_FSTAB_LINE:
-                return self._check_fstab(name, Source(*wanted.words[1:]))
-        return self._check_unit(wanted) if self._has_systemd else None
-
-    def _check_unit(self, wanted: Prerequisite) -> Unmet | None:
-        unit = full_name(wanted.words[0])
-        enabled = ""
-        match wanted.need:
+                remedy = "create it, with the same id on all nodes"
+                yield Unmet(machine.account_problem(name), remedy, refuses=True)
+            case Need.DIRECTORY if self._lacks(f"{name}/", wanted):
+                yield Unmet(f"there is no directory {name} on this node", "create it")
+            case Need.MOUNT_POINT if machine.is_searched and self._lacks(name, wanted):
+                yield Unmet(f"there is no mount point {name} on this node", "create it")
+            case Need.DEVICE:
+                yield Unmet(machine.device_problem(name), "attach it, or correct its name")
             case Need.UNIT:
-                return Unmet(machine.unit_problem(unit, self._directories), "install it")
+                yield Unmet(machine.unit_problem(full_name(name)), "install it", refuses=True)
             case Need.USABLE_UNIT:
-                return self._check_usable(unit, wanted)
+                yield from machine.unit_findings(full_name(name), wanted, self._may_appear)
             case Need.DISABLED_UNIT:
-                enabled = machine.started_at_boot(unit, self._links)
-            case Need.NO_OWN_UNIT:
-                own = None if _appears_later(wanted.words[0], wanted) else self._files.own_unit(wanted.words)
-                enabled = own.name if own is not None and own.has_same_files else ""
-        return self._describe_enabled(enabled) if enabled else None
+                yield from self._check_disabled(name)
+            case Need.NO_OWN_UNIT if not self._is_spared(name, wanted):
+                yield from self._check_own_unit(wanted)
+            case Need.NO_FSTAB_LINE if machine.fstab is not None:
+                yield from self._check_fstab(machine.fstab, wanted)
 
-    def _describe_enabled(self, unit: str) -> Unmet:
+    # What a boot would start.
+
+    def _check_disabled(self, unit: str) -> Iterator[Unmet]:
+        members = self._machine.unit_members(unit) or [full_name(unit)]
+        for enabled in filter(None, dict.fromkeys(map(self._machine.started_at_boot, members))):
+            is_other = enabled in members and enabled != full_name(unit)
+            subject = f"{enabled} belongs to {unit} and" if is_other else enabled
+            yield self._describe_enabled(enabled, f"{subject} starts {_ON_ANY_NODE}")
+
+    def _check_own_unit(self, wanted: Prerequisite) -> Iterator[Unmet]:
+        if (own := self._machine.own_unit(wanted.words)) is None:
+            return
+        problem = f"{own.name} is enabled, so systemd also starts this program, outside the cluster's control"
+        unmet = self._describe_enabled(own.name, problem)
+        if own.has_same_files:
+            yield unmet
+        else:
+            remedy = f"{unmet.remedy}, unless this is a second instance with its own ports and files"
+            yield Unmet(problem, remedy, is_guess=True)
+
+    def _describe_enabled(self, unit: str, in_full: str) -> Unmet:
         # `systemctl disable` does not remove the links that systemd generates from fstab.
-        entry = self._fstab.entry_of_unit(unit)
+        fstab = self._machine.fstab
+        entry = None if fstab is None else fstab.entry_of_unit(unit)
         if entry is not None and entry.remedy:
-            return Unmet(f"line {entry.number} of {FSTAB} starts {unit}", entry.remedy)
-        if f"SourcePath={FSTAB}" in self._directories.text(unit).split():
-            return Unmet(f"{unit} is still enabled by an earlier {FSTAB}", "run `systemctl daemon-reload`")
-        return Unmet(f"{unit} is enabled", f"run `systemctl disable {unit}`")
+            problem = f"line {entry.number} of {FSTAB} starts {unit}"
+            remedy = f"{entry.remedy}, and run `systemctl daemon-reload`"
+        elif f"SourcePath={FSTAB}" in self._machine.unit_text(unit).split():
+            problem = f"{unit} is still enabled by an earlier {FSTAB}"
+            remedy = "run `systemctl daemon-reload`"
+        elif self._is_periodic:
+            problem, remedy = f"{unit} is enabled", f"run `systemctl disable {unit}`"
+        else:
+            problem, remedy = in_full, f"run `systemctl disable --now {unit}`"
+        return Unmet(problem, remedy, refuses=True)
 
-    def _check_usable(self, unit: str, wanted: Prerequisite) -> Unmet | None:
-        if self._files.is_masked(unit):
-            return Unmet(f"{unit} is masked", f"run `systemctl unmask {unit}`")
-        if self._files.starts_others_first(unit):
-            wanted = wanted._replace(follows_program=True)
-        program = self._files.required_program(unit)
-        if not program or _appears_later(program, wanted) or not _is_absent(program):
-            return None
-        return Unmet(f"there is no program {program} for {unit} on this node", "install it")
+    def _check_fstab(self, fstab: Fstab, wanted: Prerequisite) -> Iterator[Unmet]:
+        unit, *written = wanted.words
+        source = fstab.source_of_unit(unit) if unit else Source(*written)
+        if source is None or not source.device:
+            return
+        is_harmful = source.is_exclusive and not wanted.is_guess
+        for entry in fstab.mounted_at_boot(source):
+            mounted = "its disk" if self._is_periodic else f"it {_ON_ANY_NODE}: {entry.text}"
+            problem = f"line {entry.number} of {FSTAB} mounts {mounted}"
+            yield Unmet(problem, entry.remedy, refuses=is_harmful, is_guess=not is_harmful)
 
-    def _check_fstab(self, unit: str, written: Source) -> Unmet | None:
-        source = self._fstab.source_of_unit(unit) if unit else written
-        if source is None or not source.is_exclusive:
-            return None
-        for entry in self._fstab.mounted_at_boot(source):
-            return Unmet(f"line {entry.number} of {FSTAB} mounts its disk", entry.remedy)
-        return None
+    # What an earlier step provides.
 
-    def _lacks_directory(self, path: str, wanted: Prerequisite) -> bool:
+    def _lacks(self, path: str, wanted: Prerequisite) -> bool:
         # A lookup of a mounted directory can block, and can make its unmount fail.
-        if os.path.normpath(path) in self._mount_points:
+        if os.path.normpath(path) in self._machine.mount_points():
             return False
-        return not _appears_later(path, wanted) and _is_absent(path)
+        return not self._may_appear(path, wanted) and self._machine.is_absent(path)
 
-    @cached_property
-    def _mount_points(self) -> set[str]:
-        with suppress(OSError), open("/proc/self/mounts", "rb") as file:
-            return {os.fsdecode(line.split(b" ")[1]) for line in file}
-        return set()
+    def _is_spared(self, program: str, wanted: Prerequisite) -> bool:
+        """Return True if a program is not looked for. `config check` spares only what is surely provided."""
+        if not self._is_periodic:
+            wanted = wanted._replace(follows_program=False, possible=())
+        return self._may_appear(program, wanted)
 
-
-def _appears_later(path: str, wanted: Prerequisite) -> bool:
-    """Return True if an earlier step may provide a path. Its text decides first, to keep off the disks."""
-    if not (wanted.disks or wanted.follows_program):
-        return False
-    if "/" not in path:
-        places = (f"{directory}/{path}" for directory in os.get_exec_path())
-        return any(os.path.islink(place) and _appears_later(place, wanted) for place in places)
-    for resolve in (os.path.normpath, os.path.realpath):
-        place = resolve(path)
-        if wanted.follows_program and not _is_below(place, SYSTEM_DIRECTORIES):
-            return True
-        if _is_below(place, wanted.disks):
-            return True
-    return _is_absent(path) and _is_below(place, [os.path.realpath(disk) for disk in wanted.disks])
+    def _may_appear(self, path: str, wanted: Prerequisite) -> bool:
+        """Return True if an earlier step may provide a path. Its text comes first, to keep off the disks."""
+        possible = (place for place in wanted.possible if not _is_below(place, SYSTEM_DIRECTORIES))
+        machine, earlier = self._machine, (*wanted.disks, *possible)
+        if not (earlier or wanted.follows_program):
+            return False
+        if "/" not in path:
+            places = (f"{directory}/{path}" for directory in os.get_exec_path())
+            return any(machine.is_link(place) and self._may_appear(place, wanted) for place in places)
+        for resolve in (os.path.normpath, machine.real_path):
+            place = resolve(path)
+            if wanted.follows_program and not _is_below(place, SYSTEM_DIRECTORIES):
+                return True
+            if _is_below(place, earlier):
+                return True
+        return machine.is_absent(path) and _is_below(place, list(map(machine.real_path, earlier)))
 
 
 def _is_below(path: str, directories: Sequence[str]) -> bool:
     return any(f"{path}/".startswith(f"{directory}/") for directory in directories)
 
 
-def _is_absent(path: str) -> bool:
-    try:
-        os.stat(path)
-    except (OSError, ValueError) as error:
-        return isinstance(error, FileNotFoundError | NotADirectoryError)
-    return False
-
-
 def _resolve_device(path: str) -> str:
     return os.path.realpath(path) if path.startswith("/dev/") else os.path.normpath(path)
 
 
-def answer(request: str, inspection: Inspection) -> str:
-    """Check a JSON list of prerequisites. Return a list with 0 or an `Unmet` for as many as fit."""
+def with_units(machine: Machine, units: UnitInspection) -> Machine:
+    """Return a machine that has the facts about its systemd units from `units`."""
+    return replace(
+        machine,
+        show_units_soon=units.prefetch,
+        unit_problem=partial(unit_problem, directories=units.directories),
+        unit_text=units.directories.text,
+        unit_findings=units.findings,
+        started_at_boot=units.started_at_boot,
+        own_unit=units.own_unit,
+    )
+
+
+def answer(request: str, machine: Machine) -> str:
+    """Check a JSON list of prerequisites. Return 0 or [problem, remedy] for as many as fit."""
+    import json  # imported late, because a start does not need it
+
+    all_wanted = [Prerequisite(Need(need), *fields) for need, *fields in json.loads(request)]
+    machine.show_units_soon([wanted.words[0] for wanted in all_wanted if wanted.need is Need.USABLE_UNIT])
+    inspection = Inspection(machine, is_periodic=True)
     results = []
     size = 1
-    for need, *fields in json.loads(request):
-        unmet = inspection.unmet(Prerequisite(Need(need), *fields))
-        result = "0" if unmet is None else json.dumps([text[:PROBLEM_MAX] for text in unmet])
+    for wanted in all_wanted:
+        new = [one for one in inspection.unmet(wanted) if key_of_finding(wanted, one) not in wanted.accepted]
+        result = json.dumps([new[0].problem[:PROBLEM_MAX], new[0].remedy[:PROBLEM_MAX]] if new else 0)
         size += len(result) + 1
         if size > ANSWER_MAX:
             break
@@ -164,4 +193,9 @@ def answer(request: str, inspection: Inspection) -> str:
 
 def main() -> None:
     """Answer the request on standard input."""
-    print(answer(sys.stdin.read(), Inspection()))
+    machine = replace(this_machine(()), is_searched=True, fstab=Fstab(resolve=_resolve_device))
+    if is_systemd_running():
+        machine = with_units(machine, UnitInspection())
+    else:
+        machine = replace(machine, unit_problem=lambda unit: "", started_at_boot=lambda unit: "")
+    print(answer(sys.stdin.read(), machine))

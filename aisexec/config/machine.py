@@ -6,7 +6,7 @@ from __future__ import annotations
 import os
 import pwd
 import socket
-from collections.abc import Callable, Container, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from functools import cache, partial
@@ -188,8 +188,19 @@ class Machine:
     """Returns when the gateway's certificates and those of its clients expire."""
     show_units_soon: Callable[[Sequence[str]], None] = _no_prefetch
     """Announces the systemd units that will be asked about, so that one command can show many."""
-    unmet: Callable[[Prerequisite], Unmet | None] | None = None
-    """Returns why a service's prerequisite is not met. It is None if the machine is not searched."""
+    is_searched: bool = False
+    """True if the slow checks are made, which a start and a reload leave out."""
+    unit_findings: Callable[[str, Prerequisite, Callable[[str, Prerequisite], bool]], Iterable[Unmet]] = (
+        lambda unit, wanted, appears_later: ()
+    )
+    """As `UnitInspection.findings`, or nothing if not searched."""
+    unit_text: Callable[[str], str] = _no_problem
+    """Returns the text of a systemd unit's file and drop-ins."""
+    is_absent: Callable[[str], bool] = lambda path: False
+    """Returns True if a path is known not to exist."""
+    is_link: Callable[[str], bool] = lambda path: False
+    real_path: Callable[[str], str] = os.path.normpath
+    mount_points: Callable[[], Container[str]] = tuple
     validate_resource: Callable[[Component], str] = lambda step: ""
     """Returns why an OCF agent's validate-all fails, or "" if it passes or agents are not queried."""
 
@@ -251,6 +262,7 @@ def this_machine(addresses: Sequence[LocalAddress], environ: Mapping[str, str] =
     It remembers the answers, so each check of the configuration needs a new one.
     """
     resolver = Resolver()
+    units = UnitDirectories(UNIT_FILES)
     return Machine(
         environ.get(NAME_VARIABLE) or os.uname().nodename,
         addresses,
@@ -264,7 +276,7 @@ def this_machine(addresses: Sequence[LocalAddress], environ: Mapping[str, str] =
         cache(account_problem),
         Fstab(),
         partial(started_at_boot, directories=UnitDirectories(UNIT_DIRECTORIES)),
-        partial(unit_problem, directories=UnitDirectories(UNIT_FILES)),
+        partial(unit_problem, directories=units),
         device_problem,
         next((environ[name] for name in KEY_VARIABLES if environ.get(name)), None),
         read_key,
@@ -284,7 +296,33 @@ def this_machine(addresses: Sequence[LocalAddress], environ: Mapping[str, str] =
         user_ids=user_ids,
         read_problem=read_problem,
         expiries=read_expiries,
+        unit_text=units.text,
+        is_absent=is_absent,
+        is_link=cache(os.path.islink),
+        real_path=cache(_real_path),
+        mount_points=cache(_mount_points),
     )
+
+
+def is_absent(path: str) -> bool:
+    """Return True if a path certainly does not exist."""
+    try:
+        os.stat(path)
+    except (OSError, ValueError) as error:
+        return isinstance(error, FileNotFoundError | NotADirectoryError)
+    return False
+
+
+def _real_path(path: str) -> str:
+    with suppress(OSError, ValueError):
+        return os.path.realpath(path)
+    return path
+
+
+def _mount_points() -> set[str]:
+    with suppress(OSError), open("/proc/self/mounts", "rb") as file:
+        return {os.fsdecode(line.split(b" ")[1]) for line in file}
+    return set()
 
 
 def _has_model(model: str) -> bool:
@@ -504,10 +542,13 @@ def unit_problem(unit: str, directories: UnitDirectories) -> str:
     return "" if os.path.exists(f"/etc/init.d/{instance}") else f"there is no unit {name} on this node"
 
 
+HARDWARE_DIRECTORIES: Final = ("/dev", "/dev/disk/by-id", "/dev/disk/by-path")
+"""Unlike a link for a label or a UUID, their entries exist even if another node has formatted the disk."""
+
+
 def device_problem(device: str) -> str:
-    """Return an error text if a device directly in /dev is missing. Those in subdirectories may appear later.
-    """
-    there = os.path.dirname(device) != "/dev" or os.path.exists(device)
+    """Return an error text if a device is missing. One outside HARDWARE_DIRECTORIES may appear later."""
+    there = os.path.dirname(device) not in HARDWARE_DIRECTORIES or os.path.exists(device)
     return "" if there else f"there is no device {device} on this node"
 
 

@@ -7,7 +7,7 @@ change that can still be refused, they are errors.
 from __future__ import annotations
 
 import os
-from collections.abc import Container
+from collections.abc import Container, Sequence
 from dataclasses import replace
 from functools import cache
 
@@ -23,22 +23,31 @@ from aisexec.config.unit_queries import UnitQueries
 
 def searching_files(machine: Machine) -> Machine:
     """Add the slow checks, such as in the files of systemd and DRBD. A start and a reload leave them out."""
-    from aisexec.config.inspection import Inspection  # imported late, because a start does not need it
+    return replace(searching_prerequisites(machine), resolve_peer=None, drbd_handler=cache(pacemaker_handler))
 
-    files = UnitFiles()
+
+def searching_prerequisites(machine: Machine) -> Machine:
+    """Add those of the slow checks that lead only to objections and warnings."""
+    # These are imported late, because a start without amf.conf does not need them.
+    from aisexec.config.inspection import with_units
+    from aisexec.config.unit_inspection import UnitInspection
+
+    files, units = UnitFiles(), UnitInspection()
     queries = UnitQueries(files.may_be_group)
+
+    def prefetch(names: Sequence[str]) -> None:
+        queries.prefetch(names)
+        units.prefetch(names)
+
     return replace(
-        machine,
-        resolve_peer=None,
+        with_units(machine, units),
+        is_searched=True,
         fstab=Fstab(resolve=os.path.realpath),
-        drbd_handler=cache(pacemaker_handler),
-        show_units_soon=queries.prefetch,
+        show_units_soon=prefetch,
         grouped_units=queries.parts,
         unit_members=queries.members,
         login_command=files.login_command,
         ordered_after_daemon=files.ordered_after_daemon,
-        own_unit=files.own_unit,
-        unmet=Inspection().unmet,
     )
 
 

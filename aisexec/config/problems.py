@@ -39,6 +39,8 @@ class Problem:
     """True for an objection that is an error in corosync, and therefore also for `aisexec -t`."""
     is_missing: bool = False
     """As in `Finding`."""
+    key: str = ""
+    """The key by which `--allow-missing` keeps the start checks from reporting the same problem."""
 
     def finding(self) -> Finding:
         """Return the problem as a node reports it."""

@@ -13,6 +13,7 @@ from functools import cache
 from typing import Final
 
 from aisexec.config import machine
+from aisexec.config.machine import is_absent
 from aisexec.config.types.prerequisites import Prerequisite, Unmet
 from aisexec.config.types.unit_definition import UnitDefinition
 from aisexec.config.unit_directories import UnitDirectories
@@ -78,9 +79,10 @@ class UnitInspection:
 
     def unmet(self, wanted: Prerequisite, appears_later: AppearsLater) -> Unmet | None:
         """Return why an installed unit could not start, or None if it could or that is unknown."""
-        return next(self._findings(full_name(wanted.words[0]), wanted, appears_later), None)
+        return next(self.findings(full_name(wanted.words[0]), wanted, appears_later), None)
 
-    def _findings(self, unit: str, wanted: Prerequisite, appears_later: AppearsLater) -> Iterator[Unmet]:
+    def findings(self, unit: str, wanted: Prerequisite, appears_later: AppearsLater) -> Iterator[Unmet]:
+        """Yield each reason why the installed unit with this full name could not start."""
         definition = self._definitions([unit])[unit]
         yield from _check_load_state(unit, "masked" if self._files.is_masked(unit) else definition.load_state)
         if definition.is_outdated or not definition.load_state:
@@ -174,15 +176,6 @@ def _may_be_executable(path: str) -> bool:
         mode = os.stat(path).st_mode
         return stat.S_ISREG(mode) and bool(mode & 0o111)
     return True
-
-
-def is_absent(path: str) -> bool:
-    """Return True if a path certainly does not exist."""
-    try:
-        os.stat(path)
-    except (OSError, ValueError) as error:
-        return isinstance(error, FileNotFoundError | NotADirectoryError)
-    return False
 
 
 def is_systemd_running() -> bool:

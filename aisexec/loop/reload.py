@@ -19,7 +19,7 @@ from aisexec.config.live_totem import live_totem, written_keys
 from aisexec.config.load import Loaded, as_bytes, file_paths, load
 from aisexec.config.machine import this_machine
 from aisexec.config.model import Effective, Network, PeerName
-from aisexec.config.objections import searching_files, strictly_effective
+from aisexec.config.objections import searching_files, searching_prerequisites, strictly_effective
 from aisexec.config.peer_names import known_addresses, usable_address, with_address
 from aisexec.config.resolver import IPAddress
 from aisexec.config.store_pause import pause_key
@@ -145,7 +145,8 @@ class Reloader:
     def carry_out(self, task: FileTask) -> ConfigResult:
         """Like `read`, with the task's files. If the daemon could start with them, write them or try to."""
         paths = file_paths(self._active.path)
-        loaded, config = self._load(task.files, [paths[name] for name in task.strict])
+        strict = [paths[name] for name in task.strict]
+        loaded, config = self._load(task.files, strict, searches=AMF_CONF in task.files and not task.installs)
         result = self._check(loaded, config)
         if config is None:
             return result
@@ -181,11 +182,13 @@ class Reloader:
         return sorted(task.files, key=lambda name: (name == AMF_CONF) != is_amf_first)
 
     def _load(
-        self, replaced: Mapping[str, str | None], strict: Sequence[str] = ()
+        self, replaced: Mapping[str, str | None], strict: Sequence[str] = (), *, searches: bool = False
     ) -> tuple[Loaded, Effective | None]:
         loaded, machine = load(self._active.path, replaced=replaced), this_machine(interface_addresses())
         if file_paths(self._active.path)[AMF_CONF] in strict:
             machine = searching_files(machine)
+        elif searches:
+            machine = searching_prerequisites(machine)
         resolve, known = machine.resolve_peer or machine.resolve, known_addresses(self._active.config)
 
         def resolve_or_keep(name: str) -> list[IPAddress]:
@@ -212,7 +215,8 @@ class Reloader:
         warnings = [warning.finding() for warning in loaded.warnings]
         warnings += [change.finding() for change in found if change.effect.is_warning]
         at_once = tuple(change.finding() for change in found if not change.effect.is_warning)
-        new = Reconfiguration(config.totem, options, keys, world, {}, tuple(warnings), at_once)
+        acceptable: dict[Finding | str, str] = {one.finding(): one.key for one in loaded.warnings if one.key}
+        new = Reconfiguration(config.totem, options, keys, world, {}, tuple(warnings), at_once, acceptable)
         return ConfigResult((), replace(new, compared=compared_settings(loaded, config, new)))
 
     def _changes(self, before: Loaded, after: Loaded) -> list[Change]:

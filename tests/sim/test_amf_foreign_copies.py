@@ -57,6 +57,15 @@ def shut_down(cluster, name):
     cluster.pass_time(1)
 
 
+@pytest.mark.parametrize("device", ["/dev/sdb", "/dev/disk/by-id/wwn-1"])
+def test_name_that_the_kernel_assigns_is_given_as_a_possible_cause(device):
+    cluster = started(DB.replace("/dev/sdb", device))
+    kernel(cluster).mounts.mount(device, "/mnt")
+    cluster.pass_time(NOTICE)
+    assert_reported(cluster)
+    assert (f"If {device} is another disk there" in health(cluster).reason) == (device == "/dev/sdb")
+
+
 # A starting daemon and an added step.
 
 

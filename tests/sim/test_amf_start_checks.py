@@ -5,7 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from aisexec.config.types.prerequisites import VALIDATE, Need
+from aisexec.config.types.prerequisites import VALIDATE, Need, key_of, prerequisites
+from aisexec.services.base.accepted import STATE_FILE
+from aisexec.services.configuration.distribution import engine as distribution
 from aisexec.services.configuration.distribution.engine import Distribution
 from aisexec.services.configuration.distribution.messages import Change, File, Result
 from aisexec.services.failover.amf.admin.restart_plan import restart_plan
@@ -98,6 +100,22 @@ class Checked(Failover):
         node.carry_out()
         assert self.wait(lambda: answers, 20)
         assert answers[0].result is Result.APPLIED
+        return {report.node: report.warnings for report in answers[0].nodes}
+
+    def warn_of(self, name, need):
+        """Let a node's check of the files find each prerequisite of this kind unmet."""
+        node = self.node(name)
+        carry_out = node.config_files.carry_out
+
+        def with_warnings(*arguments):
+            result, options = carry_out(*arguments)
+            new = result.reconfiguration
+            wanted = (one for some in prerequisites(new.options.amf, node.nodeid).values() for one in some)
+            keys = {str(one.words): key_of(one) for one in wanted if one.need is need}
+            new = replace(new, warnings=tuple(keys), acceptable=keys)
+            return result._replace(reconfiguration=new), options
+
+        node.config_files.carry_out = with_warnings
 
     def finds(self):
         return self.wait(lambda: self.engine().table.findings, 3 * ROUND)
@@ -235,6 +253,7 @@ def test_agent_is_not_validated_where_it_runs_or_in_maintenance(monkeypatch):
 def test_accepted_finding_stays_accepted_but_a_new_one_is_shown(monkeypatch):
     cluster = Checked(monkeypatch, WEB, beta=fails)
     assert cluster.finds()
+    cluster.warn_of("beta", Need.PROGRAM)
     cluster.apply(WEB, allows_missing=True)
     assert cluster.recovers()
     cluster.restart("beta")
@@ -242,3 +261,53 @@ def test_accepted_finding_stays_accepted_but_a_new_one_is_shown(monkeypatch):
     cluster.apply(WEB + COPIES)
     assert cluster.finds()
     assert cluster.web.state is Health.HEALTHY
+
+
+def test_finding_that_the_apply_has_not_shown_for_its_node_stays(monkeypatch):
+    cluster = Checked(monkeypatch, WEB, beta=fails)
+    cluster.warn_of("alpha", Need.PROGRAM)
+    cluster.apply(WEB, allows_missing=True)
+    assert cluster.finds()
+    assert not cluster.recovers()
+
+
+def test_finding_beyond_the_limit_of_a_report_needs_a_further_apply(monkeypatch):
+    monkeypatch.setattr(distribution, "REPORT_LINES_MAX", 1)
+    cluster = Checked(monkeypatch, WEB + COPIES, beta=fails)
+    assert cluster.finds()
+    cluster.warn_of("beta", Need.PROGRAM)
+    cluster.apply(WEB + COPIES, allows_missing=True)
+    assert not cluster.recovers()
+    cluster.apply(WEB + COPIES, allows_missing=True)
+    assert cluster.recovers()
+
+
+def test_disk_in_fstab_is_never_accepted(monkeypatch):
+    def finds_line(process):
+        is_line = json.loads(process.input)[0][0] == Need.NO_FSTAB_LINE
+        process.exit(0, json.dumps([["fstab mounts its disk", "add noauto"] if is_line else 0]))
+
+    text = WEB.replace(" run", " mount = /dev/sdb /srv\n run")
+    cluster = Checked(monkeypatch, text, keys=FENCE, beta=finds_line)
+    assert cluster.finds()
+    cluster.warn_of("beta", Need.NO_FSTAB_LINE)
+    assert any(cluster.apply(text, allows_missing=True).values())
+    assert not cluster.recovers()
+    assert "fstab mounts its disk" in cluster.web.reason
+
+
+def test_failed_validation_is_shown_by_the_apply_that_accepts_it(monkeypatch):
+    cluster = Checked(monkeypatch, AGENT, beta=agent_fails)
+    assert cluster.finds()
+    ((warning,),) = filter(None, cluster.apply(AGENT, allows_missing=True).values())
+    assert "Dummy validate-all: not installed: no binary" in warning
+    assert cluster.recovers()
+
+
+def test_key_that_release_1_9_0_has_stored_stays_accepted(monkeypatch):
+    cluster = Checked(monkeypatch, WEB, beta=fails)
+    assert cluster.finds()
+    cluster.node("beta").machine.store(STATE_FILE, b"ac0d91d8\nall:17\n\xff\n")
+    assert cluster.recovers()
+    cluster.apply(WEB, allows_missing=True)
+    assert cluster.node("beta").machine.load(STATE_FILE) == b"ac0d91d8\n"

@@ -135,7 +135,7 @@ def submit(files: Files, proposal: Proposal, *, is_check: bool) -> Outcome:
     lines += proposal.lines({report.node: report.errors for report in outcome.nodes})
     errors = (error for report in outcome.nodes for error in report.errors)
     if proposal.sources and any(isinstance(error, Finding) and error.is_missing for error in errors):
-        lines.append("If it appears only when the service runs, as on a shared disk, add --allow-missing.")
+        lines.append("If it appears only when the service runs, add --allow-missing.")
     status = output.FAILED if outcome.result is Result.REFUSED else output.TEMPORARY
     raise CommandError("\n".join(lines), status, proposal.document(outcome))
 
@@ -214,14 +214,27 @@ def confirm_and_apply(
     files: Files, proposal: Proposal, question: str, on_confirmed: Callable[[], None] = lambda: None
 ) -> tuple[dict[str, Any], str]:
     """Check a proposal, show it, ask and apply it. Return the result as JSON and as text."""
-    output.note("\n\n".join(proposal.effects(checked(files, proposal))) + "\n")
+    preview = checked(files, proposal)
+    output.note("\n\n".join(proposal.effects(preview)) + "\n")
     output.confirm(question)
     on_confirmed()
     outcome = submit(files, proposal, is_check=False)
+    _warn_of_late_findings(proposal, preview, outcome)
     text = f"Applied {' and '.join(proposal.texts)} on {', '.join(report.node for report in outcome.nodes)}."
     if outcome.absent:
         text += f" Nodes that are down get the change when they return: {', '.join(outcome.absent)}."
     return proposal.document(outcome), text
+
+
+def _warn_of_late_findings(proposal: Proposal, preview: Outcome, outcome: Outcome) -> None:
+    """Print what the nodes have found since the preview, because --allow-missing has accepted that, too."""
+    shown = {(report.node, warning) for report in preview.nodes for warning in report.warnings}
+    late = {
+        report.node: tuple(warning for warning in report.warnings if (report.node, warning) not in shown)
+        for report in outcome.nodes
+    }
+    for line in proposal.lines(late):
+        output.warn(line)
 
 
 def with_fence_test(proposal: Proposal, document: dict[str, Any], text: str) -> tuple[dict[str, Any], str]:

@@ -50,6 +50,8 @@ class Builder:
         self.instances: list[Instance] = []
         self.relations: list[tuple[Item, str]] = []
         """The `with` and `after` lines, each paired with the name of its service."""
+        self.local_lines: dict[str, dict[str, Item]] = {}
+        """The lines of each step of a `service` block on this node, by component name and `Origin.key`."""
         self.node_checks: dict[str, NodeCheck] = {}
         self.alerts: tuple[Alert, ...] = ()
         self._names: dict[str, Where] = {}

@@ -120,7 +120,7 @@ def build_cluster(
         problems.warning(root.where, "alerts are sent only if the file defines a service", "add one")
     cluster = NOTHING if problems.errors else builder.cluster(**rest)
     _warn_of_disk_conflicts(root, cluster, problems)
-    check_prerequisites(root, cluster, builder)
+    check_prerequisites(cluster, builder)
     _warn_of_size(root, cluster, problems)
     return cluster
 

@@ -16,20 +16,14 @@ from aisexec.config.amf.failures import FAILURE_KEYS, with_failure_options
 from aisexec.config.amf.foreign_keys import refuse
 from aisexec.config.amf.grammar import Block, Item
 from aisexec.config.amf.hooks import HOOK_KEYS, hooks_of
-from aisexec.config.amf.local_checks import (
-    check_addresses,
-    check_command,
-    check_fstab,
-    check_node_list,
-    check_on_this_node,
-)
+from aisexec.config.amf.local_checks import check_addresses, check_command, check_node_list, check_step
 from aisexec.config.amf.node_checks import node_checks_of, with_role_checks
 from aisexec.config.amf.placement import PLACEMENT_KEYS, SEPARATIONS, flag, with_placement
 from aisexec.config.amf.standby import arranged, replicas
 from aisexec.config.amf.steps import OPTION_KEYS, PROGRAMS, STEP_OPTIONS, Step, steps_of
 from aisexec.config.problems import Where
 from aisexec.config.types.cluster import ALL, Component, Group, Instance, Kind, Node, Part, Redundancy, Unit
-from aisexec.config.types.disks import device_of, may_be_disk
+from aisexec.config.types.disks import may_be_disk
 
 SERVICE_KEYS: Final = (
     "nodes", "copies", "cleanup", "with", "after", "node_checks", "address_probe", "unfenced_takeover",
@@ -57,7 +51,7 @@ def add_service(block: Block, builder: Builder) -> None:
     steps = _components(block, written, nodes, builder, is_here=is_here)
     if not steps or not nodes:
         return
-    lines = [(step.item, made[0]) for step, made in zip(written, steps, strict=True)]
+    lines = [(step, part.kind) for step, made in zip(written, steps, strict=True) for part in made]
     if "cleanup" in items:
         last = cleanup(items["cleanup"], builder)
         steps = [[last], *steps]
@@ -93,22 +87,22 @@ def add_service(block: Block, builder: Builder) -> None:
     group = replace(group, node_checks=node_checks_of(items.get("node_checks"), builder))
     group = with_role_checks(group, items, builder, has_replicas=any(step.standby for step in components))
     group = replace(group, hooks=hooks_of(items, builder, is_here=is_here))
-    if is_here:
-        _check_fstab(lines, components, builder, can_move=group.is_single_copy and len(nodes) > 1)
     for key in ("with", "after", "restart_with", *SEPARATIONS):
         if key in items:
             builder.relations.append((items[key], name))
     units = [_unit(node, f"safSu={node.name},{group.name}", components) for node in nodes]
+    for unit in (unit for unit in units if unit.nodeid == builder.here):
+        _note_lines(lines, unit, builder)
     builder.add(group, _with_takeover(units, group, items.get("unfenced_takeover"), builder), instances)
 
 
-def _check_fstab(
-    lines: list[tuple[Item, Component]], components: list[Component], builder: Builder, *, can_move: bool
-) -> None:
-    """Check each step's line against fstab. Only the final `components` show which disks a replica owns."""
-    disks = {device_of(component) for component in components if may_be_disk(component)}
-    for item, component in lines:
-        check_fstab(item, component, builder, moves=can_move and device_of(component) in disks)
+def _note_lines(written: list[tuple[Step, Kind]], unit: Unit, builder: Builder) -> None:
+    """Record the lines of each component of the local unit. Components of one kind keep their order."""
+    for kind in {kind for _, kind in written}:
+        steps = (step for step, other in written if other is kind)
+        components = (component for component in unit.components if component.kind is kind)
+        for step, component in zip(steps, components, strict=True):
+            builder.local_lines[component.name] = {**step.lines, step.item.key: step.item, "": step.item}
 
 
 def _with_takeover(units: list[Unit], group: Group, item: Item | None, builder: Builder) -> list[Unit]:
@@ -221,8 +215,7 @@ def _components(
     for step, made in zip(steps, found, strict=True):
         check_node_list(step.item, made[0], nodes, builder)
     for place, step in enumerate(steps) if is_here else ():
-        follows_agent = any(made[0].kind is Kind.AGENT for made in found[:place])
-        check_on_this_node(step, found[place][0], builder, follows_agent=follows_agent)
+        check_step(step.item, found[place][0], builder)
         # A program that starts earlier, such as a VPN, may create the network device.
         if step.item.key == "address" and not any(
             component.item.key in PROGRAMS for component in steps[:place]

@@ -7,6 +7,7 @@ systemd mount unit mounts, so such a unit counts as a disk unless it is known to
 from __future__ import annotations
 
 import posixpath
+import re
 from collections.abc import Set
 from typing import Final, NamedTuple
 
@@ -115,6 +116,12 @@ def device_path(device: str) -> str:
         if device.startswith(tag):
             return f"/dev/disk/by-{directory}/" + device.removeprefix(tag).strip(" \"'")
     return posixpath.normpath(device) if device.startswith("/") else device
+
+
+def is_kernel_name(device: str) -> bool:
+    """Return True for a name that the kernel assigns in the order in which it finds the disks."""
+    pattern = r"/dev/([sv]d[a-z]+\d*|(nvme\d+n|mmcblk|dm-)\d+(p\d+)?)"
+    return re.fullmatch(pattern, device_path(device)) is not None
 
 
 def has_exclusive_disk(cluster: Cluster, group: Group, harmless: Set[str] = frozenset()) -> bool:

@@ -8,7 +8,7 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import NOTHING, Cluster
-from aisexec.config.types.findings import Findings
+from aisexec.config.types.findings import Finding, Findings
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import Value
 from aisexec.totem.settings import Settings
@@ -128,6 +128,8 @@ class Reconfiguration:
     """The warnings about the files, and the changed keys that need a restart or have no effect."""
     changes: Findings = ()
     """The changed keys of corosync.conf that take effect at once."""
+    acceptable: Mapping[Finding | str, str] = field(default_factory=dict)
+    """The warnings that `--allow-missing` accepts for the start checks, each with its key."""
 
 
 @dataclass(frozen=True, slots=True)

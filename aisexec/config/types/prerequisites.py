@@ -1,20 +1,25 @@
 """Derives from the definitions what must be true of a node before a service can start there.
 
-Whatever an earlier step or another service may provide is left out, because a standby rightly lacks it.
+`config check` and the start checks share this list. It says what an earlier step or another service may
+provide, because a standby rightly lacks that.
 """
 
 from __future__ import annotations
 
 import posixpath
 import re
+import zlib
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from enum import StrEnum
+from itertools import chain
 from typing import Final, NamedTuple
 
-from aisexec.config.types.cluster import Cluster, Component, Kind, Unit, is_service_block
+from aisexec.config.types.cluster import SHIPPED_SCRIPTS, Cluster, Component, Kind, Unit, is_service_block
 from aisexec.config.types.disks import may_be_disk, mount_unit_of, pool_of, source_of
 
 VALIDATE: Final = "validate-all"
+_SYMLINK_AGENT: Final = "/heartbeat/symlink"
 _REJECTIONS: Final = (4, 5, 6)
 """The OCF exit statuses for "insufficient permissions", "not installed" and "not configured".
 
@@ -32,7 +37,7 @@ class Need(StrEnum):
     MOUNT_POINT = "mount point"
     UNIT = "unit"
     USABLE_UNIT = "usable unit"
-    """The systemd unit is not masked, and its program exists."""
+    """systemd can load the unit, and what its definition names exists."""
     VALID_AGENT = "valid agent"
     DISABLED_UNIT = "disabled unit"
     NO_OWN_UNIT = "no own unit"
@@ -50,9 +55,15 @@ class Prerequisite(NamedTuple):
     words: Sequence[str]
     """What is needed: a name or a path, a command, or the fields of a mount."""
     disks: Sequence[str] = ()
-    """The directories whose content appears only after an earlier step."""
+    """The mount points and links whose content appears only after an earlier step."""
     follows_program: bool = False
     """True if an earlier step may create or mount any path outside the system's directories."""
+    possible: Sequence[str] = ()
+    """The further paths that an earlier step may create."""
+    is_guess: bool = False
+    """True if the service may work without it, so that the start checks leave it out."""
+    accepted: Sequence[str] = ()
+    """In a request to the inspector, the keys of the findings that it is to pass over."""
 
 
 class Unmet(NamedTuple):
@@ -60,43 +71,82 @@ class Unmet(NamedTuple):
 
     problem: str
     remedy: str
+    refuses: bool = False
+    """True if `config check` refuses the file. Otherwise it warns."""
+    is_guess: bool = False
+    """True without evidence that the start would fail or a second copy run. Only `config check` shows it."""
+
+
+class Origin(NamedTuple):
+    """The line of amf.conf that has a prerequisite."""
+
+    step: Component
+    key: str = ""
+    """The line's key, or "" for the line that defines the step."""
+
+
+Listed = Iterator[tuple[Origin, Prerequisite]]
 
 
 class _Earlier(NamedTuple):
     """What the steps before a given one may provide."""
 
-    disks: frozenset[str] = frozenset()
+    provided: frozenset[str] = frozenset()
+    possible: frozenset[str] = frozenset()
     has_step: bool = False
     has_agent: bool = False
     has_program: bool = False
 
     def joined(self, other: _Earlier) -> _Earlier:
         return _Earlier(
-            self.disks | other.disks,
+            self.provided | other.provided,
+            self.possible | other.possible,
             self.has_step or other.has_step,
             self.has_agent or other.has_agent,
             self.has_program or other.has_program,
         )
 
     def path(self, need: Need, name: str) -> Prerequisite:
-        return Prerequisite(need, (name,), tuple(sorted(self.disks)), self.has_program)
+        provided, possible = tuple(sorted(self.provided)), tuple(sorted(self.possible))
+        return Prerequisite(need, (name,), provided, self.has_program, possible)
 
 
 _PROGRAM: Final = _Earlier(has_step=True, has_program=True)
 
 
-def prerequisites(cluster: Cluster, nodeid: int) -> dict[int, list[Prerequisite]]:
-    """Return the prerequisites of each `service` block on a node, by the number of its unit."""
+def list_prerequisites(cluster: Cluster, nodeid: int) -> Iterator[tuple[Unit, Listed]]:
+    """Yield each unit of a node with its prerequisites."""
     provided = _provided_by_others(cluster)
-    found = {}
     for unit in cluster.units:
-        group = cluster.groups[unit.group]
-        if unit.nodeid != nodeid or not group.enabled:
-            continue
-        if is_service_block(group, unit) or unit.is_aware_service:
+        if unit.nodeid == nodeid:
+            group = cluster.groups[unit.group]
             moves = group.is_single_copy and len(group.units) > 1
-            found[unit.number] = [*_for_start(unit, provided[unit.group]), *_for_boot(unit, moves=moves)]
+            yield unit, chain(_for_start(unit, provided[unit.group]), _for_boot(unit, moves=moves))
+
+
+def prerequisites(cluster: Cluster, nodeid: int) -> dict[int, list[Prerequisite]]:
+    """Return what the start checks ask for each enabled `service` block, by the number of its unit."""
+    found = {}
+    for unit, listed in list_prerequisites(cluster, nodeid):
+        group = cluster.groups[unit.group]
+        if group.enabled and (is_service_block(group, unit) or unit.is_aware_service):
+            found[unit.number] = [wanted for _, wanted in listed if not wanted.is_guess]
     return found
+
+
+def key_of(wanted: Prerequisite) -> str:
+    """Return the stored key of a prerequisite. It is a hash, because a command can be secret."""
+    return _hash([wanted.need.value, *wanted.words])
+
+
+def key_of_finding(wanted: Prerequisite, unmet: Unmet) -> str:
+    """Return the key that accepts a finding. A unit can have several, which are accepted one by one."""
+    detail = f":{_hash([unmet.problem])}" if wanted.need is Need.USABLE_UNIT else ""
+    return key_of(wanted) + detail
+
+
+def _hash(words: list[str]) -> str:
+    return f"{zlib.crc32(ascii(words).encode()):08x}"
 
 
 def _provided_by_others(cluster: Cluster) -> list[_Earlier]:
@@ -130,55 +180,69 @@ def _provided_by(step: Component) -> _Earlier:
     is_agent = step.kind is Kind.AGENT
     if not (directory or is_agent):
         return _PROGRAM
-    disks = frozenset([posixpath.normpath(directory or "/run")])  # agents create their runtime directories
-    return _Earlier(disks, True, is_agent, has_program=bool(step.prepare or pool_of(step)))
+    if is_agent and step.instantiate[0].endswith(_SYMLINK_AGENT):
+        directory = dict(step.env).get("OCF_RESKEY_link", "")
+    # An agent may create its runtime directory, and any path that a parameter names.
+    possible = [] if source_of(step).directory or not is_agent else ["/run", *dict(step.env).values()]
+    if pool := pool_of(step):
+        directory = f"/{pool}"  # its default mount point
+    return _Earlier(_paths([directory]), _paths(possible), True, is_agent, bool(step.prepare or pool))
 
 
-def _for_start(unit: Unit, earlier: _Earlier) -> Iterator[Prerequisite]:
+def _paths(words: Sequence[str]) -> frozenset[str]:
+    return frozenset(posixpath.normpath(word) for word in words if word.startswith("/"))
+
+
+def _for_start(unit: Unit, earlier: _Earlier) -> Listed:
     for step in unit.components:
-        yield from _program(step, step.prepare, earlier)
         if step.prepare:
+            if not (step.kind is Kind.AGENT and step.prepare[0] in SHIPPED_SCRIPTS):
+                yield from _program(Origin(step, "prepare"), step.prepare, earlier)
             earlier = earlier.joined(_PROGRAM)
         yield from _for_step(step, earlier)
         earlier = earlier.joined(_provided_by(step))
         if step.check is not None and step.check.key == "check":
-            yield from _program(step, step.check.argv, earlier)
+            yield from _program(Origin(step, "check"), step.check.argv, earlier)
 
 
-def _for_step(step: Component, earlier: _Earlier) -> Iterator[Prerequisite]:
+def _for_step(step: Component, earlier: _Earlier) -> Listed:
+    own = Origin(step)
     if step.systemd_unit:
-        yield Prerequisite(Need.UNIT, (step.systemd_unit,))
-        yield earlier.path(Need.USABLE_UNIT, step.systemd_unit)
-    else:
-        yield from _program(step, ("dlm_controld",) if step.is_dlm else step.instantiate, earlier)
+        yield Origin(step, "unit"), Prerequisite(Need.UNIT, (step.systemd_unit,))
+        yield Origin(step, "unit"), earlier.path(Need.USABLE_UNIT, step.systemd_unit)
+    if step.kind is Kind.PROGRAM or not step.systemd_unit:
+        yield from _program(own, ("dlm_controld",) if step.is_dlm else step.instantiate, earlier)
     if step.user:
-        yield Prerequisite(Need.USER, (step.user,))
+        yield Origin(step, "user"), Prerequisite(Need.USER, (step.user,))
     if step.directory != "/":
-        yield earlier.path(Need.DIRECTORY, step.directory)
+        yield Origin(step, "directory"), earlier.path(Need.DIRECTORY, step.directory)
     source = source_of(step)
     if source.device.startswith("/dev/") and not (earlier.has_agent or earlier.has_program):
-        yield Prerequisite(Need.DEVICE, (source.device,))
+        yield own, Prerequisite(Need.DEVICE, (source.device,))
     if step.kind is Kind.MOUNT and "x-mount.mkdir" not in source.options.lower():
-        yield earlier.path(Need.MOUNT_POINT, source.directory)
+        yield own, earlier.path(Need.MOUNT_POINT, source.directory)
     # A replica already runs on a standby, and its validation can change its score or its settings.
     if step.kind is Kind.AGENT and not (earlier.has_step or step.is_dlm or step.promotes):
-        yield Prerequisite(Need.VALID_AGENT, (step.name,))
+        yield own, Prerequisite(Need.VALID_AGENT, (step.name,))
 
 
-def _program(step: Component, command: Sequence[str], earlier: _Earlier) -> Iterator[Prerequisite]:
-    if command and (command[0].startswith("/") or "PATH" not in dict(step.env)):
-        yield earlier.path(Need.PROGRAM, command[0])
+def _program(origin: Origin, command: Sequence[str], earlier: _Earlier) -> Listed:
+    if command:
+        has_own_path = not command[0].startswith("/") and "PATH" in dict(origin.step.env)
+        yield origin, earlier.path(Need.PROGRAM, command[0])._replace(is_guess=has_own_path)
 
 
-def _for_boot(unit: Unit, *, moves: bool) -> Iterator[Prerequisite]:
+def _for_boot(unit: Unit, *, moves: bool) -> Listed:
     for step in unit.components:
         if step.systemd_unit:
-            yield Prerequisite(Need.DISABLED_UNIT, (step.systemd_unit,))
+            yield Origin(step, "unit"), Prerequisite(Need.DISABLED_UNIT, (step.systemd_unit,))
         elif step.kind is Kind.PROGRAM:
-            # Only an installed program has a unit, so the check need not look at the service's disks.
-            yield Prerequisite(Need.NO_OWN_UNIT, step.instantiate, follows_program=True)
-        if moves and may_be_disk(step):
-            yield Prerequisite(Need.NO_FSTAB_LINE, (mount_unit_of(step), *source_of(step)))
+            # Only an installed program has a unit, so a start check need not look at the service's disks.
+            yield Origin(step), Prerequisite(Need.NO_OWN_UNIT, step.instantiate, follows_program=True)
+        mount = (mount_unit_of(replace(step, standby=False) if step.standby else step), *source_of(step))
+        if any(mount):
+            is_harmful = moves and may_be_disk(step)
+            yield Origin(step), Prerequisite(Need.NO_FSTAB_LINE, mount, is_guess=not is_harmful)
 
 
 def first_agent(steps: Sequence[Component]) -> Component | None:

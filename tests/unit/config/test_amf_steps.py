@@ -244,7 +244,7 @@ def test_missing_user_directory_and_program_give_warnings(tmp_path: Path) -> Non
     assert [one for one in message if one] == [
         "3: warning: user: there is no user no-such on this node;"
         " create it, with the same id on all nodes",
-        "4: warning: directory: /no/such: No such file or directory; create it",
+        "4: warning: directory: there is no directory /no/such on this node; create it",
         "5: warning: check: there is no program no-such-check on this node; install it",
     ]
 

@@ -1,19 +1,22 @@
-"""The start checks find what a node lacks, and skip what an earlier step provides."""
+"""`config check` and the start checks find what a node lacks, and skip what an earlier step provides."""
 
 import json
 import os
 import subprocess
+from dataclasses import replace
 
 import pytest
 
 from aisexec.config.amf.grammar import parse
 from aisexec.config.amf.load import build_cluster
-from aisexec.config.inspection import Inspection, answer
-from aisexec.config.machine import Machine, validate_resource
+from aisexec.config.fstab import Fstab
+from aisexec.config.inspection import Inspection, answer, with_units
+from aisexec.config.machine import this_machine, validate_resource
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
 from aisexec.config.types.cluster import Component, Kind
-from aisexec.config.types.prerequisites import Need, Prerequisite, prerequisites
+from aisexec.config.types.prerequisites import Need, Prerequisite, Unmet, key_of, prerequisites
+from aisexec.config.unit_inspection import UnitInspection
 from aisexec.host.machine import LocalMachine
 from aisexec_guard.protocol import OUTPUT_MAX
 from tests.harness.failover import described
@@ -32,11 +35,12 @@ UNITS = {
 }
 DISK = "mount = /dev/null TOP/disk"
 AGENT = "agent = ocf:none:Volume"
+SYMLINK = "agent = ocf:heartbeat:symlink target=/srv/app"
 NO_AGENT = "there is no program /usr/lib/ocf/resource.d/none/Volume"
 
 
 @pytest.fixture
-def inspection(tmp_path):
+def node(tmp_path):
     wants = tmp_path / "system/multi-user.target.wants"
     wants.mkdir(parents=True)
     for name, text in UNITS.items():
@@ -46,7 +50,28 @@ def inspection(tmp_path):
     (tmp_path / "disk").mkdir()
     (tmp_path / "link").symlink_to("disk/run")
     (tmp_path / "fstab").write_text("/dev/zero /a ext4 defaults\n/dev/full /b ext4 noauto\n")
-    return Inspection([str(wants.parent)], str(tmp_path / "fstab"))
+    (wants.parent / "mnt.mount").write_text("[Mount]\nWhat=/dev/sdb1\n")
+    real = this_machine(())
+    machine = replace(
+        real,
+        is_searched=True,
+        fstab=Fstab(str(tmp_path / "fstab")),
+        command_problem=lambda program: "" if "/heartbeat/" in program else real.command_problem(program),
+    )
+    return with_units(machine, UnitInspection([str(wants.parent)]))
+
+
+@pytest.fixture
+def inspection(node):
+    return Inspection(node, is_periodic=True)
+
+
+def config_check(node, steps):
+    problems = Problems()
+    nodes = [Node(1, "192.0.2.1", "alpha"), Node(2, "192.0.2.2", "beta")]
+    build_cluster(parse(services(steps).encode(), "amf.conf", problems), nodes, problems, node, 1)
+    assert not problems.errors
+    return problems.found
 
 
 def services(steps):
@@ -80,6 +105,7 @@ def wanted_for(steps):
         ("unit = good; run = /opt/gone", ""),
         ("unit = good; run = /usr/bin/gone", "there is no program /usr/bin/gone"),
         ("mount = /dev/gone TOP/disk", "there is no device /dev/gone"),
+        ("mount = /dev/disk/by-id/typo TOP/disk", "there is no device /dev/disk/by-id/typo"),
         ("mount = /dev/null /gone", "there is no mount point /gone"),
         ("mount = /dev/null /gone ext4 X-mount.mkdir", ""),
         ("mount = /dev/zero TOP/disk", "line 1 of /etc/fstab mounts its disk"),
@@ -93,10 +119,18 @@ def wanted_for(steps):
         (f"{DISK}; run = TOP/disk2/run", "there is no program TOP/disk2/run"),
         (f"run = TOP/disk/run; {DISK}; run = sh", "there is no program TOP/disk/run"),
         (f"after = s1; unit = shared | after = s2; address = 192.0.2.9/24 | {DISK}", ""),
+        (f"{SYMLINK} link=TOP/disk; unit = shared", ""),
+        (f"{SYMLINK} link=/usr/bin/gone; unit = gone", ""),
+        (f"{SYMLINK} link=/opt/other; unit = shared", "there is no program TOP/disk/run for shared.service"),
+        ("agent = ocf:heartbeat:Any bin=/usr/bin; run = /usr/bin/gone", "there is no program /usr/bin/gone"),
+        ("agent = ocf:heartbeat:Any into=TOP/disk; unit = shared", ""),
     ],
 )
-def test_findings(inspection, tmp_path, steps, expected):
-    found = filter(None, map(inspection.unmet, wanted_for(steps.replace("TOP", str(tmp_path)))))
+def test_findings(node, inspection, tmp_path, steps, expected):
+    steps = steps.replace("TOP", str(tmp_path))
+    found = [unmet for wanted in wanted_for(steps) for unmet in inspection.unmet(wanted)]
+    shown = {problem.key.partition(":")[0] for problem in config_check(node, steps)}
+    assert shown >= {key_of(wanted) for wanted in wanted_for(steps) if inspection.unmet(wanted)}
     problems = ", ".join(unmet.problem.removesuffix(" on this node") for unmet in found)
     assert problems == expected.replace("TOP", str(tmp_path))
 
@@ -111,14 +145,73 @@ def test_agent_of_a_replica_is_not_validated():
     assert Need.VALID_AGENT not in [wanted.need for wanted in wanted_for(f"{AGENT}; standby = all")]
 
 
-def test_config_check_only_warns(inspection):
-    text = services(f"unit = masked | unit = gone | mount = /dev/null /gone | {AGENT}")
-    problems = Problems()
-    machine = Machine(unmet=inspection.unmet, validate_resource=lambda step: "no binary")
-    nodes = [Node(1, "192.0.2.1", "alpha")]
-    build_cluster(parse(text.encode(), "amf.conf", problems), nodes, problems, machine, 1)
-    assert [found.what.partition(":")[0] for found in problems.found] == [f"service s{n}" for n in range(4)]
-    assert all(found.warning and not found.is_objection for found in problems.found)
+@pytest.mark.parametrize(
+    "steps",
+    [
+        f"{DISK}; run = TOP/disk/run; check = TOP/disk/check; prepare = TOP/disk/prepare",
+        f"{DISK}; run = TOP/link",
+        f"{DISK}; run = sh; directory = TOP/disk/work",
+        f"after = s1; run = TOP/disk/run | {DISK}",
+        "agent = ocf:heartbeat:Filesystem device=UUID=1 directory=/gone; run = /gone/run",
+        "agent = ocf:heartbeat:ZFS pool=tank; run = /tank/run",
+        f"{SYMLINK} link=TOP/disk; unit = shared; run = TOP/disk/run",
+        "mount = /dev/mapper/sdb TOP/disk",
+    ],
+)
+def test_config_check_is_silent_about_what_an_earlier_step_provides(node, tmp_path, steps):
+    assert config_check(node, steps.replace("TOP", str(tmp_path))) == []
+
+
+@pytest.mark.parametrize(
+    ("steps", "line"),
+    [
+        ("unit = good; run = /opt/gone", 3),
+        ("run = sh; check = /opt/gone", 3),
+        ("run = /opt/gone; prepare = true", 2),
+        ("run = gone; environment = PATH=/opt", 2),
+        ("run = /gone; enabled = no", 2),
+        ("agent = ocf:heartbeat:Any file=/opt/gone; run = /opt/gone", 3),
+    ],
+)
+def test_missing_program_is_refused_even_where_it_degrades_nothing(node, inspection, steps, line):
+    assert [(found.where.line, found.is_objection) for found in config_check(node, steps)] == [(line, True)]
+    assert not any(map(inspection.unmet, wanted_for(steps)))
+
+
+@pytest.mark.parametrize(
+    "step",
+    [
+        "mount = /dev/sdb /tmp",
+        "mount = /dev/nvme0n1p2 /tmp",
+        "agent = ocf:heartbeat:Filesystem device=/dev/vdc1 directory=/tmp",
+        "unit = mnt.mount",
+    ],
+)
+def test_name_that_the_kernel_assigns_gets_only_a_warning(node, step):
+    node = replace(node, device_problem=lambda device: "")
+    (found,) = config_check(node, step)
+    assert "/dev/disk/by-id, or by UUID=" in found.write
+    assert not found.is_objection
+    assert not any(json.loads(answer(json.dumps(wanted_for(step)), node)))
+
+
+def test_accepted_finding_of_a_unit_hides_no_other(node):
+    findings = [Unmet("no file", "create it")]
+    node = replace(node, unit_findings=lambda *_: findings)
+    (shown,) = config_check(node, "unit = good")
+    request = json.dumps([Prerequisite(Need.USABLE_UNIT, ["good"], accepted=[shown.key])])
+    assert json.loads(answer(request, node)) == [0]
+    findings.append(Unmet("no program", "install it"))
+    assert json.loads(answer(request, node)) == [["no program", "install it"]]
+
+
+def test_config_check_only_warns(node):
+    node = replace(node, validate_resource=lambda step: "no binary")
+    mounts = "mount = /dev/null /gone | mount = /dev/disk/by-id/typo /tmp"
+    others = "agent = ocf:heartbeat:Any | run = sh; directory = /gone"
+    problems = config_check(node, f"unit = masked | unit = gone | {mounts} | {others}")
+    assert sorted(found.where.line for found in problems) == [2, 5, 8, 11, 14, 18]
+    assert all(found.warning and not found.is_objection for found in problems)
 
 
 @pytest.mark.parametrize(("status", "expected"), [(0, ""), (2, ""), (3, ""), (5, "validate-all x")])
@@ -143,8 +236,8 @@ def test_general_error_is_no_finding_even_if_the_action_is_listed(tmp_path, monk
     assert bool(validate_resource(step)) == is_finding
 
 
-def test_answer_fits_into_the_output_that_the_guard_keeps(inspection):
-    text = answer(json.dumps([Prerequisite(Need.PROGRAM, ["/" + "\U0001f600" * 300])] * 9), inspection)
+def test_answer_fits_into_the_output_that_the_guard_keeps(node):
+    text = answer(json.dumps([Prerequisite(Need.PROGRAM, ["/" + "\U0001f600" * 300])] * 9), node)
     assert json.loads(text)
     assert len(text.encode()) < OUTPUT_MAX
 
@@ -167,4 +260,5 @@ def test_inspector_runs_as_the_guard_starts_it():
 def test_unit_from_fstab_is_not_to_be_disabled(inspection, tmp_path, unit, text, remedy):
     (tmp_path / "system" / unit).write_text(f"[Unit]\n{text}\n")
     (tmp_path / "system/multi-user.target.wants" / unit).symlink_to(f"../{unit}")
-    assert inspection.unmet(Prerequisite(Need.DISABLED_UNIT, (unit,))).remedy == remedy
+    (unmet,) = inspection.unmet(Prerequisite(Need.DISABLED_UNIT, (unit,)))
+    assert unmet.remedy.startswith(remedy)

@@ -27,7 +27,7 @@ from aisexec.config.types.options import (
     FileTask,
     Reconfiguration,
 )
-from aisexec.services.base.accepted import key_of_all, load_accepted, store_accepted
+from aisexec.services.base.accepted import accept, load_accepted, needed_keys
 from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Request, Service
@@ -84,6 +84,8 @@ class Proposal:
 
     message: Propose
     checked: Reconfiguration | None = None
+    accepts: tuple[str, ...] | None = None
+    """With `--allow-missing`, the keys of the findings that this node's verdict has shown."""
 
 
 class Distribution(Service):
@@ -303,8 +305,28 @@ class Distribution(Service):
             context.links.expect_key(good.options.crypto)  # the commit may be retransmitted with a new key
         summary = pack_summary(summarise(good)).decode()
         generation = max(self.catalogue.generation(*FILE_NAMES), self._definitions.generation)
-        warnings, changes = self._sendable(good.warnings), self._sendable(good.changes)
+        warnings = good.warnings
+        if self._accepts_findings(proposal.message, good):
+            warnings, proposal.accepts = self._findings_to_accept(good)
+        warnings, changes = self._sendable(warnings), self._sendable(good.changes)
         self._send(Verdict(proposer, serial, (), warnings, changes, summary, generation))
+
+    def _accepts_findings(self, message: Propose, new: Reconfiguration) -> bool:
+        """Return True for an operator's `--allow-missing`. The removal of a node sets that flag by itself."""
+        keeps_nodes = self.context.options.addresses.keys() <= new.options.addresses.keys()
+        return message.allows_missing and AMF_CONF in dict(message.files) and keeps_nodes
+
+    def _findings_to_accept(self, new: Reconfiguration) -> tuple[Findings, tuple[str, ...]]:
+        """Return the warnings for the verdict, and the keys of those that fit into it."""
+        keys, warnings = dict(new.acceptable), list(new.warnings)
+        # A check of the files runs no agent, so the start checks supply the results of validate-all.
+        for text, key in () if self._amf is None else self._amf.failed_validations(new.options.amf):
+            keys[text] = key
+            warnings.append(text)
+        # New findings come first, so that a further apply reaches those that do not fit into this verdict.
+        old = load_accepted(self.context.machine)
+        warnings.sort(key=lambda warning: warning not in keys or keys[warning] in old)
+        return tuple(warnings), tuple(keys[shown] for shown in warnings[:REPORT_LINES_MAX] if shown in keys)
 
     def _sendable(self, findings: Findings) -> Findings:
         """Shorten findings to the limits."""
@@ -338,15 +360,10 @@ class Distribution(Service):
         self.catalogue.adopt([Revision(n, message.generation, text, previous.get(n)) for n, text in files])
         if self._round is not None:
             self._round.on_commit(sender, message)
-        if proposal.message.allows_missing and AMF_CONF in dict(files):
-            self._accept_missing(proposal.checked)
+        if proposal.accepts is not None:
+            needed = needed_keys(proposal.checked.options.amf, self.context.nodeid)
+            accept(self.context.machine, proposal.accepts, needed)
         self._load(proposal.checked)
-
-    def _accept_missing(self, new: Reconfiguration) -> None:
-        """Tell the start checks of `--allow-missing`. The removal of a node sets that flag by itself."""
-        if self.context.options.addresses.keys() <= new.options.addresses.keys():
-            machine = self.context.machine
-            store_accepted(machine, load_accepted(machine) | {key_of_all(new.options.amf.digest)})
 
     def _load(self, new: Reconfiguration) -> None:
         revision = self.catalogue.revisions.get(AMF_CONF)

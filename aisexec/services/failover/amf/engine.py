@@ -484,6 +484,10 @@ class Amf(Service):
         """The metadata of the OCF agents in amf.conf, by path."""
         return self._takeover.stop_times.metadata
 
+    def failed_validations(self, new: Cluster) -> list[tuple[str, str]]:
+        """See `StartChecks.failed_validations`."""
+        return self._start_checks.failed_validations(new)
+
     def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
         with self._handling():
             if new.amf != self.table.cluster:

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
+from aisexec.config.types.disks import is_kernel_name, source_of
 from aisexec.services.failover.amf.cluster.disks import MOUNT_ONCE
 from aisexec.services.failover.amf.health.nodes import end_maintenance
 from aisexec.services.failover.amf.health.progress import are_dependencies_coming
@@ -92,6 +93,9 @@ def foreign_copy(service: ServiceFacts) -> Verdict | None:
         return Verdict(Health.DEGRADED, f"It is stopped. {reason}.", advice, in_transition=worst.is_leaving)
     if worst.is_disk:
         reason += ". A second mount can destroy its files, so new starts wait."
+        devices = (source_of(step).device for unit in service.present for step in unit.components)
+        if device := next(filter(is_kernel_name, devices), ""):
+            reason += f" If {device} is another disk there, name the disk by /dev/disk/by-id or UUID=."
     else:
         reason += ", so clients may reach the wrong node."
     return Verdict(Health.FAILED, reason, advice, in_transition=worst.is_leaving)

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final
 
+from aisexec.config.types.cluster import Cluster
 from aisexec.config.types.prerequisites import (
     BOOT_NEEDS,
     VALIDATE,
@@ -20,9 +21,10 @@ from aisexec.config.types.prerequisites import (
     Unmet,
     fails_validation,
     first_agent,
+    key_of,
     prerequisites,
 )
-from aisexec.services.base.accepted import key_of, key_of_all, load_accepted, store_accepted
+from aisexec.services.base.accepted import load_accepted, prerequisite_of
 from aisexec.services.base.programs import Command, Ran, Stopped, describe_failure
 from aisexec.services.failover.amf.cause_codec import encode_finding
 from aisexec.services.failover.amf.drivers import ocf
@@ -55,9 +57,8 @@ class StartChecks:
         self._of_unit: dict[int, list[Prerequisite]] | None = None
         """The prerequisites of each local unit. A reload leaves their calculation to the next round."""
         self._unmet: dict[Prerequisite, tuple[TroubleCause, Unmet]] = {}
-        self._accepted = load_accepted(self._machine)
-        self._accepts_all = False
-        """True in the first round after a change with `--allow-missing`."""
+        self._accepted: dict[str, list[str]] = {}
+        """The keys that `--allow-missing` has stored, by the key of their prerequisite."""
         self._to_inspect: deque[Prerequisite] = deque()
         self._to_validate: deque[tuple[int, Prerequisite]] = deque()
         self._validated = ""
@@ -86,6 +87,19 @@ class StartChecks:
         elif self._request:
             self._wait(FIRST_DELAY)
 
+    def failed_validations(self, new: Cluster) -> list[tuple[str, str]]:
+        """Return the text and the key of each finding of `validate-all` whose agent is unchanged in `new`."""
+        found = []
+        kept = {step.name: (step.instantiate, step.env) for unit in new.units for step in unit.components}
+        for number, some in self._prerequisites.items():
+            for wanted in (one for one in some if one.need is Need.VALID_AGENT and one in self._unmet):
+                unit, (_, unmet) = self._local.runners[number].unit, self._unmet[wanted]
+                step = first_agent(unit.config.components)
+                if step is not None and kept.get(step.name) == (step.instantiate, step.env):
+                    problem = without_secrets(unit, unmet.problem)
+                    found.append((f"service {unit.group.label}: {problem}; {unmet.remedy}", key_of(wanted)))
+        return found
+
     @property
     def _prerequisites(self) -> dict[int, list[Prerequisite]]:
         if self._of_unit is None:
@@ -97,13 +111,14 @@ class StartChecks:
     def _wait(self, seconds: float) -> None:
         self._to_inspect.clear()
         self._to_validate.clear()
-        self._accepts_all = False
         self._host.dispatcher.cancel(self._request)
         self._request = self._host.dispatcher.call_later(self._begin, seconds)
 
     def _begin(self, timer: object) -> None:
         self._began = self._host.context.now
-        self._accepts_all = key_of_all(self._host.table.cluster.digest) in load_accepted(self._machine)
+        self._accepted = {}
+        for key in sorted(load_accepted(self._machine)):
+            self._accepted.setdefault(prerequisite_of(key), []).append(key)
         units = {wanted: number for number, some in self._prerequisites.items() for wanted in some}
         self._unmet = {wanted: found for wanted, found in self._unmet.items() if wanted in units}
         for wanted, number in units.items():
@@ -123,7 +138,6 @@ class StartChecks:
         while self._to_validate:
             if self._validate(*self._to_validate.popleft()):
                 return
-        self._store_accepted()
         self.finished_rounds += 1
         self._wait(max(FIRST_DELAY, self._began + PERIOD - self._host.context.now))
 
@@ -165,7 +179,8 @@ class StartChecks:
         batch: dict[Prerequisite, str] = {}
         size = 0
         while self._to_inspect:
-            text = json.dumps(self._to_inspect[0], separators=(",", ":"))
+            wanted = self._to_inspect[0]
+            text = json.dumps(wanted._replace(accepted=self._accepted_for(wanted)), separators=(",", ":"))
             if len(text) >= REQUEST_MAX:  # it fits into no request, and stays unchecked
                 self._to_inspect.popleft()
                 continue
@@ -224,23 +239,20 @@ class StartChecks:
     def _record(
         self, wanted: Prerequisite, unmet: Unmet | None, cause: TroubleCause = TroubleCause.MAY_NOT_START
     ) -> None:
-        if unmet is not None and self._accepts_all:
-            self._accepted.add(key_of(wanted))
-        if unmet is None or key_of(wanted) in self._accepted:
+        if unmet is None or key_of(wanted) in self._accepted_for(wanted):
             self._unmet.pop(wanted, None)
         else:
             self._unmet[wanted] = (TroubleCause.STARTS_AT_BOOT if wanted.need in BOOT_NEEDS else cause, unmet)
 
+    def _accepted_for(self, wanted: Prerequisite) -> list[str]:
+        # A disk in fstab is always reported, because the next boot can destroy its files.
+        if not self._accepted or wanted.need is Need.NO_FSTAB_LINE:
+            return []
+        return self._accepted.get(key_of(wanted), [])
+
     def _give_up(self, unchecked: Iterable[Prerequisite], problem: str) -> None:
-        self._accepts_all = False  # the next complete round does that
         for wanted in unchecked:
             self._unmet.setdefault(wanted, (TroubleCause.UNCHECKED, Unmet(problem, _LOOK_FOR_HANG)))
-
-    def _store_accepted(self) -> None:
-        """Store what this round has accepted, and forget what the definitions no longer need."""
-        if self._accepts_all:
-            self._accepted &= {key_of(wanted) for some in self._prerequisites.values() for wanted in some}
-            store_accepted(self._machine, self._accepted)
 
     def _publish(self, numbers: Iterable[int]) -> None:
         for number in numbers:
