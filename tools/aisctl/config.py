@@ -35,8 +35,8 @@ FILE: Final = click.Path(dir_okay=False, allow_dash=True)
 allow_missing_option = click.option(
     "--allow-missing",
     is_flag=True,
-    help="Only warn of a program, unit, user or network device that a node lacks, such as a program on a"
-    " shared disk, of a systemd unit that is enabled, and of a disk that /etc/fstab mounts at boot.",
+    help="Only warn of a program, unit, user or network device that a node lacks, of a systemd unit that is"
+    " enabled, and of a disk that /etc/fstab mounts at boot. The status keeps reporting such a disk.",
 )
 
 
