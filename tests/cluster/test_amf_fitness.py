@@ -145,3 +145,26 @@ def test_directory_for_the_state_of_agents_is_created(pair: Pair) -> None:
     directory = pair.nodes[1].run_dir / "resource-agents"
     assert directory.stat().st_mode & 0o7777 == 0o1755
     assert list(directory.glob("Dummy-*.state"))
+
+
+@pytest.mark.tier("all")
+def test_resident_ping_does_not_count_its_own_node(pair: Pair) -> None:
+    for number, node in pair.nodes.items():
+        node.host.ip("address", "add", f"203.0.113.7{number}/24", "dev", "eth1")
+    pair.configure("""
+        node_check peer {
+            ping = 203.0.113.71 203.0.113.72
+            every = 200ms
+        }
+        service web {
+            run = /bin/sleep 1000
+            node_checks = peer
+        }
+    """)
+    pair.cluster.start()
+    pair.wait(lambda: pair.logged(": active"))
+    pair.network.switch.ip("link", "set", "port2.1", "down")
+    pair.wait(lambda: pair.logged("no answer from 203.0.113.72"))
+    pair.network.switch.ip("link", "set", "port2.1", "up")
+    pair.wait(lambda: pair.logged("web on node1: the node is fit again"))
+    assert not pair.logged("pings its hosts in turn")
