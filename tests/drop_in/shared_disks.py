@@ -18,6 +18,7 @@ Before=corosync.service
 [Service]
 Type=oneshot
 RemainAfterExit=yes
+ExecStart=mkdir -p /dev/disk/by-id
 ExecStart=mknod {device} b {major} {minor}
 ExecStart=mount --make-rshared /
 [Install]

@@ -83,7 +83,7 @@ def test_start_checks_raise_no_false_alarm_for_the_agents(tmp_path: Path, disk: 
     device, directory = disk
     (text,) = (one.text for one in blocks([ROOT / "docs/operating/amf.md"]) if ":pgsql " in one.text)
     text = text.replace("/srv/pg/15", f"{directory}/data").replace("/srv/pg", str(directory))
-    text = text.replace("/dev/sdb", device).replace("192.0.2.11", VIRTUAL)
+    text = text.replace("/dev/disk/by-id/scsi-data", device).replace("192.0.2.11", VIRTUAL)
     text = text.replace(":pgsql ", f":pgsql pgctl={PROGRAMS}/pg_ctl pghost=127.0.0.1 ")
     settings = Settings(totem={"token": 3000}, quorum={"two_node": 1}, extra=Fence(tmp_path).section)
     with Cluster("aa", tmp_path / "cluster", settings) as cluster:

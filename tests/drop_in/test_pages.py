@@ -274,7 +274,7 @@ def test_two_servers(site: Site) -> None:
     init_cluster(pair_of(site), page.command("aisctl init --name"), lambda text: with_fencing(text, agent[1]))
     page.write("service db {", "/etc/corosync/amf.conf", "alpha beta")
     found = site.machines["alpha"].call("aisexec -t")[1]
-    assert "/dev/sdb" in found
+    assert "/dev/disk/by-id/scsi-data" in found
     assert "postgresql@15-main.service" in found
     assert "check = pg_isready" in page.block("service db {"), "a frozen PostgreSQL would be healthy"
     assert "fence_ipmilan" in found

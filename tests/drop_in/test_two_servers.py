@@ -14,7 +14,7 @@ from tests.failover import outlets
 from tests.harness.reader import Page, init_cluster, with_fencing
 
 BOTH = " ".join(PAIR)
-DEVICE = "/dev/sdb"
+DEVICE = "/dev/disk/by-id/scsi-data"
 DIRECTORY = "/var/lib/postgresql"
 
 

@@ -58,7 +58,7 @@ def start_locking(lab):
 
 
 def create_file_system(lab):
-    lab.guests[0].run(replaced(replaced(CREATE, "/dev/sdb", SHARED_DISK), "demo:", "lab:"))
+    lab.guests[0].run(replaced(replaced(CREATE, "/dev/disk/by-id/scsi-data", SHARED_DISK), "demo:", "lab:"))
     apply(lab.guests[0], BOTH)
     lab.each(wait_mounted)
     lab.run("sync")

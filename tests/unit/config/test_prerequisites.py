@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 from dataclasses import replace
 
@@ -15,11 +16,13 @@ from aisexec.config.machine import this_machine, validate_resource
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
 from aisexec.config.types.cluster import Component, Kind
+from aisexec.config.types.disks import is_kernel_name
 from aisexec.config.types.prerequisites import Need, Prerequisite, Unmet, key_of, prerequisites
 from aisexec.config.unit_inspection import UnitInspection
 from aisexec.host.machine import LocalMachine
 from aisexec_guard.protocol import OUTPUT_MAX
 from tests.harness.failover import described
+from tests.harness.pages import ROOT, blocks
 
 UNITS = {
     "good": "ExecStart=/bin/sh",
@@ -193,6 +196,13 @@ def test_name_that_the_kernel_assigns_gets_only_a_warning(node, step):
     assert "/dev/disk/by-id, or by UUID=" in found.write
     assert not found.is_objection
     assert not any(json.loads(answer(json.dumps(wanted_for(step)), node)))
+
+
+def test_no_example_uses_a_name_that_the_kernel_assigns():
+    pages = [ROOT / "README.md", *ROOT.glob("docs/operating/*.md"), *ROOT.glob("docs/reference/*.md")]
+    devices = {device for block in blocks(pages) for device in re.findall(r"/dev/[\w/-]+", block.text)}
+    assert devices
+    assert list(filter(is_kernel_name, devices)) == []
 
 
 def test_accepted_finding_of_a_unit_hides_no_other(node):
