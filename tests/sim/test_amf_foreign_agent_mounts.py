@@ -4,6 +4,7 @@ import pytest
 
 from aisexec.services.failover.amf.limits import LOOKUP_INTERVAL
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_tools.sim.guard.mounts import ROOT_DISK
 from tests.harness.failover import Failover
 
 AGENT = "agent = ocf:heartbeat:Filesystem device=/dev/sdb directory=/srv"
@@ -129,3 +130,71 @@ def test_mount_unit_that_an_earlier_step_pulls_in_is_no_copy():
     copy = start_mount_unit(cluster, "beta")
     assert cluster.runs("db", "beta", within=2 * NOTICE)
     assert copy.is_attached
+
+
+def with_mount_unit(source="/dev/sdb", step=UNIT, more=""):
+    cluster = Failover(f"service db {{\n {step}\n run = /bin/program\n}}\n{more}")
+    for name in ("alpha", "beta", "gamma"):
+        kernel(cluster, name).systemd.unit("srv.mount").source = source
+    return cluster
+
+
+@pytest.mark.parametrize("more", ["", "service web {\n run = /bin/web\n nodes = beta\n}\n"], ids=bool)
+def test_disk_of_a_mount_unit_is_found_on_another_directory(more):
+    cluster = with_mount_unit(more=more)
+    assert cluster.start().runs("db", "alpha")
+    cluster.pass_time(1)
+    assert cluster.order(Operation.MAINTENANCE_ON, "db") == "OK"
+    stop_by_hand(cluster, UNIT)
+    mounts = kernel(cluster, "beta").mounts
+    copy = mounts.mount("/dev/sdb", "/mnt")
+    cluster.pass_time(0.1)
+    assert cluster.order(Operation.MAINTENANCE_OFF, "db") == "OK"
+    assert not cluster.wait(lambda: is_started(cluster, UNIT), NOTICE)
+    assert "is mounted on /mnt" in cluster.health("gamma").services[0].reason
+    slow_down_systemctl(kernel(cluster, "beta"))
+    cluster.node("beta").restart(away=0.3)
+    assert not cluster.wait(lambda: is_started(cluster, UNIT), NOTICE)
+    assert mounts.unmount(copy)
+    assert cluster.wait(lambda: is_started(cluster, UNIT), NOTICE)
+
+
+def slow_down_systemctl(machine):
+    find_usual = machine.find_program
+
+    def find(process):
+        usual = find_usual(process)
+        return (lambda process: process.after(2, lambda: usual(process))) if "show" in process.argv else usual
+
+    machine.find_program = find
+
+
+@pytest.mark.parametrize("step", [UNIT, "unit = srv.automount"])
+def test_first_start_waits_for_a_mount_on_another_directory(step):
+    cluster = with_mount_unit(step=step)
+    mounts = kernel(cluster, "beta").mounts
+    copy = mounts.mount("/dev/sdb", "/mnt")
+    slow_down_systemctl(kernel(cluster, "beta"))
+    assert not cluster.start().wait(lambda: cluster.running("db"), NOTICE)
+    assert mounts.unmount(copy)
+    assert cluster.runs("db", "alpha")
+
+
+def test_device_of_a_readopted_mount_unit_is_learnt_in_maintenance():
+    cluster = with_mount_unit()
+    assert cluster.start().runs("db", "alpha")
+    cluster.node("alpha").restart(away=0.3)
+    cluster.pass_time(5)
+    assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
+    assert cluster.runs("db", "beta")
+    cluster.pass_time(1)
+    assert cluster.order(Operation.MAINTENANCE_ON, "db") == "OK"
+    kernel(cluster, "alpha").mounts.mount("/dev/sdb", "/mnt")
+    cluster.pass_time(NOTICE)
+    assert is_reported(cluster)
+
+
+def test_root_file_system_is_no_copy_of_a_mount_unit():
+    cluster = with_mount_unit(ROOT_DISK)
+    assert cluster.start().runs("db", "alpha")
+    assert not is_reported(cluster)

@@ -31,19 +31,37 @@ def parse_mount_kinds(
     names: Sequence[str], output: str, earlier: Mapping[str, MountKind]
 ) -> dict[str, MountKind]:
     """Return the kind of each unit, or nothing if the output is incomplete. `earlier` is the last result."""
+    return {name: _kind_of(values, earlier.get(name)) for name, values in _parse(names, output).items()}
+
+
+def parse_mount_devices(names: Sequence[str], output: str) -> dict[str, str]:
+    """Return the exclusive disk of each stopped unit, or an empty string if it mounts something else."""
+    units = _parse(names, output).items()
+    sources = {name: _source_of(values) for name, values in units if not _is_mounted(values)}
+    return {name: source.device if source.is_exclusive else "" for name, source in sources.items()}
+
+
+def _parse(names: Sequence[str], output: str) -> dict[str, dict[str, str]]:
     blocks = output.strip().split("\n\n")
     if len(blocks) != len(names):
         return {}
-    return {name: _kind_of(block, earlier.get(name)) for name, block in zip(names, blocks, strict=True)}
+    properties = (dict(line.partition("=")[::2] for line in block.splitlines()) for block in blocks)
+    return dict(zip(names, properties, strict=True))
 
 
-def _kind_of(block: str, earlier: MountKind | None) -> MountKind:
-    values = dict(line.partition("=")[::2] for line in block.splitlines())
-    source = Source(values.get("What", ""), "", values.get("Type", ""), values.get("Options", ""))
+def _source_of(values: Mapping[str, str]) -> Source:
+    return Source(values.get("What", ""), "", values.get("Type", ""), values.get("Options", ""))
+
+
+def _is_mounted(values: Mapping[str, str]) -> bool:
+    """Return True if systemd shows the kernel's entry. That of a bind mount has the device beneath it."""
+    return values.get("ActiveState") not in ("inactive", "failed")
+
+
+def _kind_of(values: Mapping[str, str], earlier: MountKind | None) -> MountKind:
+    source = _source_of(values)
     if values.get("LoadState") != "loaded" or not source.device:
         return MountKind.DISK
-    # For a mounted unit, systemd shows the kernel's entry. That of a bind mount has the device beneath it.
-    is_mounted = values.get("ActiveState") not in ("inactive", "failed")
-    if source.is_bind or (is_mounted and earlier is MountKind.BIND):
+    if source.is_bind or (_is_mounted(values) and earlier is MountKind.BIND):
         return MountKind.BIND
     return MountKind.DISK if source.is_exclusive else MountKind.OTHER

@@ -3,7 +3,7 @@
 import pytest
 
 from aisexec.config.types.disks import has_exclusive_disk, needs_disk_proof
-from aisexec.config.types.mount_units import MountKind, parse_mount_kinds
+from aisexec.config.types.mount_units import MountKind, parse_mount_devices, parse_mount_kinds
 from tests.harness.shared.unit.config_amf import FILESYSTEM, built
 
 REPLICA = "agent = ocf:heartbeat:pgsql\nstandby = all"
@@ -87,3 +87,17 @@ def test_kind_of_a_mount_unit(shown, earlier, kind):
     output = "\n".join(["LoadState=loaded", "ActiveState=inactive", *shown.split()])
     assert parse_mount_kinds(["a.mount"], output, {"a.mount": earlier}) == {"a.mount": kind}
     assert parse_mount_kinds(["a.mount", "b.mount"], output, {}) == {}
+
+
+@pytest.mark.parametrize(
+    ("shown", "devices"),
+    [
+        ("ActiveState=inactive What=/dev/sdb", {"a.mount": "/dev/sdb"}),
+        ("ActiveState=inactive What=/dev/sdb Options=ro", {"a.mount": ""}),
+        ("ActiveState=inactive What=/data Options=bind", {"a.mount": ""}),
+        ("ActiveState=inactive What=nas:/srv", {"a.mount": ""}),
+        ("ActiveState=active What=/dev/sda", {}),
+    ],
+)
+def test_only_a_stopped_mount_unit_shows_its_device(shown, devices):
+    assert parse_mount_devices(["a.mount"], shown.replace(" ", "\n")) == devices

@@ -224,6 +224,7 @@ class LeftoverTracker:
     def _index_mounted_disks(self) -> None:
         """Update `Outlook.mounted`. A node's entry outlasts a new ring and a restart of its daemon."""
         mounted = self._outlook.mounted
+        earlier = dict(mounted)
         dispatcher = self._local.host.dispatcher
         for nodeid in self.reporters | self._status.strays.keys():
             mounted.pop(nodeid, None)
@@ -232,8 +233,15 @@ class LeftoverTracker:
             on_timeout = partial(self._on_mount_timeout, nodeid)
             self._mount_timers[nodeid] = dispatcher.call_later(on_timeout, ABSENT_MOUNT_TIME)
         for nodeid, report in self._status.strays.items():
-            if services := {copy.service for copy in report.copies if copy.is_disk}:
+            services = {copy.service for copy in report.copies if copy.is_disk}
+            if nodeid in earlier:  # a new daemon finds some disks only after its first probes
+                services |= earlier[nodeid] & self._services_of(report.unchecked)
+            if services:
                 mounted[nodeid] = services
+
+    def _services_of(self, groups: tuple[int, ...]) -> set[str]:
+        units = (unit for unit in self._status.table.cluster.units if unit.group in groups)
+        return {service_of(step.name) for unit in units for step in unit.components}
 
     def _on_mount_timeout(self, nodeid: int, timer: object) -> None:
         del self._mount_timers[nodeid]

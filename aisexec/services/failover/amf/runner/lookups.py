@@ -6,11 +6,11 @@ A lookup reads the kernel's tables. Unlike the probes of prober.py it starts no 
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from aisexec.config.types.cluster import Component
-from aisexec.config.types.disks import HARMLESS_TYPES, source_of
+from aisexec.config.types.cluster import Component, Kind
+from aisexec.config.types.disks import HARMLESS_TYPES, mount_unit_of, source_of
 from aisexec.services.base.machine import Machine, MountEntry
 from aisexec.services.failover.amf.runner.inventory import Inventory, Record
 from aisexec_guard.core.unit_names import mount_unit
@@ -25,9 +25,14 @@ class Found(NamedTuple):
     mounts: Sequence[MountEntry] = ()
 
 
-def find_disks(machine: Machine, inventory: Inventory, records: Sequence[Record]) -> dict[Record, Found]:
-    """Return those of the records whose disk is mounted outside cluster control. May raise OSError."""
-    mounts = machine.mounts_of([record.component for record in records]) if records else []
+def find_disks(
+    machine: Machine, inventory: Inventory, records: Sequence[Record], devices: Mapping[str, str]
+) -> dict[Record, Found]:
+    """Return those of the records whose disk is mounted outside cluster control. May raise OSError.
+
+    `devices` has the disks of the mount units, as far as they are known.
+    """
+    mounts = _mounts_of_disks(machine, [record.component for record in records], devices) if records else []
     if not any(mounts):
         return {}
     running = [record.component for unit in inventory.occupied for record in unit.running.values()]
@@ -39,6 +44,24 @@ def find_disks(machine: Machine, inventory: Inventory, records: Sequence[Record]
         if foreign:
             found[record] = Found(abbreviate([entry.directory for entry in foreign]), foreign)
     return found
+
+
+def _mounts_of_disks(
+    machine: Machine, steps: Sequence[Component], devices: Mapping[str, str]
+) -> list[list[MountEntry]]:
+    """Return the mounts of each step's disk. A mount unit has those on its directory and of its device."""
+    by_device = {
+        index: Component(step.name, Kind.MOUNT, mount=(device, "", "", ""))
+        for index, step in enumerate(steps)
+        if (device := devices.get(mount_unit_of(step)))
+    }
+    found = machine.mounts_of([*steps, *by_device.values()])
+    mounts = [list(entries) for entries in found[: len(steps)]]
+    for index, entries in zip(by_device, found[len(steps) :], strict=True):
+        # A unit may mount a subvolume of the node's own root file system, which no other node shares.
+        if all(entry.directory != "/" for entry in entries):
+            mounts[index] += [entry for entry in entries if entry not in mounts[index]]
+    return mounts
 
 
 def _mounts_of_steps(

@@ -12,7 +12,8 @@ from functools import partial
 from typing import Any, Final
 
 from aisexec.config.types.cluster import Component, Kind
-from aisexec.config.types.disks import is_disk, source_of
+from aisexec.config.types.disks import is_disk, mount_unit_of, source_of
+from aisexec.config.types.mount_units import SHOW_MOUNT, parse_mount_devices
 from aisexec.config.types.stop_time import command_timeout
 from aisexec.config.types.unit_properties import named_units
 from aisexec.services.base.machine import MountEntry
@@ -73,6 +74,8 @@ class Prober:
         """For each systemd unit in `Host.active_members`, all its members in their stop order."""
         self.unanswered: dict[int, float] = {}
         """The timeout of each command that the guard has not answered yet, by request number."""
+        self.devices: dict[str, str] = {}
+        """The exclusive disk of each mount unit that a probe has found stopped, or an empty string."""
 
     def probe_agent(
         self, component: Component, agent: AgentDriver, done: Callable[[list[Finding]], None]
@@ -112,11 +115,27 @@ class Prober:
                     self._forget_members(unit)
                     is_stopped = blocks[index].get("ActiveState") in STOPPED_STATES
                     findings.append(Finding.STOPPED if is_stopped else Finding.RUNNING)
-            done(findings)
+            results = zip(components, findings, strict=True)
+            stopped = [step for step, finding in results if finding is Finding.STOPPED]
+            self.find_devices(stopped, partial(done, findings))
             if had_members or not self._members.keys().isdisjoint(units):
                 self._on_members_probed()
 
         self._run(on_result, "systemd", Command((*SHOW_ACTIVE_STATE, *units), {}), PROBE_TIMEOUT)
+
+    def find_devices(self, components: Sequence[Component], done: Callable[[], None]) -> None:
+        """Update `devices` for the mount units among these steps, because amf.conf names no such device."""
+        names = list(filter(None, map(mount_unit_of, components)))
+
+        def on_result(result: Ran) -> None:
+            if not (result.status or result.timed_out):
+                self.devices |= parse_mount_devices(names, result.output)
+            done()
+
+        if names:
+            self._run(on_result, "systemd", Command((*SHOW_MOUNT, *names), {}), PROBE_TIMEOUT)
+        else:
+            done()
 
     def _probe_members(
         self, unit: str, spared: Collection[str], outputs: list[str], done: Callable[[Finding], None]

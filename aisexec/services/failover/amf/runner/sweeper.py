@@ -68,7 +68,7 @@ class Sweeper:
         self._due_lookups: dict[Record, None] = {}
         self._copies: dict[Record, str] = {}
         """The disks and addresses that their last lookup has found, each with a description."""
-        self._watch = MountWatch(host, self._inventory, self._should_be_absent, self._enqueue)
+        self._watch = MountWatch(host, prober, self._inventory, self._should_be_absent, self._enqueue)
         self._unclear: set[Record] = set()
         """The boot strays whose agent has failed its probe."""
         self._open_probes = 0
@@ -89,11 +89,12 @@ class Sweeper:
         if not (records or self._watch.copies):
             return (), ()
         found = {self._unit(one).config.group for one in self._watch.copies if not self._may_unmount(one)}
+        unchecked = {self._unit(record).config.group for record in self._watch.postponed}
         # Boot strays, and the probes before a start, are not reported. Avoid a scan if there are no others.
         if len(records) == count(Origin.BOOT_STRAY, *State) + count(Origin.LATE_STRAY, State.UNCHECKED):
-            return (), tuple(sorted(found))
+            return tuple(sorted(unchecked)), tuple(sorted(found))
         early = (record for record in records if record.origin is Origin.EARLY_STRAY)
-        unchecked = {self._unit(record).config.group for record in early}
+        unchecked |= {self._unit(record).config.group for record in early}
         found |= {self._unit(record).config.group for record in records if self._needs_operator(record)}
         return tuple(sorted(unchecked)), tuple(sorted(found))
 
@@ -397,7 +398,7 @@ class Sweeper:
         addresses = [record for record in wanted if record.component.kind is Kind.ADDRESS]
         context = self._host.context
         try:
-            found = find_disks(context.machine, self._inventory, disks)
+            found = find_disks(context.machine, self._inventory, disks, devices={})
             found |= find_addresses(context.machine, addresses)
         except OSError as error:
             context.log(LOG_WARNING, f"Cannot look for disks and addresses outside cluster control: {error}")
