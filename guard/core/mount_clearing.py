@@ -21,7 +21,7 @@ class Clearing:
     existed beside it. `held` are the mounts of the steps that stay.
 
     A step that does not release the disk clears only the inside of its own mount. It passes `shared_with`,
-    the service's other mounts of the disk, into which those unmounts may propagate.
+    the other steps' mounts of the disk, into which those unmounts may propagate.
     """
 
     def __init__(

@@ -143,15 +143,16 @@ class FileSystem(Resource):
     def clearing(self, context: Context, table: Sequence[Entry], *, is_last: bool = True) -> Clearing:
         """Return the plan for the foreign mounts that hold the disk, or only this mount unless `is_last`."""
         steps = [other for other in context.resources.values() if isinstance(other, FileSystem)]
-        held = {entry: other for other in steps if other is not self for entry in table if other.holds(entry)}
-        shared = [one for one in held if one.device == self.device and held[one].service == self.service]
+        held = [entry for other in steps if other is not self for entry in table if other.holds(entry)]
+        shared = [entry for entry in held if entry.device == self.device]
         own = find(table, self.identity)
         return Clearing(table, self.device, own, self._known_binds(table), held, None if is_last else shared)
 
     def _shares_own_disk(self, context: Context) -> bool:
-        """Return True if another step of the service has found this disk free, and has held it since."""
-        owners = (other for other in self.siblings(context, self.device) if other.service == self.service)
-        return any(owner.is_own and not owner.is_lost for owner in owners)
+        """Return True if another step, of any service, has found this disk free, and has held it since."""
+        steps = (other for other in context.resources.values() if isinstance(other, FileSystem))
+        owners = (other for other in steps if other.is_disk and other.is_own and not other.is_lost)
+        return any(owner is not self and owner.device == self.device for owner in owners)
 
     def _known_binds(self, table: Sequence[Entry]) -> list[Entry]:
         known = set(self.binds)
@@ -390,7 +391,8 @@ class FileSystem(Resource):
         is_late = context.now >= self.evict_at
         is_last = self.is_disk and self._sibling(context, self.device) is None
         may_disturb = is_last and self.is_own and not self.is_lost and not self._serves_another_step(context)
-        must_clear = (may_disturb or self._shares_own_disk(context)) and self.has_other_mounts(event.table)
+        may_clear = may_disturb if is_last else self._shares_own_disk(context)
+        must_clear = may_clear and self.has_other_mounts(event.table)
         self.helpers += 1
         effect = ReleaseMount(
             self.id,

@@ -147,9 +147,18 @@ def test_rbind_in_a_bind_step_stays_and_is_warned_of(machine):
     assert "/mnt/b" in machine.mount_points()
 
 
-def test_bind_step_clears_nothing_on_the_disk_of_another_service():
-    machine = FakeDisks()
+def test_bind_step_on_the_disk_of_another_service_clears_only_its_own_mount(machine):
     acquire(machine)
+    machine.mount("tmpfs", f"{PLACE}/b")
+    assert mount(machine, PLACE, OTHER, options="bind", step="bind=web") == ""
+    machine.mount("tmpfs", f"{OTHER}/a")
+    assert stop(machine, NEVER, "bind=web") == ""
+    machine.has(mounts=[".", "b"], is_disk_busy=True)
+
+
+def test_bind_step_clears_nothing_on_a_disk_that_no_step_has_mounted():
+    machine = FakeDisks()
+    machine.mount(machine.disk, PLACE)
     assert mount(machine, PLACE, OTHER, options="bind", step="bind=web") == ""
     machine.mount("tmpfs", f"{OTHER}/a")
     assert busy(machine, step="bind=web") == f"{OTHER}/a is mounted in {OTHER}"
@@ -229,15 +238,30 @@ def test_unmount_that_would_reach_a_slave_or_another_namespace_is_not_made(machi
 
 
 @REAL
-def test_bind_step_clears_a_mount_that_has_propagated_into_the_disk(machine):
+@pytest.mark.parametrize("step", [LATER, "bind=web"])
+def test_bind_step_clears_a_mount_that_has_propagated_into_the_disk(machine, step):
     machine.call("sh", "-ec", SHARED)
     acquire(machine)
     machine.call("mkdir", "-p", f"{PLACE}/a")
-    assert mount(machine, f"{PLACE}/a", OTHER, options="bind", step=LATER) == ""
+    assert mount(machine, f"{PLACE}/a", OTHER, options="bind", step=step) == ""
     machine.mount("tmpfs", f"{OTHER}/m")
-    machine.has(mounts=[".", "a/m"], is_disk_busy=True)
-    assert warning(machine, LATER) == ""
-    assert stop(machine, NEVER, LATER) == stop(machine, NEVER) == ""
+    machine._user("sandboxed", "unshare", "--mount", "--propagation=slave")
+    machine.has(processes=["sandboxed"], mounts=[".", "a/m"], is_disk_busy=True)
+    assert warning(machine, step) == ""
+    assert stop(machine, NEVER, step) == stop(machine, NEVER) == ""
+    machine.has(processes=["sandboxed"])
+
+
+@REAL
+def test_bind_step_leaves_the_copy_of_a_mount_that_another_step_holds(machine):
+    machine.call("sh", "-ec", SHARED)
+    acquire(machine)
+    machine.call("mkdir", "-p", f"{PLACE}/a")
+    assert mount(machine, PLACE, OTHER, options="bind", step="bind=web") == ""
+    assert mount(machine, "tmpfs", f"{PLACE}/a", "tmpfs", step=LATER) == ""
+    assert busy(machine, step="bind=web") == f"{OTHER}/a is mounted in {OTHER}"
+    machine.has(mounts=[".", "a"], is_disk_busy=True)
+    assert stop(machine, NEVER, LATER) == stopped(machine) == ""
 
 
 @REAL
