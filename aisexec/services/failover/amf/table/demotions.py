@@ -1,4 +1,4 @@
-"""Decides which assignments stay because of the stop order of a service with replicas.
+"""Decides which assignments stay because of the stop order of replicas and of dependent services.
 
 A primary accepts writes until it is demoted, so its replicas stop only afterwards. runner/following.py
 applies the same order to the stops that change no assignment.
@@ -78,6 +78,19 @@ def _is_blocked(table: Table, unit: Unit) -> bool:
     return False
 
 
+def waits_for_dependents(table: Table, unit: Unit) -> bool:
+    """Return True if a unit's service is due to stop, but must wait for one that runs `after` it."""
+    groups = table.cluster.groups
+    group = groups[unit.group]
+    dependents = (groups[number] for number in table.ties.dependents.get(unit.group, ()))
+    if not any(has.may_be_active for other in dependents for _, has in table.assignments_of(other)):
+        return False
+    if not stays_active(group, table.plan, table.assignments):
+        return True
+    # The service stops only for a dependency, which a stuck service further down the chain must not hold up.
+    return not (table.keeps_running(group) or _is_blocked(table, unit))
+
+
 def waits_for_replica(table: Table, unit: Unit) -> bool:
     """Return True if a unit's service is due to stop, but a replica on its node still runs `after` it."""
     groups = table.cluster.groups
@@ -86,5 +99,5 @@ def waits_for_replica(table: Table, unit: Unit) -> bool:
         if replica is None or not stops_in_order(table, groups[dependent]):
             continue
         if table.unit_assignments[replica.number] and not table.is_stalled(replica):
-            return not stays_active(groups[unit.group], table.plan, table.assignments)
+            return not table.keeps_running(groups[unit.group])
     return False

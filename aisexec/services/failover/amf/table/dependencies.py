@@ -52,18 +52,31 @@ def stays_active(group: Group, plan: Plan, assignments: Assignments) -> bool:
     """Return True if a unit of the group is confirmed active and is planned to remain so."""
     for instance in group.instances:
         for unit, assignment in assignments[instance].items():
-            is_active = assignment.role is ACTIVE and assignment.done and not assignment.must_restart
-            if is_active and plan[instance].get(unit) is ACTIVE:
+            is_running = assignment.role is ACTIVE and assignment.done and not assignment.must_restart
+            if is_running and plan[instance].get(unit) is ACTIVE:
                 return True
     return False
 
 
-def waits_for_dependents(
-    group: Group, dependents: Iterable[Group], plan: Plan, assignments: Assignments
-) -> bool:
-    """Return True if the group is due to stop but must wait for a group that runs `after` it."""
-    for other in dependents:
-        for instance in other.instances:
-            if any(assignment.may_be_active for assignment in assignments[instance].values()):
-                return not stays_active(group, plan, assignments)
+def is_active(group: Group, assignments: Assignments) -> bool:
+    """Return True if a unit of the group is confirmed active, and has not been told to stop."""
+    own = (assignment for instance in group.instances for assignment in assignments[instance].values())
+    return any(assignment.role is ACTIVE and assignment.done for assignment in own)
+
+
+def has_leaving_dependency(cluster: Cluster, group: Group, plan: Plan, assignments: Assignments) -> bool:
+    """Return True if the group runs `after` one that is still active but due to stop, directly or not.
+
+    A dependency that has failed does not count, because no order of stops could keep it available.
+    """
+    seen = set(group.needs)
+    waiting = list(group.needs)
+    while waiting:
+        needed = cluster.groups[waiting.pop()]
+        if not is_active(needed, assignments):
+            continue
+        if not stays_active(needed, plan, assignments):
+            return True
+        waiting += (number for number in needed.needs if number not in seen)
+        seen.update(needed.needs)
     return False

@@ -9,6 +9,7 @@ from __future__ import annotations
 from itertools import islice
 
 from aisexec.config.types.cluster import Group, Redundancy, Unit
+from aisexec.services.base.messages import LEVEL_1_10_0
 from aisexec.services.failover.amf.limits import GROUPS_PER_MESSAGE
 from aisexec.services.failover.amf.names import EntityRef, units_of
 from aisexec.services.failover.amf.table.assignments import issue
@@ -16,9 +17,10 @@ from aisexec.services.failover.amf.table.demotions import (
     awaited_primary,
     due_roles,
     stops_in_order,
+    waits_for_dependents,
     waits_for_replica,
 )
-from aisexec.services.failover.amf.table.dependencies import waits_for_dependents
+from aisexec.services.failover.amf.table.dependencies import is_active
 from aisexec.services.failover.amf.table.fitness import shortfalls
 from aisexec.services.failover.amf.table.preferences import Move, Reason, apply_decision, decide
 from aisexec.services.failover.amf.table.records import (
@@ -67,6 +69,9 @@ def _schedule_group(table: Table, group: Group) -> None:
     for number in group.instances:
         table.plan[number] = plan.get(number, {})
         _issue_next(table, group, number)
+    if group.needs and table.protocol_level >= LEVEL_1_10_0 and is_active(group, table.assignments):
+        # A dependency's plan decides whether the rest of the chain keeps running.
+        table.dirty_groups.update(dict.fromkeys(table.ties.dependents.get(group.number, ())))
     if decision.move is not None:
         _record_move(table, decision.move)
 
@@ -119,13 +124,11 @@ def _issue_next(table: Table, group: Group, instance: int) -> None:
     """Issue the next assignments in an instance's plan, except those that must wait for another unit."""
     plan = due_roles(table, group, instance)
     current = table.assignments[instance]
-    dependents = (table.cluster.groups[number] for number in table.ties.dependents.get(group.number, ()))
-    has_to_wait = waits_for_dependents(group, dependents, table.plan, table.assignments)
     # First, the units that the plan no longer needs give up their roles.
     for unit, assignment in list(current.items()):
         config = table.cluster.units[unit]
         if assignment.role is ACTIVE:
-            stays = has_to_wait or waits_for_replica(table, config)
+            stays = waits_for_dependents(table, config) or waits_for_replica(table, config)
         else:
             stays = awaited_primary(table, config) is not None
         if table.hosts(config) <= table.present and not stays and not _is_in_maintenance(table, unit):

@@ -16,7 +16,12 @@ from aisexec.services.failover.amf.messages import FIT, Fitness, RecordStatus, R
 from aisexec.services.failover.amf.names import in_words, resource_name
 from aisexec.services.failover.amf.table.attributes import AttributeKey, Attributes
 from aisexec.services.failover.amf.table.data_sets import DataSet, Match, describe, match_records
-from aisexec.services.failover.amf.table.dependencies import missing_colocations, related_groups, stays_active
+from aisexec.services.failover.amf.table.dependencies import (
+    has_leaving_dependency,
+    missing_colocations,
+    related_groups,
+    stays_active,
+)
 from aisexec.services.failover.amf.table.records import (
     ACTIVE,
     STANDBY,
@@ -385,11 +390,14 @@ class Table:
         if restarting and any(has.role is ACTIVE and not has.must_restart for _, has in own):
             restarting = []
         needed = (self.cluster.groups[number] for number in group.needs)
-        return [
-            other.label
-            for other in needed
-            if other.number in restarting or not stays_active(other, self.plan, self.assignments)
-        ]
+        return [one.label for one in needed if one.number in restarting or not self.keeps_running(one)]
+
+    def keeps_running(self, group: Group) -> bool:
+        """Return True if a group is active, and neither its plan nor that of a dependency stops it."""
+        if not stays_active(group, self.plan, self.assignments):
+            return False
+        is_ordered = self.protocol_level >= LEVEL_1_10_0
+        return not (is_ordered and has_leaving_dependency(self.cluster, group, self.plan, self.assignments))
 
     def is_restarting(self, group: int) -> bool:
         """Return True if a group has active units, and all of them are restarting."""

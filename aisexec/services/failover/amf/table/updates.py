@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from aisexec.config.types.cluster import Kind
+from aisexec.services.base.messages import LEVEL_1_10_0
 from aisexec.services.failover.amf.cause_codec import STUCK_NODE_FAULT
 from aisexec.services.failover.amf.messages import (
     AssignmentDone,
@@ -23,7 +24,6 @@ from aisexec.services.failover.amf.messages import (
 from aisexec.services.failover.amf.names import EntityRef
 from aisexec.services.failover.amf.table.assignments import complete_if_confirmed, confirm, issue, release
 from aisexec.services.failover.amf.table.attributes import SCORE_PREFIX, AttributeKey
-from aisexec.services.failover.amf.table.demotions import stops_in_order
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
 from aisexec.services.failover.amf.table.failures import set_failures
 from aisexec.services.failover.amf.table.preferences import note_failure
@@ -282,11 +282,10 @@ def _set_presence(table: Table, report: UnitPresence, time: int) -> None:
         enter_phase(table, table.phase)
     if presence is Presence.RESTARTING:
         on_restart(table, table.cluster.units[unit])
-    if presence is Presence.TERMINATION_FAILED:
-        # Replicas may be waiting for a demotion that this stop holds up.
+    if presence is Presence.TERMINATION_FAILED and table.protocol_level >= LEVEL_1_10_0:
+        # The services further up the chain, and their replicas, may be waiting for this stop.
         for number in sorted(with_dependencies(table.cluster, [table.cluster.units[unit].group])):
-            if stops_in_order(table, table.cluster.groups[number]):
-                table.mark_group(number)
+            table.mark_group(number)
 
 
 def _set_registration(table: Table, report: ComponentPresence, nodeid: int, time: int) -> None:
