@@ -287,3 +287,20 @@ def test_all_copies_stop_at_once_beside_the_previous_release(monkeypatch, act):
     ACTS[act][1](database)
     database.work(4)
     database.assert_order("beta pgsql ended", "alpha pgsql demoted")
+
+
+@pytest.mark.parametrize("moment", ["promote", "start of the replica"])
+def test_target_of_a_move_shuts_down_before_its_replica_follows(monkeypatch, moment):
+    database = Database(monkeypatch, DB.replace("demote=", "promote=20s demote="), demote=1)
+    database.seconds |= {("beta", "promote"): 3, ("beta", "demote"): 1, ("alpha", "start"): 3}
+    cluster = database.cluster
+    if moment == "promote":
+        assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
+        database.work(2)
+    else:
+        database.order(Operation.LOCK, "alpha", work=1.5)
+        database.order(Operation.UNLOCK, "alpha", work=4)
+    database.shut_down("beta")
+    database.work(8)
+    assert not cluster.node("beta").up
+    assert promoted(cluster) == ["alpha"]

@@ -1,8 +1,11 @@
 """A shutdown or a daemon restart waits for slow actions, and so kills nothing and gets no node fenced."""
 
+from itertools import pairwise
+
 import pytest
 
 from aisexec.node.leaving import PROGRAMS_END_TIMEOUT
+from aisexec.services.failover.amf.cluster import successors
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.agents import is_agent_action
 from aisexec_tools.sim.guard.machine import service_of
@@ -171,9 +174,23 @@ def test_shutdown_waits_for_a_promotion_and_then_for_the_demotion():
     cluster.await_action()
     cluster.node(replica).leave()
     assert cluster.seconds_until_exit(replica) == pytest.approx(2 * SLOW - 2, abs=1)
+    assert cluster.wait(lambda: promoted(cluster) == [primary], 1)
     cluster.assert_no_harm()
     assert cluster.finished == [("db", "promote"), ("db", "demote")]
     assert cluster.reason(replica, at=primary) == "It has left cleanly."
+
+
+@pytest.mark.parametrize("ending", ["timeout", "shutdown"])
+def test_shutdown_of_a_primary_does_not_wait_for_ever_for_a_successor(monkeypatch, ending):
+    monkeypatch.setattr(successors, "SUCCESSOR_WAIT_MAX", 8)
+    cluster, primary, replica = with_starting_replica()
+    cluster.node(primary).leave()
+    cluster.pass_time(3)
+    assert promoted(cluster) == [primary]
+    assert cluster.reason(primary, at=primary).endswith("waits for a current replica of db.")
+    if ending == "shutdown":
+        cluster.node(replica).leave()
+    assert cluster.seconds_until_exit(primary) == pytest.approx(5 if ending == "timeout" else 0, abs=1)
 
 
 @pytest.mark.tier("all")
@@ -280,3 +297,75 @@ def test_restart_does_not_wait_for_the_retries_of_a_failed_start():
     cluster, _, replica = with_starting_replica(seconds=1000)
     cluster.node(replica).restart(away=0.3)
     assert cluster.seconds_until_exit(replica) == pytest.approx(118, abs=1)
+
+
+# Chains of dependencies.
+
+CHAIN = ["base", "db", "shop", "proxy"]
+
+
+def chain(nodes=2):
+    """Return a cluster in which only the first service runs on alpha, and the last one stops most slowly."""
+    others = (service(name, "beta", f"after = {needed}") for needed, name in pairwise(CHAIN))
+    cluster = Slow(service("base", "alpha beta") + "".join(others), nodes)
+    for seconds, name in enumerate(CHAIN, start=1):
+        cluster.delay("alpha" if name == "base" else "beta", name, "stop", seconds)
+    return cluster
+
+
+def runs_on_beta(cluster, names):
+    return all(cluster.running(name, "App") == ["beta"] for name in names)
+
+
+@pytest.mark.parametrize("act", ["standby", "shutdown", "move", "stop"])
+def test_chain_stops_from_its_end(act):
+    cluster = chain()
+    if act == "shutdown":
+        cluster.node("alpha").leave()
+    elif act == "move":
+        assert cluster.order(Operation.SI_SWAP, "base", "beta") == "OK"
+    else:
+        assert cluster.order(Operation.LOCK, "alpha" if act == "standby" else "base") == "OK"
+    assert cluster.wait(lambda: len(cluster.finished) == len(CHAIN), 11)
+    assert cluster.begun == cluster.finished == [(name, "stop") for name in reversed(CHAIN)]
+    assert act == "stop" or cluster.wait(lambda: runs_on_beta(cluster, CHAIN), 2)
+
+
+def test_chain_starts_again_if_its_stop_is_undone():
+    cluster = chain()
+    assert cluster.order(Operation.LOCK, "base") == "OK"
+    cluster.pass_time(5)
+    assert cluster.order(Operation.UNLOCK, "base") == "OK"
+    assert cluster.wait(lambda: runs_on_beta(cluster, CHAIN[1:]), 5)
+    assert cluster.finished == [("proxy", "stop"), ("shop", "stop")]
+
+
+def test_chain_does_not_wait_for_an_indirect_dependent_that_is_stuck():
+    others = (service(name, "gamma", f"after = {needed}") for needed, name in pairwise(CHAIN[:-1]))
+    text = service("base", "alpha beta") + "".join(others) + service("proxy", "beta", "after = shop")
+    cluster = Failover(text).start()
+    assert cluster.wait(lambda: runs_on_beta(cluster, ["proxy"]), 10)
+    cluster.node("beta").guard.inject("stuck", "proxy", 1000)
+    assert cluster.order(Operation.LOCK, "base") == "OK"
+    assert cluster.wait(lambda: not cluster.running("base", "App"), 15)
+
+
+def test_chain_does_not_wait_after_a_failure():
+    cluster = chain()
+    cluster.node("alpha").power_off()
+    assert cluster.wait(lambda: cluster.finished, 60)
+    assert cluster.finished == [("db", "stop")]
+    assert cluster.running("base", "App") == ["beta"]
+
+
+def test_chain_keeps_the_order_of_the_previous_release_beside_it():
+    cluster = chain(nodes=3)
+    gamma = cluster.node("gamma")
+    gamma.leave()
+    cluster.seconds_until_exit("gamma")
+    gamma.is_previous_release = True
+    gamma.start()
+    cluster.pass_time(5)
+    assert cluster.order(Operation.LOCK, "base") == "OK"
+    assert cluster.wait(lambda: cluster.finished, 5)
+    assert cluster.finished == [("db", "stop")]

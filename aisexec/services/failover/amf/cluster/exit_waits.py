@@ -12,23 +12,20 @@ from typing import Final
 from aisexec.services.failover.amf.cluster.handover import Handover
 from aisexec.services.failover.amf.cluster.node_reports import NodeReports
 from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.cluster.successors import Successors
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.runner.inventory import State
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
-from aisexec.services.failover.amf.runner.unit_tasks import DEPENDENCY_POLL_INTERVAL
 from aisexec.services.failover.amf.table.demotions import awaits_predecessor
 from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec.totem.types import LOG_NOTICE
 
-RESUME_TIME: Final = 2 * DEPENDENCY_POLL_INTERVAL
-"""The seconds within which a unit continues its task after the units that it waits for have stopped."""
+GAP_MAX: Final = 5.0
+"""The seconds that the daemon waits for something that is due, but is no action and so has no timeout.
 
-TAKEOVER_TIME: Final = 2.0
-"""The seconds that a unit gets to begin its start or promotion, which the ring may have to record first."""
-
-ANNOUNCE_TIMEOUT: Final = 5.0
-"""The seconds that a new daemon waits for its guard's report, so that it can announce its shutdown."""
+They count from the request to exit, and again from the end of each action.
+"""
 
 
 class ExitWaits:
@@ -44,12 +41,22 @@ class ExitWaits:
         self._node_reports = node_reports
         self._worked_at = -inf
         self._asked_at = inf
-        self._announce_deadline = inf
+        self._successors: Successors | None = None
 
-    def may_wait_to_announce(self) -> bool:
-        """Return True for ANNOUNCE_TIMEOUT from the first call."""
-        self._announce_deadline = min(self._announce_deadline, self._context.now + ANNOUNCE_TIMEOUT)
-        return self._context.now < self._announce_deadline
+    def is_in_gap(self) -> bool:
+        """Return True for GAP_MAX after the first question, and after each action."""
+        self._asked_at = min(self._asked_at, self._context.now)
+        return self._context.now < max(self._asked_at, self._worked_at) + GAP_MAX
+
+    def awaits_successor(self) -> bool:
+        """Return True while an exit that stops the services would leave one without a current replica."""
+        if self._successors is None:
+            self._successors = Successors(self._local)
+        services = "" if self._has_failed else ", ".join(self._successors.awaited())
+        if services and not self._status.awaited_successors:
+            self._context.log(LOG_NOTICE, f"Shutdown waits for a current replica of {services}")
+        self._status.awaited_successors = services
+        return bool(services)
 
     def last_progress(self) -> float:
         """Return when a shutdown has last waited for an action, or -inf after a failure."""
@@ -68,22 +75,15 @@ class ExitWaits:
             return False
         now = self._context.now
         self._asked_at = min(self._asked_at, now)
-        units = [unit for unit in self._local.occupied if unit.failed_at < self._asked_at]
+        known = *self._local.occupied, *self._local.neighbours.units.values()
+        units = [unit for unit in dict.fromkeys(known) if unit.failed_at < self._asked_at]
         acting = next(filter(_is_acting, units), None) or self._target_of_move()
-        if acting is not None or now == self._asked_at:
+        if acting is not None:
             self._worked_at = now
         if acting is not None and not self._status.is_exit_delayed:
             self._status.is_exit_delayed = True
             self._context.log(LOG_NOTICE, f"Shutdown waits for a running action of {acting.group.label}")
-        may_resume = now < self._worked_at + RESUME_TIME and any(unit.env.waiter.awaited for unit in units)
-        may_take_over = now < self._worked_at + TAKEOVER_TIME and self._has_pending_role
-        return acting is not None or may_resume or may_take_over
-
-    @property
-    def _has_pending_role(self) -> bool:
-        """True if a local unit has been made active, and has yet to confirm that."""
-        units = self._local.neighbours.units.values()
-        return any(has.role is ACTIVE and not has.done for unit in units for has in unit.assignments.values())
+        return acting is not None or (self.is_in_gap() and any(map(_has_work_ahead, units)))
 
     def _target_of_move(self) -> LocalUnit | None:
         """Return a unit that takes over when a stop has ended. Its service would otherwise go elsewhere."""
@@ -99,6 +99,12 @@ class ExitWaits:
         host = self._local.host
         is_guard_serving = host.has_guard_report and host.guard_stop_failure is None
         return bool(self._local.inventory.stuck) or self._node_reports.owes_idle or not is_guard_serving
+
+
+def _has_work_ahead(unit: LocalUnit) -> bool:
+    """Return True if a unit is within a task, or has been made active and has yet to confirm that."""
+    has_pending_role = any(has.role is ACTIVE and not has.done for has in unit.assignments.values())
+    return has_pending_role or bool(unit.env.waiter.awaited)
 
 
 def _is_acting(unit: LocalUnit) -> bool:

@@ -444,12 +444,12 @@ class Supervisor:
     # Shutdown.
 
     def must_delay_exit(self) -> bool:
-        """Return True while the daemon would leave a service behind in the middle of a task."""
+        """Return True while the daemon would leave a service within a task, or without a successor."""
         in_maintenance = self.maintenance.read()
-        if not (in_maintenance or self._context.machine.is_restarting):
-            return False
-        stops_services = restart_obstacle(self._local, self._takeover, in_maintenance=in_maintenance)
-        return not stops_services and self.exit_waits.would_interrupt()
+        may_keep = in_maintenance or self._context.machine.is_restarting
+        if may_keep and not restart_obstacle(self._local, self._takeover, in_maintenance=in_maintenance):
+            return self.exit_waits.would_interrupt()
+        return not in_maintenance and self.exit_waits.awaits_successor()
 
     def leave(self) -> bool:
         """Prepare for the daemon's exit. Return True if the daemon has to wait for AMF."""
@@ -498,6 +498,6 @@ class Supervisor:
         status = self._status
         if status.lifecycle is Lifecycle.STARTING_STOP_DEFERRED:
             is_awaited = self._takeover.ledger.has_provider and len(self._context.members) > 1
-            return is_awaited and status.synchronised and self.exit_waits.may_wait_to_announce()
+            return is_awaited and status.synchronised and self.exit_waits.is_in_gap()
         is_unfinished = status.is_leaving and status.lifecycle is not Lifecycle.LEFT
         return is_unfinished and (self._local.is_busy or status.synchronised)

@@ -86,6 +86,8 @@ def _describe_exit(view: View, nodeid: int) -> str:
     if nodeid in view.stopping:
         subject = "It is shutting down"
         actions = list(awaited_actions(view.table, view.history, nodeid))
+    elif nodeid == view.nodeid and view.awaited_successors:
+        return f"It is about to shut down, and waits for a current replica of {view.awaited_successors}."
     elif nodeid == view.nodeid and view.is_exit_delayed:
         subject = "Its daemon is about to exit"
         actions = []

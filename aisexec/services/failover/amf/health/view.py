@@ -119,6 +119,8 @@ class View:
     """True if the key-value store has no room for the election that a `leader_check` follows."""
     stopping: frozenset[int]
     """The members that are known to be shutting down."""
+    awaited_successors: str
+    """The services for whose replicas this node delays its shutdown."""
     is_exit_delayed: bool
     """True if this node's daemon waits for an action before it exits and leaves the services running."""
 

@@ -1,0 +1,63 @@
+"""Delays the shutdown of a primary's node while the replica that could succeed it is on its way.
+
+A promotion makes the old primary stale until it follows the new one. A shutdown in between would take the
+only current copy away.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aisexec.config.types.cluster import Unit
+from aisexec.services.failover.amf.messages import WaitReason
+from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.runner.unit_state import LocalUnit
+from aisexec.services.failover.amf.table.dependencies import planned_units
+from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
+from aisexec.services.failover.amf.table.state import Table
+
+SUCCESSOR_WAIT_MAX: Final = 120.0
+"""The most seconds that a shutdown waits for a current replica. A full copy could outlast systemd's limit."""
+
+
+class Successors:
+    """Follows the local primaries whose service was still starting when the shutdown was requested."""
+
+    def __init__(self, local: LocalUnits) -> None:
+        self._local = local
+        self._asked_at = local.host.context.now
+        table = local.host.table
+        # A replica that runs and is still stale may stay so, and must not delay every shutdown.
+        units = local.neighbours.units.values()
+        self._units = [unit for unit in units if not table.is_confirmed(unit.group)]
+
+    def awaited(self) -> list[str]:
+        """Return the services for which the shutdown still waits."""
+        if self._local.host.context.now >= self._asked_at + SUCCESSOR_WAIT_MAX:
+            return []
+        table = self._local.host.table
+        sound = filter(self._is_sound, self._units)
+        return [unit.group.label for unit in sound if _expects_successor(table, unit.config)]
+
+    def _is_sound(self, unit: LocalUnit) -> bool:
+        """Return False if the unit is removed, has failed meanwhile, or waits without a timeout."""
+        wait = unit.neighbours.waits.get(unit)
+        is_blocked = wait is not None and wait.reason not in (WaitReason.REPLICA_RECORD, WaitReason.UNCHECKED)
+        return not (is_blocked or unit.records.is_removed) and unit.failed_at < self._asked_at
+
+
+def _expects_successor(table: Table, unit: Unit) -> bool:
+    """Return True if a unit is the primary, and has planned replicas of which none could take over yet."""
+    group = table.cluster.groups[unit.group]
+    if not table.guards_replicas(group):
+        return False
+    (instance,) = group.instances
+    assignments = table.assignments[instance]
+    if unit.number not in assignments or assignments[unit.number].role is not ACTIVE:
+        return False
+    planned = (table.cluster.units[number] for number in planned_units(group, table.plan, STANDBY))
+    replicas = [other for other in planned if other.nodeid in table.present and not table.is_stalled(other)]
+    following = {number for number, has in assignments.items() if has.role is STANDBY and has.done}
+    current = table.replica_record(group).current
+    has_successor = any(other.number in following and other.nodeid in current for other in replicas)
+    return bool(replicas) and not has_successor
