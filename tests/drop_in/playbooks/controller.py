@@ -25,6 +25,9 @@ from tests.harness.wait import wait_until
 HOST_NUMBER = 50
 RUN_TIMEOUT = 900.0
 
+ENVIRONMENT = {"LC_ALL": "C.UTF-8", "PYTHONUNBUFFERED": "1"}
+"""Ansible does not flush its output, which tests read during a run."""
+
 SERVERS = {"web": "192.0.2.10:80", "files": "192.0.2.11:8080"}
 """Where the clients reach each service. Both services answer with the name of their node."""
 
@@ -64,8 +67,6 @@ WantedBy=sysinit.target
 # apt's only source is a directory with an update of the package "patched".
 PREPARE = r"""
 systemctl enable boot-id
-systemctl disable --now nginx
-cp /etc/hostname /var/www/html/index.html
 mkdir -p /srv/updates/patched/DEBIAN
 cd /srv/updates
 for version in 1 2; do
@@ -94,23 +95,18 @@ class Run(NamedTuple):
 class Controller:
     """The machines begin without aisexec. `directory` keeps the output of the last run in ansible.log."""
 
-    def __init__(self, directory: Path, undo: ExitStack) -> None:
+    def __init__(self, directory: Path, kind: str, undo: ExitStack) -> None:
         self.directory = directory
+        self._kind = kind
         package = package_for("12")
-        self.servers = Servers(directory, package, "nginx", undo)
+        self.servers = Servers(directory, package, kind, undo)
         self._host = self.servers.network.add_host(HOST_NUMBER)
         for name in self.servers.machines:
             self._prepare(name)
         self.playbooks = shutil.copytree(debian.ROOT / "etc/ansible", directory / "ansible")
         shutil.copy(package, self.playbooks / "aisexec.deb")
         self.write_key()
-        self.edit("amf.conf.j2", "}\n", f"}}\n{SECOND_SERVICE}")
         self._configure_ssh(undo)
-        self._lines_read = dict.fromkeys(SERVERS, 0)
-        for service, server in SERVERS.items():
-            with (directory / f"{service}.answers").open("w") as answers:
-                command = self._host.enter([sys.executable, "-I", visitor.__file__, server])
-                undo.callback(undo.enter_context(subprocess.Popen(command, stdout=answers)).kill)
 
     def _configure_ssh(self, undo: ExitStack) -> None:
         # The test's own directory is too long for the path of a socket.
@@ -124,19 +120,8 @@ class Controller:
         machine = self.servers[name]
         fence_devices.install(machine)
         machine.path("/etc/systemd/system/boot-id.service").write_text(BOOT_ID_UNIT)
-        shutil.copytree(debian.downloaded("12", "nginx", "python3-apt"), machine.path("/root/python3-apt"))
+        shutil.copytree(debian.downloaded("12", self._kind, "python3-apt"), machine.path("/root/python3-apt"))
         machine.run(PREPARE, TIMEOUT)
-        subprocess.run(["cp", "-a", "upper", "bare"], cwd=machine.directory, check=True)
-
-    def rebuild(self, name: str) -> None:
-        """Shut a machine down, and boot it with the disk that it had before the first playbook."""
-        self.servers.shut_down(name)
-        disk = self.servers[name].directory
-        shutil.rmtree(disk / "upper")
-        shutil.rmtree(disk / "work")
-        subprocess.run(["cp", "-a", "bare", "upper"], cwd=disk, check=True)
-        self.servers.switch_on(name)
-        self.servers[name].run("systemctl start multi-user.target")
 
     def write_key(self) -> bytes:
         key = os.urandom(256)
@@ -155,7 +140,7 @@ class Controller:
             process = subprocess.Popen(
                 self._host.enter(["ansible-playbook", "-i", "inventory.ini", *arguments]),
                 cwd=self.playbooks,
-                env={**clean_environment(), "HOME": str(self.directory), "LC_ALL": "C.UTF-8"},
+                env={**clean_environment(), **ENVIRONMENT, "HOME": str(self.directory)},
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
@@ -178,6 +163,42 @@ class Controller:
         run = self.call(*arguments, meanwhile=meanwhile)
         assert run.status == 0, run.output
         return run
+
+    def log(self) -> str:
+        """Return the output so far of the current run."""
+        return (self.directory / "ansible.log").read_text()
+
+    def is_retrying(self, name: str, task: str) -> bool:
+        return f"RETRYING: [{name}]: {task}" in self.log()
+
+
+class WebController(Controller):
+    """The shipped example with a second service, and a client for each service."""
+
+    def __init__(self, directory: Path, undo: ExitStack) -> None:
+        super().__init__(directory, "nginx", undo)
+        self.edit("amf.conf.j2", "}\n", f"}}\n{SECOND_SERVICE}")
+        self._lines_read = dict.fromkeys(SERVERS, 0)
+        for service, server in SERVERS.items():
+            with (directory / f"{service}.answers").open("w") as answers:
+                command = self._host.enter([sys.executable, "-I", visitor.__file__, server])
+                undo.callback(undo.enter_context(subprocess.Popen(command, stdout=answers)).kill)
+
+    def _prepare(self, name: str) -> None:
+        super()._prepare(name)
+        machine = self.servers[name]
+        machine.run("systemctl disable --now nginx; cp /etc/hostname /var/www/html/index.html", TIMEOUT)
+        subprocess.run(["cp", "-a", "upper", "bare"], cwd=machine.directory, check=True)
+
+    def rebuild(self, name: str) -> None:
+        """Shut a machine down, and boot it with the disk that it had before the first playbook."""
+        self.servers.shut_down(name)
+        disk = self.servers[name].directory
+        shutil.rmtree(disk / "upper")
+        shutil.rmtree(disk / "work")
+        subprocess.run(["cp", "-a", "bare", "upper"], cwd=disk, check=True)
+        self.servers.switch_on(name)
+        self.servers[name].run("systemctl start multi-user.target")
 
     def answers(self) -> dict[str, list[str]]:
         """Wait until each service answers, and return its answers since the last call, without repeats."""

@@ -14,9 +14,14 @@ OPTIONS = "".join(
     for name in ("ip", "username", "password_script", "lanplus")
 )
 
+NO_BOARD = "192.0.2.199"
+"""An address at which the agents find no device."""
+
 AGENT = f"""\
 #!/bin/sh
-describe() {{ exec sed 's|<parameters>|&{OPTIONS}|' {OUTLETS}/metadata; }}
+# A board serves one machine, so its agent requires no plug.
+case $0 in *ipmilan) edit='/name="plug"/s/required="1"/required="0"/' ;; *) edit= ;; esac
+describe() {{ exec sed -e "$edit" -e 's|<parameters>|&{OPTIONS}|' {OUTLETS}/metadata; }}
 [ "$*" != "-o metadata" ] || describe
 while read -r line; do
     case $line in
@@ -25,6 +30,7 @@ while read -r line; do
     ip=192.0.2.101 | plug=1) name=alpha ;;
     ip=192.0.2.102 | plug=2) name=beta ;;
     ip=192.0.2.103 | plug=3) name=gamma ;;
+    ip={NO_BOARD}) exit 1 ;;
     esac
 done
 BEHAVIOUR
