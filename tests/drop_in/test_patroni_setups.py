@@ -4,6 +4,7 @@ The tests of a class share one cluster, and each leaves it healthy. With -rP, th
 """
 
 import itertools
+import re
 import time
 from contextlib import ExitStack, closing, contextmanager
 from random import Random
@@ -18,12 +19,14 @@ from tests.drop_in.year.acts import NO_PAUSE
 from tests.drop_in.year.client import Client
 from tests.drop_in.year.cluster import EVIDENCE, other, running_cluster
 from tests.drop_in.year.database_administration import switch_over
+from tests.drop_in.year.events import undisturbed
 from tests.drop_in.year.fence_devices import repair_board, silence_board
 from tests.drop_in.year.forecast import single_fault
 from tests.drop_in.year.network_faults import dead_port, pulled_cable
 from tests.drop_in.year.patroni_setups import QuorumDevice, ThirdNode, TwoServers
 from tests.drop_in.year.recipe import ask
-from tests.drop_in.year.servers import PAIR, SPARE
+from tests.drop_in.year.servers import PAIR, ROUTER, SPARE
+from tests.harness.shared.drop_in.patroni_checks import no_hang, outage
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.timeout(1200)
@@ -35,6 +38,12 @@ AFTER_EXPIRY = TTL + 25
 """This adds the new membership, the election and the promotion."""
 AFTER_FENCE = 15
 """The longest pause of writes after a crash, with a third node and a board that needs 3 s."""
+AFTER_DEAD_PORT = 20
+"""The longest pause of writes after the primary's public port has stopped forwarding."""
+
+ROUTER_ADDRESS = f"192.0.2.{ROUTER}"
+PING_FAULT = 10
+"""The seconds of a fault of the router. The check `public` would react within half of that."""
 
 FIRST_NUMBERS = itertools.count(10**6, 10**6)
 WAITING_COMMITS = "select count(*) from pg_stat_activity where wait_event = 'SyncRep'"
@@ -112,6 +121,10 @@ def is_primary(cluster, name):
     return ask(cluster.servers[name], "select pg_is_in_recovery()") == "f"
 
 
+def is_patroni_active(cluster, name):
+    return cluster.servers[name].call("systemctl is-active patroni")[0] == 0
+
+
 def stored_rows(cluster):
     return map(int, ask(cluster.servers[cluster.primary], "select n from numbers").split())
 
@@ -145,6 +158,20 @@ def drop(cluster, name, match, undo):
     )
     command(*host.enter(["nft", "-f", "-"]), stdin=f"table ip partition {{\n{chains}}}\n")
     undo.callback(command, *host.enter(["nft", "delete", "table", "ip", "partition"]))
+
+
+def ignore_pings(cluster, name, undo):
+    """Let the router answer none of a node's pings."""
+    ping = f"ping -c1 -W1 {ROUTER_ADDRESS}"
+    cluster.run(name, ping)
+    drop(cluster, name, f"ip saddr {ROUTER_ADDRESS} icmp type echo-reply", undo)
+    assert cluster.servers[name].call(ping)[0] == 1
+
+
+@contextmanager
+def nothing_stops(cluster, event):
+    with undisturbed(cluster), no_hang(cluster, *PAIR), outage(cluster, event, NO_PAUSE):
+        yield
 
 
 def freeze(cluster, name, undo):
@@ -274,10 +301,12 @@ class TestThirdNodeLosses:
             cluster.servers.cut_power(name)
         assert cluster.servers.is_outlet_off(name)
 
-    def test_primary_loses_its_only_link(self, cluster):
+    @pytest.mark.parametrize("fault", [dead_port, pulled_cable])
+    def test_primary_loses_its_only_link(self, cluster, fault):
         name = cluster.primary
-        with ExitStack() as undo, survived(cluster, name, BEFORE_EXPIRY):
-            undo.enter_context(pulled_cable(cluster, name))
+        assert "ping" not in cluster.installed(name, "amf.conf")
+        with ExitStack() as undo, survived(cluster, name, AFTER_DEAD_PORT):
+            undo.enter_context(fault(cluster, name))
             wait_until(lambda: cluster.servers.is_outlet_off(name), BEFORE_EXPIRY, f"{name} is fenced")
             cluster.servers.fenced.remove(name)
 
@@ -296,9 +325,44 @@ class TestTwoServers:
     def test_start_checks_raise_no_false_alarm(self, cluster):
         stay_healthy_after_a_switchover_and_a_reboot(cluster)
 
-    def test_port_of_the_primary_forwards_nothing(self, cluster):
+    def test_router_ignores_the_standby_and_then_the_primary(self, cluster):
+        with nothing_stops(cluster, "ignored pings"):
+            for name in (cluster.replica, cluster.primary):
+                with ExitStack() as undo:
+                    ignore_pings(cluster, name, undo)
+                    write_for(cluster, PING_FAULT)
+                    assert cluster.status(name)["state"] == "healthy"
+
+    def test_router_reboots_and_pings_are_lost(self, cluster):
+        """Each node loses 5% of all answers, including those of its peer."""
+        network = cluster.servers.network
+        with nothing_stops(cluster, "reboot of the router"), ExitStack() as undo:
+            for name in PAIR:
+                answers = f"ip daddr {cluster.servers[name].host.address} icmp type echo-reply"
+                drop(cluster, name, f"{answers} numgen random mod 100 < 5", undo)
+            network.unplug(ROUTER)
+            try:
+                write_for(cluster, PING_FAULT)
+            finally:
+                network.plug_in(ROUTER)
+            write_for(cluster, 3 * PING_FAULT)
+
+    def test_router_as_the_only_host_stops_patroni(self, cluster):
+        """This shows that the other tests would notice a stop, and that a new line restarts nothing."""
+        name = cluster.replica
+        text = cluster.installed(name, "amf.conf")
+        with ExitStack() as undo:
+            undo.callback(cluster.apply, name, "amf.conf", text)
+            with nothing_stops(cluster, "other hosts"):
+                cluster.apply(name, "amf.conf", re.sub(r"ping = .*", f"ping = {ROUTER_ADDRESS}", text))
+            ignore_pings(cluster, name, undo)
+            wait_until(lambda: not is_patroni_active(cluster, name), PING_FAULT, "the stop begins", poll=0.5)
+
+    @pytest.mark.parametrize("direction", ["away", "back"])
+    def test_port_of_the_primary_forwards_nothing(self, cluster, direction):
+        """The check must give up all its hosts before `wal_sender_timeout`. Each server has its turn."""
         name = cluster.primary
-        with ExitStack() as undo, survived(cluster, name, BEFORE_EXPIRY):
+        with ExitStack() as undo, survived(cluster, name, AFTER_DEAD_PORT):
             undo.enter_context(dead_port(cluster, name))
 
     @pytest.mark.parametrize("role", ["replica", "primary"])
