@@ -26,6 +26,9 @@ ANSWER_MAX: Final = 4000
 """The most bytes of an answer, because the guard keeps only the end of a longer output."""
 PROBLEM_MAX: Final = 160
 
+ASKED_MAX: Final = 50
+"""The most units of a request that systemd is asked about. Each costs it about 8 ms, in every round."""
+
 _ON_ANY_NODE: Final = "at boot, even if the service runs on another node"
 
 
@@ -195,7 +198,7 @@ def main() -> None:
     """Answer the request on standard input."""
     machine = replace(this_machine(()), is_searched=True, fstab=Fstab(resolve=_resolve_device))
     if is_systemd_running():
-        machine = with_units(machine, UnitInspection())
+        machine = with_units(machine, UnitInspection(asked_max=ASKED_MAX))
     else:
         machine = replace(machine, unit_problem=lambda unit: "", started_at_boot=lambda unit: "")
     print(answer(sys.stdin.read(), machine))

@@ -37,19 +37,23 @@ AppearsLater = Callable[[str, Prerequisite], bool]
 class UnitInspection:
     """One look at the machine's units. It remembers the files and systemd's answers."""
 
-    def __init__(self, directories: Sequence[str] = (), *, asks: bool = True) -> None:
-        """`directories` replaces systemd and its directories. Without `asks`, no command is run."""
+    def __init__(self, directories: Sequence[str] = (), *, asked_max: int = UNITS_MAX) -> None:
+        """`directories` replaces systemd and its directories."""
+        self._asked_max = asked_max
+        self._unasked: set[str] = set()
         self.directories = UnitDirectories(directories or machine.UNIT_FILES)
         self._links = UnitDirectories(directories or machine.UNIT_DIRECTORIES)
         self._files = UnitFiles(directories or machine.UNIT_FILES)
         self._has_systemd = not directories and is_systemd_running()
-        seconds = ASKING_TIME_MAX if asks and self._has_systemd else 0.0
+        seconds = ASKING_TIME_MAX if asked_max and self._has_systemd else 0.0
         self._definitions = UnitQueries(self._files.may_be_group, seconds).definitions
         self._is_boot_target = cache(self._is_reached_at_boot)
 
     def prefetch(self, units: Sequence[str]) -> None:
-        """Ask about many units and their dependencies at once."""
-        shown = self._definitions(map(full_name, units))
+        """Ask about many units and their dependencies at once. Beyond `asked_max`, only the files count."""
+        names = list(dict.fromkeys(map(full_name, units)))
+        self._unasked = set(names[self._asked_max :])
+        shown = self._definitions(names[: self._asked_max])
         self._definitions(name for definition in shown.values() for name in _dependencies(definition))
 
     # The boot.
@@ -83,7 +87,7 @@ class UnitInspection:
 
     def findings(self, unit: str, wanted: Prerequisite, appears_later: AppearsLater) -> Iterator[Unmet]:
         """Yield each reason why the installed unit with this full name could not start."""
-        definition = self._definitions([unit])[unit]
+        definition = UnitDefinition("") if unit in self._unasked else self._definitions([unit])[unit]
         yield from _check_load_state(unit, "masked" if self._files.is_masked(unit) else definition.load_state)
         if definition.is_outdated or not definition.load_state:
             yield from self._check_files(unit, wanted, appears_later)

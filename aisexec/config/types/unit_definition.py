@@ -61,7 +61,7 @@ class UnitDefinition:
 
     @property
     def account(self) -> str:
-        """The USER:GROUP that must exist, or "". systemd accepts a numeric id that has no account."""
+        """The USER:GROUP that must exist, or "". Numeric ids are left out."""
         user, group = ("" if name.isdecimal() else name for name in map(self._first, ("User", "Group")))
         is_needed = (user or group) and self._first("DynamicUser") != "yes"
         return f"{user or 'root'}:{group}" if is_needed else ""

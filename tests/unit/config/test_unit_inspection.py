@@ -55,6 +55,12 @@ def test_many_units_share_the_commands(systemd):
     assert systemd.commands == 3
 
 
+def test_units_beyond_the_limit_are_not_asked_about(systemd):
+    systemd.properties = "\nUser=gone"
+    assert len(problems(UnitInspection(asked_max=7))) == 7
+    assert systemd.commands == 2
+
+
 @pytest.mark.parametrize("answers", [0, 1, 2])
 def test_silent_systemd_costs_one_timeout_and_gives_no_finding(systemd, answers):
     systemd.properties = "\nUser=gone\nRequires=setup.service"
@@ -74,7 +80,7 @@ def test_files_count_if_systemd_is_silent_or_has_not_read_them(systemd, tmp_path
 
 def test_links_show_a_start_at_boot_without_a_command(systemd, tmp_path):
     (tmp_path / "shop.target.wants/app.service").mkdir(parents=True)
-    assert UnitInspection(asks=False).started_at_boot("app.service") == ""
+    assert UnitInspection(asked_max=0).started_at_boot("app.service") == ""
     (tmp_path / "multi-user.target.wants/shop.target").mkdir(parents=True)
-    assert UnitInspection(asks=False).started_at_boot("app.service") == "app.service"
+    assert UnitInspection(asked_max=0).started_at_boot("app.service") == "app.service"
     assert systemd.commands == 0
