@@ -29,6 +29,7 @@ ROUND = 80.0
 
 PROGRAM = "/usr/local/bin/NAME"
 UNIT = "/lib/systemd/system/NAME.service"
+HELPER = "/lib/systemd/system/NAME-helper.service"
 AGENT = "/usr/lib/ocf/resource.d/site/NAME"
 FENCE_AGENT = "/usr/sbin/fence_ipmilan"
 PASSWORD_SCRIPT = "/etc/corosync/ipmi"
@@ -67,6 +68,19 @@ ExecStart={PROGRAM} infinity
 WantedBy=multi-user.target
 END
 """,
+)
+WITH_SETTINGS = Service(
+    SYSTEMD.lines,
+    f"""{SYSTEMD.setup}
+useradd NAME
+mkdir /srv/NAME {UNIT}.d
+touch /etc/default/NAME
+printf '[Service]\nUser=NAME\nEnvironmentFile=/etc/default/NAME\nWorkingDirectory=/srv/NAME\n' >>{UNIT}
+""",
+)
+WITH_HELPER = Service(
+    SYSTEMD.lines,
+    f"{SYSTEMD.setup}cp {UNIT} {HELPER}; printf '[Unit]\nRequires=NAME-helper.service\n' >>{UNIT}",
 )
 OCF = Service(
     "agent = ocf:site:NAME",
@@ -133,6 +147,10 @@ def removal(path):
     return f"mv {path} {path}~", f"mv {path}~ {path}"
 
 
+def reloading(*scripts):
+    return [f"{script}; systemctl daemon-reload" for script in scripts]
+
+
 def renumber(subnet):
     return f"ip -4 address flush dev NAME; ip address add {subnet}.NUMBER.1/24 dev NAME"
 
@@ -187,7 +205,20 @@ START_SECOND_COPY = (
         "/etc/fstab",
     ),
 )
-ROWS = (*PREVENT_TAKEOVER, *WITH_NGINX_TEST.values(), *START_SECOND_COPY)
+IN_UNIT_DEFINITION = (
+    Row("unit-user", WITH_SETTINGS, "userdel NAME", "useradd NAME", "no user NAME"),
+    Row("unit-file", WITH_SETTINGS, *removal("/etc/default/NAME"), "no file /etc/default/NAME"),
+    Row("unit-directory", WITH_SETTINGS, *removal("/srv/NAME"), "no directory /srv/NAME"),
+    Row("unit-required", WITH_HELPER, *reloading(*removal(HELPER)), "no unit NAME-helper.service"),
+    Row("unit-mode", SYSTEMD, f"chmod -x {PROGRAM}", f"chmod +x {PROGRAM}", f"{PROGRAM}.* not executable"),
+    Row(
+        "unit-override",
+        WITH_SETTINGS,
+        *reloading(f"printf '[Service]\nExecStart=/bin/true\n' >{UNIT}.d/a.conf", f"rm {UNIT}.d/a.conf"),
+        "NAME.service has a bad setting",
+    ),
+)
+ROWS = (*PREVENT_TAKEOVER, *IN_UNIT_DEFINITION, *WITH_NGINX_TEST.values(), *START_SECOND_COPY)
 
 
 class Pair:
@@ -323,4 +354,5 @@ def test_status_reports_a_drifted_standby_until_it_is_repaired(pair):
     assert len(PREVENT_TAKEOVER) == 16
     assert sum(row in reported for row in PREVENT_TAKEOVER) == 13
     assert sum(WITH_NGINX_TEST.get(row, row) in reported for row in PREVENT_TAKEOVER) == 15
+    assert reported.issuperset(IN_UNIT_DEFINITION)
     assert reported.issuperset(START_SECOND_COPY)
