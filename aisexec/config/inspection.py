@@ -56,7 +56,7 @@ class Inspection:
                     is_guess = wanted.is_guess or self._may_appear(name, wanted)
                     yield Unmet(problem, "install it", refuses=True, is_guess=is_guess)
             case Need.USER:
-                remedy = "create it, with the same id on all nodes"
+                remedy = "create it" if self._is_periodic else "create it, with the same id on all nodes"
                 yield Unmet(machine.account_problem(name), remedy, refuses=True)
             case Need.DIRECTORY if self._lacks(f"{name}/", wanted):
                 yield Unmet(f"there is no directory {name} on this node", "create it")
