@@ -11,7 +11,7 @@ import struct
 import sys
 import time
 
-from aisexec_guard.check_protocol import NO_ANSWER
+from aisexec_guard.check_protocol import NO_ANSWER, VIRTUAL_IPS
 from aisexec_guard.repeating import repeat
 
 ANSWER_TIMEOUT = 1
@@ -42,6 +42,10 @@ class Address:
 
     def __str__(self) -> str:
         return f"{self._plain}%{self._scope}" if self._scope else self._plain
+
+    def is_virtual(self) -> bool:
+        """Return True for a service's address. If its holder alone failed, the service would keep moving."""
+        return self._plain in os.environ.get(VIRTUAL_IPS, "").split()
 
     def is_own(self) -> bool:
         """Return True if this node has the address now. With ip_nonlocal_bind, bind(2) could not tell."""
@@ -169,7 +173,7 @@ class Pinger:
             self._on_address(host, address)
 
     def _on_address(self, host: str, address: Address) -> None:
-        if len(self._hosts) == 1 or not address.is_own():
+        if len(self._hosts) == 1 or address.is_virtual() or not address.is_own():
             self._ask(address)
             return
         self._own[host] = address

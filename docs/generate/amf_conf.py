@@ -252,8 +252,8 @@ SERVICE_HOOKS: Final = {
 TESTS: Final = {
     "ping": Key(
         "HOST ...",
-        "Asks all hosts at once, and passes if one answers within a second. The node skips the addresses that"
-        " it has at that moment, unless the list has no others. It needs the `ping` program.",
+        "Asks all hosts at once, and passes if one answers within a second. The node skips its own addresses,"
+        " unless the list has no others, but never a service's virtual IP. It needs the `ping` program.",
     ),
     "link": Key("DEVICE", "Passes if the network device exists, is up and has a carrier."),
     "space": Key(

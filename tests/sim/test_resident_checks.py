@@ -3,7 +3,7 @@
 import pytest
 
 from aisexec.config.types.wrappers import PING
-from aisexec_guard.check_protocol import LIFETIME, RESIDENT
+from aisexec_guard.check_protocol import LIFETIME, RESIDENT, VIRTUAL_IPS
 from aisexec_guard.protocol import PINGER
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.software import Software
@@ -118,6 +118,12 @@ def test_killed_check_is_no_failure(site, program):
     assert site.stays(5)
     assert site.residents() == BOTH
     assert not site.check_events()
+
+
+def test_pinger_is_told_the_virtual_ips(monkeypatch):
+    text = CONF.replace("254", "254 db.example").replace("run =", "address = 192.0.2.10/24\n run =")
+    site = Site(monkeypatch, text)
+    assert {process.env.get(VIRTUAL_IPS) for process in site.of(PINGER)} == {"192.0.2.10"}
 
 
 def test_script_replaces_a_pinger_that_cannot_run(site):

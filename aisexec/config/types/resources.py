@@ -94,7 +94,7 @@ def _identify(step: Component) -> tuple[ResourceKind, tuple[str, ...]]:
         return ResourceKind.DISK, (device_of(step),)
     if step.kind is Kind.MOUNT:
         return ResourceKind.MOUNT, (posixpath.normpath(step.mount[1]), device_of(step))
-    if address := _address_of(step):
+    if address := address_of(step):
         return ResourceKind.ADDRESS, (address,)
     if unit := step.systemd_unit:
         return ResourceKind.UNIT, (unit if unit.endswith(_UNIT_TYPES) else f"{unit}.service",)
@@ -104,7 +104,7 @@ def _identify(step: Component) -> tuple[ResourceKind, tuple[str, ...]]:
     return ResourceKind.PROGRAM, step.instantiate or step.cleanup or (step.name,)
 
 
-def _address_of(step: Component) -> str:
+def address_of(step: Component) -> str:
     """Return the step's virtual IP, with the zone of a link-local one, or an empty string."""
     text, device = step.address, step.device
     if step.kind is Kind.AGENT and step.instantiate[0].endswith(_ADDRESS_AGENTS):

@@ -7,6 +7,7 @@ import sys
 
 import pytest
 
+from aisexec_guard.check_protocol import VIRTUAL_IPS
 from tests.harness import abilities
 
 pytestmark = pytest.mark.tier("ci")
@@ -77,6 +78,11 @@ def in_namespace(way):
     for verb, problem in (("add", "no answer from 198.51.100.1"), ("del", "")):
         subprocess.run(["ip", "address", verb, "192.0.2.2/24", "dev", "near"], check=True)
         assert floating.test() == problem
+
+    os.environ[VIRTUAL_IPS] = "192.0.2.1 2001:db8::1 fe80::1"
+    for held in ("192.0.2.1", "me", "2001:DB8:0::1", "fe80::1%near"):
+        assert ping(f"198.51.100.1 {held}") == "", held
+    assert ping("198.51.100.1 ::1") == "no answer from 198.51.100.1"
 
     resident = pinger.Pinger(["slow", "192.0.2.9", "192.0.2.2"])
     results = {(resident.test(), len(os.listdir("/proc/self/fd"))) for _ in range(10)}

@@ -134,6 +134,7 @@ class Probe:
     def _execute(self, argv: tuple[str, ...], env: dict[str, str]) -> None:
         check = self._check
         host = self._host
+        env = env | own_checks.pinger_variables(argv, host.table.cluster, host.context.nodeid)
         command = Command(argv, env, keeps=False, leased=False, user=check.user)
         self._request = host.dispatcher.register(partial(self._on_ran, command))
         self._watch = self._request if RESIDENT in env else 0

@@ -7,18 +7,33 @@ from __future__ import annotations
 
 from typing import Final
 
+from aisexec.config.types.cluster import Cluster
+from aisexec.config.types.resources import address_of
 from aisexec.config.types.wrappers import PING
 from aisexec.services.base.programs import RELEASE_WITH_RESIDENT_CHECKS, Programs, Ran, is_at_least
 from aisexec.services.failover.amf.limits import TEXT_MAX
-from aisexec_guard.check_protocol import EVERY, FAILURE, NO_ANSWER, RESIDENT, TIMEOUT
+from aisexec_guard.check_protocol import EVERY, FAILURE, NO_ANSWER, RESIDENT, TIMEOUT, VIRTUAL_IPS
 from aisexec_guard.protocol import PINGER
 
 PGCHECK: Final = "aisexec-pgcheck"
+VIRTUAL_IPS_MAX: Final = 256
+"""The most addresses that the pinger is told, so that its command fits into a guard request."""
 
 
 def substituted(argv: tuple[str, ...]) -> tuple[str, ...]:
     """Return the command to run for a node check."""
     return (PINGER, *argv[len(PING) :]) if argv[: len(PING)] == PING else argv
+
+
+def pinger_variables(argv: tuple[str, ...], cluster: Cluster, nodeid: int) -> dict[str, str]:
+    """Return what the pinger needs to tell the virtual IPs from the node's own addresses."""
+    program, *hosts = argv
+    if program != PINGER or len(hosts) == 1:  # a lone host is always asked
+        return {}
+    steps = (step for unit in cluster.units if unit.nodeid == nodeid for step in unit.components)
+    addresses = [address.partition("%")[0] for address in map(address_of, steps) if address]
+    addresses.sort(key=lambda address: address not in hosts)
+    return {VIRTUAL_IPS: " ".join(addresses[:VIRTUAL_IPS_MAX])}
 
 
 def is_own(argv: tuple[str, ...]) -> bool:
