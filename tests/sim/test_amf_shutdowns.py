@@ -6,6 +6,7 @@ import pytest
 
 from aisexec.node.leaving import PROGRAMS_END_TIMEOUT
 from aisexec.services.failover.amf.cluster import successors
+from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.agents import is_agent_action
 from aisexec_tools.sim.guard.machine import service_of
@@ -304,10 +305,10 @@ def test_restart_does_not_wait_for_the_retries_of_a_failed_start():
 CHAIN = ["base", "db", "shop", "proxy"]
 
 
-def chain(nodes=2):
+def chain(nodes=2, more=""):
     """Return a cluster in which only the first service runs on alpha, and the last one stops most slowly."""
     others = (service(name, "beta", f"after = {needed}") for needed, name in pairwise(CHAIN))
-    cluster = Slow(service("base", "alpha beta") + "".join(others), nodes)
+    cluster = Slow(service("base", "alpha beta", more) + "".join(others), nodes)
     for seconds, name in enumerate(CHAIN, start=1):
         cluster.delay("alpha" if name == "base" else "beta", name, "stop", seconds)
     return cluster
@@ -369,3 +370,38 @@ def test_chain_keeps_the_order_of_the_previous_release_beside_it():
     assert cluster.order(Operation.LOCK, "base") == "OK"
     assert cluster.wait(lambda: cluster.finished, 5)
     assert cluster.finished == [("db", "stop")]
+
+
+def test_chain_does_not_delay_the_move_from_a_dead_link():
+    cluster = chain(more="address = 192.0.2.10/24 eth1")
+    cluster.node("alpha").guard.kernel.set_carrier("eth1", is_up=False)
+    assert cluster.wait(lambda: cluster.finished, 15)
+    assert cluster.finished == [("db", "stop")]
+
+
+def test_chain_keeps_running_behind_a_node_in_maintenance():
+    dependents = service("db", "gamma", "after = base") + service("shop", "beta", "after = db")
+    cluster = Slow(service("base", "alpha beta") + dependents, nodes=3)
+    assert cluster.order(Operation.MAINTENANCE_ON, "gamma") == "OK"
+    assert cluster.order(Operation.LOCK, "alpha") == "OK"
+    assert not cluster.wait(lambda: not runs_on_beta(cluster, ["shop"]), 3)
+    assert cluster.order(Operation.MAINTENANCE_OFF, "gamma") == "OK"
+    assert cluster.wait(lambda: runs_on_beta(cluster, ["base", "shop"]), 5)
+
+
+def test_stop_order_does_not_follow_every_path_of_the_dependencies(monkeypatch):
+    names = [f"app{number}" for number in range(14)]
+    lines = ["", *(f"after = {' '.join(names[:count])}" for count in range(1, len(names)))]
+    cluster = Slow("".join(service(name, "beta", line) for name, line in zip(names, lines, strict=True)))
+    assert runs_on_beta(cluster, names)
+    examined = []
+    is_stalled = Table.is_stalled
+
+    def examine(table, unit):
+        examined.append(unit)
+        return is_stalled(table, unit)
+
+    monkeypatch.setattr(Table, "is_stalled", examine)
+    assert cluster.order(Operation.LOCK, names[0]) == "OK"
+    assert cluster.wait(lambda: not cluster.running(names[0], "App"), 10)
+    assert len(examined) < 2 ** len(names)

@@ -67,14 +67,18 @@ def awaits_predecessor(table: Table, unit: Unit) -> bool:
 
 def _is_blocked(table: Table, unit: Unit) -> bool:
     """Return True if no timeout limits a unit's stop, or that of a service that has to stop before it."""
-    if not table.hosts(unit) <= table.present or table.is_stalled(unit):
-        return True
-    if all(assignment.role is not ACTIVE for assignment in table.unit_assignments[unit.number].values()):
-        return False
-    for dependent in table.ties.dependents.get(unit.group, ()):
-        for number, assignment in table.assignments_of(table.cluster.groups[dependent]):
-            if assignment.may_be_active and _is_blocked(table, table.cluster.units[number]):
-                return True
+    waiting = [unit]
+    seen = set[int]()
+    while waiting:
+        other = waiting.pop()
+        if not table.hosts(other) <= table.present or table.is_stalled(other):
+            return True
+        if all(assignment.role is not ACTIVE for assignment in table.unit_assignments[other.number].values()):
+            continue
+        for dependent in set(table.ties.dependents.get(other.group, ())) - seen:
+            seen.add(dependent)
+            assignments = table.assignments_of(table.cluster.groups[dependent])
+            waiting += (table.cluster.units[number] for number, has in assignments if has.may_be_active)
     return False
 
 

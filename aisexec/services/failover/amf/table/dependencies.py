@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from aisexec.config.types.cluster import Cluster, Group
 from aisexec.services.failover.amf.table.records import ACTIVE, Assignment, Plan
@@ -64,16 +64,21 @@ def is_active(group: Group, assignments: Assignments) -> bool:
     return any(assignment.role is ACTIVE and assignment.done for assignment in own)
 
 
-def has_leaving_dependency(cluster: Cluster, group: Group, plan: Plan, assignments: Assignments) -> bool:
+def has_leaving_dependency(
+    cluster: Cluster, group: Group, plan: Plan, assignments: Assignments, ends_chain: Callable[[Group], bool]
+) -> bool:
     """Return True if the group runs `after` one that is still active but due to stop, directly or not.
 
-    A dependency that has failed does not count, because no order of stops could keep it available.
+    A dependency that has failed does not count, because no order of stops could keep it available. Nor does
+    the search pass a group for which `ends_chain` holds.
     """
+    if not group.needs or ends_chain(group):
+        return False
     seen = set(group.needs)
     waiting = list(group.needs)
     while waiting:
         needed = cluster.groups[waiting.pop()]
-        if not is_active(needed, assignments):
+        if not is_active(needed, assignments) or ends_chain(needed):
             continue
         if not stays_active(needed, plan, assignments):
             return True

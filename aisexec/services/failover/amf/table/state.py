@@ -396,8 +396,18 @@ class Table:
         """Return True if a group is active, and neither its plan nor that of a dependency stops it."""
         if not stays_active(group, self.plan, self.assignments):
             return False
-        is_ordered = self.protocol_level >= LEVEL_1_10_0
-        return not (is_ordered and has_leaving_dependency(self.cluster, group, self.plan, self.assignments))
+        if self.protocol_level < LEVEL_1_10_0:
+            return True
+        return not has_leaving_dependency(self.cluster, group, self.plan, self.assignments, self._ends_chain)
+
+    def _ends_chain(self, group: Group) -> bool:
+        """Return True if maintenance keeps a group from stopping, or a failed check makes its stop urgent."""
+        for number in filter(self.may_be_active, group.units):
+            fitness = self.fitness.get(number, FIT)
+            is_unfit = fitness.shortfall or fitness.not_leading
+            if is_unfit or self.is_in_maintenance(self.cluster.units[number].nodeid):
+                return True
+        return False
 
     def is_restarting(self, group: int) -> bool:
         """Return True if a group has active units, and all of them are restarting."""
