@@ -169,3 +169,12 @@ def test_stop_for_another_service_is_planned_unless_that_has_failed(
         assert cluster.order(operation, "other") == "OK"
     assert stops_within(cluster, unit, SAVE_TIME + MARGIN)
     assert unit.kills == has_failed
+
+
+def test_dead_link_of_a_dependency_on_another_node_keeps_the_default_timeout():
+    other = OTHER.replace("}", "address = 192.0.2.10/24 eth1\n nodes = beta alpha\n}")
+    cluster, unit = start(other + DB.replace("}", "nodes = alpha\n after = other\n}"), needs=inf)
+    assert cluster.running("other") == ["beta"]
+    cluster.node("beta").guard.kernel.set_carrier("eth1", is_up=False)
+    assert cluster.runs("other", "alpha", within=DEFAULT_STOP + MARGIN)
+    assert unit.kills == 1

@@ -41,8 +41,11 @@ def _delays_recovery(unit: LocalUnit) -> bool:
     needed = with_dependencies(table.cluster, [own])
     for other in unit.units_of(needed):
         awaits_dependents = other.is_restarting or not other.is_available
-        if (other.is_recovering and awaits_dependents) or _leaves_unfit_node(table, other.config):
+        if other.is_recovering and awaits_dependents:
             return True
+    providers = (table.cluster.units[number] for group in needed - {own} for number in groups[group].units)
+    if any(_leaves_unfit_node(table, config) for config in (unit.config, *providers)):
+        return True
     leaders = (groups[leader] for number in needed for leader in groups[number].restarts_with)
     if any(_restarts_after_failure(table, leader) for leader in leaders):
         return True
