@@ -198,3 +198,7 @@ def test_root_file_system_is_no_copy_of_a_mount_unit():
     cluster = with_mount_unit(ROOT_DISK)
     assert cluster.start().runs("db", "alpha")
     assert not is_reported(cluster)
+
+
+def test_root_file_system_is_no_copy_of_an_agent():
+    assert not is_reported(started(AGENT.replace("/dev/sdb", ROOT_DISK) + " options=subvol=db"))

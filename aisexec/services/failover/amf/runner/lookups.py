@@ -58,9 +58,12 @@ def _mounts_of_disks(
     found = machine.mounts_of([*steps, *by_device.values()])
     mounts = [list(entries) for entries in found[: len(steps)]]
     for index, entries in zip(by_device, found[len(steps) :], strict=True):
-        # A unit may mount a subvolume of the node's own root file system, which no other node shares.
-        if all(entry.directory != "/" for entry in entries):
-            mounts[index] += [entry for entry in entries if entry not in mounts[index]]
+        mounts[index] += [entry for entry in entries if entry not in mounts[index]]
+    for step, own in zip(steps, mounts, strict=True):
+        # A unit or an agent may mount a subvolume of the node's root file system, which no other node shares.
+        if step.kind is not Kind.MOUNT:
+            roots = {entry.device for entry in own if entry.directory == "/"}
+            own[:] = [entry for entry in own if entry.device not in roots]
     return mounts
 
 
