@@ -55,7 +55,7 @@ def test_links_and_named_files_exist(page: Path) -> None:
 
 def test_index_links_to_every_page() -> None:
     index = ROOT / "docs" / "index.md"
-    linked = {(index.parent / link).resolve() for link in LINK.findall(index.read_text())}
+    linked = {(index.parent / link.partition("#")[0]).resolve() for link in LINK.findall(index.read_text())}
     assert set(PAGES) - linked == {index, ROOT / "README.md"}
 
 

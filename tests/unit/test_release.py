@@ -25,6 +25,28 @@ def test_the_newest_release_is_this_version() -> None:
     assert numbers == sorted(numbers, reverse=True)
 
 
+def test_each_entry_says_first_what_users_must_do():
+    *entries, _first_release = CHANGES.split("\n## ")[1:]
+    for entry in entries:
+        assert re.match(r".*\n\n### What to do\n", entry)
+        headings = re.findall(r"^### (.*)", entry, re.MULTILINE)
+        assert headings == sorted(headings, key=["What to do", "New", "Fixed"].index)
+
+
+def test_older_releases_name_their_commits():
+    page = (ROOT / "docs/reference/older-releases.md").read_text()
+    commits = dict(re.findall(r"^\| (\S+) \| `(\w+)` \|$", page, re.MULTILINE))
+    assert [*reversed(commits)] == re.findall(r"^## (\S+) ", CHANGES, re.MULTILINE)[1:-1]
+    if not shutil.which("git"):
+        pytest.skip("needs package: git")
+    for release, commit in commits.items():
+        command = ["git", "show", f"{commit}:aisexec/version.py"]
+        shown = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+        if shown.returncode:
+            pytest.skip(f"needs commit {commit}, which this clone lacks: git fetch --unshallow")
+        assert f'VERSION: Final = "{release}"' in shown.stdout
+
+
 def test_debian_reads_the_same_changes(tmp_path: Path) -> None:
     make = runpy.run_path(str(ROOT / "debian" / "make-changelog"))
     text = make["entries"](CHANGES, "Somebody <somebody@example.org>", "+deb12")
