@@ -1,4 +1,4 @@
-"""Measure the CPU time of the daemon, the guard and the checks on an idle pair of Patroni servers."""
+"""Measure the CPU time of the daemon, the guard, the checks and the gateway on two idle Patroni servers."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from tests.drop_in.year.patroni_setups import TwoServers
 from tests.drop_in.year.servers import PAIR
 
 NAME = "idle Patroni node"
-GOAL = Goal(1.05, at_least=False)
+GOAL = Goal(0.33, at_least=False)
 SECONDS = 60.0
-"""This covers a round of the start checks, and two processes of each node check."""
-USAGE = "/sys/fs/cgroup/system.slice/corosync.service/cpu.stat"
-"""The guard and the checks run below the daemon's cgroup. Patroni and the gateway have their own."""
+"""This covers a round of the start checks, and two processes of each node check of release 1.9.0."""
+USAGE = [f"/sys/fs/cgroup/system.slice/{unit}.service/cpu.stat" for unit in ("corosync", "aisexec-gateway")]
+"""The guard and the checks run below the daemon's cgroup. Patroni has its own."""
 
 
 def measure(commit: str) -> Figures:
@@ -30,7 +30,7 @@ def measure(commit: str) -> Figures:
             cluster.client.close()
 
             def used() -> float:
-                texts = (cluster.servers[name].path(USAGE).read_text() for name in PAIR)
+                texts = (cluster.servers[name].path(file).read_text() for name in PAIR for file in USAGE)
                 return sum(int(re.search(r"usage_usec (\d+)", text)[1]) for text in texts) / 1e6
 
             before = used()
