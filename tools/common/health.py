@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from aisexec.version import VERSION
+from aisexec_ipc.deadline import Deadline, Expired
 from aisexec_ipc.status.health import ClusterHealth as ClusterHealth
 from aisexec_ipc.status.health import DurableHealth as DurableHealth
 from aisexec_ipc.status.health import Health as Health
@@ -26,6 +27,9 @@ from libais.errors import (
 
 BUSY_TIMEOUT = 2.0
 """Seconds to retry while the daemon answers TRY_AGAIN."""
+
+STALL_QUERY_TIMEOUT = 2.0
+"""Seconds for which an error message waits for the health. A hung daemon may be the error's cause."""
 
 NOT_BY_HAND = (
     "Services may be running here or on other nodes, so do not start them by hand. See `systemctl status"
@@ -77,8 +81,9 @@ def read_health(amf: amf_admin.Handle | None = None, *, services: bool = True) -
 def with_stall(message: str) -> str:
     """Return a command's error message, with the reason and the next step if delivery is stalled."""
     try:
-        stall = read_health(services=False).stall
-    except HealthUnavailable:
+        with Deadline(STALL_QUERY_TIMEOUT):
+            stall = read_health(services=False).stall
+    except (HealthUnavailable, Expired):
         return message
     if stall is None or stall.reason in message:
         return message

@@ -1,6 +1,7 @@
 """What scripts rely on: `changed`, `status --wait`, and the exit statuses of a lost race and of Ctrl-C."""
 
 import json
+import socket
 from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -10,6 +11,8 @@ import pytest
 from aisexec.config.types.findings import Finding
 from aisexec.services.configuration.distribution import codec
 from aisexec.services.configuration.distribution.messages import NodeReport, Outcome, Result
+from aisexec_ipc.addresses import using_directory
+from aisexec_ipc.layouts.amf import SERVICE_NAME
 from aisexec_ipc.status.health import (
     ClusterHealth,
     DurableHealth,
@@ -25,7 +28,7 @@ from aisexec_tools.aisctl.changing import Proposal, submit
 from aisexec_tools.aisctl.entities import Request
 from aisexec_tools.aisctl.main import main
 from aisexec_tools.aisctl.output import CommandError
-from aisexec_tools.common.health import DaemonTooOld, HealthUnavailable
+from aisexec_tools.common.health import DaemonTooOld, HealthUnavailable, with_stall
 from libais.amf_admin import Operation
 from libais.errors import TimedOutError
 
@@ -131,3 +134,13 @@ def test_ctrl_c_says_that_the_cluster_continues(operation, answer, text):
     with pytest.raises(CommandError, match=text) as caught:
         Request(daemon, "db", no_wait=False, timeout=60).send(operation, "safSi=db")
     assert caught.value.status == 130
+
+
+@pytest.mark.timeout(10)
+def test_error_of_a_command_does_not_wait_for_a_hung_daemon(tmp_path, monkeypatch):
+    monkeypatch.setattr("aisexec_tools.common.health.STALL_QUERY_TIMEOUT", 0.01)
+    monkeypatch.chdir(tmp_path)  # the path of a socket must be short
+    with socket.socket(socket.AF_UNIX) as hung, using_directory("."):
+        hung.bind(SERVICE_NAME)
+        hung.listen()
+        assert with_stall("the call has timed out") == "the call has timed out"
