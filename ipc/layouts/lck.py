@@ -62,6 +62,8 @@ class LckFlag(IntFlag):
     NO_QUEUE = 1
     ORPHAN = 2
     """The lock stays held after its program has exited."""
+    TIMED = 64
+    """The timeout applies in spite of NO_QUEUE.  This flag is an extension, and is not multicast."""
     NOTIFY_HOLDER = 128
     """The holder wants a WAITED_FOR notice for each waiter.  This flag is an aisexec extension."""
 

@@ -35,9 +35,10 @@ UNPATCHED: Final = (
 LEASE_QUERY: Final = REQUEST_HEADER.pack(RequestHeader(LckRequest.LIMIT_GET, REQUEST_HEADER.size))
 
 
-def lock_request(kind: LckRequest, lock: Lock, owner: int, timeout: float | None) -> bytes:
+def lock_request(kind: LckRequest, lock: Lock, owner: int, timeout: float | None, flags: int = 0) -> bytes:
     """Return the request for a lock.  With a timeout of 0, the daemon does not queue it."""
-    flags = LckFlag.NO_QUEUE if timeout is not None and timeout <= 0 else 0
+    if timeout is not None and timeout <= 0:
+        flags |= LckFlag.NO_QUEUE
     fields = lock._resource, lock.id, owner, 0, to_time(timeout), lock.mode, flags
     return LCK_LOCK_REQUEST.struct.pack(kind, LCK_LOCK_REQUEST.size, *fields)
 

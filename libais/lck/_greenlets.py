@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Final
 from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import Finally
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.layouts.lck import LCK_LOCK_RESPONSE, LckGrantedNotice, LckRequest, LckStatus
+from aisexec_ipc.layouts.lck import LCK_LOCK_RESPONSE, LckFlag, LckGrantedNotice, LckRequest, LckStatus
 from libais._common.gate import Gate
 from libais._common.sa_types import NANOSECONDS
-from libais.errors import CsException, TimedOutError, TryAgainError, from_code
+from libais.errors import BadFlagsError, CsException, TryAgainError, from_code
 from libais.lck._codec import LOCK_CALL, lock_request
 from libais.lck._locks import Lock
 from libais.lck._watch import READER_DELAY
@@ -27,8 +27,8 @@ READ_TIME: Final = 1.0
 SLEEP_MAX: Final = 3600.0
 """The seconds for which a greenlet without a deadline sleeps at a time."""
 
-TRY_MARGIN: Final = 0.1
-"""The seconds beyond its timeout for which a first attempt waits, because the daemon does not time it."""
+TRY_FLAGS: Final = int(LckFlag.NO_QUEUE | LckFlag.TIMED)
+"""The daemon must time a first attempt, because an unanswered request blocks all calls of its handle."""
 
 
 class _Request:
@@ -99,15 +99,9 @@ class GreenletWaiters:
 
 def _try_lock(handle: Handle, lock: Lock, timeout: float | None) -> int:
     """Return the fencing token of a free lock, or 0.  This costs less than a notice."""
-    request = lock_request(LckRequest.LOCK, lock, lock._owner, 0)
-    limit = deadline.Deadline(None if timeout is None else timeout + TRY_MARGIN)
+    request = lock_request(LckRequest.LOCK, lock, lock._owner, timeout, TRY_FLAGS)
     try:
-        with limit:
-            outcome = LCK_LOCK_RESPONSE.unpack(handle._request(LOCK_CALL, request, retry_for=0.0))
-            return outcome.number if outcome.status == LckStatus.GRANTED else 0
-    except TryAgainError:
+        outcome = LCK_LOCK_RESPONSE.unpack(handle._request(LOCK_CALL, request, retry_for=0.0))
+    except (TryAgainError, BadFlagsError):  # a daemon of release 1.9.0 does not know TIMED
         return 0
-    except deadline.Expired as expired:
-        if expired.deadline is not limit:
-            raise
-        raise TimedOutError(LOCK_CALL) from None
+    return outcome.number if outcome.status == LckStatus.GRANTED else 0

@@ -19,6 +19,7 @@ import pytest
 
 import libais
 from aisexec.config.types.lease_length import STOPPING
+from aisexec_ipc.waiting import GeventWaiter
 from libais import lck
 from tests.conftest import variant
 from tests.harness import process
@@ -133,6 +134,21 @@ def test_lock_outlasts_a_membership_change(new_cluster):
         assert not lock.wait_lost(4.5 + STOPPING)
         cluster.wait_formed((1, 2))
         assert not lock.lost
+
+
+@pytest.mark.tier("all")
+@pytest.mark.parametrize("daemon", ["current", variant("previous")])
+def test_timeout_of_a_greenlet_leaves_its_handle_usable_while_the_token_is_lost(new_cluster, daemon):
+    checkout = released() if daemon == "previous" else None
+    cluster = started(new_cluster, "aa", TOTEM | {"token": 20_000}, checkout, two_node=1)
+    with inside(cluster[1]), lck.Handle(retry_for=TIMEOUT, waiter=GeventWaiter()) as handle:
+        handle.exclusive("wanted", TIMEOUT).release()
+        held = handle.exclusive("held", TIMEOUT)
+        with hung(cluster[2]), libais.timeout(10):
+            for _ in range(2):
+                with pytest.raises(lck.LockedError):
+                    handle.exclusive("wanted", 0.1)
+            held.release()
 
 
 @pytest.mark.tier("ci")

@@ -77,6 +77,7 @@ class RelockRequests:
 
 def _is_same(lock: Lock, client: int, opened: int, request: LckLockRequest) -> bool:
     """Return True if the request matches the lock in client, thread, handle, mode and flags."""
-    pending = client, request.thread, opened, request.mode, request.flags & ~LckFlag.NO_QUEUE
-    had = lock.owner.client, lock.owner.thread, lock.opened.serial, lock.mode, lock.flags & ~LckFlag.NO_QUEUE
+    ignored = int(LckFlag.NO_QUEUE | LckFlag.TIMED)
+    pending = client, request.thread, opened, request.mode, request.flags & ~ignored
+    had = lock.owner.client, lock.owner.thread, lock.opened.serial, lock.mode, lock.flags & ~ignored
     return pending == had

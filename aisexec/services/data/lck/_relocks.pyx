@@ -53,6 +53,7 @@ cdef int64_t LOCK = int(layouts.LckRequest.LOCK)
 cdef int64_t OK = int(CsError.OK)
 cdef uint32_t GRANTED = int(layouts.LckStatus.GRANTED)
 cdef uint32_t NO_QUEUE = int(layouts.LckFlag.NO_QUEUE)
+cdef uint32_t TIMED = int(layouts.LckFlag.TIMED)
 cdef int64_t UNLOCK_ID = exec_id(SERVICE, Function.UNLOCK)
 cdef bytes UNLOCKED = pack_response(layouts.LckRequest.UNLOCK, CsError.OK)
 
@@ -92,7 +93,7 @@ cdef class RelockRequests:
         lock = (<tuple>last)[0]
         owner = lock.owner
         if ((<tuple>owner)[1] != client or request.thread != <uint64_t>(<tuple>owner)[2] or request.mode != <uint32_t>lock.mode
-                or (request.flags ^ <uint32_t>lock.flags) & ~NO_QUEUE):
+                or (request.flags ^ <uint32_t>lock.flags) & ~(NO_QUEUE | TIMED)):
             return False
         if request.timeout <= 0 and not request.flags & NO_QUEUE:
             return False

@@ -64,8 +64,9 @@ SECOND = 10**9
 WITHHELD_RETRY: Final = 0.05
 """Seconds between checks whether a withheld grant can be reported to its client."""
 
-LOCK_FLAGS = int(LckFlag.NO_QUEUE | LckFlag.ORPHAN | LckFlag.NOTIFY_HOLDER)
+LOCK_FLAGS = int(LckFlag.NO_QUEUE | LckFlag.ORPHAN | LckFlag.TIMED | LckFlag.NOTIFY_HOLDER)
 NO_QUEUE = int(LckFlag.NO_QUEUE)  # an int is faster than the flag
+TIMED = int(LckFlag.TIMED)
 MODES = frozenset(map(int, LckMode))
 
 ANSWERS: Mapping[Result, tuple[CsError, LckStatus]] = {
@@ -270,7 +271,7 @@ class Requests:
         serial = self._outbox.next_serial()
         client = session.client
         session.locks[request.lock] = serial
-        if not request.flags & NO_QUEUE:
+        if request.flags & TIMED or not request.flags & NO_QUEUE:
             self._timeouts.set(request.timeout / SECOND, serial)
         outgoing = LockRequest(
             self._context.wall_time,
@@ -282,7 +283,7 @@ class Requests:
             request.signal,
             client.pid,
             request.mode,
-            request.flags,
+            request.flags & ~TIMED,
         )
         reply = Reply.EVENT if is_async else Reply.RESPONSE
         self._pending[serial] = PendingLock(

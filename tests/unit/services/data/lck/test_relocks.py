@@ -11,6 +11,7 @@ from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.data.lck import engine
 from aisexec.services.data.lck.codec import Function
 from aisexec.services.data.lck.limits import LCK_NUMBERS
+from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import lck
 from aisexec_ipc.layouts.lck import LckFlag, LckMode, LckNotice, LckRequest, LckStatus
 from tests.harness.shared.unit.lck import SECOND, LockClient, Node
@@ -67,6 +68,27 @@ def test_relock_sends_no_messages(node: Node) -> None:
     node.deliver()
     numbers.append(other.answer().number)
     assert numbers == sorted(set(numbers)), "each is higher than all before"
+
+
+def test_timed_attempt_uses_the_fast_path(node: Node) -> None:
+    program = holder(node)
+    program.give(1)
+    program.take(2, flags=LckFlag.NO_QUEUE | LckFlag.TIMED)
+    assert sent_functions(node) == []
+    assert program.answer().status == LckStatus.GRANTED
+
+
+def test_only_a_timed_attempt_is_answered_while_the_ring_delivers_nothing(node: Node) -> None:
+    timed, plain = Caller(node, 1), Caller(node, 2)
+    timed.take(1, flags=LckFlag.NO_QUEUE | LckFlag.TIMED)
+    node.context.pass_time(2)
+    assert timed.answer().error == CsError.TIMEOUT
+    plain.take(1, flags=LckFlag.NO_QUEUE)
+    node.context.pass_time(2)
+    assert not node.context.answers
+    node.deliver()
+    assert plain.answer().status == LckStatus.GRANTED
+    assert not node.context.answers
 
 
 def test_delivered_unlock_cannot_be_cancelled(node: Node) -> None:
