@@ -1,4 +1,4 @@
-"""No routine command, reboot, power loss or upgrade hurts a database: see docs/internals/contributing.md."""
+"""No routine command, reboot, power loss or upgrade hurts a database: see tests/drop_in/year/README.md."""
 
 from __future__ import annotations
 

@@ -32,8 +32,8 @@ def test_a_seed_decides_the_order_and_leaves_no_act_out(page, seed):
     assert set(year) >= set(acts.ACTS_OF_PAGE[page])
 
 
-def test_the_manual_states_the_limit_of_each_act():
-    page = (ROOT / "docs/internals/contributing.md").read_text()
+def test_the_readme_states_the_limit_of_each_act():
+    page = (ROOT / "tests/drop_in/year/README.md").read_text()
     rows = re.findall(r"^\| (\d+) s \| (.*) \|$", page, re.M)
     stated = {name: int(limit) for limit, names in rows for name in re.findall(r"`(\w+)`", names)}
     played = (*acts.ACTS, *acts.PATRONI_ACTS, *acts.FROM_PREVIOUS_RELEASE)

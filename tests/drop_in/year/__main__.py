@@ -1,4 +1,4 @@
-"""Plays the year of one seed: python -m tests.drop_in.year SEED. See docs/internals/contributing.md."""
+"""Plays the year of one seed: python -m tests.drop_in.year SEED. See tests/drop_in/year/README.md."""
 
 import argparse
 import shutil
