@@ -18,6 +18,7 @@ from pathlib import Path
 import pytest
 
 from aisexec_tools.sim import main as command
+from aisexec_tools.sim.checkers.registry import ALL
 from aisexec_tools.sim.cluster.history import Violation
 from aisexec_tools.sim.cluster.run import Result, run
 from aisexec_tools.sim.main import main
@@ -25,7 +26,6 @@ from aisexec_tools.sim.options import FAILED, INTERRUPTED, OK, USAGE, build_pars
 from aisexec_tools.sim.plans.faults import PROFILES, make_plan
 from aisexec_tools.sim.plans.mutations import MUTATIONS
 from aisexec_tools.sim.plans.plan import SERVICE_VERBS, VERBS, NetworkProfile, Plan, parse
-from aisexec_tools.sim.services.registry import SERVICES
 from tests.sim.runs import hand_made
 
 pytestmark = pytest.mark.tier("test")
@@ -357,15 +357,8 @@ def test_the_manual_page_has_all_options_and_steps() -> None:
     assert [f.name for f in fields(NetworkProfile) if f.name not in page] == []
 
 
-def test_the_guide_names_files_that_exist() -> None:
-    guide = (ROOT / "docs/internals/simulation.md").read_text()
-    table = guide[guide.index("## Source layout") :]
-    named = set(re.findall(r"`(\w+\.py)`", table))
-    sources = (ROOT / "tools/sim").rglob("*.py")
-    there = {path.name: path.parent.name for path in sources}
-    assert named <= there.keys()
-    in_groups = "checkers", "operations", "programs", "rehearsal", *SERVICES
-    assert {name for name, folder in there.items() if folder not in in_groups} - named <= {
-        "__init__.py",
-        "__main__.py",
-    }
+def test_each_package_and_checker_has_the_docstring_that_the_guide_refers_to() -> None:
+    packages = list((ROOT / "tools/sim").glob("*/__init__.py"))
+    assert packages
+    assert [path for path in packages if not path.read_text().startswith('"""')] == []
+    assert [check.__module__ for check in ALL if not sys.modules[check.__module__].__doc__] == []

@@ -1,4 +1,7 @@
-"""Check that every blocking AIS call gets a response, and that no client gets an unsolicited one."""
+"""Check that every blocking AIS call gets a response, and that no client gets an unsolicited one.
+
+A call may still wait if the running nodes lack quorum, or if an absent node may have newer durable state.
+"""
 
 from __future__ import annotations
 

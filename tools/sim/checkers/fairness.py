@@ -1,4 +1,8 @@
-"""Check that no member is starved by other members, and no client by busy clients on its node."""
+"""Check that no member is starved by other members, and no client by busy clients on its node.
+
+A member with queued messages sends in at least one of five token visits. A client waits for at most four full
+turns of each other client on its node.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,8 @@
 """Checks that the ledger lets the cluster serve again after all faults have healed, without an operator.
 
+At the end, a ring with nothing to wait for has a term that is clear. With all nodes present and equal votes
+in their files, it has one charter.
+
 `standing` says which rings may have to wait for a fence or an operator. The only other exception is that
 a change of the charter lasts until the members with a ledger cover, and until their files agree.
 """

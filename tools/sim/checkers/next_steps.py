@@ -1,4 +1,8 @@
-"""Checks that the status leads out within five steps, without a refusal or an unannounced loss of data."""
+"""Checks that the status leads out within five steps, without a refusal or an unannounced loss of data.
+
+An operator who follows the status ends with a serving cluster. Only a step that is marked `may_lose_data` may
+lose an acknowledged write.
+"""
 
 from __future__ import annotations
 

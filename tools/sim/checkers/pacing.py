@@ -1,4 +1,8 @@
-"""Check that no member stalls the ring by holding the token for long."""
+"""Check that no member stalls the ring by holding the token for long.
+
+No member holds the token for more than HOLD_MAX to wait for its clients, unless a reading client has a
+backlog of more than 40 MB.
+"""
 
 from __future__ import annotations
 

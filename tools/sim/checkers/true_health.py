@@ -1,4 +1,7 @@
-"""Checks that a cluster survives the loss of an active node as its status and `what-if` have said."""
+"""Checks that a cluster survives the loss of an active node as its status and `what-if` have said.
+
+A healthy cluster also survives a short outage: no node loses a service or its power.
+"""
 
 from __future__ import annotations
 

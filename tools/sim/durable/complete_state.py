@@ -1,4 +1,4 @@
-"""Checker: a disk keeps a complete state until a newer one is complete there.
+"""Checker: a disk keeps its newest view, and a complete state until a newer one is complete there.
 
 A journal's claim to be complete is tested against its contents. Those cannot change while the view and the
 position stay the same, and they include every write that was acknowledged before the view began.

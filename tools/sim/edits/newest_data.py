@@ -1,7 +1,8 @@
 """Checks that a promoted replica has the acknowledged writes to its data, whatever the services were called.
 
-Without the operator's consent, a promotion may lose only the last writes of the previous primary: those of
-LAG_MAX, and those that it acknowledged while its node had no quorum and so could record nothing.
+Each primary acknowledges numbered writes. Without the operator's consent, a promoted replica has followed the
+previous primary of its data, and may lack only that primary's last writes: those of LAG_MAX, and those that
+it acknowledged while its node had no quorum and so could record nothing.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 The manual's exceptions are a start or stop that is in progress, the loss of the node, and a daemon's restart
 after a change of the steps. A service's own maintenance also gives way to its removal from the file or from
 its node, to the failure of a service that it needs, and to a restart that the lease cannot outlast.
+
+A service that was not at rest when the maintenance began is not judged.
 """
 
 from __future__ import annotations

@@ -1,6 +1,13 @@
 """Checks that no service waits for one that it shares nothing with.
 
 A service must run unless it has a reason to wait, or a service that `with` or `after` connect it to has one.
+
+It may be down for WAIT_MAX because of an unconnected service only in these cases:
+
+* Its new step is of the same kind as a step that the other service has lost.
+* One edit has added it and taken a program, unit or agent from the other service, or that step's node may
+  have missed edits.
+* Each of its nodes has failed to stop something after its lease.
 """
 
 from __future__ import annotations

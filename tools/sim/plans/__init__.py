@@ -1,0 +1,1 @@
+"""The plan format, the generators of plans, their execution and shrinking, and the planted bugs."""

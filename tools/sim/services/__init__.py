@@ -1,0 +1,1 @@
+"""One package for each service. `simulated` declares their interface, and `registry` lists them."""

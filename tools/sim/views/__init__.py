@@ -1,0 +1,1 @@
+"""Shows the events of a history as a trace or as a picture."""

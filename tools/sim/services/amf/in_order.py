@@ -1,4 +1,7 @@
-"""Checks that the steps of a service start in order and stop in reverse order, whatever fails."""
+"""Checks that the steps of a service start in order and stop in reverse order, whatever fails.
+
+A step runs only while the earlier steps run, and a service only while its `after` services run.
+"""
 
 from __future__ import annotations
 

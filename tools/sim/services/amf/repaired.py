@@ -1,4 +1,7 @@
 """Checks that every service recovers after the last fault, unless it is locked or has failed on every node.
+
+A service in maintenance is exempt too. Any other runs again with a standby, and a replica that is certainly
+current is promoted.
 """
 
 from __future__ import annotations

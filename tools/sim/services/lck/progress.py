@@ -1,4 +1,7 @@
-"""Checks that waiting lock requests are granted once all faults have healed."""
+"""Checks that waiting lock requests are granted once all faults have healed.
+
+At the end, a ring with nothing to wait for grants, and no client waits for a free lock.
+"""
 
 from __future__ import annotations
 
