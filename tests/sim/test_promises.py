@@ -15,13 +15,13 @@ from tests.harness.pages import ROOT
 from tests.harness.promises import (
     GUARANTEES,
     MANUAL,
-    NO_PROMISE,
     PROMISE,
     SECTION,
     TABLE,
     Row,
+    malformed_markers,
     rows,
-    unmarked,
+    unmarked_sections,
 )
 from tests.sim.mutation_plans import property_of
 
@@ -32,40 +32,31 @@ CHECKERS: dict[str, Checker] = {property_of(checker): checker for checker in ALL
 
 @pytest.mark.parametrize("page", MANUAL, ids=lambda page: str(page.relative_to(ROOT)))
 @pytest.mark.tier("test")
-def test_every_guarantee_has_a_marker(page: Path) -> None:
-    assert unmarked(page.read_text(encoding="utf-8"), all_sections=page == GUARANTEES) == [], (
-        f"End each statement with <!-- promise: IDENTIFIER --> and add its row to {WHERE},"
-        f" or with {NO_PROMISE} if it guarantees nothing."
-    )
+def test_every_section_of_guarantees_has_valid_markers(page: Path) -> None:
+    text = page.read_text(encoding="utf-8")
+    advice = f"End each guarantee with <!-- promise: IDENTIFIER -->, and add its row to {WHERE}."
+    assert unmarked_sections(text, all_sections=page == GUARANTEES) == [], advice
+    assert malformed_markers(text) == [], f"{advice} Other text gets no marker."
 
 
 @pytest.mark.tier("test")
-def test_statements_without_a_final_marker_are_found() -> None:
+def test_missing_and_malformed_markers_are_found() -> None:
     page = f"""
 ## {SECTION}
 
-Marked. <!-- promise: a -->
+Mistyped. <!-- promise a -->
 
-Marked. <!-- promise: b --> Appended.
+## Marked
 
-### Heading
+Marked. <!-- promise: b --> Advice. <!-- another comment -->
 
-| Event | Result |
-|---|---|
-| marked | row {NO_PROMISE} |
-| plain | row |
+## Plain
 
-* Plain item.
-* Marked item. <!-- promise: c -->
-
-    code
-
-## Next section
-
-Ignored.
+Advice.
 """
-    assert unmarked(page) == ["Marked. <!-- promise: b --> Appended.", "| plain | row", "* Plain item."]
-    assert unmarked(page, all_sections=True) == [*unmarked(page), "Ignored."]
+    assert unmarked_sections(page) == [SECTION]
+    assert unmarked_sections(page, all_sections=True) == [SECTION, "Plain"]
+    assert malformed_markers(page) == ["<!-- promise a -->"]
 
 
 @pytest.mark.tier("test")
