@@ -20,6 +20,8 @@ SOURCES: Final = [
     if path.suffix in (".py", ".pyx", ".pxd", ".c", ".h", ".txt", ".example")
 ]
 
+TEST_PAGES: Final = sorted((ROOT / "tests").rglob("*.md"))
+
 LINK: Final = re.compile(r"\]\(([^)\s]+)\)")
 # `aisexec/totem/ring.py`, optionally followed by a function name or line number.
 NAMED: Final = re.compile(r"`((?:aisexec|debian|docs|etc|guard|ipc|libais|tests|tools)/[\w./*-]*)")
@@ -37,7 +39,7 @@ def anchors(page: Path) -> set[str]:
     return {re.sub(r"[^\w\- ]", "", heading.lower()).strip().replace(" ", "-") for heading in headings}
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
+@pytest.mark.parametrize("page", [*PAGES, *TEST_PAGES], ids=lambda page: str(page.relative_to(ROOT)))
 def test_links_and_named_files_exist(page: Path) -> None:
     text = without_code(page.read_text())
     wrong = []
