@@ -1,4 +1,7 @@
-"""Check that every function of the AIS headers returns the errors listed in docs/reference/errors.md."""
+"""Check that every function of the AIS headers returns the errors listed in tests/c/*_errors.txt.
+
+docs/reference/errors.md is generated from the same files.
+"""
 
 from __future__ import annotations
 
@@ -8,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from docs.generate import errors
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
@@ -15,18 +19,7 @@ from tests.harness.node import ROOT, Node
 from tests.harness.programs import SOURCES, compiled
 from tests.harness.rings import Rings
 
-TABLES = ROOT / "docs" / "reference" / "errors.md"
-PROGRAMS = sorted(path.stem for path in SOURCES.glob("*_errors.c"))
-HEADERS = {name: f"sa{name.removesuffix('_errors').capitalize()}.h" for name in PROGRAMS} | {
-    "evs_errors": "evs.h"
-}
-
-
-def documented(header: str) -> list[str]:
-    """Return the rows of the header's table, in the format that the programs print."""
-    section = TABLES.read_text().partition(f"\n## {header}\n")[2].partition("\n## ")[0]
-    rows = re.findall(r"^\| (.*) \|$", section, re.M)
-    return rows[1:]  # skip the heading; the separator line does not match
+PROGRAMS = sorted(errors.HEADERS)
 
 
 @pytest.fixture
@@ -47,7 +40,7 @@ def node(program: str, rings: Rings, tmp_path: Path) -> Iterator[Node]:
 @pytest.mark.parametrize("program", PROGRAMS)
 def test_errors_are_as_documented(program: str, node: Node) -> None:
     printed = node.run([compiled(program), str(node.pid)], timeout=60).splitlines()
-    assert printed == documented(HEADERS[program])
+    assert printed == errors.expected_output(program)
 
 
 @pytest.mark.tier("ci")
@@ -61,7 +54,12 @@ def test_requests_are_answered_after_the_daemon_resumes(rings: Rings) -> None:
 
 @pytest.mark.parametrize("program", PROGRAMS)
 def test_every_function_of_the_header_is_documented(program: str) -> None:
-    header = (ROOT / "libais" / "include" / HEADERS[program]).read_text()
+    header = (ROOT / "libais" / "include" / errors.HEADERS[program]).read_text()
     calls = set(re.findall(r"^(?:SaAisErrorT|evs_error_t|cs_error_t) (\w+?)(?:_o?\d)?\(", header, re.M))
     assert len(calls) > 5
-    assert calls == calls & {row.split(" | ")[0] for row in documented(HEADERS[program])}
+    assert calls == calls & {case.function for case in errors.cases_of(program)}
+
+
+def test_page_of_errors_is_current() -> None:
+    text = errors.PAGE.read_text()
+    assert errors.updated(text) == text, "run python -m docs.generate.errors"
