@@ -1,4 +1,4 @@
-"""The encodings of the ledger's messages and of its file. docs/protocol/services.md describes them."""
+"""The encodings of the ledger's messages and of its file. facts.py and charter.py declare the fields."""
 
 from __future__ import annotations
 

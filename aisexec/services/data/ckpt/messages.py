@@ -132,6 +132,7 @@ class Head(NamedTuple):
     """Seconds since the last close, or -1 while the checkpoint is open."""
     idle_mark: int
     active: int
+    """The node that has the active replica."""
     attributes: CkptAttributes
     name: bytes
     version: Version
@@ -187,6 +188,7 @@ class Summary(NamedTuple):
     """The checkpoint-wide fields that end a section index, as they were when the index was requested."""
 
     next_section: int
+    """The number of the next generated section id."""
     last_update: int
     version: Version
 

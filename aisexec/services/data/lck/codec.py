@@ -90,6 +90,7 @@ class LckEntry(NamedTuple):
     serial: U64
     since: I64
     number: U64
+    """The fencing token, or 0 while the request waits."""
     nodeid: U32
     name_size: U16
     details: Annotated[LckDetails, Nested(Layout(LckDetails, align=0))]

@@ -113,7 +113,7 @@ class SetClaim(NamedTuple):
     ring_seq: int
     claim: Claim
     epoch_offset: int
-    """The value of NewestQuorum.ahead, or 0 if the ring has no quorum."""
+    """The value of NewestQuorum.epoch_offset, or 0 if the ring has no quorum."""
 
 
 class RenewLease(NamedTuple):

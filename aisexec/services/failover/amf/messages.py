@@ -646,7 +646,7 @@ class EntryKind(IntEnum):
 
 
 class SnapshotEntry(NamedTuple):
-    """One entry of a table snapshot. Only codec.py interprets the fields, which depend on `kind`."""
+    """One entry of a table snapshot. Only table/snapshot.py interprets the fields, which depend on `kind`."""
 
     kind: EntryKind
     unit: int = 0
