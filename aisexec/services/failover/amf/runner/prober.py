@@ -38,6 +38,9 @@ PROBE_TIMEOUT: Final = 30.0
 UNITS_PER_QUERY: Final = 26
 """The maximum number of systemd units in one query, because the guard truncates long output."""
 
+Properties = dict[str, str]
+"""What `systemctl show` has printed for one unit."""
+
 
 class Finding(Enum):
     """The result of a probe."""
@@ -96,32 +99,53 @@ class Prober:
         """Ask systemd about several units with one command, and then about the other members of each."""
         assert len(components) <= UNITS_PER_QUERY
         units = [component.systemd_unit for component in components]
-        findings: list[Finding] = []
         had_members = not self._members.keys().isdisjoint(units)
 
-        def on_result(result: Ran, *found: Finding) -> None:
+        def on_states(result: Ran) -> None:
             blocks = parse_properties(result.output)
-            for finding in found:  # a failed query about the members must not hide a unit that runs
-                state = blocks[len(findings)].get("ActiveState") if len(blocks) == len(units) else None
-                findings.append(Finding.RUNNING if state and state not in STOPPED_STATES else finding)
-            for index, unit in list(enumerate(units))[len(findings) :]:
-                if result.status or result.timed_out:
-                    findings.append(_without_answer(result))
-                elif len(blocks) != len(units) or has_other_members(unit, blocks[index]):
-                    spared = named_units(self._host.table.cluster.units)  # each has a probe of its own
-                    self._probe_members(unit, spared, [], partial(on_result, result))
-                    return
-                else:
-                    self._forget_members(unit)
-                    is_stopped = blocks[index].get("ActiveState") in STOPPED_STATES
-                    findings.append(Finding.STOPPED if is_stopped else Finding.RUNNING)
+            if result.status or result.timed_out:
+                finish([_without_answer(result)] * len(units))
+            elif len(blocks) == len(units):
+                self._probe_in_turn(list(zip(units, blocks, strict=True)), [], finish)
+            else:  # the output does not say which block belongs to which unit
+                self._probe_in_turn([(unit, None) for unit in units], [], finish)
+
+        def finish(findings: list[Finding]) -> None:
             results = zip(components, findings, strict=True)
             stopped = [step for step, finding in results if finding is Finding.STOPPED]
             self.find_devices(stopped, partial(done, findings))
             if had_members or not self._members.keys().isdisjoint(units):
                 self._on_members_probed()
 
-        self._run(on_result, "systemd", Command((*SHOW_ACTIVE_STATE, *units), {}), PROBE_TIMEOUT)
+        self._run(on_states, "systemd", Command((*SHOW_ACTIVE_STATE, *units), {}), PROBE_TIMEOUT)
+
+    def _probe_in_turn(
+        self,
+        units: Sequence[tuple[str, Properties | None]],
+        findings: list[Finding],
+        done: Callable[[list[Finding]], None],
+    ) -> None:
+        """Probe one unit after the other, and pass `findings` followed by theirs to `done`."""
+        if not units:
+            done(findings)
+            return
+        (unit, properties), *rest = units
+        self._probe_unit(unit, properties, lambda found: self._probe_in_turn(rest, [*findings, found], done))
+
+    def _probe_unit(self, unit: str, properties: Properties | None, done: Callable[[Finding], None]) -> None:
+        """Judge a unit by its state, and ask about its members if it may have others."""
+        state = properties.get("ActiveState") if properties else None
+
+        def on_members(finding: Finding) -> None:
+            # A failed query about the members must not hide a unit that runs.
+            done(Finding.RUNNING if state and state not in STOPPED_STATES else finding)
+
+        if properties is None or has_other_members(unit, properties):
+            spared = named_units(self._host.table.cluster.units)  # each has a probe of its own
+            self._probe_members(unit, spared, [], on_members)
+        else:
+            self._forget_members(unit)
+            done(Finding.STOPPED if state in STOPPED_STATES else Finding.RUNNING)
 
     def find_devices(self, components: Sequence[Component], done: Callable[[], None]) -> None:
         """Update `devices` for the mount units among these steps, because amf.conf names no such device."""

@@ -16,3 +16,25 @@ def test_state_of_the_unit_counts_if_the_query_about_its_members_fails(state, ex
         assert not findings
         host.dispatcher.register.call_args.args[0](Ran(1, status, False, output))
     assert findings == [expected]
+
+
+@pytest.mark.parametrize(
+    ("output", "queries", "expected"),
+    [
+        (
+            "ActiveState=active\n\nActiveState=inactive\nTriggeredBy=b.socket\n\nActiveState=inactive\n",
+            1,
+            [Finding.RUNNING, Finding.UNANSWERED, Finding.STOPPED],
+        ),
+        ("ActiveState=active\n", 3, [Finding.UNANSWERED] * 3),
+    ],
+    ids=["complete", "truncated"],
+)
+def test_each_unit_of_a_query_gets_its_own_finding(output, queries, expected):
+    host, findings = MagicMock(), []
+    steps = [Mock(systemd_unit=f"{name}.service") for name in "abc"]
+    Prober(host, Mock()).probe_units(steps, findings.extend)
+    for answer in Ran(1, 0, False, output), *[Ran(1, 1, True, "")] * queries:
+        assert not findings
+        host.dispatcher.register.call_args.args[0](answer)
+    assert findings == expected
