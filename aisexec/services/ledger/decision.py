@@ -24,6 +24,17 @@ class Claim(IntEnum):
     OWN = 3
     """The partition may keep the resources that its members hold, and move them between members."""
 
+    @classmethod
+    def decode(cls, value: int) -> Claim:
+        """Return the claim in a message. An unknown one grants nothing, because its limits are unknown.
+
+        To grant too little only makes clients wait. To grant too much can give a resource two holders.
+        """
+        try:
+            return cls(value)
+        except ValueError:
+            return cls.NOTHING
+
 
 class Absence(NamedTuple):
     """An absent node's `Wait`, together with the conditions that end it."""

@@ -103,7 +103,6 @@ _NO_DETAILS: Final = LckDetails(0, 0, 0, 0, 0, 0, 0, 0)
 _HELD: Final = struct.Struct("<H?")
 """An entry of HOLDINGS: the size of the name that follows, and whether the lock is exclusive."""
 _MODES: Final = frozenset(map(int, LckMode))
-_CLAIMS: Final = {int(claim): claim for claim in Claim}
 
 # Every lock and unlock passes through here, so the structs are used without building the layouts' tuples,
 # and these two messages are built without their constructors.
@@ -223,9 +222,8 @@ def decode_leave(data: bytes) -> Leave:
 
 
 def decode_set_claim(data: bytes) -> SetClaim:
-    """Decode a SetClaim. An unknown claim value counts as EVERYTHING."""
     op = _OP.unpack_from(data)
-    return SetClaim(op[_TIME], op[_SERIAL], _CLAIMS.get(op[_DETAIL], Claim.EVERYTHING), op[_NODEID])
+    return SetClaim(op[_TIME], op[_SERIAL], Claim.decode(op[_DETAIL]), op[_NODEID])
 
 
 def decode_holdings(data: bytes) -> Holdings:

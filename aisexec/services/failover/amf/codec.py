@@ -80,6 +80,7 @@ from aisexec.services.failover.amf.messages import (
     WaitReport,
 )
 from aisexec.services.failover.amf.names import EntityRef
+from aisexec.services.ledger.decision import Claim
 from aisexec_ipc.layout import I64, U8, U16, U32, U64, Layout, Nested
 from aisexec_ipc.layouts.amf import Entity, Operation, Presence
 
@@ -378,7 +379,7 @@ def _decode_notify(op: AmfOp, payload: bytes) -> AmfMessage:
 
 
 _DECODERS: Final[Mapping[Function, Callable[[AmfOp, bytes], AmfMessage]]] = {
-    Function.GO: lambda op, _: Go(op.number, op.detail),
+    Function.GO: lambda op, _: Go(op.number, Claim.decode(op.detail)),
     Function.RENEW: lambda op, _: RenewLease(op.number),
     Function.ABANDON: lambda op, _: (
         ReleaseNode(op.number, op.detail) if op.detail else ReleaseUnit(op.number, op.unit)

@@ -121,3 +121,9 @@ def test_report_of_holdings_round_trips_and_is_rejected_if_it_is_truncated():
     for missing in range(1, 8):
         with pytest.raises(AnomalyError):
             codec.decode_holdings(data[:-missing])
+
+
+@pytest.mark.parametrize("value", [2, 4, 2**32 - 1])
+def test_unknown_claim_grants_nothing(value):
+    data = codec.encode(messages.SetClaim(TIME, 12, value, 5))
+    assert codec.decode_set_claim(data).claim is Claim.NOTHING

@@ -77,6 +77,7 @@ from aisexec.services.failover.amf.messages import (
 from aisexec.services.failover.amf.names import EntityRef
 from aisexec.services.failover.amf.table.snapshot import restore, snapshot
 from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.ledger.decision import Claim
 from aisexec_ipc.layouts.amf import Entity, Operation, Presence
 from tests.harness.failover import described
 
@@ -253,3 +254,7 @@ def test_snapshot_round_trips_through_the_released_encoding():
 def test_truncated_snapshot_is_an_anomaly():
     with pytest.raises(AnomalyError):
         list(unpack_entries(SNAPSHOT[:-1]))
+
+
+def test_unknown_claim_allows_no_start():
+    assert decode(Function.GO, encode(Go(8, 2), TIME, DIGEST)) == Go(8, Claim.NOTHING)
