@@ -15,7 +15,8 @@ jobs:
       image: debian:${{ matrix.debian }}
       # Test clusters need network namespaces, and room for their clients' rings.
       options: --privileged --shm-size=2g
-    timeout-minutes: 40
+    # .ci/run may take 45 minutes, and the steps before it need time too.
+    timeout-minutes: 55
     steps:
       - name: Install git, because the upgrade test builds an earlier release
         run: apt-get update && apt-get install --yes --no-install-recommends ca-certificates git
