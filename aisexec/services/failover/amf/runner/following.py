@@ -13,6 +13,7 @@ from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import Host, Mode
 from aisexec.services.failover.amf.messages import DETACH, NotifyAgents, Wait, WaitReason
 from aisexec.services.failover.amf.names import service_of
+from aisexec.services.failover.amf.runner.reachable import reachable
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.demotions import awaited_primary, stops_in_order
 from aisexec.services.failover.amf.table.records import STANDBY
@@ -105,4 +106,6 @@ def is_demotion_due(unit: LocalUnit) -> bool:
 
 
 def _is_stuck(unit: LocalUnit) -> bool:
-    return bool(unit.stop_failure) or any(map(_is_stuck, (*unit.dependents, *unit.removed_dependents)))
+    """Return True if the stop of the unit has failed, or that of a unit that has to stop before it."""
+    dependents = reachable(unit, lambda other: (*other.dependents, *other.removed_dependents))
+    return any(other.stop_failure for other in (unit, *dependents))

@@ -6,6 +6,7 @@ An assignment does not say why it was withdrawn, so a stop is planned unless som
 from __future__ import annotations
 
 from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.failover.amf.runner.reachable import reachable
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.dependencies import planned_units, with_dependencies
 from aisexec.services.failover.amf.table.fitness import assess
@@ -30,8 +31,8 @@ def is_stop_planned(unit: LocalUnit) -> bool:
 
 def _follows_failover(unit: LocalUnit) -> bool:
     """Return True if a service that the unit runs `with`, directly or not, has failed on this node."""
-    leaders = unit.units_of(unit.group.beside)
-    return any(other.has_failed_over or _follows_failover(other) for other in leaders)
+    leaders = reachable(unit, lambda other: other.units_of(other.group.beside))
+    return any(other.has_failed_over for other in leaders)
 
 
 def _delays_recovery(unit: LocalUnit) -> bool:

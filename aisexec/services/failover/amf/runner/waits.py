@@ -15,6 +15,7 @@ from aisexec.services.failover.amf.messages import Wait, WaitReason
 from aisexec.services.failover.amf.names import service_label, service_of, short_name
 from aisexec.services.failover.amf.runner.inventory import Origin, Record, State
 from aisexec.services.failover.amf.runner.leftovers import Use
+from aisexec.services.failover.amf.runner.reachable import reachable
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec.services.failover.amf.table.replica_record import DataState
@@ -175,9 +176,7 @@ def may_change(unit: LocalUnit) -> Wait | None:
         return None
     if not (unit.inherited or any(step.name in unit.running for step in unit.pending_changes({}).stopped)):
         return None
-    dependents = unit.dependents
-    for other in dependents:  # this appends the indirect dependents to the list
-        dependents += [further for further in other.dependents if further not in dependents]
+    dependents = reachable(unit, lambda other: other.dependents)
     return _first(WaitReason.MAINTENANCE, (other for other in dependents if other.is_left_to_owner))
 
 
