@@ -78,11 +78,15 @@ class Inspection:
     # What a boot would start.
 
     def _check_disabled(self, unit: str) -> Iterator[Unmet]:
-        members = self._machine.unit_members(unit) or [full_name(unit)]
+        shown = self._machine.unit_members(unit)
+        members = shown or [full_name(unit)]
+        # Release 1.9.0 accepts a name without its suffix unless systemd answers, and such a file stays valid.
+        refuses = bool(shown) or unit == full_name(unit)
         for enabled in filter(None, dict.fromkeys(map(self._machine.started_at_boot, members))):
             is_other = enabled in members and enabled != full_name(unit)
             subject = f"{enabled} belongs to {unit} and" if is_other else enabled
-            yield self._describe_enabled(enabled, f"{subject} starts {_ON_ANY_NODE}")
+            unmet = self._describe_enabled(enabled, f"{subject} starts {_ON_ANY_NODE}")
+            yield unmet._replace(refuses=refuses)
 
     def _check_own_unit(self, wanted: Prerequisite) -> Iterator[Unmet]:
         if (own := self._machine.own_unit(wanted.words)) is None:

@@ -111,6 +111,18 @@ def test_the_unit_of_a_program_is_found(node: Machine, command: str, unit: OwnUn
     assert node.own_unit(shlex.split(command)) == unit
 
 
+def test_enabled_unit_without_suffix_is_a_warning_unless_systemd_answers(
+    tmp_path: Path, node: Machine
+) -> None:
+    assert errors(tmp_path, node, "unit = nginx") == []
+    loaded = configure(tmp_path)
+    strictly_effective(loaded, node, [str(tmp_path / "amf.conf")])
+    assert any("nginx.service starts at boot" in str(one) for one in loaded.warnings)
+    node = replace(node, unit_members=lambda unit: ["nginx.service"])
+    (error,) = errors(tmp_path, node, "unit = nginx")
+    assert "nginx.service starts at boot" in error
+
+
 def test_a_disabled_or_masked_unit_is_no_obstacle(tmp_path: Path, node: Machine) -> None:
     (tmp_path / "system/multi-user.target.wants/nginx.service").unlink()
     (tmp_path / "system/ssh.service").unlink()
