@@ -82,7 +82,8 @@ def test_go_on_before_the_removal_keeps_the_data(cluster):
     assert cluster.acknowledged <= cluster.probes.keys(new)
 
 
-def test_removal_warns_if_the_nodes_have_never_met(cluster):
+@pytest.mark.parametrize("loses_power", [False, True])
+def test_durable_state_keeps_waiting_if_the_nodes_have_never_met(cluster, loses_power):
     old, new = cluster.nodes
     for node in cluster.nodes:
         cluster.stop(node)
@@ -91,4 +92,39 @@ def test_removal_warns_if_the_nodes_have_never_met(cluster):
     assert cluster.aisctl(new, "node", "confirm-off", old.name).status == 0
     assert not cluster.write(new)
     said = remove(cluster, old, at=new)
-    assert (WARNING in said, KEEPS_WAITING in said) == (True, False)
+    assert (WARNING in said, KEEPS_WAITING in said) == (True, True)
+    if loses_power:
+        events.power_loss(cluster, new)
+        cluster.boot(new)
+    assert not cluster.write(new)
+    assert_awaits_go_on(cluster, new)
+    assert cluster.aisctl(new, "state", "go-on").status == 0
+    assert cluster.write(new)
+
+
+def test_cluster_that_has_not_used_durable_state_needs_no_go_on(cluster):
+    old, new = cluster.nodes
+    for node in cluster.nodes:
+        cluster.stop(node)
+        cluster.site.do(node.replace_disk)
+    for node in cluster.nodes:
+        cluster.boot(node)
+    cluster.stop(old)
+    assert "urable state" not in remove(cluster, old, at=new)
+    assert cluster.write(new)
+
+
+def test_two_reinstalled_nodes_keep_waiting_for_a_third_that_they_have_never_met():
+    with StoreCluster(Layout.THREE_FENCED, Defect.HUNG_DISK, 4) as cluster:
+        old, first, second = cluster.nodes
+        for node in cluster.nodes:
+            cluster.stop(node)
+        for node in first, second:
+            cluster.site.do(node.replace_disk)
+            cluster.boot(node)
+        assert cluster.aisctl(first, "node", "confirm-off", old.name).status == 0
+        assert not cluster.write(second)
+        assert KEEPS_WAITING in remove(cluster, old, at=first)
+        assert not cluster.write(first)
+        assert cluster.aisctl(first, "state", "go-on").status == 0
+        assert cluster.write(second)

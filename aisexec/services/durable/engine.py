@@ -298,9 +298,10 @@ class Durable(Service):
         self.context.call_later(0.0, self._rejoin)
 
     def _rejoin(self) -> None:
-        """Ask for a new ring if this node can take part in more than it does in this one."""
+        """Ask for a new ring if this node has gained or found missing some state since this one formed."""
         has_finished_loading = self.is_loading and not self._loader.is_loading
-        if self._synchronised and (self._loader.has_reloaded or has_finished_loading):
+        has_news = self._loader.has_reloaded or has_finished_loading or self._missing.needs_new_ring
+        if self._synchronised and has_news:
             self.context.form_new_ring()
 
     @property
@@ -416,11 +417,15 @@ class Durable(Service):
         is_current = self._lineage == decision.lineage and decision.is_sole
         is_current &= not self._is_leaving  # the others may have resumed without this node
         off = frozenset(decision.absences) - {UNLISTED} if is_current else NO_NODES
+        voters = current_voters(self.context)
+        # The first status without a removed node must already say that its state is missing.
+        awaits_view = self._agreement.wanted and self._agreement.view is None and writer.view is None
+        self._missing.on_voters(voters.nodes, self.context.members, awaits_view=awaits_view)
         is_damaged = writer.view is None and (self._loader.found_damage or self._missing.is_set)
         replica = ReplicaStatus(writer.view, writer.complete, writer.position, is_current, off, is_damaged)
         return Status(
             replica=replica,
-            voters=current_voters(self.context),
+            voters=voters,
             time=self.context.wall_time // 1_000_000_000,
             quorate=self.context.quorate,
             wanted=self._wanted or is_damaged or any(owner.needs_journal for owner in self._owners),
@@ -436,6 +441,10 @@ class Durable(Service):
         if not self._synchronised or self.is_loading:
             return
         own = self._own_status()
+        if self._missing.needs_new_ring:  # until then, the previous status keeps the members waiting
+            self._status_pending = False
+            self._rejoin_later()
+            return
         self._status_pending = self._sent_status is None or _comparable(own) != _comparable(self._sent_status)
         if self._status_pending and self.context.multicast([codec.pack_status(self._ring_seq, own)]):
             self._status_pending = False
@@ -686,6 +695,7 @@ class Durable(Service):
         self._loader.end_reload(applies=True)
         # Statuses and disk progress count only in the ring in which they were sent.
         self._statuses = {}
+        self._missing.needs_new_ring = False
         self._sync_sent = False
         self._sent_status = None
         self._status_in_flight = 0
