@@ -26,6 +26,7 @@ from aisexec.services.failover.amf.names import short_name
 from aisexec.totem.types import LOG_ERR, LOG_WARNING
 from aisexec_guard.core.unit_members import (
     STOPPED_STATES,
+    Properties,
     Query,
     find_members,
     has_other_members,
@@ -37,9 +38,6 @@ PROBE_TIMEOUT: Final = 30.0
 
 UNITS_PER_QUERY: Final = 26
 """The maximum number of systemd units in one query, because the guard truncates long output."""
-
-Properties = dict[str, str]
-"""What `systemctl show` has printed for one unit."""
 
 
 class Finding(Enum):
