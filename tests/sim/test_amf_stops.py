@@ -12,7 +12,7 @@ from aisexec.icmap import text
 from aisexec.node.leaving import PROGRAMS_END_TIMEOUT
 from aisexec.services.ledger.charter import Charter, Charters, Voters
 from aisexec.services.ledger.facts import Facts, Memory, Ring
-from aisexec.services.ledger.fences import Fences
+from aisexec.services.ledger.failed_stops import FailedStops
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.sim.cluster.history import Notified
@@ -126,7 +126,7 @@ def test_member_is_not_dispensable_on_votes_that_may_be_missing():
     def is_dispensable(voters, voted_since=inf):
         memory = Memory(Charters((Charter(voters, 3200),)), has_had_state=True)
         facts = Facts(1, memory, Ring(members=frozenset((1, 2))), voted_since=voted_since)
-        return Fences._is_dispensable(SimpleNamespace(_facts=facts, failed_stops={2}), 2)
+        return FailedStops._is_dispensable(SimpleNamespace(_facts=facts, members={2}), 2)
 
     pair = Voters(((1, 1), (2, 1)), device=1)
     assert is_dispensable(pair, voted_since=0.0)

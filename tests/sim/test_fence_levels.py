@@ -179,4 +179,4 @@ def test_request_gives_no_proof_while_the_node_stays_a_member():
     state = cluster.node("beta").executive.map.text
     assert cluster.wait(lambda: state(f"{REQUEST_KEY}1") != "running", 30.0)
     assert "still a member" in state(f"{REQUEST_KEY}1")
-    assert not ledger(cluster, "beta").fences.known_off
+    assert not ledger(cluster, "beta").fences.absent.select(lambda node: node.has_pending_proof)

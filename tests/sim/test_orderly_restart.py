@@ -38,7 +38,8 @@ def survivor(conf=WEB):
     """Return a `two_node` cluster in which alpha has fenced beta."""
     cluster = started(2, {**KEYS, **FENCE}, TWO, conf)
     cluster.node("beta").power_off()
-    assert cluster.wait(lambda: ledger(cluster).fences.confirmed_off == {2}, 20.0)
+    absent = ledger(cluster).fences.absent
+    assert cluster.wait(lambda: absent.select(lambda node: node.is_confirmed_off) == [2], 20.0)
     cluster.pass_time(1)
     return cluster
 

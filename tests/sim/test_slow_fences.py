@@ -62,7 +62,7 @@ def past_the_lease(keys=BOARD, nodes=3):
 
 
 def gets_proof(cluster, within=SECONDS + 1):
-    return cluster.wait(lambda: 1 in fences(cluster, "gamma").confirmed_off, within)
+    return cluster.wait(lambda: fences(cluster, "gamma").absent.get(1).is_confirmed_off, within)
 
 
 def assert_cancelled(cluster, off):

@@ -199,7 +199,7 @@ def test_no_timeout_clears_a_mismatched_member_that_cannot_stop_an_orphan():
     cluster.pass_time(0.2)
     for node in cluster.nodes.values():
         node.start()
-    assert cluster.wait(lambda: ledger_on_beta(cluster).fences.failed_stops == {1}, 10)
+    assert cluster.wait(lambda: ledger_on_beta(cluster).fences.failed_stops.members == {1}, 10)
     assert_moves_only_after_stop(cluster)
 
 

@@ -73,7 +73,7 @@ class Durable(Service):
         super().__init__(context)
         self._ledger = ledger
         ledger.subscribe(self._on_ledger_changed)
-        ledger.fences.durable = self
+        ledger.fences.race.durable = self
         self._owners: list[Owner] = []
         self._writer = Writer(context, self._owners, self._on_disk_progress, self._on_disk_changed)
         self._loader = Loader(context, self._owners, self._writer, self._rejoin_later)

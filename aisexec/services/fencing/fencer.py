@@ -79,6 +79,14 @@ class FenceConfig(Topology):
         except ValueError:  # a broken setting must not turn a required fence into an optional one
             return True
 
+    def can_fence(self, nodeid: int) -> bool:
+        """Return True if fencing is configured, and one of the devices is for this node."""
+        return self.is_configured and self.has_device(nodeid)
+
+    def has_power_switch(self, nodeid: int) -> bool:
+        """Return True if the node has a fence device that can power it off."""
+        return self.can_fence(nodeid) and self.can_power_off(nodeid)
+
     def can_power_off(self, nodeid: int) -> bool:
         """Return False if every level leaves the node running."""
         try:

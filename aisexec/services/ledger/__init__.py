@@ -35,5 +35,9 @@ The other modules collect the facts and carry out the decisions:
     codec         the encodings of the messages and of the ledger file
     storage       writing that file
     fences        which nodes to fence, and when
+    absent_nodes  this daemon's record of each absent node: its deadlines, and whether it is off
+    fence_race    which of two nodes fences first
+    failed_stops  what becomes of a member that cannot stop a service
+    device_tests  which member tests a fence device, and what a failed test means
     explanations  the decision in words, and forecasts
 """

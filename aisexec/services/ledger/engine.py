@@ -198,8 +198,8 @@ class Ledger(Service):
         if memory.term == NO_TERM or not terms.stays_witness(memory.charters, has_left_others):
             return None
         restarting = tuple(wait.nodeid for wait in waits if fences.is_restarting(wait.nodeid))
-        confirmed_off = tuple(sorted(fences.confirmed_off))
-        lost_at = tuple(sorted(fences.lost_at.items()))
+        confirmed_off = tuple(fences.absent.select(lambda node: node.is_confirmed_off))
+        lost_at = tuple(sorted(fences.absent.losses().items()))
         return plain(Handover(memory, confirmed_off, restarting, lost_at))
 
     def take_over(self, part: object) -> None:
@@ -214,7 +214,8 @@ class Ledger(Service):
         self.facts.are_charters_current = True
         self.facts.is_intact |= not handover.memory.charters.is_doubted
         self._vote_needed_since = -inf  # the device may have voted for others meanwhile
-        self.fences.confirmed_off.update(handover.confirmed_off)
+        for nodeid in handover.confirmed_off:
+            self.fences.absent.on_confirmed_off(nodeid)
         self.fences.restore_losses(dict(handover.lost_at))
         for nodeid in handover.restarting:
             self.fences.on_restart_announced(nodeid)

@@ -118,7 +118,7 @@ class Explanations:
         if not decision.may_hold:
             waits.append(self.describe_admission(context.nodeid))
         if use is Use.SERVICES:
-            waits += map(fences.describe_failed_stop, sorted(fences.failed_stops))
+            waits += map(fences.failed_stops.describe, sorted(fences.failed_stops.members))
             if fences.unfencing.problem or fences.unfencing.is_pending:
                 waits.append(self.describe_unfencing())
         return waits
@@ -321,7 +321,7 @@ class Explanations:
         awaited = (node for node in fences.decision.awaited(Use.SERVICES) if node not in (nodeid, UNLISTED))
         manual = (node for node in islice(awaited, EXAMINED_MAX) if self.release_of(node) is Release.OPERATOR)
         nodes = [nodeid, *islice(manual, NAMED_MAX - 1)]
-        repair = Advice.of(act(Act.REPAIR_FENCE, name)) if fences.is_failing(nodeid) else NO_ADVICE
+        repair = Advice.of(act(Act.REPAIR_FENCE, name)) if fences.tests.is_failing(nodeid) else NO_ADVICE
         names = self._names(nodes)
         confirmation = power_off(*names) if any(map(self.is_removed, nodes)) else confirm_off(*names)
         is_booting = self.describe_boot(nodeid) and fences.with_device([nodeid])
@@ -434,7 +434,8 @@ class Explanations:
         # A storage fence satisfies `fence_required`. If the charter itself demands proof, only a power fence
         # is enough.
         needs_power_off = Use.SERVICES in absence.wait.needs_proof or facts.memory.charters.is_proof_only
-        is_enough = fences.can_power_off(nodeid) if needs_power_off else fences.with_device([nodeid])
+        config = fences.fencing.config
+        is_enough = config.has_power_switch(nodeid) if needs_power_off else config.can_fence(nodeid)
         has_fencer = any(
             status.can_fence for member, status in facts.ring.statuses.items() if member != nodeid
         )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Set
 from dataclasses import dataclass, field
 from functools import reduce
 from math import inf
@@ -230,6 +230,11 @@ class Ring:
     def wishes(self) -> list[Charter]:
         """The charters that the members propose."""
         return [status.wish for status in self.statuses.values()]
+
+    def fencer(self, without: Set[int]) -> int | None:
+        """Return the lowest id among the members that can fence and are not in `without`, or None."""
+        able = {member for member, status in self.statuses.items() if status.can_fence}
+        return min(able - without, default=None)
 
 
 @dataclass(slots=True)

@@ -19,6 +19,7 @@ from aisexec.services.notices.engine import Notices
 from aisexec.totem.settings import Settings
 from aisexec.totem.types import Configuration, RingId
 from aisexec_ipc.layout import Buffer
+from aisexec_tools.sim.cluster.fence_invariants import watch_invariants
 from aisexec_tools.sim.cluster.history import (
     Cancelled,
     Delivered,
@@ -149,6 +150,7 @@ class WatchedExecutive(Executive):
             notices.check = partial(self._check_notices, notices)  # type: ignore[method-assign]
         if isinstance(ledger := self.services.get(Ledger.id), Ledger):
             watch_fences(ledger, self.record_shutdown)
+            watch_invariants(ledger, self._record_broken)
 
     def record_shutdown(self, content: object) -> None:
         """Record an observation of `aisexec_tools.sim.cluster.shutdowns`."""
@@ -158,8 +160,11 @@ class WatchedExecutive(Executive):
     def check_invariants(self) -> None:
         """Record the invariants that AMF's table or inventory breaks, if there are any."""
         if self._failover is not None and (broken := broken_invariants(self._failover)):
-            node, world = self.node, self.node.world
-            world.record(Snapshot(world.now, node.incarnation, BROKEN, "sample", self._installed, broken))
+            self._record_broken(broken)
+
+    def _record_broken(self, broken: tuple[str, ...]) -> None:
+        node, world = self.node, self.node.world
+        world.record(Snapshot(world.now, node.incarnation, BROKEN, "sample", self._installed, broken))
 
     def _check_notices(self, notices: Notices) -> None:
         """Record the levels at each check, because they can change between two checks unnoticed."""

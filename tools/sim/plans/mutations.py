@@ -639,7 +639,8 @@ def _restart_forgotten() -> Patches:
 
     def forget(self: Fences) -> None:
         on_new_ring(self)
-        self._restart_deadlines.clear()
+        for nodeid in self.absent.select(lambda node: node.has_announced_restart):
+            self.absent.on_joined(nodeid)
 
     return [(Fences, "on_new_ring", forget)]
 

@@ -98,7 +98,8 @@ class KeyValueSocket(Service):
             return KeyValueSocket(context)
         fences = cast("Ledger", others[Ledger.id]).fences
         service = KeyValue(context, cast("Durable", others[Durable.id]), fences)
-        fences.store_rank, fences.on_powered_off = service.fence_rank, service.expire_lost_leader
+        fences.race.store_rank = service.fence_rank
+        fences.on_powered_off = service.expire_lost_leader
         return service
 
     def requests(self) -> Mapping[int, Request]:
@@ -220,7 +221,7 @@ class KeyValue(KeyValueSocket):
         replica, key = self.replica, self.context.map.text("kv.leader_key")
         entry = replica.store.entries.get(key.encode())
         origin = UNKNOWN if entry is None else replica.origins.node_of(entry.lease)
-        if origin == UNKNOWN or origin not in self._fences.confirmed_off:
+        if origin == UNKNOWN or not self._fences.absent.get(origin).is_confirmed_off:
             return
         name = self._fences.name_of(origin)
         if entry.value == name.encode():

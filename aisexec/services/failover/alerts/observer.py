@@ -234,7 +234,7 @@ class Observer:
             elif self._is_due(subject, PRESENT):
                 text = f"{name} has returned."
                 yield self._event(subject, PRESENT, EventKind.NODE_RETURNED, text, "", nodeid)
-        elif nodeid in self._ledger.fences.confirmed_off and before != FENCED:
+        elif self._ledger.fences.absent.get(nodeid).is_confirmed_off and before != FENCED:
             if before in (None, PRESENT):
                 yield self._event(subject, LOST, EventKind.NODE_LOST, f"{name} is lost.", "", nodeid)
             text = f"{name} has been fenced, or an operator has confirmed that it is off."
@@ -257,7 +257,7 @@ class Observer:
     def _of_fencing(self, view: View, nodeid: int) -> Iterator[Change]:
         subject, name = f"{FENCING}{nodeid}", view.names[nodeid]
         before = self._state(subject)
-        is_tested = self._ledger.fences.is_tested(nodeid)
+        is_tested = self._ledger.fences.tests.is_tested(nodeid)
         if nodeid in view.absences or not is_tested:
             self._is_due(subject, before or WORKING)
             return

@@ -2,6 +2,8 @@
 
 A simulated node looks at them periodically and with each snapshot, and records those that are broken. The
 daemon asserts none of them, because that would take a pass over all services.
+
+The checker also reports the broken invariants of fencing, which `cluster.fence_invariants` records.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ from aisexec_tools.sim.cluster.history import History, Snapshot, Violation
 PROPERTY = "failover invariants"
 
 BROKEN = "amf invariants"
-"""The `service` of a snapshot that has a result of `broken_invariants`."""
+"""The `service` of a snapshot that has a result of `broken_invariants` or `broken_fence_invariants`."""
 
 
 def check(history: History) -> None:

@@ -56,6 +56,7 @@ from aisexec.services.fencing.fencer import FenceConfig, Fencing
 from aisexec.services.fencing.messages import Departure
 from aisexec.services.fencing.unfencing import Unfencing
 from aisexec.services.history.engine import History
+from aisexec.services.ledger.absent_nodes import AbsentNodes
 from aisexec.services.ledger.decision import Claim
 from aisexec.services.ledger.fences import Fences
 from aisexec_ipc.layouts.amf import HaState, Presence
@@ -91,6 +92,17 @@ def _fence_outlasts_return() -> Patches:
             cancel(self, nodeid)
 
     return [(Fencing, "cancel", cancel_if_awaited)]
+
+
+@mutation("fence-proof-outlasts-return", "a node that has rejoined still counts as off",
+          "failover invariants", profile="world")  # fmt: skip
+def _fence_proof_outlasts_return() -> Patches:
+    on_new_ring = AbsentNodes.on_new_ring
+
+    def keep_proofs(self: AbsentNodes, members: frozenset[int]) -> None:
+        on_new_ring(self, members.difference(self.select(lambda node: node.is_confirmed_off)))
+
+    return [(AbsentNodes, "on_new_ring", keep_proofs)]
 
 
 @mutation("fence-one-on", "a failed `on` is not repeated", "slow fences", profile="world")

@@ -107,7 +107,8 @@ def _leader_not_off() -> Patches:
 
     def confirm_lost(self: Fences, change: Configuration) -> None:
         on_configuration(self, change)
-        self.confirmed_off.update(change.left)
+        for nodeid in change.left:
+            self.absent.on_confirmed_off(nodeid)
 
     return [(Fences, "on_configuration", confirm_lost)]
 

@@ -69,7 +69,7 @@ class DlmFencing:
             peer = self._peer(nodeid)
             peer.joined_at = context.now
             peer.idle_at = -inf
-            if nodeid in self._ledger.fences.confirmed_off:
+            if self._ledger.fences.absent.get(nodeid).is_confirmed_off:
                 peer.off_until = context.now, context.wall_time / 1e9
 
     def on_node_idle(self, nodeid: int) -> None:
@@ -103,7 +103,7 @@ class DlmFencing:
     def _is_off(self, nodeid: int) -> bool:
         ledger = self._ledger
         is_absent = nodeid not in self._context.members
-        is_confirmed = is_absent and nodeid in ledger.fences.confirmed_off
+        is_confirmed = is_absent and ledger.fences.absent.get(nodeid).is_confirmed_off
         return is_confirmed and ledger.decision.has_left(nodeid, Use.ALL)
 
     def _wait(self, nodeid: int, failed_at: float) -> str:
@@ -132,7 +132,8 @@ class DlmFencing:
         absence = ledger.decision.absences.get(nodeid)
         has_cut_no_power = not powers_off and absence is not None and absence.wait.is_cut_off
         is_due = nodeid in ledger.decision.awaited(Use.ALL) and not (powers_off and fences.grace(nodeid))
-        if (is_due and not has_cut_no_power) or nodeid in {*fences.known_off, *fences.failed_stops}:
+        is_handled = fences.absent.get(nodeid).has_pending_proof or nodeid in fences.failed_stops.members
+        if (is_due and not has_cut_no_power) or is_handled:
             return f"fencing of {name}"
         if not powers_off:
             return f"an operator, because fencing does not power off {name}; {confirm}"

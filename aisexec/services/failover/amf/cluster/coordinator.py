@@ -81,7 +81,7 @@ class Coordinator:
             return None
         self._takeover.lost.discard(nodeid)
         self.restart_startup_timer()
-        return self._ledger.fences.lost_at.get(nodeid)
+        return self._ledger.fences.absent.get(nodeid).lost_at
 
     def on_release_unit(self, message: ReleaseUnit) -> float | None:
         """Return the time when the released unit's node was lost, if that is known."""
@@ -89,7 +89,7 @@ class Coordinator:
         unit = table.cluster.units[message.unit]
         if message.ring != self._status.ring_seq or unit.nodeid in table.present:
             return None
-        return self._ledger.fences.lost_at.get(unit.nodeid)
+        return self._ledger.fences.absent.get(unit.nodeid).lost_at
 
     def restart_startup_timer(self) -> None:
         """Set the timeout after which the startup advances even though nodes or units are missing."""

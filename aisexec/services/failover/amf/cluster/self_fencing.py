@@ -42,7 +42,7 @@ class SelfFencing:
 
     def _objection(self) -> str:
         """Return why the watchdog must not be fed, or an empty string."""
-        if self._takeover.ledger.fences.must_reset:
+        if self._takeover.ledger.fences.failed_stops.must_reset:
             return "a service cannot be stopped"
         if self._is_harmless() or (self._status.is_guard_ready and self._lease.seconds > 0):
             return ""

@@ -135,8 +135,8 @@ class Observer:
             survives=cache(lambda nodeid: self.may_act_without({nodeid})),
             here=self._here,
             votes=self._quorum.member_votes(),
-            fence_tests=cache(ledger.fences.failed_tests),
-            is_unfenceable=cache(ledger.fences.is_failing),
+            fence_tests=cache(ledger.fences.tests.failures),
+            is_unfenceable=cache(ledger.fences.tests.is_failing),
             release_of=self.release_of,
             requires_fence=ledger.decision.requires_fence,
             disk_suspects=self._takeover.disks.suspects,
@@ -199,7 +199,7 @@ class Observer:
     def lost_since(self, nodeid: int) -> float | None:
         """Return the Unix time when an absent node was last in a ring with this one, if it ever was."""
         context = self._context
-        lost_at = self._ledger.fences.lost_at.get(nodeid)
+        lost_at = self._ledger.fences.absent.get(nodeid).lost_at
         return None if lost_at is None else round(context.wall_time / 1e9 - (context.now - lost_at), 3)
 
     def _absence(self, nodeid: int) -> Absence:

@@ -47,7 +47,7 @@ def stuck_members(status: NodeStatus, ledger: Ledger) -> dict[int, Obstacle]:
     """
     table = status.table
     fences = ledger.fences
-    found = {nodeid: fences.describe_failed_stop(nodeid) for nodeid in sorted(fences.failed_stops)}
+    found = {nodeid: fences.failed_stops.describe(nodeid) for nodeid in sorted(fences.failed_stops.members)}
     causes = (
         number
         for number, trouble in table.troubles.items()

@@ -12,7 +12,7 @@ from aisexec.services.failover.amf.messages import Leftover, StrayReport, Wait
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.fencing.messages import Departure
 from aisexec.services.history.engine import History
-from aisexec.services.ledger.fences import FailedTests
+from aisexec.services.ledger.device_tests import FailedTests
 from aisexec_ipc.layouts.amf import Entity
 from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Act, Advice, Obstacle, act, bring_back
 from aisexec_ipc.status.health import Health, Release, abbreviate
