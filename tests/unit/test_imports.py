@@ -47,6 +47,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.version",
         "aisexec_guard",
         "aisexec_ipc.blackbox",
+        "aisexec_ipc.deadline",
         "aisexec_ipc.kv",
         "aisexec_ipc.state_keys",
         "aisexec_ipc.status",
