@@ -129,6 +129,19 @@ def test_slow_unit_moves_without_a_kill_or_a_fence(machines, seconds, restarts_d
     assert all(machine.call("test -e /run/has-fenced")[0] for machine in machines.values())
 
 
+def test_shutdown_outlasts_the_stop_timeout_of_the_daemons_unit(machines):
+    source, target = active_first(machines, "db")
+    limit = machines[source].run("systemctl show --value --property=TimeoutStopUSec corosync")
+    assert limit.strip() == "1min 30s"
+    machines[source].run("rm -f /run/saved; echo 100 >/run/save-time; systemctl stop corosync", 200)
+    assert machines[source].call("test -e /run/saved")[0] == 0
+    assert machines[source].run("systemctl show --value --property=Result corosync").strip() == "success"
+    see(machines[target], "systemctl is-active db")
+    machines[source].run("systemctl start corosync")
+    see(machines[target], "aisctl status")
+    assert all(machine.call("test -e /run/has-fenced")[0] for machine in machines.values())
+
+
 def test_bad_deployment_fails_over_within_one_start_timeout(machines):
     source, target = active_first(machines, "app")
     began = time.monotonic()
