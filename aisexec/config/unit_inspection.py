@@ -81,10 +81,6 @@ class UnitInspection:
 
     # The start.
 
-    def unmet(self, wanted: Prerequisite, appears_later: AppearsLater) -> Unmet | None:
-        """Return why an installed unit could not start, or None if it could or that is unknown."""
-        return next(self.findings(full_name(wanted.words[0]), wanted, appears_later), None)
-
     def findings(self, unit: str, wanted: Prerequisite, appears_later: AppearsLater) -> Iterator[Unmet]:
         """Yield each reason why the installed unit with this full name could not start."""
         definition = UnitDefinition("") if unit in self._unasked else self._definitions([unit])[unit]

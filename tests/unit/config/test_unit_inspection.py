@@ -45,8 +45,11 @@ def systemd(tmp_path, monkeypatch):
 
 def problems(inspection):
     inspection.prefetch(UNITS)
-    found = (inspection.unmet(Prerequisite(Need.USABLE_UNIT, (unit,)), lambda *_: False) for unit in UNITS)
-    return [unmet.problem for unmet in found if unmet]
+    return [
+        unmet.problem
+        for unit in UNITS
+        for unmet in inspection.findings(unit, Prerequisite(Need.USABLE_UNIT, (unit,)), lambda *_: False)
+    ]
 
 
 def test_many_units_share_the_commands(systemd):
