@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import posixpath
 import re
-import zlib
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from enum import StrEnum
@@ -146,6 +145,8 @@ def key_of_finding(wanted: Prerequisite, unmet: Unmet) -> str:
 
 
 def _hash(words: list[str]) -> str:
+    import zlib  # imported late, because loading a configuration does not need it
+
     return f"{zlib.crc32(ascii(words).encode()):08x}"
 
 
