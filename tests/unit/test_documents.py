@@ -98,7 +98,7 @@ def string_literals() -> str:
     return "\n".join(text.replace("\n", " ") for text in found)
 
 
-@pytest.mark.tier("test")
+@pytest.mark.tier("ci")
 def test_documented_log_messages_exist() -> None:
     page = (ROOT / "docs/reference/logs.md").read_text()
     tables = re.findall(r"^\| Message \|.*\n\|---.*\n((?:\|.*\n)*)", page, re.M)
