@@ -73,6 +73,7 @@ def env(tmp_path: Path) -> Iterator[AgentCluster]:
             env.cluster.close()
 
 
+@pytest.mark.tier("ci")
 def test_agents_are_monitored_restarted_and_moved(env: AgentCluster) -> None:
     env.state(1).unlink()
     env.wait_for(1)

@@ -130,6 +130,7 @@ def quick_start(servers: list[Server], observer: Observer, draft: Path) -> None:
 
 
 @pytest.mark.skipif(not DUMMY.exists(), reason="needs the package pacemaker-resource-agents")
+@pytest.mark.tier("ci")
 def test_change_reloads_an_agent_and_adds_a_step_without_a_restart(
     lab: tuple[list[Server], Observer], tmp_path: Path
 ) -> None:
@@ -253,6 +254,7 @@ def test_survivor_of_three_serves_after_removing_the_others_and_rebooting(
     reboot(alpha, observer)
 
 
+@pytest.mark.tier("ci")
 def test_survivor_of_two_takes_over_when_its_dead_peer_is_removed(
     lab: tuple[list[Server], Observer], tmp_path: Path
 ) -> None:

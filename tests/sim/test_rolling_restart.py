@@ -237,6 +237,7 @@ def test_kill_by_another_node_ends_the_wait_and_keeps_the_store(log):
     assert (found[0][0], set(exits(simulation))) == (ALL_DATA[0], {1})
 
 
+@pytest.mark.tier("ci")
 def test_stop_does_not_wait_for_a_failing_disk():
     steps = "5.5 full 1 20\n6 leave 2\n26 start 2\nheal 27\n"
     simulation = simulate(TWO + STORE + VOLATILE + LOADS + steps)
@@ -257,6 +258,7 @@ def test_wait_ends_at_its_bound_and_logs_the_consequence(monkeypatch, log):
     assert sum(line.startswith(expected) for line in log) == 1
 
 
+@pytest.mark.tier("ci")
 def test_announced_restart_outlasts_new_rings_and_counts_from_the_exit():
     simulation = simulate(TWO + SERVICES + "heal 20\n")
     network, node = simulation.network, simulation.network.nodes[2]

@@ -392,7 +392,6 @@ heal 40
 """
 
 
-@pytest.mark.tier("test")
 @pytest.mark.parametrize(("full", "lease"), [((1, 2), 3.2), ((1,), 23.0)])
 def test_longer_lease_is_used_only_once_disks_that_cover_have_it(full, lease):
     simulation = Simulation(parse(RELIED_NOT_STORED), trace=False)
