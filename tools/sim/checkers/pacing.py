@@ -1,7 +1,7 @@
 """Check that no member stalls the ring by holding the token for long.
 
-No member holds the token for more than HOLD_MAX to wait for its clients, unless a reading client has a
-backlog of more than 40 MB.
+No member holds the token for more than HOLD_MAX to wait for its clients. The daemon may hold it longer
+for a reader with a backlog of more than 40 MB, but this checker makes no exception for that.
 """
 
 from __future__ import annotations
