@@ -275,20 +275,6 @@ def test_replica_does_not_wait_for_a_demotion_that_cannot_happen(monkeypatch, ac
     assert promoted(cluster) == ["alpha"]
 
 
-@pytest.mark.parametrize("act", ["stop", "restart"])
-def test_all_copies_stop_at_once_beside_the_previous_release(monkeypatch, act):
-    database = Database(monkeypatch, kind="three")
-    gamma = database.cluster.node("gamma")
-    gamma.leave()
-    assert database.cluster.wait(lambda: not gamma.up, 10)
-    gamma.is_previous_release = True
-    gamma.start()
-    assert database.cluster.wait(lambda: "gamma" in database.running, 10)
-    ACTS[act][1](database)
-    database.work(4)
-    database.assert_order("beta pgsql ended", "alpha pgsql demoted")
-
-
 @pytest.mark.parametrize("moment", ["promote", "start of the replica"])
 def test_target_of_a_move_shuts_down_before_its_replica_follows(monkeypatch, moment):
     database = Database(monkeypatch, DB.replace("demote=", "promote=20s demote="), demote=1)

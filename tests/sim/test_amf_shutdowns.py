@@ -359,19 +359,6 @@ def test_chain_does_not_wait_after_a_failure():
     assert cluster.running("base", "App") == ["beta"]
 
 
-def test_chain_keeps_the_order_of_the_previous_release_beside_it():
-    cluster = chain(nodes=3)
-    gamma = cluster.node("gamma")
-    gamma.leave()
-    cluster.seconds_until_exit("gamma")
-    gamma.is_previous_release = True
-    gamma.start()
-    cluster.pass_time(5)
-    assert cluster.order(Operation.LOCK, "base") == "OK"
-    assert cluster.wait(lambda: cluster.finished, 5)
-    assert cluster.finished == [("db", "stop")]
-
-
 def test_chain_does_not_delay_the_move_from_a_dead_link():
     cluster = chain(more="address = 192.0.2.10/24 eth1")
     cluster.node("alpha").guard.kernel.set_carrier("eth1", is_up=False)

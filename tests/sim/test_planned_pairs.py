@@ -8,7 +8,7 @@ import pytest
 
 from aisexec.services.failover.amf.cluster.exit_waits import ExitWaits
 from aisexec.services.failover.amf.drivers import planned_stop
-from aisexec.services.failover.amf.table import demotions
+from aisexec.services.failover.amf.table.state import Table
 from tests.sim.pairs.planned.cluster import Cluster
 from tests.sim.pairs.planned.play import play
 from tests.sim.pairs.planned.table import Pair, Setup, Step, Timing, all_pairs
@@ -49,12 +49,12 @@ SAMPLE = (
 
 PLANTED = {
     "replicas-stop-first": (
-        (demotions, "LEVEL_1_10_0", inf),
+        (Table, "has_replicas", lambda table, group: False),
         "database-stop-standby-after-11",
         "no_write_is_lost",
     ),
     "replicas-stop-first-for-a-dependency": (
-        (demotions, "LEVEL_1_10_0", inf),
+        (Table, "has_replicas", lambda table, group: False),
         "dependent-standby-start-after-15",
         "services_run_as_asked",
     ),

@@ -53,6 +53,7 @@ def test_debian_reads_the_same_changes(tmp_path: Path) -> None:
     assert text.startswith(f"aisexec ({VERSION}+deb12) unstable; urgency=medium\n\n  * ")
     assert text.count("\n -- Somebody <somebody@example.org>  ") == CHANGES.count("\n## ")
     assert [*make["points_of"]("* a\n\n### Fixed\n\n* b\n  c\n* d\n")] == ["a", "Fixed: b c", "Fixed: d"]
+    assert [*make["points_of"]("### Fixed\n\n#### Network\n\n* a\n")] == ["Fixed (Network): a"]
     file = tmp_path / "changelog"
     file.write_text(text)
     try:

@@ -22,7 +22,6 @@ from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX
 from aisexec.services.failover.amf.messages import NodeStopping
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
-from aisexec.services.failover.amf.table.demotions import stops_in_order
 from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.history.engine import History
 
@@ -73,7 +72,7 @@ class Handover:
             return
         # Another node's shutdown causes a brief HOLD, and only a handover stops the replicas in order.
         units = self._local.neighbours.units.values()
-        has_replica = any(unit.is_busy and stops_in_order(status.table, unit.group) for unit in units)
+        has_replica = any(unit.is_busy and status.table.has_replicas(unit.group) for unit in units)
         may_begin = host.mode is Mode.RUN or (host.mode is Mode.HOLD and has_replica)
         if status.all_report and may_begin and self._local.is_busy and self._can_proceed:
             self._began_at = self._progressed_at = self._context.now

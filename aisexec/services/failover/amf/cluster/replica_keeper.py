@@ -24,7 +24,6 @@ from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.attributes import ATTRIBUTES_FILE, unpack_attributes
 from aisexec.services.failover.amf.table.data_sets import identity_of
-from aisexec.services.failover.amf.table.demotions import stops_in_order
 from aisexec.services.failover.amf.table.records import ACTIVE, NONE, STANDBY, STOP_ANNOUNCED
 from aisexec.services.failover.amf.table.replica_record import DataState, ReplicaRecord
 from aisexec.services.failover.amf.table.state import Table, has_one_primary
@@ -478,7 +477,7 @@ class ReplicaKeeper:
         """Return the local unit if it is promoted, and neither a failure nor the lease is stopping it."""
         table = self._status.table
         config = table.ties.units.get((group.number, self._status.nodeid))
-        if config is None or not stops_in_order(table, group):
+        if config is None or not table.has_replicas(group):
             return None
         unit = self._local.runners[config.number].unit
         has_failed = unit.env.faults or unit.stopping_for or self._is_stuck_primary(group)
@@ -530,7 +529,7 @@ def _possible_followers(table: Table, group: Group) -> frozenset[int]:
 
 def _stopped_replicas(table: Table, group: Group) -> set[int]:
     """Return the members whose replica has been told to stop, or has announced a stop of its own."""
-    if not stops_in_order(table, group):
+    if not table.has_replicas(group):
         return set()
     stopped = set(table.present - table.unreported)
     for number, assignment in table.assignments_of(group):

@@ -8,14 +8,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from aisexec.services.base.messages import LEVEL_1_10_0
 from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import Host, Mode
 from aisexec.services.failover.amf.messages import DETACH, NotifyAgents, Wait, WaitReason
 from aisexec.services.failover.amf.names import service_of
 from aisexec.services.failover.amf.runner.reachable import reachable
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
-from aisexec.services.failover.amf.table.demotions import awaited_primary, stops_in_order
+from aisexec.services.failover.amf.table.demotions import awaited_primary
 from aisexec.services.failover.amf.table.records import STANDBY
 
 POLL_INTERVAL: Final = 0.05
@@ -31,7 +30,7 @@ def is_follower(unit: LocalUnit) -> bool:
     if replica is None or replica.name not in unit.running or unit.records.is_removed:
         return False
     is_standby = any(has.role is STANDBY and has.done for has in unit.assignments.values())
-    return is_standby and stops_in_order(unit.env.host.table, unit.group)
+    return is_standby and unit.env.host.table.has_replicas(unit.group)
 
 
 def await_demotion(unit: LocalUnit) -> Task:
@@ -43,7 +42,7 @@ def await_demotion(unit: LocalUnit) -> Task:
 
     def may_follow() -> bool:
         is_sound = not (unit.env.faults or unit.stopping_for)
-        return is_sound and unit.mode is not Mode.STOP and host.table.protocol_level >= LEVEL_1_10_0
+        return is_sound and unit.mode is not Mode.STOP
 
     def question() -> NotifyAgents | None:
         if unit.records.is_removed or not may_follow():
@@ -69,7 +68,7 @@ def awaits_demotion(unit: LocalUnit, host: Host) -> bool:
     """Return True if the scheduler or a removal is stopping the unit's primary. `host` is the current one."""
     table = host.table
     replica = unit.replica
-    if replica is None or replica.name not in unit.running or table.protocol_level < LEVEL_1_10_0:
+    if replica is None or replica.name not in unit.running:
         return False
     # The table has no assignment for a primary whose unit a reload has removed, so the leftovers decide.
     if not unit.records.is_removed and table.awaited_leftovers.keys().isdisjoint(unit.group.instances):

@@ -25,7 +25,6 @@ from aisexec.services.failover.amf.reports import Current
 from aisexec.services.failover.amf.runner.action_results import without_secrets
 from aisexec.services.failover.amf.runner.trouble import trouble_of
 from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
-from aisexec.services.failover.amf.table.demotions import stops_in_order
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, STOP_ANNOUNCED
 from aisexec.services.failover.amf.table.restarts import remote_dependents
 from aisexec.totem.types import LOG_WARNING
@@ -261,7 +260,7 @@ class UnitReporter:
             presence = Presence.RESTARTING
         known = self._known_presence()
         is_standby = any(assignment.role is STANDBY for assignment in unit.assignments.values())
-        if is_standby and unit.is_held_up and stops_in_order(self._env.host.table, unit.group):
+        if is_standby and unit.is_held_up and self._env.host.table.has_replicas(unit.group):
             presence = Presence.RESTARTING  # the replica starts again after the service that it needs
         # The table derives the presence of a unit that is not SA-aware from its assignments. Such a unit
         # reports its presence only to end a state that it has announced.

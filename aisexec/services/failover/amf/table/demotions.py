@@ -9,17 +9,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.base.messages import LEVEL_1_10_0
 from aisexec.services.failover.amf.table.dependencies import stays_active
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import HaState
-
-
-def stops_in_order(table: Table, group: Group) -> bool:
-    """Return True if a group has replicas, and all members keep them running during a demotion."""
-    has_replicas = bool(group.units) and table.cluster.units[group.units[0]].replica is not None
-    return has_replicas and table.protocol_level >= LEVEL_1_10_0
 
 
 def due_roles(table: Table, group: Group, instance: int) -> Mapping[int, HaState]:
@@ -32,7 +25,7 @@ def due_roles(table: Table, group: Group, instance: int) -> Mapping[int, HaState
 def awaited_primary(table: Table, replica: Unit) -> Unit | None:
     """Return the primary whose demotion is due or in progress, if the unit has to follow it until then."""
     group = table.cluster.groups[replica.group]
-    if not stops_in_order(table, group):
+    if not table.has_replicas(group):
         return None
     for instance, own in table.unit_assignments[replica.number].items():
         # After a daemon restart, a running replica has yet to confirm its role again.
@@ -100,7 +93,7 @@ def waits_for_replica(table: Table, unit: Unit) -> bool:
     groups = table.cluster.groups
     for dependent in table.ties.dependents.get(unit.group, ()):
         replica = table.ties.units.get((dependent, unit.nodeid))
-        if replica is None or not stops_in_order(table, groups[dependent]):
+        if replica is None or not table.has_replicas(groups[dependent]):
             continue
         if table.unit_assignments[replica.number] and not table.is_stalled(replica):
             return not table.keeps_running(groups[unit.group])

@@ -7,7 +7,6 @@ than it has written.
 from __future__ import annotations
 
 from aisexec.config.types.cluster import Group
-from aisexec.services.failover.amf.table.demotions import stops_in_order
 from aisexec.services.failover.amf.table.fitness import Choice
 from aisexec.services.failover.amf.table.records import STANDBY
 from aisexec.services.failover.amf.table.state import Table
@@ -27,7 +26,7 @@ def by_last_primary(table: Table, group: Group, choice: Choice) -> Choice:
     has_room = len(choice.units) <= group.standby + 1
     roles = [assignment.role for assignment in table.unit_assignments[last.number].values()]
     is_awaited = not roles
-    if stops_in_order(table, group) and not table.is_stalled(last):
+    if not table.is_stalled(last):
         is_awaited = STANDBY not in roles  # the start may have come before the end of a stop
     will_start = has_room and last.number in choice.units and is_awaited
     if will_start or _is_joining(table, last.nodeid):

@@ -9,14 +9,12 @@ from __future__ import annotations
 from itertools import islice
 
 from aisexec.config.types.cluster import Group, Redundancy, Unit
-from aisexec.services.base.messages import LEVEL_1_10_0
 from aisexec.services.failover.amf.limits import GROUPS_PER_MESSAGE
 from aisexec.services.failover.amf.names import EntityRef, units_of
 from aisexec.services.failover.amf.table.assignments import issue
 from aisexec.services.failover.amf.table.demotions import (
     awaited_primary,
     due_roles,
-    stops_in_order,
     waits_for_dependents,
     waits_for_replica,
 )
@@ -69,7 +67,7 @@ def _schedule_group(table: Table, group: Group) -> None:
     for number in group.instances:
         table.plan[number] = plan.get(number, {})
         _issue_next(table, group, number)
-    if group.needs and table.protocol_level >= LEVEL_1_10_0 and is_active(group, table.assignments):
+    if group.needs and is_active(group, table.assignments):
         # A dependency's plan decides whether the rest of the chain keeps running.
         table.dirty_groups.update(dict.fromkeys(table.ties.dependents.get(group.number, ())))
     if decision.move is not None:
@@ -133,7 +131,7 @@ def _issue_next(table: Table, group: Group, instance: int) -> None:
             stays = awaited_primary(table, config) is not None
         if table.hosts(config) <= table.present and not stays and not _is_in_maintenance(table, unit):
             _withdraw(table, instance, unit, assignment, plan.get(unit, NONE))
-    if stops_in_order(table, group) and not plan and ACTIVE not in table.plan[instance].values():
+    if table.has_replicas(group) and not plan and ACTIVE not in table.plan[instance].values():
         # All replicas stop without a successor. The next start is no handover, and waits for their scores.
         table.handovers.pop(instance, None)
     plan = {unit: role for unit, role in plan.items() if not _is_in_maintenance(table, unit)}

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from aisexec.config.types.cluster import Cluster, Group, Redundancy, Unit
-from aisexec.services.base.messages import LEVEL_1_10_0, PROTOCOL_LEVEL
+from aisexec.services.base.messages import PROTOCOL_LEVEL
 from aisexec.services.failover.amf.messages import FIT, Fitness, RecordStatus, ReplicaReport, TroubleReport
 from aisexec.services.failover.amf.names import in_words, resource_name
 from aisexec.services.failover.amf.table.attributes import AttributeKey, Attributes
@@ -396,8 +396,6 @@ class Table:
         """Return True if a group is active, and neither its plan nor that of a dependency stops it."""
         if not stays_active(group, self.plan, self.assignments):
             return False
-        if self.protocol_level < LEVEL_1_10_0:
-            return True
         return not has_leaving_dependency(self.cluster, group, self.plan, self.assignments, self._ends_chain)
 
     def _ends_chain(self, group: Group) -> bool:
@@ -434,8 +432,7 @@ class Table:
                 assigned.append((unit, assignment))
         is_first_start = not any(instance in self.handovers for instance in group.instances)
         pending = [self.cluster.units[unit] for unit, assignment in assigned if not assignment.done]
-        if self.protocol_level >= LEVEL_1_10_0:
-            pending = [unit for unit in pending if not self.is_stalled(unit)]
+        pending = [unit for unit in pending if not self.is_stalled(unit)]
         if is_first_start and pending:
             # No replica is promoted yet, because one with a higher score may still be starting.
             return {}
@@ -456,6 +453,10 @@ class Table:
         return (self.attributes.score(unit.nodeid, resource_name(unit.replica.name)) or 0) < 0
 
     # The data of replicas.
+
+    def has_replicas(self, group: Group) -> bool:
+        """Return True if a group's units run replicas, which keep running during a demotion."""
+        return bool(group.units) and self.cluster.units[group.units[0]].replica is not None
 
     def guards_replicas(self, group: Group) -> bool:
         """Return True if promotion is limited to the replicas that the group's record lists as current."""

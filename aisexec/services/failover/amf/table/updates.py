@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from aisexec.config.types.cluster import Kind
-from aisexec.services.base.messages import LEVEL_1_10_0
 from aisexec.services.failover.amf.cause_codec import STUCK_NODE_FAULT
 from aisexec.services.failover.amf.messages import (
     AssignmentDone,
@@ -282,7 +281,7 @@ def _set_presence(table: Table, report: UnitPresence, time: int) -> None:
         enter_phase(table, table.phase)
     if presence is Presence.RESTARTING:
         on_restart(table, table.cluster.units[unit])
-    if presence is Presence.TERMINATION_FAILED and table.protocol_level >= LEVEL_1_10_0:
+    if presence is Presence.TERMINATION_FAILED:
         # The services further up the chain, and their replicas, may be waiting for this stop.
         for number in sorted(with_dependencies(table.cluster, [table.cluster.units[unit].group])):
             table.mark_group(number)
