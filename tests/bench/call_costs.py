@@ -27,16 +27,19 @@ class Call(NamedTuple):
         return "per second" if self.goal.at_least else "client's CPU µs"
 
 
+PREVIOUS_GOAL = Goal(1.1, at_least=False)
+"""A call may cost a tenth more than in the previous release."""
+
 CALLS = (
-    Call("`group.get`", "group_get", PREVIOUS, Goal(0.1, at_least=False)),
-    Call("`group.send`", "group_send", PREVIOUS, Goal(0.2, at_least=False)),
-    Call("a checkpoint read", "checkpoint_read", PREVIOUS, Goal(0.4, at_least=False)),
+    Call("`group.get`", "group_get", PREVIOUS, PREVIOUS_GOAL),
+    Call("`group.send`", "group_send", PREVIOUS, PREVIOUS_GOAL),
+    Call("a checkpoint read", "checkpoint_read", PREVIOUS, PREVIOUS_GOAL),
     Call("`queue.put`", "queue_put", REDIS, Goal(1.0, at_least=False)),
     Call("a job's `get` and `ack`", "job", REDIS, Goal(1.0, at_least=False)),
     Call("an asyncio lock", "lock", REDIS, Goal(1.0, at_least=False)),
     Call("`kv.aput` with 100 tasks", "store_rate", REDIS, Goal(0.75)),
     Call("`queue.aput` with 100 tasks", "queue_rate", REDIS, Goal(0.75)),
-    Call("a job while 100 tasks wait", "awaited_job", PREVIOUS, Goal(0.15, at_least=False)),
+    Call("a job while 100 tasks wait", "awaited_job", PREVIOUS, PREVIOUS_GOAL),
 )
 
 

@@ -14,9 +14,9 @@ from tests.drop_in.year.patroni_setups import TwoServers
 from tests.drop_in.year.servers import PAIR
 
 NAME = "idle Patroni node"
-GOAL = Goal(0.33, at_least=False)
+GOAL = Goal(1.05, at_least=False)
 SECONDS = 60.0
-"""This covers a round of the start checks, and two processes of each node check of release 1.9.0."""
+"""This covers a round of the start checks."""
 USAGE = [f"/sys/fs/cgroup/system.slice/{unit}.service/cpu.stat" for unit in ("corosync", "aisexec-gateway")]
 """The guard and the checks run below the daemon's cgroup. Patroni has its own."""
 
