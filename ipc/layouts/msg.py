@@ -86,6 +86,8 @@ class MsgNotice(IntEnum):
     GROUP_CHANGED = 1
     DELIVERED = 2
     RECEIVED = 3
+    GROUP_DELETED = 4
+    """Libraries before release 1.11.0 skip it. They would report a GROUP_CHANGED with an error as OK."""
 
 
 class MsgCreationFlag(IntFlag):
@@ -509,7 +511,10 @@ class MsgOpenedNotice(NamedTuple):
 
 
 class MsgGroupChangedNotice(NamedTuple):
-    """The GROUP_CHANGED notice, followed by MsgNotification entries. `number` counts from 1 per client."""
+    """The GROUP_CHANGED notice, followed by MsgNotification entries. `number` counts from 1 per client.
+
+    GROUP_DELETED has the same layout, with the error NOT_EXIST and no entries.
+    """
 
     id: WideI32
     size: WideI32

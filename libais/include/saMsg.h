@@ -167,7 +167,8 @@ SaAisErrorT saMsgQueueGroupRemove(SaMsgHandleT msgHandle, const SaNameT *queueGr
 SaAisErrorT saMsgQueueGroupDelete(SaMsgHandleT msgHandle, const SaNameT *queueGroupName);
 
 /* With SA_TRACK_CURRENT the members are stored in notificationBuffer, if given. If its `notification` is
- * NULL, the library allocates the array; release that with saMsgQueueGroupNotificationFree(). */
+ * NULL, the library allocates the array; release that with saMsgQueueGroupNotificationFree().
+ * If the group is deleted, tracking ends with a callback that has SA_AIS_ERR_NOT_EXIST and no items. */
 SaAisErrorT saMsgQueueGroupTrack(SaMsgHandleT msgHandle, const SaNameT *queueGroupName, SaUint8T trackFlags,
                                  SaMsgQueueGroupNotificationBufferT *notificationBuffer);
 SaAisErrorT saMsgQueueGroupTrackStop(SaMsgHandleT msgHandle, const SaNameT *queueGroupName);

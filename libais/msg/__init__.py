@@ -489,7 +489,8 @@ class Handle(WaitingHandle[Event]):
 
         For `flags`, see `libais.clm.Handle.cluster_track`.  Raises NotExistError or BadFlagsError.
         An event is sent when a queue is added, removed, opened or closed.  For a program that is far behind,
-        one event has the net changes of several queues.
+        one event has the net changes of several queues.  If the group is deleted, a last event has `deleted`
+        set.
         """
         what = "saMsgQueueGroupTrack"
         request = MsgTrackRequest(
@@ -578,14 +579,15 @@ class Handle(WaitingHandle[Event]):
         if identifier == MsgNotice.RECEIVED:
             queue = self._queues.get(MSG_RECEIVED_NOTICE.unpack(message).queue)
             return Received(queue) if queue is not None and not queue.closed else None
-        if identifier != MsgNotice.GROUP_CHANGED:
+        if identifier not in (MsgNotice.GROUP_CHANGED, MsgNotice.GROUP_DELETED):
             return None
         head = MSG_GROUP_CHANGED_NOTICE.unpack(message)
         group = name_of(head.group)
         if head.number <= self._stopped_at.get(group, 0):
             return None
         listed = to_notifications(message, MSG_GROUP_CHANGED_NOTICE.size, head.notification_count)
-        return GroupView(group, MsgPolicy(head.policy), head.member_count, listed)
+        deleted = identifier == MsgNotice.GROUP_DELETED
+        return GroupView(group, MsgPolicy(head.policy), head.member_count, listed, deleted)
 
     def _call_back(self, event: Event) -> None:
         if self.callback is not None:

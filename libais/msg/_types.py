@@ -153,6 +153,8 @@ class GroupView:
     member_count: int
     notifications: tuple[tuple[bytes, MsgChange], ...]
     """Pairs of queue name and change.  A removed queue is listed one last time."""
+    deleted: bool = False
+    """True in the last event of a deleted group, which lists no queues.  Tracking has then ended."""
 
 
 def message_head(

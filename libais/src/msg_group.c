@@ -131,14 +131,14 @@ int msg_on_group_changed(struct msg_service *service, const struct msg_group_cha
         .numberOfItems = notice->notification_count,
         .queueGroupPolicy = (SaMsgQueueGroupPolicyT)notice->policy,
     };
-    SaAisErrorT result = SA_AIS_OK;
+    SaAisErrorT result = (SaAisErrorT)notice->error;
 
     if ((size - sizeof *notice) / sizeof(struct msg_notification) < notice->notification_count)
         return 0;
     buffer.notification = calloc(notice->notification_count + (size_t)1, sizeof *buffer.notification);
     if (buffer.notification != NULL) {
         copy_notifications(buffer.notification, notice + 1, notice->notification_count);
-    } else {
+    } else if (result == SA_AIS_OK) {
         buffer.numberOfItems = 0;
         result = SA_AIS_ERR_NO_MEMORY;
     }

@@ -3,13 +3,18 @@
 
 #include "msg.h"
 
+static int is_group_notice(const struct response_header *head, size_t size)
+{
+    return (head->id == MSG_NOTICE_GROUP_CHANGED || head->id == MSG_NOTICE_GROUP_DELETED)
+        && size >= sizeof(struct msg_group_changed_notice);
+}
+
 static int is_wanted(void *context, void **notice, size_t *size)
 {
     const struct msg_group_changed_notice *changed = *notice;
     struct msg_service *service = context;
 
-    return changed->id != MSG_NOTICE_GROUP_CHANGED || *size < sizeof *changed
-        || ais_tracking_wants(&service->tracking, &changed->group, changed->number);
+    return !is_group_notice(*notice, *size) || ais_tracking_wants(&service->tracking, &changed->group, changed->number);
 }
 
 static void prepare(void *object)
@@ -56,7 +61,7 @@ static int on_notice(void *context, const void *notice, size_t size)
         return on_received(service, notice);
     if (head->id == MSG_NOTICE_OPENED && size >= sizeof(struct msg_opened_notice))
         return msg_on_opened(service, notice);
-    if (head->id == MSG_NOTICE_GROUP_CHANGED && size >= sizeof(struct msg_group_changed_notice))
+    if (is_group_notice(head, size))
         return msg_on_group_changed(service, notice, size);
     if (head->id == MSG_NOTICE_DELIVERED && size >= sizeof(struct msg_delivered_notice)) {
         const struct msg_delivered_notice *delivered = notice;

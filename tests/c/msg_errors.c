@@ -47,7 +47,8 @@ static void on_change(const SaNameT *name, const SaMsgQueueGroupNotificationBuff
 	(void)name;
 	(void)buffer;
 	(void)members;
-	(void)error;
+	notified = error;
+	was_told = 1;
 }
 
 static void on_delivered(SaInvocationT invocation, SaAisErrorT error)
@@ -236,6 +237,10 @@ static void groups(void)
 	CONDITION(saMsgQueueGroupDelete, "name is NULL", handle, NULL);
 	CONDITION(saMsgQueueGroupDelete, "no such group", handle, &none);
 	NEED(saMsgQueueGroupCreate(handle, &none, SA_MSG_QUEUE_GROUP_ROUND_ROBIN));
+	NEED(saMsgQueueGroupTrack(handle, &none, SA_TRACK_CHANGES, NULL));
+	NEED(saMsgQueueGroupDelete(handle, &none));
+	callback("SaMsgQueueGroupTrackCallbackT", "the group was deleted");
+	NEED(saMsgQueueGroupCreate(handle, &none, SA_MSG_QUEUE_GROUP_ROUND_ROBIN));
 	NEED(saMsgQueueGroupCreate(handle, &all, SA_MSG_QUEUE_GROUP_BROADCAST));
 	NEED(saMsgQueueGroupInsert(handle, &all, &jobs));
 }
@@ -307,6 +312,8 @@ static void receiving(void)
 		printf("FAILED: %d bytes are needed\n", (int)small.size);
 	NEED(saMsgMessageGet(queue, &found, NULL, &sender, TIMEOUT));
 	CONDITION(saMsgMessageReply, "the sender expects no reply", handle, &sent, &sender, TIMEOUT);
+	CONDITION(saMsgMessageReplyAsync, "the sender expects no reply", handle, 1, &sent, &sender,
+		  SA_MSG_MESSAGE_DELIVERED_ACK);
 	NEED(saMsgMessageDataFree(handle, found.data));
 }
 

@@ -287,6 +287,10 @@ def test_notifications_report_messages_and_group_changes(handles: list[msg.Handl
         assert next(events) == msg.Received(queue)
         assert [group.queues for group in two.groups()] == [(b"b",)]
         assert two.status("b").messages == 1
+        one.group_track("g", msg.Track.CHANGES)
+        two.group_delete("g")
+        assert next(events) == msg.GroupView(b"g", msg.Policy.BROADCAST, 0, ((b"b", msg.Change.REMOVED),))
+        assert next(events) == msg.GroupView(b"g", msg.Policy.BROADCAST, 0, (), deleted=True)
 
 
 def test_c_client_gets_no_notification_after_it_stops_tracking(ring: Cluster) -> None:

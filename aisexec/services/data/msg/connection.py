@@ -52,3 +52,5 @@ class Connection:
     is_polled: bool = False
     missed: dict[bytes, Missed] = field(default_factory=dict)
     """The changes of each group that wait for room."""
+    deleted: dict[bytes, int] = field(default_factory=dict)
+    """The policy of each deleted group whose last notice waits for room."""

@@ -157,10 +157,11 @@ class Operations:
         return CsError.OK
 
     def _delete_group(self, name: bytes) -> CsError:
+        group = self._table.groups.get(name)
         error = self._table.delete_group(name)
-        if error is CsError.OK:
+        if group is not None:
             self._notify()
-            self._calls.tracking.on_group_deleted(name)
+            self._calls.tracking.on_group_deleted(name, group.policy)
         return error
 
     # Messages.

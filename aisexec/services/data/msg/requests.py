@@ -463,7 +463,7 @@ class Requests:
 
     def _on_group_track(self, conn: Connection, message: bytes) -> None:
         name = requested_name(MSG_TRACK_REQUEST.unpack(message).name)
-        if len(conn.tracks) >= MSG_TRACKS_MAX and name not in conn.tracks:
+        if len(conn.tracks) + len(conn.deleted) >= MSG_TRACKS_MAX and name not in conn.tracks:
             self._answer(conn, MsgRequest.GROUP_TRACK, CsError.NO_RESOURCES)
         else:
             self.tracking.track(conn, message, name)
@@ -570,6 +570,8 @@ class Requests:
         error = CsError.OK
         if request.flags & ~_ACK_FLAGS:
             error = CsError.BAD_FLAGS
+        elif not request.sender_id:
+            error = CsError.INVALID_PARAM  # only a message of SEND_RECEIVE has a sender id
         elif about.data_size > self.limits.message_bytes:
             error = CsError.TOO_BIG
         elif self._outbox.full:

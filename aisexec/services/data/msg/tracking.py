@@ -1,9 +1,10 @@
-"""Group tracking: notify local clients when the members of a queue group change."""
+"""Group tracking: notify local clients when the members of a queue group change, or it is deleted."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from functools import partial
+from typing import NamedTuple
 
 from aisexec.services.base.service import Context
 from aisexec.services.data.msg.connection import Connection, Missed
@@ -29,6 +30,14 @@ Items = Sequence[tuple[bytes, MsgChange]]
 """The items of a notification: each queue's name and how it changed."""
 
 FLAGS = sum(Track)
+
+
+class TrackedGroup(NamedTuple):
+    """What clients know of a group."""
+
+    policy: int
+    queues: dict[bytes, bool]
+    """Whether each member is open, by its name."""
 
 
 class Tracking:
@@ -73,6 +82,7 @@ class Tracking:
         """Stop tracking a group. Return the result and the number of the last notification sent."""
         tracked = conn.tracks.pop(name, None)
         conn.missed.pop(name, None)
+        conn.deleted.pop(name, None)
         conn.behind.pop(name, None)
         self.forget_unused(name)
         return CsError.NOT_EXIST if tracked is None else CsError.OK, self._number
@@ -91,39 +101,42 @@ class Tracking:
                     queues = conn.missed[name].queues if name in conn.missed else {}
                     _combine(queues, change)
                     conn.missed[name] = Missed(flags, change, queues)
-                    if self._pacer.has_room(conn):
-                        self._send_missed(conn, name)
-                    else:
-                        self._pacer.wait(conn, name, partial(self._send_missed, conn, name))
+                    self._send_when_ready(conn, name)
+
+    def _send_when_ready(self, conn: Connection, name: bytes) -> None:
+        if self._pacer.has_room(conn):
+            self._send_missed(conn, name)
+        else:
+            self._pacer.wait(conn, name, partial(self._send_missed, conn, name))
 
     def _send_missed(self, conn: Connection, name: bytes) -> None:
-        """Send one notification for the changes of a group. The changed queues are listed first."""
+        """Send one notification for the changes of a group, changed queues first, and then its deletion."""
         conn.behind.pop(name, None)
         missed = conn.missed.pop(name, None)
-        if missed is None or not missed.queues:
-            return
-        flags, last, queues = missed
-        listed = list(queues.items())
-        if flags != Track.CHANGES_ONLY:
-            listed += [(queue, MsgChange.NO_CHANGE) for queue in last.members if queue not in queues]
-        self._send(conn, name, last.policy, len(last.members), listed)
+        if missed is not None and missed.queues:
+            flags, last, queues = missed
+            listed = list(queues.items())
+            if flags != Track.CHANGES_ONLY:
+                listed += [(queue, MsgChange.NO_CHANGE) for queue in last.members if queue not in queues]
+            self._send(conn, name, last.policy, len(last.members), listed)
+        if name in conn.deleted:
+            self._send(conn, name, conn.deleted.pop(name), 0, (), is_deleted=True)
 
-    def groups(self) -> dict[bytes, dict[bytes, bool]]:
-        """Return the tracked groups, each with its queues' names and whether they are open."""
+    def groups(self) -> dict[bytes, TrackedGroup]:
+        """Return the tracked groups by their names."""
         return {
-            name: {queue.name: queue.opener is not None for queue in group.queues}
+            name: TrackedGroup(group.policy, {queue.name: queue.opener is not None for queue in group.queues})
             for name, group in self._table.groups.items()
             if name in self._table.tracked
         }
 
-    def compare(self, before: Mapping[bytes, Mapping[bytes, bool]]) -> None:
+    def compare(self, before: Mapping[bytes, TrackedGroup]) -> None:
         """Notify clients of the group changes made by a merge. `before` is the result of `groups()` before
         it.
         """
         after = self.groups()
-        for name, old in before.items():
-            new = after.get(name, {})
-            policy = self._table.groups[name].policy if name in after else 0
+        for name, (old_policy, old) in before.items():
+            policy, new = after.get(name, TrackedGroup(old_policy, {}))
             changed = [(queue, MsgChange.REMOVED) for queue in old if queue not in new]
             changed += [(queue, MsgChange.ADDED) for queue in new if queue not in old]
             changed += [
@@ -131,22 +144,33 @@ class Tracking:
             ]
             self.notify([Change(name, policy, queue, change, list(new)) for queue, change in changed])
             if name not in after:
-                self.on_group_deleted(name)
+                self.on_group_deleted(name, policy)
 
-    def on_group_deleted(self, name: bytes) -> None:
-        """End all tracking of a deleted group. A new group of the same name is not tracked."""
+    def on_group_deleted(self, name: bytes, policy: int) -> None:
+        """Notify the clients that track a deleted group. A new group of the same name is not tracked."""
         for conn in self._connections.values():
-            conn.tracks.pop(name, None)
+            if conn.tracks.pop(name, None):
+                conn.deleted[name] = policy
+                self._send_when_ready(conn, name)
         self._table.tracked.discard(name)
 
-    def _send(self, conn: Connection, name: bytes, policy: int, members: int, listed: Items) -> None:
+    def _send(
+        self,
+        conn: Connection,
+        name: bytes,
+        policy: int,
+        members: int,
+        listed: Items,
+        *,
+        is_deleted: bool = False,
+    ) -> None:
         self._number += 1
         items = b"".join(map(_notification, listed))
         size = MSG_GROUP_CHANGED_NOTICE.size + len(items)
         head = MsgGroupChangedNotice(
-            id=MsgNotice.GROUP_CHANGED,
+            id=MsgNotice.GROUP_DELETED if is_deleted else MsgNotice.GROUP_CHANGED,
             size=size,
-            error=CsError.OK,
+            error=CsError.NOT_EXIST if is_deleted else CsError.OK,
             number=self._number,
             notification_count=len(listed),
             member_count=members,

@@ -11,7 +11,7 @@ from aisexec_ipc.layouts import msg
 from aisexec_ipc.layouts.msg import MsgCapacity, MsgChange, MsgNotice, MsgPolicy, MsgRequest, MsgThresholds
 from aisexec_ipc.layouts.quorum import Track
 from aisexec_ipc.layouts.sa import name_of
-from tests.unit.services.data.msg.support import FakeClient, Node, Ring, attributes, pack, send_request
+from tests.unit.services.data.msg.support import FakeClient, Node, Ring, attributes, pack, send_request, split
 
 pytestmark = pytest.mark.tier("test")
 
@@ -179,6 +179,39 @@ def test_tracking_reports_member_changes(ring: Ring) -> None:
     assert all_of_it.about(MsgRequest.GROUP_DELETE, b"g") == OK
     assert (changes(all_of_it)[-1], len(changes(only))) == ((0, [(b"a", gone)]), 4)
     assert not ring.nodes[0].msg.table.tracked
+
+
+def group_notices(client: FakeClient):
+    """Return the id, the error and the policy of each notice about a group, in the order of their numbers."""
+    events = client.notices(MsgNotice.GROUP_CHANGED) + client.notices(MsgNotice.GROUP_DELETED)
+    heads = sorted(map(msg.MSG_GROUP_CHANGED_NOTICE.unpack, events), key=lambda head: head.number)
+    return [(head.id, head.error, head.policy) for head in heads]
+
+
+@pytest.mark.parametrize("members", [(), (b"a",)], ids=["empty", "one queue"])
+@pytest.mark.parametrize("case", ["at once", "tracker is behind", "in another partition"])
+def test_tracking_of_a_deleted_group_ends_with_one_notice(ring: Ring, members, case, monkeypatch) -> None:
+    tracker, other = FakeClient(ring.nodes[0]), FakeClient(ring.nodes[1])
+    other.group(MsgPolicy.BROADCAST)
+    fill(tracker, *members)
+    for name in members:
+        other.insert(name)
+    tracker.track(Track.CHANGES)
+    with monkeypatch.context() as patch:
+        if case == "tracker is behind":
+            patch.setattr(tracker.node.context, "queued_bytes", lambda client: MSG_NOTICE_BYTES_AHEAD)
+        elif case == "in another partition":
+            split(ring.nodes, (1,), (2, 3))
+        assert other.about(MsgRequest.GROUP_DELETE, b"g") == OK
+        assert bool(group_notices(tracker)) is (case == "at once")
+    if case == "in another partition":
+        (ring,) = split(ring.nodes, (1, 2, 3))
+    ring.pass_time(1)
+    other.group()
+    assert other.about(MsgRequest.GROUP_DELETE, b"g") == OK
+    removed = [(MsgNotice.GROUP_CHANGED, OK, MsgPolicy.BROADCAST)] * len(members)
+    deleted = MsgNotice.GROUP_DELETED, CsError.NOT_EXIST, MsgPolicy.BROADCAST
+    assert (group_notices(tracker), group_notices(other)) == ([*removed, deleted], [])
 
 
 class Listener:

@@ -278,3 +278,12 @@ def test_token_does_not_wait_for_one_reader_with_its_two_connections() -> None:
         assert received(waiter.call(wait_request(ticket))) == (OK, b"a")
         answered = {one.client.id: Pipeline(one.client.pid, depth=1) for one in (reader, waiter)}
         assert not callers.look({**answered, **node.msg.take_pipelines()}, now / 50)
+
+
+@pytest.mark.parametrize(
+    ("call", "flags"), [(MsgRequest.REPLY, 0), (MsgRequest.REPLY_ASYNC, 0), (MsgRequest.REPLY_ASYNC, 1)]
+)
+def test_reply_to_a_plain_message_is_invalid(ring: Ring, call, flags) -> None:
+    client = FakeClient(ring.nodes[0])
+    assert client.error(reply_request(0, b"so", call=call, flags=flags)) == CsError.INVALID_PARAM
+    assert not client.notices(MsgNotice.DELIVERED)
