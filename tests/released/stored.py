@@ -26,6 +26,7 @@ RELEASES = {
     "1.7.0": ("f0524401", "aisexec_tools.compat.state"),
     "1.8.0": ("e10162b4", "aisexec_tools.compat.state"),
     "1.9.0": ("7938e3f2", "aisexec_tools.compat.state"),
+    "1.10.0": ("a2e20650", "aisexec_tools.compat.state"),
 }
 """The commit of each release that has a journal, and the module of its aisexec-state."""
 BACKUP = "backup"
