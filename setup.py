@@ -103,6 +103,7 @@ CLIENT_LIBRARY = Extension(
         f"-Wl,-soname,{SONAME}",
         "-Wl,--version-script=libais/src/libais.map",
         "-Wl,-Bsymbolic",
+        "-Wl,-z,nodelete",  # the SIGBUS handler stays installed after dlclose()
         "-Wl,--no-undefined",
         "-pthread",
     ],

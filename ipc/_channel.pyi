@@ -51,8 +51,11 @@ class Channel:
     def pinned(self) -> AbstractContextManager[int]:
         """Return a context that yields the descriptor, and keeps it from being closed and reused."""
 
-    def close(self) -> None:
-        """Disconnect.  Threads blocked on the connection get IpcError.  A second call has no effect."""
+    def close(self, *, only_sending: bool = False) -> None:
+        """Disconnect.  Threads blocked on the connection get IpcError.  A second call has no effect.
+
+        only_sending: leave the socket's other direction to the daemon, whose close then wakes those threads.
+        """
 
     def _disown(self) -> None:
         """Stop using the descriptor in a forked child."""

@@ -22,7 +22,7 @@ cdef extern from "<poll.h>" nogil:
     int poll(pollfd *fds, unsigned long count, int timeout)
 
 cdef extern from "<sys/socket.h>" nogil:
-    enum: MSG_DONTWAIT, MSG_NOSIGNAL, SHUT_RDWR
+    enum: MSG_DONTWAIT, MSG_NOSIGNAL, SHUT_RDWR, SHUT_WR
     int shutdown(int fd, int how)
     Py_ssize_t c_send "send"(int fd, const void *data, size_t size, int flags)
     Py_ssize_t recv(int fd, void *data, size_t size, int flags)
@@ -141,14 +141,14 @@ cdef class Channel:
     def pinned(self):
         return Pinned(self)
 
-    def close(self):
+    def close(self, *, bint only_sending=False):
         if self.is_foreign() or self._closed:
             return
         self._enter()
         self._closed, self._hung_up = True, poll_now(self.fd, 0) & GONE != 0
         self.announce_deferred()
         # This wakes polling threads.  The descriptor stays open until its last user has finished.
-        shutdown(self.fd, SHUT_RDWR)
+        shutdown(self.fd, SHUT_WR if only_sending else SHUT_RDWR)
         self._leave()
 
     def _disown(self):

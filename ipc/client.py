@@ -208,7 +208,7 @@ def _refusal_text(service: str, code: int) -> str:
             "uidgid allows every service, and also control of the cluster"
         )
     if code == errno.EAGAIN:
-        cause = "the daemon is forming its first membership or loading durable state"
+        cause = "the daemon is forming its first membership, loading durable state or sending backlogs"
         return f"service {service!r} is not ready, {cause}: try again"
     if code == errno.ENOSYS:
         return f"the daemon has no service {service!r}"

@@ -43,6 +43,12 @@ READ_BYTES_WITHOUT_ROOM: Final = 4096
 # After this many deferred clients have been retried in vain, the rest wait for the next attempt.
 REFUSALS_PER_TURN: Final = 8
 
+# Disconnected clients of one service whose multicasts or events still wait in their request rings.  From this
+# number on, the service's new clients get EAGAIN.  No backlog is dropped.
+BACKLOGS_MAX: Final = 128
+# Finalize waits this long for the daemon to close the connection (FINALIZE_TIMEOUT in libais/src/client.h).
+FINALIZE_TIMEOUT: Final = 1.0
+
 # Event bytes queued in memory for a client that does not drain its ring.  This is far above one message,
 # because a single-threaded client cannot dispatch while it sends a long fragmented message.
 EVENT_QUEUE_BYTES_MAX: Final = 64 * 1024 * 1024

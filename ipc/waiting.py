@@ -144,6 +144,12 @@ class _TimedOut(Exception):
     pass
 
 
+def is_in_gevent_hub() -> bool:
+    """Return True in a callback of gevent's loop, where a GeventWaiter cannot wait."""
+    hub = sys.modules.get("gevent.hub")
+    return hub is not None and isinstance(hub.getcurrent(), hub.Hub)
+
+
 def default_waiter() -> Waiter:
     """Return a GeventWaiter if gevent has patched the socket module, and otherwise a ThreadWaiter."""
     monkey = sys.modules.get("gevent.monkey")

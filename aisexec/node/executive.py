@@ -436,6 +436,10 @@ class Executive(NodeState):
         engine.on_connected(client)
         self.statistics.connection_changed(client_id, TrackEvent.ADD)
 
+    def client_hung_up(self, client_id: int, service: str) -> None:
+        """Note that a client has disconnected. Its backlog of requests precedes `client_closed`."""
+        self._by_socket[service].on_hung_up(self.clients[client_id][0])
+
     def client_closed(self, client_id: int, now: float) -> None:
         """Unregister a client that has disconnected."""
         self.now = self.core.now = now

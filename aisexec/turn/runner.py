@@ -299,6 +299,9 @@ class Runner:
             self.run_timers()
             self._watch_clients()
 
+    def hung_up(self, conn: Connection) -> None:
+        self.executive.client_hung_up(conn.id, conn.service)
+
     def closed(self, conn: Connection) -> None:
         self.closing = conn
         self.executive.client_closed(conn.id, self._now())

@@ -75,6 +75,7 @@ class Connection(ConnectionState):
         "credit",
         "creds",
         "cut_off",
+        "draining",
         "eager",
         "filled",
         "flow_level",
@@ -122,6 +123,8 @@ class Connection(ConnectionState):
         self.unread = 0
         self.queued = False
         self.stopped = False
+        self.draining = False
+        """True while the backlog of a disconnected client is worked off.  `close_reason` is then set."""
         self.owner = owner
         self.request_ring = rings.request
         self.event_ring = rings.event

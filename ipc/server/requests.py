@@ -2,7 +2,7 @@
 
 Requests that the handler cannot accept are deferred, and clients that made no progress are served first when
 there is room again.  So a flooding client delays only itself: its requests stay in its own ring, and it gets
-TRY_AGAIN when that is full.
+TRY_AGAIN when that is full.  The backlog of a disconnected client takes its turns like any other client.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from aisexec_ipc.limits import (
     REQUESTS_PER_TURN,
     TURN_TIME,
 )
+from aisexec_ipc.server import backlogs
 from aisexec_ipc.server._state import RequestsState
 from aisexec_ipc.server.connection import DISCONNECTED, Connection
 from aisexec_ipc.server.stats import CutOff, ServerStats
@@ -85,16 +86,29 @@ class Requests(RequestsState):
                 break
             conn = queue.popleft()
             conn.queued = False
-            if conn.close_reason is None:
+            if conn.close_reason is None or conn.draining:
                 self._serve(conn)
             if queue and self._clock() >= self._deadline:
                 self._stats.turns_cut += 1
                 break
 
     def serve_last(self, conn: Connection) -> None:
-        """Serve one last share of the requests of a client that has disconnected."""
+        """Serve one last share of a disconnected client's requests, of any kind.  See also `drain`."""
         if not conn.stopped:
             self._serve(conn)
+
+    def drain(self, conn: Connection) -> bool:
+        """Begin to work off a disconnected client's backlog.  Return False if it has none.
+
+        The connection is passed to its owner's `schedule_close` again at the end of the backlog.
+        """
+        if not backlogs.load_next(conn, self.per_turn):
+            return False
+        conn.draining = True
+        conn.stopped = False
+        conn.unread = 0
+        self.ready(conn)
+        return True
 
     def resume(self) -> None:
         """Retry the deferred clients, because the handler may have room again."""
@@ -105,7 +119,7 @@ class Requests(RequestsState):
         for conn in waiting:
             if refusals >= REFUSALS_PER_TURN or self._clock() >= self._deadline:
                 break
-            if conn.close_reason is not None:
+            if conn.close_reason is not None and not conn.draining:
                 continue
             conn.stopped = False
             if self._serve(conn):
@@ -116,7 +130,9 @@ class Requests(RequestsState):
                 self._watch(conn)
         # Clients that made no progress keep their order at the front.  Those that were served go last.
         order = [conn for conn in waiting if conn.id not in served] + list(served.values())
-        self.without_room = {conn.id: conn for conn in order if conn.stopped and conn.close_reason is None}
+        self.without_room = {
+            conn.id: conn for conn in order if conn.stopped and (conn.close_reason is None or conn.draining)
+        }
         self.has_room = not self.without_room
 
     def forget(self, conn: Connection) -> None:
@@ -125,13 +141,18 @@ class Requests(RequestsState):
             self.has_room = not self.without_room
         if conn.queued:
             self.queue.remove(conn)
+            conn.queued = False
 
     # ------------------------------------------------------------- one client
 
     def _serve(self, conn: Connection) -> int:
         """Pass one turn's share of a client's requests to the handler, and return how many it accepted."""
+        if conn.draining and not conn.held and not backlogs.load_next(conn, self.per_turn):
+            conn.draining = False
+            conn.owner.schedule_close(conn)
+            return 0
         messages, conn.held = conn.held, []
-        if not messages:
+        if not messages and not conn.draining:
             messages = self._read(conn)
         try:
             taken = self._submit(conn, messages) if messages else 0
@@ -141,10 +162,13 @@ class Requests(RequestsState):
             conn.close("internal error while handling its request", CutOff.FAULT)
             self._failed(error)
             self.handled += 1  # so that the handler's turn_over runs for the earlier requests
+            if conn.draining:
+                conn.draining = False
+                conn.owner.schedule_close(conn)
             return 0
         self.handled += taken
         self.taken += taken
-        if conn.close_reason is not None:
+        if conn.close_reason is not None and not conn.draining:
             return taken
         if taken < len(messages):
             conn.held = messages[taken:]
@@ -171,7 +195,7 @@ class Requests(RequestsState):
             conn.stopped = True
             self.without_room[conn.id] = conn
             self._watch(conn)
-        elif conn.unread:
+        elif conn.unread or conn.draining:
             self.ready(conn)
 
     def _read(self, conn: Connection) -> list[bytes]:

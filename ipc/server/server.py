@@ -22,6 +22,7 @@ from typing import Protocol
 
 from aisexec_ipc.handshake import Handshake, HandshakeError
 from aisexec_ipc.limits import (
+    BACKLOGS_MAX,
     CLIENTS_MAX,
     CLIENTS_PER_PROCESS_MAX,
     CLIENTS_RESERVED,
@@ -103,6 +104,9 @@ class Handler(Protocol):
     def turn_over(self) -> None:
         """Called after all requests of a turn have been passed to the handler."""
 
+    def hung_up(self, conn: Connection) -> None:
+        """Called when a client has disconnected with a backlog.  Its requests follow, and then `closed`."""
+
     def closed(self, conn: Connection) -> None:
         """Called exactly once for each opened connection, after it has been closed."""
 
@@ -147,6 +151,8 @@ class Server(ServerState):
         self.connections = {}
         self._by_process: Counter[int] = Counter()
         self.requests = Requests(handler, self._on_deferral_changed, self._failed, self.stats, clock)
+        self._backlogs: dict[str, set[int]] = {service: set() for service in self._services}
+        """The ids of the disconnected clients that stay in `connections` for their backlogs, by service."""
         self._next_id = 1
         self._levels = dict.fromkeys(self._services, 0)
         self.by_fd = {}
@@ -203,6 +209,8 @@ class Server(ServerState):
             return
         for conn in list(self.connections.values()):
             conn.close(SERVER_STOPS)
+            if conn.draining:
+                self.closing.append(conn)
         while self.closing:
             self._close(self.closing.popleft())
         self._stop_watching()
@@ -376,7 +384,7 @@ class Server(ServerState):
         self._closes = True
         try:
             while self.closing:
-                self._close(self.closing.popleft())
+                self._close(self.closing.popleft(), keeps_backlog=True)
                 if self._clock() >= deadline:
                     break
         finally:
@@ -513,6 +521,10 @@ class Server(ServerState):
 
     def admit(self, service: str, creds: Credentials) -> int:
         """Return 0 if the handler admits the client, or the errno to refuse it with."""
+        if len(self._backlogs[service]) >= BACKLOGS_MAX:
+            cause = f"the messages of {BACKLOGS_MAX} or more disconnected clients still wait to be sent"
+            self._log.limited("backlogs", WARNING, f"New {service} clients must try again: {cause}")
+            return errno.EAGAIN
         return self._handler.admit(service, creds)
 
     def is_full(self, creds: Credentials) -> Refusal | None:
@@ -598,20 +610,43 @@ class Server(ServerState):
             interest |= select.EPOLLIN
         if conn.blocked:
             interest |= select.EPOLLOUT
-        if interest != conn.interest and conn.id in self.connections:
+        if interest != conn.interest and self.by_fd.get(conn.fd) is conn:
             conn.interest = interest
             assert self._epoll is not None
             self._epoll.modify(conn.fd, interest)
 
-    def _close(self, conn: Connection) -> None:
-        if self.connections.pop(conn.id, None) is None:
+    def _close(self, conn: Connection, *, keeps_backlog: bool = False) -> None:
+        if conn.id not in self.connections:
             return
+        self.requests.forget(conn)
+        conn.draining = False
+        if conn.fd in self.by_fd:
+            self._stop_watching_client(conn)
+            if keeps_backlog and self._begin_backlog(conn):
+                return
+        self._release(conn)
+
+    def _stop_watching_client(self, conn: Connection) -> None:
         assert self._epoll is not None
         self._stale_masks.pop(conn.id, None)
         self._epoll.unregister(conn.fd)
         self._forget_waiting(conn)
-        self.requests.forget(conn)
         del self.by_fd[conn.fd]
+
+    def _begin_backlog(self, conn: Connection) -> bool:
+        """Keep a connection that its client has closed, if it has a backlog.  Return whether it has one."""
+        if not (conn.close_reason or "").startswith(DISCONNECTED) or not self.requests.drain(conn):
+            return False
+        conn.drop_queues()
+        self._backlogs[conn.service].add(conn.id)
+        self.after("again", 0.0, self._turn)
+        self._handler.hung_up(conn)
+        return True
+
+    def _release(self, conn: Connection) -> None:
+        """Free a connection and tell the handler, with no request in between: Finalize relies on that."""
+        del self.connections[conn.id]
+        self._backlogs[conn.service].discard(conn.id)
         self._by_process[conn.creds.pid] -= 1
         if not self._by_process[conn.creds.pid]:
             del self._by_process[conn.creds.pid]

@@ -24,6 +24,7 @@ from aisexec_ipc.limits import MESSAGE_SIZE
 from aisexec_ipc.ring_sizes import RingSizes
 from aisexec_ipc.waiting import Waiter, default_waiter
 from libais._common import send_check
+from libais._common.finalizing import afinalize, disconnect, finalizing
 from libais._common.types import Dispatch
 from libais.errors import (
     BadHandleError,
@@ -408,12 +409,14 @@ class ServiceHandle(Generic[E]):
         if self._connection.is_inherited:
             self._check_open(what)
 
+    @finalizing
     def close(self) -> None:
-        """Disconnect without a request to the daemon.  This never fails, and a second call has no effect.
+        """Disconnect.  This never fails, and a second call has no effect.
 
-        Threads that are blocked in this handle's `dispatch` or `events` return.
+        It waits up to a second until the daemon has queued the handle's messages and releases ahead of later
+        calls.  Threads that are blocked in this handle's `dispatch` or `events` return.
         """
-        self._connection.close()
+        disconnect(self._connection)
 
     def finalize(self) -> None:
         """Close the handle, as cmap_finalize(3) does.  Raises BadHandleError if it is already closed."""
@@ -431,8 +434,8 @@ class ServiceHandle(Generic[E]):
         self.close()
 
     async def aclose(self) -> None:
-        """Close the handle from asyncio.  See `close`, which does not wait for the daemon."""
-        self.close()
+        """Close the handle from asyncio.  See `close`.  It is closed even if the task is cancelled."""
+        await afinalize(self.close)
 
     async def __aenter__(self) -> Self:
         return self

@@ -23,6 +23,7 @@ from libais import lck, quorum
 from libais._common import send_check
 from libais._common.background import is_thread_harmful, start_thread, stop_copied_greenlet
 from libais._common.call_thread import Assignment, CallThread, CallTimedOutError
+from libais._common.finalizing import finalizing
 from libais._common.handle import ServiceHandle
 from libais._common.sa_types import decode
 from libais._common.threads import finished, in_thread
@@ -526,6 +527,7 @@ class Session:
             if self._reported.setdefault(lock, loss) is loss:
                 yield loss
 
+    @finalizing
     def close(self) -> None:
         """Close all handles.  The locks are released last, because they may protect the rest."""
         self.closed = True

@@ -55,6 +55,7 @@ from aisexec_ipc.layouts.lck import (
     LckWaitRequest,
 )
 from aisexec_ipc.waiting import GeventWaiter, Waiter
+from libais._common.finalizing import finalizing
 from libais._common.sa_types import NANOSECONDS, Name, encode, packed_name
 from libais._common.threads import cancellable, in_thread, threaded, threaded_list, to_completion
 from libais._common.types import Dispatch
@@ -473,6 +474,7 @@ class Handle(WaitingHandle[Lost]):
             self._values = LeaderValues(self.retry_for, self._waiter, self._directory)
         return self._values
 
+    @finalizing
     def close(self) -> None:
         """Disconnect and release all locks. Blocked calls raise BadHandleError. It is safe to repeat."""
         super().close()

@@ -528,7 +528,7 @@ class Handle(WaitingHandle[Event]):
             for queue in list(self._work_queues):
                 await queue.aclose()
         finally:
-            self.close()
+            await super().aclose()
 
     aopen = threaded_open(open)
     asend = threaded(send)

@@ -50,6 +50,7 @@ static SaAisErrorT post(struct ais_connection *c, const struct iovec *parts, int
 {
     SaAisErrorT result;
     size_t size = 0;
+    int cancel_state;
 
     for (int i = 0; i < count; i++)
         if (__builtin_add_overflow(size, parts[i].iov_len, &size))
@@ -57,6 +58,7 @@ static SaAisErrorT post(struct ais_connection *c, const struct iovec *parts, int
     if (size > c->message_max)
         return SA_AIS_ERR_INVALID_PARAM;
     ((struct request_header *)parts[0].iov_base)->size = (int32_t)size;
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state); /* send() is a cancellation point */
     pthread_mutex_lock(&c->send_lock);
     result = may_send(c, limit);
     if (result == SA_AIS_OK)
@@ -68,7 +70,21 @@ static SaAisErrorT post(struct ais_connection *c, const struct iovec *parts, int
         result = announce(c);
     }
     pthread_mutex_unlock(&c->send_lock);
+    pthread_setcancelstate(cancel_state, NULL);
     return result;
+}
+
+static void release_calling(void *connection)
+{
+    ais_timed_lock_release(&((struct ais_connection *)connection)->calling);
+}
+
+/* Act on a cancellation of the thread that holds `calling`. The next call discards the late response. */
+static void test_cancel(struct ais_connection *c)
+{
+    pthread_cleanup_push(release_calling, c);
+    pthread_testcancel();
+    pthread_cleanup_pop(0);
 }
 
 /* Wait for the next response and return a pointer to it, leaving it in the ring. */
@@ -86,6 +102,7 @@ static SaAisErrorT await(struct ais_connection *c, SaTimeT deadline, const void 
             *size = (size_t)length;
             return SA_AIS_OK;
         }
+        test_cancel(c);
         if (length == -EINTR)
             continue;
         if (length != -ETIMEDOUT || hung_up)
@@ -126,6 +143,7 @@ SaAisErrorT ais_call_limited(struct ais_connection *c, const struct iovec *parts
     *response = NULL;
     if (result != SA_AIS_OK)
         return result;
+    pthread_testcancel();
     if (!ais_timed_lock_acquire(&c->calling, deadline))
         return SA_AIS_ERR_TIMEOUT;
     /* Send no new request until the daemon has answered all earlier ones. */
@@ -179,6 +197,7 @@ SaAisErrorT ais_call(struct ais_connection *c, const struct iovec *parts, int co
 
 SaAisErrorT ais_send(struct ais_connection *c, const struct iovec *parts, int count)
 {
+    pthread_testcancel();
     return post(c, parts, count, AIS_LIMIT_BULK, NULL);
 }
 

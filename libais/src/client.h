@@ -99,12 +99,23 @@ SaAisErrorT ais_connect_in(struct ais_connection **connection, const char *direc
 void ais_shut(struct ais_connection *connection);
 void ais_disconnect(struct ais_connection *connection);
 
+/* The longest time that a Finalize call takes. */
+#define FINALIZE_TIMEOUT ((SaTimeT)SA_TIME_ONE_SECOND)
+
+/* Like ais_shut(), but wait up to `timeout` nanoseconds for the daemon to close its end. It has then queued
+ * the connection's multicasts and releases ahead of all later requests. After a timeout, it still does so. */
+void ais_shut_and_wait(struct ais_connection *connection, SaTimeT timeout);
+
 /* Return a descriptor that is readable while events are pending or the daemon is gone. Poll it; never read
  * it. */
 int ais_fd(const struct ais_connection *connection);
 
 /* Return the maximum size in bytes of a request, response or event, including its header. */
 size_t ais_message_max(const struct ais_connection *connection);
+
+/* A thread can be cancelled at the start of the calls below, and between two checks of the daemon while it
+ * waits for a response. The connection stays usable, as after a timeout. A call whose response has arrived
+ * returns it. */
 
 /* Send a request and wait up to `timeout` nanoseconds (SA_TIME_MAX: for ever) for its response. `parts` is
  * the whole request, header first; this function fills in the header's size.

@@ -62,8 +62,12 @@ SaAisErrorT ais_gone(const struct ais_connection *c)
 int ais_has_hung_up(const struct ais_connection *c)
 {
     struct pollfd check = {.fd = c->fd};
+    int cancel_state, ready;
 
-    return poll(&check, 1, 0) > 0 && (check.revents & (POLLHUP | POLLERR | POLLNVAL)) != 0;
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state);
+    ready = poll(&check, 1, 0);
+    pthread_setcancelstate(cancel_state, NULL);
+    return ready > 0 && (check.revents & (POLLHUP | POLLERR | POLLNVAL)) != 0;
 }
 
 SaAisErrorT ais_ring_error(int64_t code)
@@ -90,16 +94,34 @@ size_t ais_message_max(const struct ais_connection *c)
     return c->message_max;
 }
 
-void ais_shut(struct ais_connection *c)
+/* Wait until both directions of the socket are shut, which poll() reports whatever it is asked for. */
+static void await_hang_up(const struct ais_connection *c, SaTimeT deadline)
+{
+    struct pollfd check = {.fd = c->fd};
+    int cancel_state;
+
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state);
+    while (poll(&check, 1, ais_ms_left(deadline, INT_MAX)) < 0 && errno == EINTR)
+        ;
+    pthread_setcancelstate(cancel_state, NULL);
+}
+
+void ais_shut_and_wait(struct ais_connection *c, SaTimeT timeout)
 {
     int open = AIS_OPEN;
 
     if (!__atomic_compare_exchange_n(&c->state, &open, AIS_SHUT, 0, __ATOMIC_ACQ_REL, __ATOMIC_ACQUIRE))
         return;
     c->hung_up = ais_has_hung_up(c);
-    /* Wake the threads that poll the socket, then the thread that waits for a response. */
-    (void)shutdown(c->fd, SHUT_RDWR);
     (void)ipc_ring_wake(c->response);
+    if (timeout > 0 && shutdown(c->fd, SHUT_WR) == 0)
+        await_hang_up(c, ais_deadline(timeout));
+    (void)shutdown(c->fd, SHUT_RDWR); /* this wakes the threads that poll the socket */
+}
+
+void ais_shut(struct ais_connection *c)
+{
+    ais_shut_and_wait(c, 0);
 }
 
 static int server_is_dead(const struct ais_connection *c)

@@ -7,14 +7,12 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "connection.h"
 #include "ipc_protocol.h"
 
 /* Retries while an earlier join or leave is not yet ordered, which a membership change can delay. */
 #define BUSY_RETRIES 60000
 #define BUSY_PAUSE_NS 1000000L
-
-/* Other threads' calls may delay the finalize request. The daemon notices the disconnect in any case. */
-#define FINALIZE_TIMEOUT ((SaTimeT)SA_TIME_ONE_SECOND)
 
 struct cpg_handle *cpg_handle_get(cpg_handle_t handle)
 {
@@ -115,8 +113,11 @@ cs_error_t cpg_finalize(cpg_handle_t handle)
     if (h == NULL)
         return CS_ERR_BAD_HANDLE;
     if (ais_handle_remove(h)) {
+        const SaTimeT deadline = ais_deadline(FINALIZE_TIMEOUT);
+
+        /* Other threads' calls may delay the request. The daemon notices the disconnect in any case. */
         result = (cs_error_t)ais_call(h->connection, &part, 1, FINALIZE_TIMEOUT, &response, sizeof response);
-        ais_shut(h->connection);
+        ais_shut_and_wait(h->connection, deadline - ais_now());
         ais_owned_remove(h);
     }
     cpg_handle_put(h);

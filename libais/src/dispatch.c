@@ -104,8 +104,11 @@ static int is_for_program(struct ais_connection *c, struct event *event)
 static SaAisErrorT take_event(struct ais_connection *c, struct event *event)
 {
     SaAisErrorT result;
-    int announced;
+    int announced, cancel_state;
 
+    /* A cancellation in recv() would lose the event, and leave the lock held. */
+    pthread_testcancel();
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state);
     pthread_mutex_lock(&c->event_lock);
     do {
         announced = ais_usable(c) == SA_AIS_OK ? count_announced(c) : -1;
@@ -115,6 +118,7 @@ static SaAisErrorT take_event(struct ais_connection *c, struct event *event)
             result = announced == 0 ? SA_AIS_ERR_TRY_AGAIN : ais_gone(c);
     } while (result == SA_AIS_OK && !is_for_program(c, event));
     pthread_mutex_unlock(&c->event_lock);
+    pthread_setcancelstate(cancel_state, NULL);
     return result;
 }
 

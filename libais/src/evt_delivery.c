@@ -89,7 +89,9 @@ SaAisErrorT saEvtEventPublish(SaEvtEventHandleT eventHandle, const void *eventDa
 {
     struct evt_held *event;
     SaAisErrorT result = SA_AIS_ERR_BAD_HANDLE;
+    int cancel_state;
 
+    pthread_testcancel();
     if (eventId == NULL)
         return SA_AIS_ERR_INVALID_PARAM;
     if (eventDataSize > SA_EVT_DATA_MAX_LEN)
@@ -97,10 +99,12 @@ SaAisErrorT saEvtEventPublish(SaEvtEventHandleT eventHandle, const void *eventDa
     event = ais_handle_get(eventHandle, AIS_KIND_EVENT);
     if (event == NULL)
         return result;
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state); /* two mutexes are held across the call */
     pthread_mutex_lock(&event->lock);
     if (is_open(event->object.owner))
         result = publish_held(event, eventData, eventData != NULL ? (uint32_t)eventDataSize : 0, eventId);
     pthread_mutex_unlock(&event->lock);
+    pthread_setcancelstate(cancel_state, NULL);
     ais_handle_put(event);
     return result;
 }

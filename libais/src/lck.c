@@ -371,6 +371,26 @@ static SaAisErrorT request_and_wait(struct lck_lock *lock, struct lck_lock_reque
     return result;
 }
 
+/* Withdraw the request of a cancelled thread, or release the lock if it has been granted meanwhile. */
+static void abandon_lock(void *lock)
+{
+    cancel_request(lock);
+    (void)ais_handle_remove(lock);
+    ais_handle_put(lock);
+}
+
+static SaAisErrorT request_cancellably(struct lck_lock *lock, struct lck_lock_request *request,
+                                       struct lck_lock_response *response)
+{
+    SaAisErrorT result;
+
+    pthread_cleanup_push(abandon_lock, lock);
+    result = request_and_wait(lock, request, response);
+    pthread_testcancel();
+    pthread_cleanup_pop(0);
+    return result;
+}
+
 SaAisErrorT saLckResourceLock(SaLckResourceHandleT lockResourceHandle, SaLckLockIdT *lockId,
                               SaLckLockModeT lockMode, SaLckLockFlagsT lockFlags, SaLckWaiterSignalT waiterSignal,
                               SaTimeT timeout, SaLckLockStatusT *lockStatus)
@@ -395,7 +415,7 @@ SaAisErrorT saLckResourceLock(SaLckResourceHandleT lockResourceHandle, SaLckLock
     request = request_for(lock, LCK_REQUEST_LOCK, lockMode, lockFlags, waiterSignal, ais_effective_timeout(timeout));
     if (request.timeout != timeout) /* a timeout below 1 ms means try-lock */
         request.flags |= SA_LCK_LOCK_NO_QUEUE;
-    result = request_and_wait(lock, &request, &response);
+    result = request_cancellably(lock, &request, &response);
     if (result == SA_AIS_OK && response.status == SA_LCK_LOCK_NOT_QUEUED && !(lockFlags & SA_LCK_LOCK_NO_QUEUE))
         result = SA_AIS_ERR_TIMEOUT;
     __atomic_store_n(&lock->number, response.number, __ATOMIC_RELAXED);

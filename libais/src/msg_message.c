@@ -188,30 +188,73 @@ static SaAisErrorT parse_response(const struct receiver *to, SaAisErrorT result,
     return fill(to, &head, (const char *)response + sizeof head);
 }
 
+/* A call that the daemon has answered with a ticket. */
+struct blocked_call {
+    struct msg_service *service;
+    struct msg_wait_request wait;
+};
+
+/* Drop the ticket of a cancelled thread, which may not have begun to wait for it. */
+static void give_up(void *abandoned)
+{
+    const struct blocked_call *blocked = abandoned;
+    struct msg_wait_request request = {.id = MSG_REQUEST_GIVE_UP, .ticket = blocked->wait.ticket};
+    const struct iovec part = {&request, sizeof request};
+
+    (void)ais_call_no_wait(blocked->service->base.connection, &part, 1);
+}
+
+static SaAisErrorT redeem(struct blocked_call *blocked, const struct receiver *to)
+{
+    struct ais_waiting *waiting = &blocked->service->waiting;
+    struct ais_waiting_call *call;
+    const void *response;
+    SaAisErrorT result;
+    size_t size;
+
+    pthread_cleanup_push(give_up, blocked);
+    result = ais_waiting_begin(waiting, &blocked->wait, sizeof blocked->wait, &call, &response, &size);
+    pthread_cleanup_pop(0);
+    if (response == NULL)
+        return result;
+    result = parse_response(to, result, response, size, &blocked->wait.ticket);
+    ais_waiting_end(waiting, call);
+    return result;
+}
+
 /* Send a request whose response is a message, and wait on a separate connection if none is available yet.
  * Only the daemon enforces the timeout: if the library gave up first, a late response would lose the
  * message. */
 static SaAisErrorT receive(struct msg_service *service, const struct iovec *parts, int count,
                            const struct receiver *to)
 {
-    struct msg_wait_request wait = {.id = MSG_REQUEST_WAIT};
-    struct ais_waiting_call *call;
+    struct blocked_call blocked = {service, {.id = MSG_REQUEST_WAIT}};
     const void *response;
     SaAisErrorT result;
+    int cancel_state;
     size_t size;
 
+    /* The first response may already carry the message, which a cancellation would discard. */
+    pthread_testcancel();
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state);
     result = ais_call_begin(service->base.connection, parts, count, SA_TIME_MAX, &response, &size);
+    pthread_setcancelstate(cancel_state, NULL);
     if (response == NULL)
         return result;
-    result = parse_response(to, result, response, size, &wait.ticket);
+    result = parse_response(to, result, response, size, &blocked.wait.ticket);
     ais_call_end(service->base.connection);
-    if (result != SA_AIS_OK || wait.ticket == 0)
-        return result;
-    result = ais_waiting_begin(&service->waiting, &wait, sizeof wait, &call, &response, &size);
-    if (response == NULL)
-        return result;
-    result = parse_response(to, result, response, size, &wait.ticket);
-    ais_waiting_end(&service->waiting, call);
+    return result != SA_AIS_OK || blocked.wait.ticket == 0 ? result : redeem(&blocked, to);
+}
+
+/* Like receive(), and then drop the reference to `held`, even if the thread is cancelled. */
+static SaAisErrorT receive_and_put(void *held, struct msg_service *service, const struct iovec *parts, int count,
+                                   const struct receiver *to)
+{
+    SaAisErrorT result;
+
+    pthread_cleanup_push(ais_handle_put, held);
+    result = receive(service, parts, count, to);
+    pthread_cleanup_pop(1);
     return result;
 }
 
@@ -222,7 +265,6 @@ SaAisErrorT saMsgMessageGet(SaMsgQueueHandleT queueHandle, SaMsgMessageT *messag
     const struct iovec part = {&request, sizeof request};
     const struct receiver to = {message, sendTime, senderId};
     struct msg_queue *queue;
-    SaAisErrorT result;
 
     if (message == NULL || senderId == NULL)
         return SA_AIS_ERR_INVALID_PARAM;
@@ -230,9 +272,7 @@ SaAisErrorT saMsgMessageGet(SaMsgQueueHandleT queueHandle, SaMsgMessageT *messag
     if (queue == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
     request.room = room_of(message);
-    result = receive(msg_service_of(queue), &part, 1, &to);
-    ais_handle_put(queue);
-    return result;
+    return receive_and_put(queue, msg_service_of(queue), &part, 1, &to);
 }
 
 SaAisErrorT saMsgMessageCancel(SaMsgQueueHandleT queueHandle)
@@ -267,7 +307,5 @@ SaAisErrorT saMsgMessageSendReceive(SaMsgHandleT msgHandle, const SaNameT *desti
     request.room = room_of(receiveMessage);
     ais_set_name(&request.destination, destination);
     pack(parts, &request, sizeof request, &request.message, sendMessage);
-    result = receive(service, parts, PARTS, &to);
-    ais_handle_put(service);
-    return result;
+    return receive_and_put(service, service, parts, PARTS, &to);
 }

@@ -113,7 +113,7 @@ SaAisErrorT ais_service_finalize(const struct ais_service_type *type, uint64_t h
     if (service == NULL)
         return result;
     if (ais_handle_remove(service)) {
-        ais_shut(service->connection);
+        ais_shut_and_wait(service->connection, FINALIZE_TIMEOUT);
         if (type->invalidate != NULL)
             type->invalidate(service);
         result = SA_AIS_OK;

@@ -20,19 +20,39 @@ void ais_timed_lock_destroy(struct ais_timed_lock *timed)
     pthread_cond_destroy(&timed->released);
 }
 
-int ais_timed_lock_acquire(struct ais_timed_lock *timed, SaTimeT deadline)
+static void unlock(void *mutex)
+{
+    pthread_mutex_unlock(mutex);
+}
+
+static void await_release(struct ais_timed_lock *timed, SaTimeT deadline)
 {
     const struct timespec limit = {.tv_sec = deadline / (SaTimeT)SA_TIME_ONE_SECOND,
                                    .tv_nsec = deadline % (SaTimeT)SA_TIME_ONE_SECOND};
-    int late = 0;
 
-    pthread_mutex_lock(&timed->lock);
-    while (timed->taken && !late) {
+    while (timed->taken) {
         if (deadline == SA_TIME_MAX)
             pthread_cond_wait(&timed->released, &timed->lock);
-        else
-            late = pthread_cond_timedwait(&timed->released, &timed->lock, &limit) != 0;
+        else if (pthread_cond_timedwait(&timed->released, &timed->lock, &limit) != 0)
+            return;
     }
+}
+
+/* A thread that is cancelled in a condition's wait holds the mutex again. */
+static void await_cancellably(struct ais_timed_lock *timed, SaTimeT deadline)
+{
+    pthread_cleanup_push(unlock, &timed->lock);
+    await_release(timed, deadline);
+    pthread_cleanup_pop(0);
+}
+
+int ais_timed_lock_acquire(struct ais_timed_lock *timed, SaTimeT deadline)
+{
+    int late;
+
+    pthread_mutex_lock(&timed->lock);
+    if (timed->taken)
+        await_cancellably(timed, deadline);
     late = timed->taken;
     timed->taken = 1;
     pthread_mutex_unlock(&timed->lock);

@@ -5,6 +5,7 @@
 #include <string.h>
 
 struct ais_waiting_call {
+    struct ais_waiting *pool;
     struct ais_connection *connection;
     int busy;
     struct ais_waiting_call *next;
@@ -36,14 +37,18 @@ static SaAisErrorT add_connection(struct ais_waiting *waiting, struct ais_waitin
 {
     struct ais_waiting_call *call = calloc(1, sizeof *call);
     SaAisErrorT result;
+    int cancel_state;
 
     if (call == NULL)
         return SA_AIS_ERR_NO_MEMORY;
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state);
     result = ais_connect_in(&call->connection, waiting->directory, waiting->service, SA_AIS_ERR_TRY_AGAIN);
+    pthread_setcancelstate(cancel_state, NULL);
     if (result != SA_AIS_OK) {
         free(call);
         return result;
     }
+    call->pool = waiting;
     call->busy = 1;
     pthread_mutex_lock(&waiting->lock);
     call->next = waiting->calls;
@@ -62,6 +67,32 @@ static void release(struct ais_waiting *waiting, struct ais_waiting_call *call)
     pthread_mutex_unlock(&waiting->lock);
 }
 
+/* Close the connection of a cancelled thread. Once the daemon has noticed, it gives the call nothing more. */
+static void abandon(void *abandoned)
+{
+    struct ais_waiting_call *call = abandoned, **link = &call->pool->calls;
+
+    ais_shut_and_wait(call->connection, FINALIZE_TIMEOUT);
+    pthread_mutex_lock(&call->pool->lock);
+    while (*link != call)
+        link = &(*link)->next;
+    *link = call->next;
+    pthread_mutex_unlock(&call->pool->lock);
+    ais_disconnect(call->connection);
+    free(call);
+}
+
+static SaAisErrorT call_cancellably(struct ais_waiting_call *call, const struct iovec *request,
+                                    const void **response, size_t *response_size)
+{
+    SaAisErrorT result;
+
+    pthread_cleanup_push(abandon, call);
+    result = ais_call_begin(call->connection, request, 1, SA_TIME_MAX, response, response_size);
+    pthread_cleanup_pop(0);
+    return result;
+}
+
 SaAisErrorT ais_waiting_begin(struct ais_waiting *waiting, void *request, size_t size, struct ais_waiting_call **call,
                               const void **response, size_t *response_size)
 {
@@ -74,7 +105,7 @@ SaAisErrorT ais_waiting_begin(struct ais_waiting *waiting, void *request, size_t
         result = add_connection(waiting, call);
     if (result != SA_AIS_OK)
         return result;
-    result = ais_call_begin((*call)->connection, &part, 1, SA_TIME_MAX, response, response_size);
+    result = call_cancellably(*call, &part, response, response_size);
     if (*response == NULL)
         release(waiting, *call);
     return result;

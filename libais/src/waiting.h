@@ -19,7 +19,8 @@ struct ais_waiting {
 
 void ais_waiting_init(struct ais_waiting *waiting, const char *service);
 
-/* Send a single-buffer request and wait for its response without a timeout. Return BAD_HANDLE once shut. */
+/* Send a single-buffer request and wait for its response without a timeout. Return BAD_HANDLE once shut.
+ * The cancellation of the waiting thread closes its connection, which withdraws the request. */
 SaAisErrorT ais_waiting_call(struct ais_waiting *waiting, void *request, size_t size, void *response,
                              size_t response_size);
 

@@ -370,6 +370,9 @@ class Service:
     def on_connected(self, client: Client) -> None:
         """Handle a new client."""
 
+    def on_hung_up(self, client: Client) -> None:
+        """Handle a client that has gone, but whose multicasts still come before `on_disconnected`."""
+
     def on_disconnected(self, client: Client) -> None:
         """Handle the disconnection of a client, whatever its cause."""
 

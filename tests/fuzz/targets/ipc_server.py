@@ -93,6 +93,9 @@ class Toy:
     def opened(self, conn: Connection) -> None:
         self.alive[conn.id] = conn
 
+    def hung_up(self, conn: Connection) -> None:
+        pass
+
     def closed(self, conn: Connection) -> None:
         del self.alive[conn.id]
 

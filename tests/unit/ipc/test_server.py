@@ -29,6 +29,7 @@ from aisexec_ipc import limits
 from aisexec_ipc import zerocopy as zerocopy_module
 from aisexec_ipc._ring import Ring
 from aisexec_ipc.addresses import abstract_address
+from aisexec_ipc.layouts import amf, cfg, ckpt, clm, cmap, cpg, evs, evt, lck, msg, quorum, votequorum
 from aisexec_ipc.layouts.headers import (
     CONNECT_REQUEST,
     CONNECT_RESPONSE,
@@ -41,6 +42,7 @@ from aisexec_ipc.layouts.headers import (
 )
 from aisexec_ipc.ringset import Credentials
 from aisexec_ipc.server import acceptor as acceptor_module
+from aisexec_ipc.server import backlogs
 from aisexec_ipc.server import connection as connection_module
 from aisexec_ipc.server import requests as requests_module
 from aisexec_ipc.server import server as server_module
@@ -79,6 +81,7 @@ class Toy:
         self.batch = 0
         self.alive: dict[int, Connection] = {}
         self.closed_ids: list[int] = []
+        self.hung_up_ids: list[int] = []
         self.room: int | None = None
         """How many more requests other than ECHO are accepted; None means no limit."""
         self.refused = 0
@@ -88,6 +91,9 @@ class Toy:
 
     def opened(self, conn: Connection) -> None:
         self.alive[conn.id] = conn
+
+    def hung_up(self, conn: Connection) -> None:
+        self.hung_up_ids.append(conn.id)
 
     def closed(self, conn: Connection) -> None:
         self.closed_ids.append(conn.id)
@@ -1066,6 +1072,73 @@ def test_requests_sent_before_a_disconnect_are_handled(world: World) -> None:
     client.close()
     until(lambda: not world.toy.alive)
     assert [payload for _, payload in world.toy.seen] == [bytes([n]) for n in range(5)]
+
+
+@pytest.fixture
+def sending(world: World, monkeypatch: pytest.MonkeyPatch) -> World:
+    """Return a world without room, in whose first service SILENT counts as sent."""
+    monkeypatch.setattr(backlogs, "REPORTED_AS_SENT", {SERVICE: frozenset({SILENT})})
+    world.toy.room = 0
+    return world
+
+
+@pytest.mark.parametrize("size", [0, 5000], ids=["small", "long"])
+@pytest.mark.parametrize("noticed_by", ["poll", "event"])
+def test_backlog_is_handled_in_steps_before_the_close(sending: World, size: int, noticed_by: str) -> None:
+    client, toy = sending.client(), sending.toy
+    for number in range(180):
+        client.send(request(SILENT, struct.pack("<I", number) + bytes(size)), announce=number < 10)
+        if number % 60 == 59:
+            client.send(request(ECHO, b"nobody waits"), announce=False)
+    until(lambda: sending.server.stats.put_off)
+    client.close()
+    if noticed_by == "event":
+        sending.connection().event(bytes(24))
+        sending.server.flush()
+    until(lambda: toy.hung_up_ids == [1] and sending.server.requests.stopped)
+    refused = toy.refused
+    assert sending.client().call(b"other") == b"other"
+    assert (toy.refused, toy.closed_ids) == (refused, [])
+    toy.room = None
+    sending.server.resume()
+    until(lambda: toy.closed_ids == [1])
+    assert toy.numbers() == list(range(180))
+    assert max(toy.batches) <= limits.REQUESTS_PER_TURN
+
+
+def test_backlogs_are_limited_by_refusing_their_services_new_clients(sending, monkeypatch) -> None:
+    monkeypatch.setattr(server_module, "BACKLOGS_MAX", 2)
+    for client in [sending.client() for _ in range(3)]:
+        numbered(client, range(5))
+        client.sock.shutdown(socket.SHUT_WR)
+    until(lambda: len(sending.toy.hung_up_ids) == 3)
+    assert not any(client.hung_up() for client in sending.clients), "Finalize must still wait"
+    assert sending.client().error == -errno.EAGAIN
+    assert sending.log_has("still wait to be sent")
+    other = sending.client(SERVICE + "b")
+    numbered(other, range(5))
+    other.close()
+    until(lambda: sending.toy.closed_ids == [4])
+    sending.toy.room = None
+    sending.server.resume()
+    until(lambda: all(client.hung_up() for client in sending.clients[:3]))
+    assert len(sending.toy.seen) == 15
+    assert sending.client().error == 0
+
+
+def test_stop_ends_a_backlog(sending: World) -> None:
+    client = sending.client()
+    numbered(client, range(5))
+    client.close()
+    until(lambda: sending.toy.hung_up_ids)
+    sending.server.stop()
+    assert sending.toy.closed_ids == [1]
+
+
+def test_every_multicast_without_a_response_belongs_to_the_backlog() -> None:
+    for module in (amf, cfg, ckpt, clm, cmap, cpg, evs, evt, lck, msg, quorum, votequorum):
+        sent = {number for number, call in module.CALLS.items() if call.flow_control and not call.answered}
+        assert sent == backlogs.REPORTED_AS_SENT.get(module.SERVICE_NAME, set())
 
 
 def test_stop_closes_all_and_leaves_nothing() -> None:

@@ -38,6 +38,9 @@ class Handler:
     def opened(self, conn: Connection) -> None:
         self.connections[conn.id] = conn
 
+    def hung_up(self, conn: Connection) -> None:
+        pass
+
     def closed(self, conn: Connection) -> None:
         del self.connections[conn.id]
 

@@ -164,6 +164,9 @@ class Side:
     def turn_over(self) -> None:
         pass
 
+    def hung_up(self, conn: Connection) -> None:
+        self.executive.client_hung_up(conn.id, conn.service)
+
     def closed(self, conn: Connection) -> None:
         self.past[conn.id] = conn.stats
         reason = re.sub(r"/qb-\S*", "", (conn.close_reason or "").replace(self.run_dir, ""))

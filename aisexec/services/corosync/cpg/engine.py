@@ -161,6 +161,10 @@ class Cpg(Service):
     def on_connected(self, client: Client) -> None:
         self._clients[client.id] = CpgClient(client)
 
+    def on_hung_up(self, client: Client) -> None:
+        """Treat the client as finalized, so that a new join of its process gets TRY_AGAIN and not EXIST."""
+        self._program(client.id).finalized = True
+
     def on_disconnected(self, client: Client) -> None:
         """Forget a client, and multicast a leave for it unless it has already left."""
         self.multicasts.forget()
