@@ -6,10 +6,11 @@ from types import TracebackType
 from typing import Self
 
 from aisexec_ipc._cleanup import on_failure
+from libais._common.process_bound import ProcessBound
 from libais._common.threads import to_completion
 
 
-class Closing:
+class Closing(ProcessBound):
     """An object that a `with` or `async with` block closes."""
 
     def close(self) -> None:

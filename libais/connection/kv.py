@@ -14,6 +14,7 @@ from aisexec_ipc._cleanup import Override
 from aisexec_ipc._forks import notice_fork
 from aisexec_ipc.kv import Answer, Branch, Compare, Entry, Found, Operation, Request
 from libais._common import send_check
+from libais._common.process_bound import ProcessBound
 from libais._common.timeouts import end_of
 from libais.connection.base import Opening
 from libais.connection.changes import ChangeLockLostError, arun_change, run_change, with_callers_locks
@@ -69,7 +70,7 @@ def _reopen(link: Link[H, R], request: Request, end: float) -> R:
     return link.call(describe(request), lambda opened: opened, _left(end), is_read=True)
 
 
-class KeyValue(Operations):
+class KeyValue(Operations, ProcessBound):
     """The key-value store.  Threads and tasks may share it, and their calls are under way together.
 
     A call is repeated until its timeout while the daemon or quorum is missing.  A write that was sent and got

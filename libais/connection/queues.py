@@ -16,6 +16,7 @@ from aisexec_ipc.deadline import CHECK_INTERVAL
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.limits import MESSAGE_SIZE_MIN
 from libais import msg
+from libais._common.process_bound import ProcessBound
 from libais._common.sa_types import Name
 from libais.connection.changes import ChangeLockLostError, arun_change, run_change, with_callers_locks
 from libais.connection.session import DISCONNECTED, DISCONNECTION, Link, Loss, Session, in_python_terms
@@ -57,7 +58,7 @@ class _QueueHandle(msg.Handle):
     _message_size = MESSAGE_SIZE_MIN
 
 
-class Job:
+class Job(ProcessBound):
     """A job that a worker holds.  It stays in its queue until `ack` is called."""
 
     def __init__(self, queue: Queue, job: msg.Job) -> None:

@@ -7,7 +7,7 @@ import math
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from operator import methodcaller
-from typing import Any
+from typing import Any, TypeVar, overload
 
 from aisexec_ipc import deadline
 from aisexec_ipc.layouts.ckpt import STORE_SECTIONS_MAX
@@ -21,6 +21,8 @@ from libais.ckpt._mapping import assignment_of, pairs_of
 from libais.connection.base import Named
 from libais.connection.changes import with_callers_locks
 from libais.connection.session import Link, Session
+
+T = TypeVar("T")
 
 
 class _SettingsHandle(ckpt.Handle):
@@ -131,7 +133,13 @@ class Settings(Named[ckpt.Handle, ckpt.Mapping], Dictionary[str]):
         if (mapping := self._link.current()) is not None:
             mapping._forget_report()
 
-    async def aget(self, key: str, default: bytes | None = None) -> bytes | None:
+    @overload
+    async def aget(self, key: str) -> bytes | None: ...
+
+    @overload
+    async def aget(self, key: str, default: T) -> bytes | T: ...
+
+    async def aget(self, key: str, default: object = None) -> object:
         """Return the value of `key`, or `default` if the key is missing."""
         what = f"reading {key!r} from {self._what}"
         return await self._link.acall(what, lambda mapping: mapping.get(key, default), is_read=True)

@@ -54,6 +54,7 @@ def test_sources_are_installed_as_they_stand(tmp_path: Path) -> None:
     folders = {"aisexec_guard": "guard", "aisexec_ipc": "ipc", "aisexec_tools": "tools", "ipc": "ipc/earlier"}
     assert {path.name for path in tmp_path.iterdir()} == {"aisexec", "libais", *folders}
     assert [path.name for path in (tmp_path / "ipc").iterdir()] == ["waiting.py"]
+    assert (tmp_path / "aisexec_tools/testing/py.typed").exists()
     for path in tmp_path.rglob("*.py"):
         top, *rest = path.relative_to(tmp_path).parts
         assert path.read_bytes() == ROOT.joinpath(folders.get(top, top), *rest).read_bytes()

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 PROGRAM = """\
+from typing import assert_type
 import libais
 from libais.kv import Compare, Put, Range, Target
-
 with libais.connect() as cluster:
     result = cluster.kv.transaction([Compare("a", Target.VERSION, number=0)], [Put("a", "b")], [Range("a")])
     print(result.results[0].entries)
@@ -19,6 +19,11 @@ with libais.connect() as cluster:
 async def main() -> int:
     async with libais.aconnect() as cluster, cluster.lock("a") as lock:
         return lock.number + await cluster.kv.aput("a", "b", ttl=3)
+
+async def read(settings: libais.Settings) -> None:
+    assert_type(await settings.aget("a"), bytes | None)
+    assert_type(await settings.aget("a", b""), bytes)
+    assert_type(await settings.aget("a", default=0), bytes | int)
 """
 
 

@@ -1,0 +1,21 @@
+"""A clear refusal to pickle what cannot work in another process."""
+
+from __future__ import annotations
+
+from typing import NoReturn, Self, SupportsIndex
+
+
+class ProcessBound:
+    """An object that works only through this process's connection to the daemon."""
+
+    def __reduce_ex__(self, protocol: SupportsIndex) -> NoReturn:
+        raise TypeError(
+            "cannot pickle a libais connection or its objects, such as a queue, job or lock: "
+            "call libais.connect() in the other process, and pass it only names and data"
+        )
+
+    def __copy__(self) -> Self:
+        """Make a shallow copy, for which `copy` would otherwise call `__reduce_ex__`."""
+        copy = object.__new__(type(self))
+        vars(copy).update(vars(self))
+        return copy
