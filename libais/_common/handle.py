@@ -25,6 +25,7 @@ from aisexec_ipc.ring_sizes import RingSizes
 from aisexec_ipc.waiting import Waiter, default_waiter
 from libais._common import send_check
 from libais._common.finalizing import afinalize, disconnect, finalizing
+from libais._common.process_bound import ProcessBound
 from libais._common.types import Dispatch
 from libais.errors import (
     BadHandleError,
@@ -77,7 +78,7 @@ class Retry:
         return pause
 
 
-class ServiceHandle(Generic[E]):
+class ServiceHandle(ProcessBound, Generic[E]):
     """A connection to one service, whose events have the type E.
 
     retry_for: seconds for which a call is retried after TRY_AGAIN before it raises TryAgainError, and for
@@ -186,10 +187,10 @@ class ServiceHandle(Generic[E]):
 
     def _lacks_quorum(self) -> bool:
         """Return True if the daemon reports that it has no quorum."""
-        from libais._common.timeouts import NodeState, node_state  # imported late: few programs get here
+        from libais._common.node_probe import NodeState, node_probe  # imported late: few programs get here
 
         with using_directory(self._directory):
-            return node_state(self._waiter) is NodeState.NO_QUORUM
+            return node_probe(self._waiter).state() is NodeState.NO_QUORUM
 
     def _request_once(
         self,

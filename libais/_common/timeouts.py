@@ -2,26 +2,16 @@
 
 from __future__ import annotations
 
-import contextlib
-import errno
 import math
 import time
 from collections.abc import Iterator
-from enum import Enum, auto
 from typing import Final
 
 from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import contextmanager
 from aisexec_ipc.addresses import using_directory
-from aisexec_ipc.client import connect
-from aisexec_ipc.connection import IpcError
-from aisexec_ipc.errors import CsError
-from aisexec_ipc.layouts.calls import pack_request
-from aisexec_ipc.layouts.headers import RESPONSE_HEADER
-from aisexec_ipc.layouts.quorum import GETQUORATE_RESPONSE, SERVICE_NAME, QuorumRequest
-from aisexec_ipc.waiting import Waiter
+from libais._common.node_probe import NodeState, node_probe
 from libais.errors import CsException, LibraryError, NoQuorumError, TimedOutError, with_builtin
-from libais.limits import QUORUM_QUERY_TIMEOUT, SHORT_MESSAGE_SIZE
 
 QUORUM_CHECK_INTERVAL: Final = 1.0
 """The seconds between two checks whether a call that is overdue waits for quorum."""
@@ -29,40 +19,9 @@ QUORUM_CHECK_INTERVAL: Final = 1.0
 OUTCOME_UNKNOWN: Final = "a change that was already sent may still take effect"
 
 
-class NodeState(Enum):
-    """What the local daemon reports when a call is overdue."""
-
-    QUORATE = auto()
-    NO_QUORUM = auto()
-    NOT_RUNNING = auto()
-    UNKNOWN = auto()
-
-
-def node_state(waiter: Waiter | None = None) -> NodeState:
-    """Ask the daemon whether it has quorum, on a new connection, because the caller's may be blocked."""
-    try:
-        with (
-            deadline.suspended(),
-            deadline.Deadline(QUORUM_QUERY_TIMEOUT),
-            contextlib.closing(
-                connect(
-                    SERVICE_NAME, max_msg_size=SHORT_MESSAGE_SIZE, timeout=QUORUM_QUERY_TIMEOUT, waiter=waiter
-                )
-            ) as link,
-        ):
-            answer = link.call(pack_request(QuorumRequest.GETQUORATE))
-    except deadline.Expired:
-        return NodeState.UNKNOWN
-    except IpcError as error:
-        return NodeState.NOT_RUNNING if error.errno == errno.ECONNREFUSED else NodeState.UNKNOWN
-    if RESPONSE_HEADER.unpack(answer).error != CsError.OK:
-        return NodeState.UNKNOWN
-    return NodeState.QUORATE if GETQUORATE_RESPONSE.unpack(answer).quorate else NodeState.NO_QUORUM
-
-
 def timeout_error(what: str, is_read: bool = False, state: NodeState | None = None) -> CsException:
     """Return the error for a call that a deadline has interrupted.  Without a `state`, ask the daemon."""
-    state = state or node_state()
+    state = state or node_probe().state()
     doubt = "" if is_read else f"; {OUTCOME_UNKNOWN}"
     if state is NodeState.NO_QUORUM:
         return NoQuorumError(what, advice=f"{NoQuorumError.advice}{doubt}")
@@ -99,6 +58,7 @@ def timeout(seconds: float | None) -> Iterator[None]:
 
     Raises NoQuorumError if the time is up and the node has no quorum, and otherwise TimedOutError.  Both are
     then also a TimeoutError.  If the daemon is not running, the error is a LibraryError and ConnectionError.
+    Around an asyncio.TaskGroup, the error is raised alone unless other tasks have failed, too.
     """
     check_seconds(seconds)
     limit = deadline.Deadline(seconds)
@@ -108,8 +68,31 @@ def timeout(seconds: float | None) -> Iterator[None]:
     except deadline.Expired as expired:
         if expired.deadline is not limit:
             raise
-        with using_directory(expired.directory):
-            raise with_builtin(timeout_error(f"timed out after {seconds:g} s", expired.is_read)) from None
+        raise _error_for(expired, seconds, expired.is_read) from None
+    except BaseExceptionGroup as group:  # the tasks of a TaskGroup inherit the deadline
+        expiries = list(_expiries(group, limit))
+        if not expiries:
+            raise
+        # The group has cancelled its other tasks, which may have been writing.
+        error = _error_for(expiries[0], seconds, is_read=False)
+        _, others = group.split(lambda one: one in expiries)
+        if others is None:
+            raise error from None
+        raise others.derive([*others.exceptions, error]) from None
+
+
+def _expiries(error: BaseException, limit: deadline.Deadline) -> Iterator[deadline.Expired]:
+    """Yield the interruptions by `limit`, from any depth of an exception group."""
+    if isinstance(error, BaseExceptionGroup):
+        for inner in error.exceptions:
+            yield from _expiries(inner, limit)
+    elif isinstance(error, deadline.Expired) and error.deadline is limit:
+        yield error
+
+
+def _error_for(expired: deadline.Expired, seconds: float | None, is_read: bool) -> CsException:
+    with using_directory(expired.directory):
+        return with_builtin(timeout_error(f"timed out after {seconds:g} s", is_read))
 
 
 class Countdown:

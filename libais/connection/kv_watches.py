@@ -72,10 +72,22 @@ class Watch(Source[Event]):
             self._check()
             if self._interruption is not None:
                 raise error_of(self._request, self._interruption)
-            raise with_builtin(timeout_error(what, is_read=True))
+            state = self._background.session.node_state()
+            raise with_builtin(timeout_error(what, is_read=True, state=state))
         except BaseException:
             self.close()
             raise
+
+    def _forget_store(self) -> None:
+        """Drop all that has come from a store that an empty one replaces.  `_open` then begins again."""
+        self._background.remove(self)
+        with self._lock:
+            self._stop()
+            self._next = 0
+            self._cluster = 0
+            self._interruption = None
+            self._unread.clear()
+            self._unread_bytes = 0
 
     # --- for the program -----------------------------------------------------------------------
 

@@ -10,9 +10,9 @@ from typing import TypeVar
 
 from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import on_failure
-from aisexec_ipc.addresses import using_directory
 from libais import lck
 from libais._common.closing import Closing
+from libais._common.node_probe import NodeState
 from libais._common.sa_types import Name, decode
 from libais._common.threads import cancellable, threaded
 from libais._common.timeouts import Countdown, end_of, timeout_error
@@ -148,13 +148,12 @@ async def await_lock(
                 except TryAgainError:
                     return None
                 except TimedOutError:
-                    if await cancellable(session.lacks_quorum):
+                    if await session.anode_state() is NodeState.NO_QUORUM:
                         raise NoQuorumError(what) from None
                     raise
         except TimeoutError:  # the daemon hangs
-            with using_directory(session.directory):
-                error = await cancellable(lambda: timeout_error(f"{what}: timed out after {timeout:.3g} s"))
-            raise error from None
+            state = await session.anode_state()
+            raise timeout_error(f"{what}: timed out after {timeout:.3g} s", state=state) from None
 
     countdown = Countdown(timeout)
     while (left := countdown.left) != 0:

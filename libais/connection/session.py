@@ -25,9 +25,10 @@ from libais._common.background import is_thread_harmful, start_thread, stop_copi
 from libais._common.call_thread import Assignment, CallThread, CallTimedOutError
 from libais._common.finalizing import finalizing
 from libais._common.handle import ServiceHandle
+from libais._common.node_probe import NodeState, node_probe
 from libais._common.sa_types import decode
 from libais._common.threads import finished, in_thread
-from libais._common.timeouts import Countdown, NodeState, check_seconds, node_state, timeout_error
+from libais._common.timeouts import Countdown, check_seconds, timeout_error
 from libais._common.waking import Signal
 from libais.connection.held_locks import held_locks, recorded
 from libais.errors import (
@@ -43,7 +44,7 @@ from libais.errors import (
     TryAgainError,
     with_builtin,
 )
-from libais.limits import ANSWER_MARGIN, QUORUM_QUERY_TIMEOUT
+from libais.limits import ANSWER_MARGIN
 
 RETRY_PAUSE: Final = 0.05
 """The seconds between two attempts to reach the daemon."""
@@ -107,7 +108,7 @@ class Link(Generic[H, R]):
         self.is_object_broken: Callable[[R], bool] = lambda _: False
         """For an object that has a connection of its own."""
         self.forget_received: Callable[[], object] = lambda: None
-        """Called in a forked child, to drop the jobs or events that the parent has received."""
+        """Drops the jobs or events that have arrived, in a forked child and when a test replaces the node."""
         self.user: weakref.ref[Any] | None = None
         """The program's object, if the link is needed only while that exists.  See `Session.close_unused`."""
         self.is_busy: Callable[[R], bool] = lambda _: False
@@ -175,7 +176,7 @@ class Link(Generic[H, R]):
             raise
         except CallTimedOutError as timed_out:
             has_no_effect = is_read or not timed_out.has_begun
-        state = await self.session.node_state()
+        state = await self.session.anode_state()
         raise with_builtin(timeout_error(f"{what} timed out after {seconds:.3g} s", has_no_effect, state))
 
     async def aopened(self, what: str, timeout: float | None) -> R:
@@ -226,7 +227,7 @@ class Link(Generic[H, R]):
                     raise
                 raise TryAgainError(what) from None
             except TimedOutError:
-                if needs_quorum and self.session.lacks_quorum():
+                if needs_quorum and self.session.node_state() is NodeState.NO_QUORUM:
                     raise NoQuorumError(what) from None
                 raise
 
@@ -466,23 +467,16 @@ class Session:
             return False
         return all(link.user is None or link.is_unused for link in self.links.copy())
 
-    async def node_state(self) -> NodeState:
-        """Ask the daemon why a call is overdue.  The calls that time out together share one query."""
+    def node_state(self) -> NodeState:
+        """Ask the daemon why a call is overdue."""
+        with using_directory(self.directory):
+            return node_probe(self.waiter).state()
 
-        def ask() -> NodeState:
-            with using_directory(self.directory):
-                return node_state()
-
+    async def anode_state(self) -> NodeState:
+        """The asyncio form of `node_state`.  The tasks that time out together share one thread."""
         if self._state_query is None or self._state_query.done():
-            self._state_query = in_thread(ask)
+            self._state_query = in_thread(self.node_state)
         return await finished(self._state_query)
-
-    def lacks_quorum(self) -> bool:
-        """Return True if the daemon reports promptly that it has no quorum."""
-        try:
-            return not self.quorum.call("quorum", quorum.Handle.getquorate, QUORUM_QUERY_TIMEOUT)
-        except CsException:
-            return False
 
     def report(self, loss: Loss) -> None:
         """Pass a loss to the program, or log it."""
@@ -540,19 +534,20 @@ _sessions: set[weakref.ref[Session]] = set()
 """Unlike a WeakSet, this can be copied while other threads connect."""
 
 
-def _all_sessions() -> list[Session]:
+def all_sessions() -> list[Session]:
+    """Return the sessions of this process, including closed ones."""
     return [session for reference in _sessions.copy() if (session := reference()) is not None]
 
 
 def close_unused_sessions() -> None:
     """Close the connections that the program has dropped.  Their threads keep them from being collected."""
-    for session in _all_sessions():
+    for session in all_sessions():
         if not session.closed and session.is_unused:
             session.close()
 
 
 def _on_fork() -> None:
-    for session in _all_sessions():
+    for session in all_sessions():
         session.on_fork()
 
 

@@ -56,8 +56,9 @@ from aisexec_ipc.layouts.lck import (
 )
 from aisexec_ipc.waiting import GeventWaiter, Waiter
 from libais._common.finalizing import finalizing
+from libais._common.node_probe import node_probe
 from libais._common.sa_types import NANOSECONDS, Name, encode, packed_name
-from libais._common.threads import cancellable, in_thread, threaded, threaded_list, to_completion
+from libais._common.threads import cancellable, finished, in_thread, threaded, threaded_list
 from libais._common.types import Dispatch
 from libais._common.waiting_calls import WaitingHandle
 from libais.errors import (
@@ -83,6 +84,7 @@ from libais.lck._codec import (
 )
 from libais.lck._idle import IdleResources
 from libais.lck._lease import LeaseWatch
+from libais.lck._lease_connection import LeaseConnection
 from libais.lck._locks import Leadership, Lock, Lost, give_up
 from libais.lck._owners import current_owner
 from libais.lck._resources import close_retired, provide_resource
@@ -91,6 +93,8 @@ from libais.lck._watch import Watch
 from libais.limits import RETRY_PAUSE_MAX, SHORT_MESSAGE_SIZE
 
 if TYPE_CHECKING:
+    from concurrent.futures import Future
+
     from libais.lck._greenlets import GreenletWaiters
     from libais.lck._leaders import Leader, LeaderValues
     from libais.lck._pending import PendingLock
@@ -113,6 +117,10 @@ for _kind in DeadlockError, Leadership, Lock, LockedError, Lost, Taken:
     _kind.__module__ = __name__
 
 L = TypeVar("L", bound=Lock)
+
+
+def _timed_out(name: bytes, timeout: float | None, advice: str | None) -> LockedError:
+    return LockedError(f"{LOCK_CALL}: {name!r} did not become free within {timeout} s", advice=advice)
 
 
 class Handle(WaitingHandle[Lost]):
@@ -151,8 +159,13 @@ class Handle(WaitingHandle[Lost]):
         self._has_unread = False
         """True while only the thread that reads for waiting tasks has seen a loss."""
         self._waiters: Waiters | None = None
+        self._advising: Future[str | None] | None = None
+        """The newest search for the cause of a timeout.  The tasks that time out together share it."""
         super().__init__(SERVICE_NAME, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
         self._lease = LeaseWatch(self, self._waiter)
+        self._lease_connection = LeaseConnection(self._connection, self._waiting._connect, self._waiter)
+        self._probe = node_probe(self._waiter)
+        self._probe.add_owner(self)
         self._greenlets: GreenletWaiters | None = None
         if isinstance(self._waiter, GeventWaiter):
             from libais.lck import _greenlets  # imported late, because it loads gevent
@@ -234,7 +247,7 @@ class Handle(WaitingHandle[Lost]):
         except TimedOutError:
             if greenlets is None:  # otherwise the timeout may not be the daemon's
                 self._discard(lock)
-            raise self._timed_out(lock.name, timeout) from None
+            raise _timed_out(lock.name, timeout, self._timeout_advice()) from None
         except CsException as error:
             is_refused = greenlets is not None and isinstance(error, TryAgainError)
             if is_refused or not is_queued:  # otherwise the daemon may still grant the request
@@ -260,9 +273,6 @@ class Handle(WaitingHandle[Lost]):
         waiters = self._waiters or self._task_waiters()
         brief = BriefCall(self._connection)
         end = None if timeout is None else time.monotonic() + timeout
-
-        def timed_out() -> Awaitable[LockedError]:
-            return to_completion(lambda: self._timed_out(lock.name, timeout))  # the calls thread may be busy
 
         def request_briefly() -> bool:
             if self._abandoned or not can_call_briefly(self._connection) or not self._idle.lend(lock):
@@ -301,13 +311,13 @@ class Handle(WaitingHandle[Lost]):
             if lock.id in self._locks:
                 self._abandoned.add(lock.id)
             if isinstance(error, NotTakenError):
-                raise await timed_out() from None
+                raise _timed_out(lock.name, timeout, await self._atimeout_advice()) from None
             raise
         if notice.error == CsError.OK and notice.status == LckStatus.GRANTED:
             return lock
         self._discard(lock)
         if notice.error == CsError.TIMEOUT:
-            raise await timed_out()
+            raise _timed_out(lock.name, timeout, await self._atimeout_advice())
         if notice.error != CsError.OK:
             raise from_code(notice.error, LOCK_CALL)
         raise refusal(lock.name, notice.status, self._waiter)
@@ -330,9 +340,13 @@ class Handle(WaitingHandle[Lost]):
         self._locks.pop(lock.id, None)
         self._idle.reclaim(lock)
 
-    def _timed_out(self, name: bytes, timeout: float | None) -> LockedError:
-        advice = NoQuorumError.advice if self._lacks_quorum() else self._obstacles() or None
-        return LockedError(f"{LOCK_CALL}: {name!r} did not become free within {timeout} s", advice=advice)
+    def _timeout_advice(self) -> str | None:
+        return NoQuorumError.advice if self._lacks_quorum() else self._obstacles() or None
+
+    async def _atimeout_advice(self) -> str | None:
+        if self._advising is None or self._advising.done():
+            self._advising = in_thread(self._timeout_advice)  # the calls thread may be busy
+        return await finished(self._advising)
 
     def _obstacles(self) -> str:
         from libais.lck._obstacles import describe_obstacles  # imported late: few programs get here
@@ -403,7 +417,10 @@ class Handle(WaitingHandle[Lost]):
             if RESPONSE_HEADER.unpack(response).error == CsError.OK:
                 on_answer(seconds_left(response))
 
-        self._request("lease_left", LEASE_QUERY, retry_for=math.inf, on_response=receive)
+        def query_shared() -> None:
+            self._request("lease_left", LEASE_QUERY, retry_for=math.inf, on_response=receive)
+
+        self._lease_connection.query(receive, query_shared)
 
     def _held(self) -> list[int]:
         return [lock.id for lock in self._locks.copy().values() if lock.number and not lock._lost]
@@ -479,6 +496,9 @@ class Handle(WaitingHandle[Lost]):
         """Disconnect and release all locks. Blocked calls raise BadHandleError. It is safe to repeat."""
         super().close()
         self._set_all_lost()
+        if hasattr(self, "_probe"):
+            self._lease_connection.close()
+            self._probe.remove_owner(self)
         if getattr(self, "_values", None) is not None:
             self._leaders().close()
 

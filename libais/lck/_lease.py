@@ -36,6 +36,26 @@ TAKEOVER_DELAY: Final = 1.0
 """The seconds for which other nodes wait after the end of the lease."""
 
 
+def start_in_background(target: Callable[[], object], waiter: Waiter) -> None:
+    """Run `target` in a greenlet, or in a thread that takes no signals.  Do nothing if threads do harm."""
+    if isinstance(waiter, GeventWaiter):
+        import gevent
+
+        gevent.spawn(target)
+        return
+    if is_thread_harmful():
+        return
+    starter = threading.get_native_id()
+
+    def run() -> None:
+        # A program may block signals later, to take them with sigwait.  With gevent, this is its thread.
+        if threading.get_native_id() != starter:
+            signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+        target()
+
+    threading.Thread(target=run, name="libais.lck.lease", daemon=True).start()
+
+
 class Holder(Protocol):
     """The handle whose locks depend on the lease."""
 
@@ -115,22 +135,7 @@ class LeaseWatch:
         return is_running
 
     def _start(self) -> None:
-        if isinstance(self._waiter, GeventWaiter):
-            import gevent
-
-            gevent.spawn(self._run)
-            return
-        if is_thread_harmful():
-            return  # each check of a lock then settles its own doubt
-        starter = threading.get_native_id()
-
-        def run() -> None:
-            # A program may block signals later, to take them with sigwait.  With gevent, this is its thread.
-            if threading.get_native_id() != starter:
-                signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
-            self._run()
-
-        threading.Thread(target=run, name="libais.lck.lease", daemon=True).start()
+        start_in_background(self._run, self._waiter)  # without a thread, each check settles its own doubt
 
     def _run(self) -> None:
         pause: float | None = POLL_INTERVAL_MIN

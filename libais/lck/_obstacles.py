@@ -5,15 +5,21 @@ from __future__ import annotations
 from aisexec_ipc import deadline
 from aisexec_ipc.waiting import Waiter
 from libais import amf_admin
+from libais._common.node_probe import node_probe
 from libais.errors import CsException
 from libais.limits import QUORUM_QUERY_TIMEOUT
 
 
-def describe_obstacles(waiter: Waiter | None) -> str:
+def describe_obstacles(waiter: Waiter) -> str:
     """Return what free locks wait for and the next step, or "" if they do not wait or that is unknown.
 
-    The query has its own connection and its own deadline, because the caller's may have expired.
+    All callers share one query, and its answer is reused for a moment.
     """
+    return node_probe(waiter).obstacles.get(lambda: _ask(waiter), waiter, QUORUM_QUERY_TIMEOUT)
+
+
+def _ask(waiter: Waiter) -> str:
+    """Ask on a new connection and with a new deadline, because the caller's may have expired."""
     try:
         with (
             deadline.suspended(),

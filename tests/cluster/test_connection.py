@@ -44,8 +44,7 @@ def patient(monkeypatch):
     """Keep the library from taking a daemon on a busy machine for one that hangs."""
     for name in (
         "aisexec_ipc.deadline.CLEAN_UP_TIME",
-        "libais._common.timeouts.QUORUM_QUERY_TIMEOUT",
-        "libais.connection.session.QUORUM_QUERY_TIMEOUT",
+        "libais._common.node_probe.QUORUM_QUERY_TIMEOUT",
         "libais.connection.session.ANSWER_MARGIN",
         "libais.connection.locks.ANSWER_MARGIN",
     ):

@@ -104,7 +104,7 @@ def test_only_a_write_may_take_effect_after_its_timeout(cluster, monkeypatch):
     settings = cluster.settings("shop")
     with clm.Handle(retry_for=TIMEOUT) as handle:
         daemon = handle.executive_pid
-    monkeypatch.setattr("libais._common.timeouts.QUORUM_QUERY_TIMEOUT", 0.01)
+    monkeypatch.setattr("libais._common.node_probe.QUORUM_QUERY_TIMEOUT", 0.01)
     os.kill(daemon, signal.SIGSTOP)
     try:
         wait_until(lambda: process.state(daemon) == "T", TIMEOUT, "the daemon is paused")

@@ -173,7 +173,8 @@ class Terminal:
 
         replacements: dict[str, Any] = {
             "libais._common.handle.connect": connect,
-            "libais._common.timeouts.connect": connect,
+            "libais._common.node_probe.connect": connect,
+            "libais._common.node_probe._probes": {},  # each command is a new process
             "click.open_file": open_file,
             "aisexec.config.load.amf_path": lambda *_: None,
             "aisexec_tools.aisctl.changing.read_configuration": read_configuration,
