@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import ExitStack
 
 import pytest
 
@@ -11,9 +12,13 @@ from aisexec_tools.testing.nodes import Cluster, Node, dev_node, why_no_cluster
 
 
 @pytest.fixture
-def aisexec_node(monkeypatch: pytest.MonkeyPatch) -> Iterator[Node]:
-    """Provide a new one-node cluster, to which the test and its child processes connect."""
-    with dev_node() as node:
+def aisexec_node(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Iterator[Node]:
+    """Provide an empty one-node cluster, to which the test and its child processes connect."""
+    with ExitStack() as cleanup:
+        if "_aisexec_application" in request.fixturenames:  # the plugin `application` is loaded
+            node: Node = request.getfixturevalue("_aisexec_application_node")
+        else:
+            node = cleanup.enter_context(dev_node())
         monkeypatch.setenv(DIRECTORY_VARIABLE, str(node.directory))
         yield node
         _print_log(node)

@@ -7,6 +7,7 @@ even one that is in another network namespace or is isolated from its peers.
 from __future__ import annotations
 
 import os
+import shutil
 import signal
 import socket
 import subprocess
@@ -120,6 +121,9 @@ class Node:
     def kill(self) -> None:
         """Crash the node: send SIGKILL to the daemon and to the programs that `popen` has started."""
         self._signal(signal.SIGKILL)
+        self._kill_programs()
+
+    def _kill_programs(self) -> None:
         for program in self._programs:
             program.kill()
             program.wait(TIMEOUT)
@@ -140,6 +144,7 @@ class Node:
             for stream in filter(None, (program.stdin, program.stdout, program.stderr)):
                 with suppress(OSError):
                     stream.close()
+        self._programs.clear()
         clean_up_node(self.directory)
 
     def _signal(self, number: signal.Signals) -> None:
@@ -156,14 +161,22 @@ def dev_node() -> Iterator[Node]:
     """Run `aisexec --dev` in a temporary directory, and yield its node once it has quorum."""
     with temporary_directory() as temporary:
         directory = Path(temporary, "node1")
-        directory.mkdir(0o700)
         node = Node(1, directory, dying_with_caller([*DAEMON, "--dev", str(directory)]))
         try:
-            node.start(wait=False)
-            _wait([node], lambda: _has_view(node, [1], quorate=True), "quorum")
+            start_empty(node)
             yield node
         finally:
             node.close()
+
+
+def start_empty(node: Node) -> None:
+    """Start a new or closed node of `dev_node` without any state or log, and wait for its quorum."""
+    with suppress(FileNotFoundError):
+        shutil.rmtree(node.directory)
+    node.directory.mkdir(0o700)
+    node._log.unlink(missing_ok=True)
+    node.start(wait=False)
+    _wait([node], lambda: _has_view(node, [1], quorate=True), "quorum")
 
 
 def why_no_cluster() -> str:
