@@ -140,6 +140,22 @@ CHECKPOINTS: Final = (
     setting("Size of all checkpoints", "ckpt.bytes", NO_RESOURCES),
     setting("Open checkpoints per connection", "ckpt.opens", NO_RESOURCES),
     Limit("Size of a section", size(ckpt.CKPT_SECTION_BYTES_MAX), NO_RESOURCES),
+    Limit(
+        "Writes and size of one atomic call",
+        f"{count(ckpt_layout.UPLOAD_VECTORS_MAX)} and {size(ckpt_layout.UPLOAD_BYTES_MAX)}",
+        "The call is split, and is not atomic.",
+    ),
+    Limit(
+        "Unfinished large writes of one node's clients",
+        size(ckpt.CKPT_UPLOADS_BYTES_MAX),
+        f"{TRY_AGAIN} A call that has stalled for {seconds(ckpt.CKPT_IDLE_CALL_SECONDS)} gives way, and"
+        " begins again.",
+    ),
+    Limit(
+        "Versions that a node keeps for concurrent large reads",
+        size(ckpt.CKPT_PINNED_BYTES_MAX),
+        "As for large writes.",
+    ),
     Limit("Size of a section id", size(ckpt_layout.SECTION_ID_MAX), NO_RESOURCES),
     Limit(
         "Open iterations (listings of sections) per client",

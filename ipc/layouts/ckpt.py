@@ -10,12 +10,17 @@ rejects a name longer than its field (INVALID_PARAM), and a section id longer th
 or NO_RESOURCES on creation).  The daemon checks everything else: flags, sizes, access modes, names and ids.
 
 Variable parts follow their structure without padding, unless stated otherwise.  A request carries at most
-DATA_MAX bytes of data and HEADS_MAX bytes of vectors and section ids.  Libraries split longer calls between
-vectors, and long vectors into pieces.  Only a single request is atomic.  An error response may end after its
+DATA_MAX bytes of data and HEADS_MAX bytes of vectors and section ids.  An error response may end after its
 header, unless its structure says otherwise.
 
+A longer SECTION_CREATE, WRITE or OVERWRITE is sent in UPLOAD requests, and takes effect with UPLOAD_COMMIT.
+A longer read uses PIN, READ_PINNED and UNPIN.  A connection has one upload and one set of pinned sections at
+a time.  INTERRUPT means that the daemon has dropped them, and the library then begins the call again.  If
+the daemon cannot do this, the library splits the call into ordinary requests, each of which is atomic.
+
 A string list is a 32-bit size for each string, followed by all the strings.  A daemon answers a request that
-it does not know with INVALID_PARAM.  The requests from FOLLOW on have that error for no other reason.
+it does not know with INVALID_PARAM.  The requests from FOLLOW on have that error for no other reason, except
+for UPLOAD_COMMIT and READ_PINNED.
 """
 
 from __future__ import annotations
@@ -55,6 +60,12 @@ READ_SECTIONS_MAX: Final = 2048
 STORE_SECTIONS_MAX: Final = 256
 """The maximum number of sections in one STORE_SECTIONS request."""
 
+UPLOAD_BYTES_MAX: Final = 1040 * 1024 * 1024
+"""The maximum size of an uploaded request.  It has room for the longest section."""
+
+UPLOAD_VECTORS_MAX: Final = 16_384
+"""The maximum number of vectors in an uploaded WRITE, which the daemon applies without a pause."""
+
 
 class CkptRequest(IntEnum):
     """The request ids.  A response has the id of its request."""
@@ -82,6 +93,11 @@ class CkptRequest(IntEnum):
     READ_SECTIONS = 20
     ITERATION_READ = 21
     STORE_SECTIONS = 22
+    UPLOAD = 23
+    UPLOAD_COMMIT = 24
+    PIN = 25
+    READ_PINNED = 26
+    UNPIN = 27
 
 
 class CkptEvent(IntEnum):
@@ -159,7 +175,7 @@ class CkptOpenRequest(NamedTuple):
 
 
 class CkptCheckpointRequest(NamedTuple):
-    """The CHECKPOINT_CLOSE, ACTIVE_REPLICA_SET, STATUS_GET, SYNCHRONIZE and FOLLOW requests."""
+    """CHECKPOINT_CLOSE, ACTIVE_REPLICA_SET, STATUS_GET, SYNCHRONIZE, FOLLOW, UPLOAD_COMMIT and UNPIN."""
 
     id: WideI32
     size: WideI32
@@ -310,7 +326,11 @@ class CkptVector(NamedTuple):
 
 
 class CkptVectorsRequest(NamedTuple):
-    """The WRITE and READ requests, followed by the CkptVectors, all section ids and all written data."""
+    """The WRITE and READ requests, followed by the CkptVectors, all section ids and all written data.
+
+    PIN keeps the present version of the vectors' sections, or of all sections if it has no vectors.  It is
+    answered with a header.  READ_PINNED is a READ of those versions.
+    """
 
     id: WideI32
     size: WideI32
@@ -361,6 +381,32 @@ class CkptOverwriteRequest(NamedTuple):
     checkpoint: U32
     section_id_size: U32
     data_size: U32
+
+
+class CkptUploadRequest(NamedTuple):
+    """The UPLOAD request, followed by the bytes from `offset` on of a request of `total_size` bytes.
+
+    Offset 0 replaces the connection's previous upload.  NOT_SUPPORTED means that a member is too old.
+    """
+
+    id: WideI32
+    size: WideI32
+    total_size: U64
+    offset: U64
+    checkpoint: U32
+
+
+class CkptCommitResponse(NamedTuple):
+    """The response to UPLOAD_COMMIT, followed by the section id if the upload has created a section.
+
+    `erroneous_vector` is that of CkptWriteResponse.  If the response ends after its header, it is 0.
+    """
+
+    id: WideI32
+    size: WideI32
+    error: WideI32
+    erroneous_vector: U32
+    section_id_size: U32
 
 
 class CkptFollowResponse(NamedTuple):
@@ -464,6 +510,8 @@ CKPT_WRITE_RESPONSE = Layout(CkptWriteResponse, align=0)
 CKPT_READ_RESPONSE = Layout(CkptReadResponse, align=0)
 CKPT_READ_RESULT = Layout(CkptReadResult, align=0)
 CKPT_OVERWRITE_REQUEST = Layout(CkptOverwriteRequest, align=0)
+CKPT_UPLOAD_REQUEST = Layout(CkptUploadRequest, align=0)
+CKPT_COMMIT_RESPONSE = Layout(CkptCommitResponse, align=0)
 CKPT_FOLLOW_RESPONSE = Layout(CkptFollowResponse, align=0)
 CKPT_CHANGES_REQUEST = Layout(CkptChangesRequest, align=0)
 CKPT_CHANGES_RESPONSE = Layout(CkptChangesResponse, align=0)
@@ -504,6 +552,11 @@ CALLS = MappingProxyType(
         CkptRequest.READ_SECTIONS: Call(CKPT_SECTIONS_REQUEST),
         CkptRequest.ITERATION_READ: Call(CKPT_ITERATION_REQUEST),
         CkptRequest.STORE_SECTIONS: Call(CKPT_SECTIONS_REQUEST, flow_control=True),
+        CkptRequest.UPLOAD: Call(CKPT_UPLOAD_REQUEST, flow_control=True),
+        CkptRequest.UPLOAD_COMMIT: Call(CKPT_CHECKPOINT_REQUEST, flow_control=True),
+        CkptRequest.PIN: Call(CKPT_VECTORS_REQUEST),
+        CkptRequest.READ_PINNED: Call(CKPT_VECTORS_REQUEST),
+        CkptRequest.UNPIN: Call(CKPT_CHECKPOINT_REQUEST),
     }
 )
 
@@ -519,7 +572,7 @@ class Vector(NamedTuple):
 
 
 def pack_vectors(request: CkptRequest, checkpoint: int, vectors: Sequence[Vector]) -> list[Buffer]:
-    """Encode a WRITE or READ request as a list of buffers, without copying the data."""
+    """Encode a request with I/O vectors as a list of buffers, without copying the data."""
     heads = b"".join(
         CKPT_VECTOR.pack(CkptVector(v.data_offset, v.data_size, v.total_size, len(v.section_id)))
         for v in vectors

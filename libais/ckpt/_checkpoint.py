@@ -20,6 +20,8 @@ from aisexec_ipc.layouts.ckpt import (
     READ_SECTIONS_MAX,
     SECTION_ID_MAX,
     STRING_OVERHEAD,
+    UPLOAD_BYTES_MAX,
+    UPLOAD_VECTORS_MAX,
     CkptCheckpointRequest,
     CkptOverwriteRequest,
     CkptRequest,
@@ -28,6 +30,7 @@ from aisexec_ipc.layouts.ckpt import (
     CkptSectionRequest,
     CkptSectionsChosen,
     CkptSynchronizeRequest,
+    Vector,
     pack_vectors,
     unpack_contents,
 )
@@ -39,8 +42,17 @@ from libais.ckpt._bulk import batches, pack_sections_request
 from libais.ckpt._following import Follower, await_report
 from libais.ckpt._handle import CheckpointHandle
 from libais.ckpt._iteration import ContentIteration, SectionIteration
+from libais.ckpt._long_calls import LongCalls
 from libais.ckpt._types import Changes, ReadParts, Section, Status, WriteParts, attributes_of
-from libais.ckpt._vectors import Reading, pack_section_read, section_id, whole_section, write_batches
+from libais.ckpt._vectors import (
+    Reading,
+    pack_section_read,
+    pack_write,
+    section_id,
+    whole_section,
+    whole_vectors,
+    write_batches,
+)
 from libais.errors import (
     BadHandleError,
     InvalidParamError,
@@ -99,6 +111,9 @@ class Checkpoint(Closing):
     def _query(self, what: str, parts: Sequence[Buffer] | Buffer) -> bytes:
         self._check_open(what)
         return self._handle._query(what, parts)
+
+    def _long_calls(self) -> LongCalls:
+        return LongCalls(self._handle, self._number, self._request, self._query)
 
     def _ask(self, what: str, request: CkptRequest) -> bytes:
         head = CkptCheckpointRequest(request, CKPT_CHECKPOINT_REQUEST.size, self._number)
@@ -165,21 +180,26 @@ class Checkpoint(Closing):
         """
         what = "saCkptSectionCreate"
         content = as_bytes(data, what)
-        first = content[:DATA_MAX]
         key = section_id(section, what)
-        request = CkptSectionCreateRequest(
-            CkptRequest.SECTION_CREATE,
-            CKPT_SECTION_CREATE_REQUEST.size + len(key) + len(first),
-            to_time(expiration_time),
-            len(content),
-            self._number,
-            len(key),
-            len(first),
-        )
-        response = self._request(what, [CKPT_SECTION_CREATE_REQUEST.pack(request), key, first])
-        size = self._handle._unpack(what, CKPT_SECTION_CREATE_RESPONSE, response).section_id_size
-        made = response[CKPT_SECTION_CREATE_RESPONSE.size :][:size]
-        self._write_rest(made, content)
+
+        def request_with(first: memoryview) -> list[Buffer]:
+            head = CkptSectionCreateRequest(
+                CkptRequest.SECTION_CREATE,
+                CKPT_SECTION_CREATE_REQUEST.size + len(key) + len(first),
+                to_time(expiration_time),
+                len(content),
+                self._number,
+                len(key),
+                len(first),
+            )
+            return [CKPT_SECTION_CREATE_REQUEST.pack(head), key, first]
+
+        made = self._long_calls().upload(what, request_with(content)) if _is_uploaded(content) else None
+        if made is None:
+            response = self._request(what, request_with(content[:DATA_MAX]))
+            size = self._handle._unpack(what, CKPT_SECTION_CREATE_RESPONSE, response).section_id_size
+            made = response[CKPT_SECTION_CREATE_RESPONSE.size :][:size]
+            self._write_rest(made, content)
         return made
 
     def section_delete(self, section: Name) -> None:
@@ -209,18 +229,21 @@ class Checkpoint(Closing):
         """Replace a section's content.  Raises NotExistError, or InvalidParamError if `data` is too long."""
         what = "saCkptSectionOverwrite"
         content = as_bytes(data, what)
-        first = content[:DATA_MAX]
         key = section_id(section, what)
-        request = CkptOverwriteRequest(
-            CkptRequest.OVERWRITE,
-            CKPT_OVERWRITE_REQUEST.size + len(key) + len(first),
-            len(content),
-            self._number,
-            len(key),
-            len(first),
-        )
-        self._request(what, [CKPT_OVERWRITE_REQUEST.pack(request), key, first])
+        if len(content) <= DATA_MAX:
+            self._request(what, self._overwrite_request(key, content, len(content)))
+            return
+        if _is_uploaded(content):
+            request = self._overwrite_request(key, content, len(content))
+            if self._long_calls().upload(what, request) is not None:
+                return
+        self._request(what, self._overwrite_request(key, content[:DATA_MAX], len(content)))
         self._write_rest(key, content)
+
+    def _overwrite_request(self, key: bytes, first: memoryview, total: int) -> list[Buffer]:
+        size = CKPT_OVERWRITE_REQUEST.size + len(key) + len(first)
+        head = CkptOverwriteRequest(CkptRequest.OVERWRITE, size, total, self._number, len(key), len(first))
+        return [CKPT_OVERWRITE_REQUEST.pack(head), key, first]
 
     def sections(
         self, chosen: CkptSectionsChosen = CkptSectionsChosen.ANY, expiration_time: float | None = None
@@ -244,14 +267,32 @@ class Checkpoint(Closing):
         self.write_parts([(section, offset, data)])
 
     def write_parts(self, parts: WriteParts) -> None:
-        """Do several writes, each (section, offset, data). They are atomic up to 1,000,000 bytes in total."""
+        """Do several writes, each (section, offset, data).  They take effect together or not at all.
+
+        A call with more than 16,384 writes or 1 GB is split, and is not atomic.
+        """
         what = "saCkptCheckpointWrite"
-        for batch in write_batches(parts, what):
-            self._request(what, pack_vectors(CkptRequest.WRITE, self._number, batch.vectors))
+        writes = list(parts)  # a generator would be empty the second time
+        requests = list(write_batches(writes, what))
+        if len(requests) > 1 and self._upload_writes(what, whole_vectors(writes, what)):
+            return
+        for batch in requests:
+            self._request(what, pack_write(self._number, batch))
+
+    def _upload_writes(self, what: str, vectors: list[Vector]) -> bool:
+        """Apply the vectors together.  Return False if they must be sent in ordinary requests."""
+        size = sum(vector.data_size for vector in vectors)
+        if len(vectors) > UPLOAD_VECTORS_MAX or size > UPLOAD_BYTES_MAX:
+            return False
+        request = pack_vectors(CkptRequest.WRITE, self._number, vectors)
+        return self._long_calls().upload(what, request) is not None
 
     def _write_rest(self, section: bytes, content: memoryview) -> None:
+        """Write what the first request has left out of a change that could not be uploaded."""
+        what = "saCkptCheckpointWrite"
         if len(content) > DATA_MAX:
-            self.write_parts([(section, DATA_MAX, content[DATA_MAX:])])
+            for batch in write_batches([(section, DATA_MAX, content[DATA_MAX:])], what):
+                self._request(what, pack_write(self._number, batch))
 
     def read(self, section: Name = b"", size: int | None = None, offset: int = 0) -> bytes:
         """Return up to `size` bytes of a section, starting at `offset` (saCkptCheckpointRead).
@@ -265,31 +306,19 @@ class Checkpoint(Closing):
         response = self._query(what, pack_section_read(self._number, section_id(section, what)))
         if (data := whole_section(response)) is not None:
             return data
-        reading = Reading([(section, 0, None)], what)
-        first = reading.next_batch()
-        assert first is not None
-        reading.take(first, response)
-        return self._read_rest(what, reading)[0]
+        return self._long_calls().read(what, [(section, 0, None)])[0]
 
     def read_parts(self, parts: ReadParts) -> list[bytes]:
         """Perform several reads, each (section, offset, size or None), and return their data.
 
-        The reads see one consistent state if they total at most 1,000,000 bytes.
+        The reads see one state of the checkpoint.
         """
         what = "saCkptCheckpointRead"
-        return self._read_rest(what, Reading(parts, what))
-
-    def _read_rest(self, what: str, reading: Reading) -> list[bytes]:
-        while batch := reading.next_batch():
-            try:
-                response = self._query(what, pack_vectors(CkptRequest.READ, self._number, batch.vectors))
-            except InvalidParamError:
-                # If the section has shrunk since the previous request, this part is complete.
-                if not reading.end_part():
-                    raise
-            else:
-                reading.take(batch, response)
-        return reading.results()
+        reading = Reading(parts, what)
+        if batch := reading.next_batch():
+            request = pack_vectors(CkptRequest.READ, self._number, batch.vectors)
+            reading.take(batch, self._query(what, request))
+        return reading.results() if reading.is_complete else self._long_calls().read(what, parts)
 
     def changes(self, timeout: float | None = 0.0) -> Changes[bytes]:
         """Return the sections that have changed since the last call (saCkptCheckpointChangesGet).
@@ -391,3 +420,8 @@ class Checkpoint(Closing):
     awrite_parts = awaitable(write_parts)
     aread = awaitable(read)
     aread_parts = awaitable(read_parts)
+
+
+def _is_uploaded(content: memoryview) -> bool:
+    """Return True if the data of a section is too long for one request, but not for an upload."""
+    return DATA_MAX < len(content) <= UPLOAD_BYTES_MAX

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
 from typing import TypeVar
 
+from aisexec_ipc import deadline
 from aisexec_ipc.addresses import using_directory
 from aisexec_ipc.client import LIMIT_NORMAL, Connection, connect
 from aisexec_ipc.connection import IpcError
@@ -40,6 +42,12 @@ class CheckpointHandle(OpeningHandle[E, T]):
         """A weak reference to the iterator for each iteration that is open in the daemon, by number."""
         super().__init__(service, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
         self._waiting = WaitingCalls(lambda: self._connect_again(service), self._waiter)
+        self._long_call_lock = self._waiter.lock()
+
+    def _long_call(self, what: str) -> AbstractContextManager[None]:
+        """Return a context for one long call.  The daemon keeps the state of only one for each connection."""
+        self._check_owner(what)
+        return deadline.holding(self._long_call_lock)
 
     def _connect_again(self, service: str) -> Connection:
         with using_directory(self._directory):

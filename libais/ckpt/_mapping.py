@@ -16,7 +16,7 @@ from libais.ckpt._checkpoint import Checkpoint
 from libais.ckpt._dictionary import Dictionary, listed_keys
 from libais.ckpt._following import await_report
 from libais.ckpt._types import Attributes, Changes
-from libais.errors import ExistError, InvalidParamError, NoSpaceError, NotExistError
+from libais.errors import AccessError, ExistError, InvalidParamError, NoSpaceError, NotExistError
 
 DEFAULT: Final = Attributes(
     max_sections=16_000,
@@ -52,8 +52,9 @@ class Mapping(Closing, Dictionary[Name]):
     - An assignment or deletion that has returned survives a crash of this program or this node.
     - All nodes see all changes in the same order.  Reads are local: they show every change acknowledged to a
       program on this node, and changes from other nodes shortly afterwards.
-    - An assignment of up to 1,000,000 bytes is atomic.  Of several concurrent `setdefault` calls in one
-      partition, exactly one wins.  `pop`, `popitem`, `clear` and `update` are not atomic.
+    - An assignment is atomic, and a read returns one version of a value.  Beyond 1,000,000 bytes, this needs
+      release 1.11.0 on all nodes.  Of several concurrent `setdefault` calls in one partition, exactly one
+      wins.  `pop`, `popitem`, `clear` and `update` are not atomic.
     - When a network partition heals, one side's state replaces the other's entirely.  The log names the side.
 
     Keys are str or bytes and must not be empty; "x" and b"x" are the same key, and iteration yields str.
@@ -74,6 +75,10 @@ class Mapping(Closing, Dictionary[Name]):
 
     def __setitem__(self, key: Name, value: bytes) -> None:
         name = _checked(key)
+        # An overwrite of a missing key would send a long value to all nodes before it fails.
+        is_long = len(as_bytes(value, "saCkptSectionOverwrite")) > DATA_MAX
+        if is_long and self._is_missing(name) and self._create(name, value):
+            return
         for _ in self._attempts():
             try:
                 self.checkpoint.section_overwrite(name, value)
@@ -84,6 +89,13 @@ class Mapping(Closing, Dictionary[Name]):
                 raise self._explained(error, name, value, is_new=False) from None
             if self._create(name, value):
                 return
+
+    def _is_missing(self, name: bytes) -> bool:
+        """Return True if the local replica lacks a key.  Return False if this program may not read it."""
+        try:
+            return name not in self
+        except AccessError:
+            return False
 
     def _attempts(self) -> Iterator[None]:
         """Yield for each attempt to assign a key that other programs keep creating and deleting."""

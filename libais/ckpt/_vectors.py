@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
+from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.ckpt import (
     CKPT_READ_RESPONSE,
     CKPT_READ_RESULT,
@@ -16,7 +17,9 @@ from aisexec_ipc.layouts.ckpt import (
     SECTION_ID_MAX,
     CkptRequest,
     Vector,
+    pack_vectors,
 )
+from aisexec_ipc.limits import WRITE_PARTS_MAX
 from aisexec_ipc.split_message import SplitMessage
 from libais._common.sa_types import as_bytes, encode
 from libais.ckpt._types import ReadParts, WriteParts
@@ -24,9 +27,10 @@ from libais.errors import InvalidParamError, LibraryError, NotExistError
 
 UNLIMITED = 2**64 - 1
 
-PAYLOAD_SIZE_OFFSETS: dict[int, int] = {
-    CkptRequest.READ: CKPT_READ_RESPONSE.size + CKPT_READ_RESULT.offset_of("read_size")
-}
+PAYLOAD_SIZE_OFFSETS: dict[int, int] = dict.fromkeys(
+    (CkptRequest.READ, CkptRequest.READ_PINNED),
+    CKPT_READ_RESPONSE.size + CKPT_READ_RESULT.offset_of("read_size"),
+)
 """The size of the first part is that of the whole payload if a request reads one section."""
 
 _READ = int(CkptRequest.READ)
@@ -51,7 +55,7 @@ def section_id(name: str | bytes, what: str) -> bytes:
 
 
 def write_batches(parts: WriteParts, what: str) -> Iterator[Batch]:
-    """Pack writes into as few requests as possible, because only a single request is atomic.
+    """Pack writes into as few ordinary requests as possible.
 
     A write is split only if it does not fit into a request by itself.
     """
@@ -75,6 +79,25 @@ def write_batches(parts: WriteParts, what: str) -> Iterator[Batch]:
         data += len(content)
     if batch.vectors:
         yield batch
+
+
+def pack_write(checkpoint: int, batch: Batch) -> list[Buffer]:
+    """Encode an ordinary WRITE request."""
+    return within_ring_limit(pack_vectors(CkptRequest.WRITE, checkpoint, batch.vectors))
+
+
+def within_ring_limit(parts: list[Buffer]) -> list[Buffer]:
+    """Return the buffers of a request.  Join them if they are more than a ring takes in one write."""
+    return parts if len(parts) <= WRITE_PARTS_MAX else [b"".join(parts)]
+
+
+def whole_vectors(parts: WriteParts, what: str) -> list[Vector]:
+    """Return one vector for each write, however long it is."""
+    vectors = []
+    for name, offset, buffer in parts:
+        content = as_bytes(buffer, what)
+        vectors.append(Vector(section_id(name, what), offset, len(content), len(content), content))
+    return vectors
 
 
 def _piece(key: bytes, offset: int, content: memoryview, start: int) -> Vector:
@@ -112,6 +135,10 @@ class Reading:
         """The index of the first incomplete part."""
         self._done = 0
         """The number of bytes already received of that part."""
+
+    @property
+    def is_complete(self) -> bool:
+        return self._at == len(self._wanted)
 
     def next_batch(self) -> Batch | None:
         """Return the vectors of the next request, or None if the read is complete."""
@@ -151,6 +178,19 @@ class Reading:
             self.end_part()
         if before == (self._at, self._done) or at > len(data):
             raise LibraryError(f"{self._what}: the daemon's response is too short")
+
+    def finish(self, ask: Callable[[list[Vector]], bytes]) -> list[bytes]:
+        """Read the rest and return the data of each part.  `ask` sends a request and returns its response."""
+        while batch := self.next_batch():
+            try:
+                response = ask(batch.vectors)
+            except InvalidParamError:
+                # A section that is not pinned may have shrunk since the previous request.
+                if not self.end_part():
+                    raise
+            else:
+                self.take(batch, response)
+        return self.results()
 
     def end_part(self) -> bool:
         """Mark the current part as complete, and return whether any of its data had been received."""

@@ -27,6 +27,7 @@ typedef SaUint64T SaCkptSectionIterationHandleT; /* an iteration over sections *
 /* Choose one WR flag. With each of them, a write returns once it has its place in the cluster's order and is
  * applied on the writer's node. Another node can still read the old value for a moment, even with ALL_REPLICAS.
  * With `guarantee: safe` in section `ckpt` of corosync.conf, a write also waits until all nodes have received it.
+ * A create, write or overwrite takes effect wholly or not at all; the manual has the conditions for large calls.
  * Add COLLOCATED to ACTIVE_REPLICA or WEAK to let programs choose the active replica. */
 #define SA_CKPT_WR_ALL_REPLICAS 0x1
 #define SA_CKPT_WR_ACTIVE_REPLICA 0x2

@@ -15,6 +15,7 @@ struct ckpt_service {
     struct ais_service base;
     SaCkptCallbacksT callbacks;
     struct ais_waiting waiting;
+    pthread_mutex_t long_call; /* the daemon keeps the state of only one long call for each connection */
 };
 
 /* The object behind a SaCkptCheckpointHandleT, owned by the service. During an asynchronous open the program
@@ -59,7 +60,19 @@ static inline int ckpt_is_new_section_id(const SaCkptSectionIdT *id)
     return id != NULL && (id->idLen == 0) == (id->id == NULL);
 }
 
-/* Write the data from offset `done` onwards, which did not fit into the first request, to the section. */
+/* Release a service's `long_call`. This is also the cleanup handler for a thread that is cancelled. */
+void ckpt_end_long_call(void *service);
+
+/* Apply a SECTION_CREATE, WRITE or OVERWRITE request of any length, wholly or not at all. *bad gets the index
+ * of a vector that has failed. If `generated` is not NULL, it gets the id of the new section.
+ * NOT_SUPPORTED means that the request has had no effect, and must be split into ordinary requests. */
+SaAisErrorT ckpt_upload(const struct ckpt_checkpoint *checkpoint, const struct iovec *request, size_t count,
+                        uint32_t *bad, SaCkptSectionIdT *generated);
+
+/* Copy a section id of `size` bytes, of which `available` are present, into memory that the program will own. */
+SaAisErrorT ckpt_copy_id(const void *bytes, size_t size, size_t available, SaCkptSectionIdT *id);
+
+/* Write the data from offset `done` onwards in ordinary requests, for a change that could not be uploaded. */
 SaAisErrorT ckpt_write_rest(struct ckpt_checkpoint *checkpoint, const SaCkptSectionIdT *id,
                             const void *data, SaSizeT size, SaSizeT done);
 

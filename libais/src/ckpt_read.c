@@ -88,7 +88,7 @@ static SaAisErrorT read_some(struct ckpt_transfer *t, SaCkptIOVectorElementT *el
         result = copy_elements(t, elements, response, size);
         *bad = t->at;
     } else if (result == SA_AIS_ERR_INVALID_PARAM && t->done > 0) {
-        /* The section has shrunk since the previous request, so this element is complete. */
+        /* A section that is not pinned has shrunk since the previous request, so this element is complete. */
         t->at++;
         t->done = 0;
         result = SA_AIS_OK;
@@ -99,7 +99,7 @@ static SaAisErrorT read_some(struct ckpt_transfer *t, SaCkptIOVectorElementT *el
     return result;
 }
 
-/* Restore the I/O vector after a failed read. Only the contents of the program's buffers stay changed. */
+/* Restore the I/O vector after a failed or unfinished read. Only the contents of the program's buffers stay changed. */
 static void restore(SaCkptIOVectorElementT *elements, const SaCkptIOVectorElementT *before, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
@@ -109,6 +109,64 @@ static void restore(SaCkptIOVectorElementT *elements, const SaCkptIOVectorElemen
     }
 }
 
+/* Pin the sections of the elements. If one request cannot name them all, pin every section. */
+static SaAisErrorT pin(struct ckpt_transfer *t)
+{
+    struct response_header response;
+    int parts;
+
+    t->request->id = CKPT_REQUEST_PIN;
+    parts = ckpt_transfer_next(t, UINT64_MAX);
+    if (t->taken < t->count) {
+        t->request->vector_count = 0;
+        t->parts[0].iov_len = sizeof *t->request;
+        parts = 1;
+    }
+    return ais_call(ckpt_service_of(t->checkpoint)->base.connection, t->parts, parts, SA_TIME_MAX, &response,
+                    sizeof response);
+}
+
+/* Read all elements again, from one state of the checkpoint. */
+static SaAisErrorT read_pinned(struct ckpt_transfer *t, SaCkptIOVectorElementT *elements,
+                               const SaCkptIOVectorElementT *before, uint32_t *bad)
+{
+    struct ckpt_checkpoint_request unpin = {.id = CKPT_REQUEST_UNPIN, .checkpoint = t->checkpoint->number};
+    struct iovec part = {&unpin, sizeof unpin};
+    struct response_header response;
+    SaAisErrorT result;
+    int is_pinned;
+
+    do {
+        restore(elements, before, t->count);
+        *bad = t->at = 0;
+        t->done = 0;
+        result = pin(t);
+        is_pinned = result == SA_AIS_OK;
+        if (result == SA_AIS_ERR_INVALID_PARAM) /* an older daemon's answer to an unknown request */
+            result = SA_AIS_OK;
+        t->request->id = is_pinned ? CKPT_REQUEST_READ_PINNED : CKPT_REQUEST_READ;
+        while (result == SA_AIS_OK && t->at < t->count)
+            result = read_some(t, elements, bad);
+    } while (result == SA_AIS_ERR_INTERRUPT);
+    if (is_pinned)
+        (void)ais_call(ckpt_service_of(t->checkpoint)->base.connection, &part, 1, SA_TIME_MAX, &response,
+                       sizeof response);
+    return result;
+}
+
+static SaAisErrorT read_long(struct ckpt_transfer *t, SaCkptIOVectorElementT *elements,
+                             const SaCkptIOVectorElementT *before, uint32_t *bad)
+{
+    struct ckpt_service *service = ckpt_service_of(t->checkpoint);
+    SaAisErrorT result;
+
+    pthread_mutex_lock(&service->long_call);
+    pthread_cleanup_push(ckpt_end_long_call, service);
+    result = read_pinned(t, elements, before, bad);
+    pthread_cleanup_pop(1);
+    return result;
+}
+
 static SaAisErrorT read_all(struct ckpt_transfer *t, SaCkptIOVectorElementT *elements, uint32_t *bad)
 {
     SaCkptIOVectorElementT *before = calloc(t->count + (size_t)1, sizeof *before);
@@ -116,9 +174,9 @@ static SaAisErrorT read_all(struct ckpt_transfer *t, SaCkptIOVectorElementT *ele
 
     if (result == SA_AIS_OK) {
         memcpy(before, elements, t->count * sizeof *before);
-        do
-            result = read_some(t, elements, bad);
-        while (result == SA_AIS_OK && t->at < t->count);
+        result = read_some(t, elements, bad);
+        if (result == SA_AIS_OK && t->at < t->count)
+            result = read_long(t, elements, before, bad);
         ckpt_transfer_end(t);
         if (result != SA_AIS_OK)
             restore(elements, before, t->count);

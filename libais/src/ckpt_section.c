@@ -4,30 +4,32 @@
 
 #include "ckpt.h"
 
-static SaSizeT first_piece(SaSizeT size)
+SaAisErrorT ckpt_copy_id(const void *bytes, size_t size, size_t available, SaCkptSectionIdT *id)
 {
-    return size < CKPT_DATA_MAX ? size : CKPT_DATA_MAX;
-}
-
-/* Copy the section id that the daemon generated into memory that the program will own. */
-static SaAisErrorT copy_generated_id(const void *response, size_t size, SaCkptSectionIdT *id)
-{
-    const struct ckpt_section_create_response *created = response;
     SaUint8T *copy;
 
-    if (size < sizeof *created || created->section_id_size > size - sizeof *created ||
-        created->section_id_size > UINT16_MAX)
+    if (size > available || size > UINT16_MAX)
         return SA_AIS_ERR_LIBRARY;
-    copy = malloc(created->section_id_size + 1);
+    copy = malloc(size + 1);
     if (copy == NULL)
         return SA_AIS_ERR_NO_MEMORY;
-    memcpy(copy, created + 1, created->section_id_size);
-    *id = (SaCkptSectionIdT){(SaUint16T)created->section_id_size, copy};
+    memcpy(copy, bytes, size);
+    *id = (SaCkptSectionIdT){(SaUint16T)size, copy};
     return SA_AIS_OK;
 }
 
+/* Copy the section id that the daemon generated. */
+static SaAisErrorT copy_generated_id(const void *response, size_t size, SaCkptSectionIdT *id)
+{
+    const struct ckpt_section_create_response *created = response;
+
+    if (size < sizeof *created)
+        return SA_AIS_ERR_LIBRARY;
+    return ckpt_copy_id(created + 1, created->section_id_size, size - sizeof *created, id);
+}
+
 static SaAisErrorT create(struct ckpt_checkpoint *checkpoint, SaCkptSectionCreationAttributesT *attributes,
-                          const void *data, SaSizeT size)
+                          const void *data, SaUint32T size)
 {
     SaCkptSectionIdT *id = attributes->sectionId;
     struct ckpt_section_create_request request = {
@@ -36,20 +38,29 @@ static SaAisErrorT create(struct ckpt_checkpoint *checkpoint, SaCkptSectionCreat
         .total_size = size,
         .checkpoint = checkpoint->number,
         .section_id_size = id->idLen,
-        .data_size = (uint32_t)first_piece(size),
+        .data_size = size,
     };
-    struct iovec parts[] = {
-        {&request, sizeof request}, {id->id, id->idLen}, {(void *)data, request.data_size}};
+    struct iovec parts[] = {{&request, sizeof request}, {id->id, id->idLen}, {(void *)data, size}};
     struct ais_connection *connection = ckpt_service_of(checkpoint)->base.connection;
     const void *response;
     size_t length;
-    SaAisErrorT result = ais_call_begin(connection, parts, 3, SA_TIME_MAX, &response, &length);
+    uint32_t bad;
+    SaAisErrorT result;
 
+    if (size > CKPT_DATA_MAX) {
+        result = ckpt_upload(checkpoint, parts, 3, &bad, id->idLen == 0 ? id : NULL);
+        if (result != SA_AIS_ERR_NOT_SUPPORTED)
+            return result;
+        parts[2].iov_len = request.data_size = CKPT_DATA_MAX;
+    }
+    result = ais_call_begin(connection, parts, 3, SA_TIME_MAX, &response, &length);
     if (response == NULL)
         return result;
     if (result == SA_AIS_OK && id->idLen == 0)
         result = copy_generated_id(response, length, id);
     ais_call_end(connection);
+    if (result == SA_AIS_OK && size > CKPT_DATA_MAX)
+        result = ckpt_write_rest(checkpoint, id, data, size, CKPT_DATA_MAX);
     return result;
 }
 
@@ -68,10 +79,36 @@ SaAisErrorT saCkptSectionCreate(SaCkptCheckpointHandleT checkpointHandle,
         return SA_AIS_ERR_BAD_HANDLE;
     if (sectionCreationAttributes->sectionId->idLen <= CKPT_SECTION_ID_MAX)
         result = create(checkpoint, sectionCreationAttributes, initialData, initialDataSize);
-    if (result == SA_AIS_OK && initialDataSize > CKPT_DATA_MAX)
-        result = ckpt_write_rest(checkpoint, sectionCreationAttributes->sectionId, initialData,
-                                 initialDataSize, CKPT_DATA_MAX);
     ais_handle_put(checkpoint);
+    return result;
+}
+
+static SaAisErrorT overwrite(struct ckpt_checkpoint *checkpoint, const SaCkptSectionIdT *id, const void *data,
+                             SaSizeT size)
+{
+    struct ckpt_overwrite_request request = {
+        .id = CKPT_REQUEST_OVERWRITE,
+        .total_size = size,
+        .checkpoint = checkpoint->number,
+        .section_id_size = id->idLen,
+        .data_size = (uint32_t)size,
+    };
+    struct iovec parts[] = {{&request, sizeof request}, {id->id, id->idLen}, {(void *)data, size}};
+    struct response_header response;
+    uint32_t bad;
+    SaAisErrorT result;
+
+    if (size > CKPT_DATA_MAX) {
+        result = size <= CKPT_UPLOAD_BYTES_MAX ? ckpt_upload(checkpoint, parts, 3, &bad, NULL)
+                                               : SA_AIS_ERR_NOT_SUPPORTED;
+        if (result != SA_AIS_ERR_NOT_SUPPORTED)
+            return result;
+        parts[2].iov_len = request.data_size = CKPT_DATA_MAX;
+    }
+    result = ais_call(ckpt_service_of(checkpoint)->base.connection, parts, 3, SA_TIME_MAX, &response,
+                      sizeof response);
+    if (result == SA_AIS_OK && size > CKPT_DATA_MAX)
+        result = ckpt_write_rest(checkpoint, id, data, size, CKPT_DATA_MAX);
     return result;
 }
 
@@ -79,11 +116,6 @@ SaAisErrorT saCkptSectionOverwrite(SaCkptCheckpointHandleT checkpointHandle,
                                    const SaCkptSectionIdT *sectionId, const void *dataBuffer,
                                    SaSizeT dataSize)
 {
-    struct ckpt_overwrite_request request = {
-        .id = CKPT_REQUEST_OVERWRITE,
-        .total_size = dataSize,
-        .data_size = (uint32_t)first_piece(dataSize),
-    };
     struct ckpt_checkpoint *checkpoint;
     SaAisErrorT result = SA_AIS_ERR_NOT_EXIST;
 
@@ -92,19 +124,8 @@ SaAisErrorT saCkptSectionOverwrite(SaCkptCheckpointHandleT checkpointHandle,
     checkpoint = ais_handle_get(checkpointHandle, AIS_KIND_CHECKPOINT);
     if (checkpoint == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
-    request.checkpoint = checkpoint->number;
-    request.section_id_size = sectionId->idLen;
-    if (sectionId->idLen <= CKPT_SECTION_ID_MAX) {
-        struct iovec parts[] = {{&request, sizeof request},
-                                {sectionId->id, sectionId->idLen},
-                                {(void *)dataBuffer, request.data_size}};
-        struct response_header response;
-
-        result = ais_call(ckpt_service_of(checkpoint)->base.connection, parts, 3, SA_TIME_MAX, &response,
-                          sizeof response);
-    }
-    if (result == SA_AIS_OK && dataSize > CKPT_DATA_MAX)
-        result = ckpt_write_rest(checkpoint, sectionId, dataBuffer, dataSize, CKPT_DATA_MAX);
+    if (sectionId->idLen <= CKPT_SECTION_ID_MAX)
+        result = overwrite(checkpoint, sectionId, dataBuffer, dataSize);
     ais_handle_put(checkpoint);
     return result;
 }

@@ -18,6 +18,7 @@ static void prepare(void *object)
     struct ckpt_service *service = object;
 
     ais_waiting_init(&service->waiting, CKPT_SERVICE_NAME);
+    pthread_mutex_init(&service->long_call, NULL);
 }
 
 static void clean(void *object)
@@ -25,6 +26,14 @@ static void clean(void *object)
     struct ckpt_service *service = object;
 
     ais_waiting_destroy(&service->waiting);
+    pthread_mutex_destroy(&service->long_call);
+}
+
+void ckpt_end_long_call(void *object)
+{
+    struct ckpt_service *service = object;
+
+    pthread_mutex_unlock(&service->long_call);
 }
 
 static void invalidate_all(void *object)

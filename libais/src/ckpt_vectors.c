@@ -42,7 +42,7 @@ struct ckpt_vector *ckpt_transfer_vectors(const struct ckpt_transfer *transfer)
 int ckpt_transfer_next(struct ckpt_transfer *t, SaSizeT room)
 {
     struct ckpt_vector *vectors = ckpt_transfer_vectors(t);
-    int reading = t->request->id == CKPT_REQUEST_READ; /* a read without a buffer asks for all data */
+    int reading = t->request->id != CKPT_REQUEST_WRITE; /* a read without a buffer asks for all data */
     size_t heads = 0;
 
     t->taken = 0;

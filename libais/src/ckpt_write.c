@@ -1,3 +1,5 @@
+#include <stdlib.h>
+
 #include "ckpt_vectors.h"
 
 /* Append the elements' data to the request, after their section ids. Return the new number of parts. */
@@ -55,6 +57,63 @@ SaAisErrorT ckpt_write_rest(struct ckpt_checkpoint *checkpoint, const SaCkptSect
     return write_all(&transfer, &bad);
 }
 
+static int fits_one_request(const SaCkptIOVectorElementT *elements, uint32_t count)
+{
+    SaSizeT heads = 0, data = 0;
+
+    for (uint32_t i = 0; i < count; i++) {
+        heads += sizeof(struct ckpt_vector) + elements[i].sectionId.idLen;
+        if (heads > CKPT_HEADS_MAX || elements[i].dataSize > CKPT_DATA_MAX - data)
+            return 0;
+        data += elements[i].dataSize;
+    }
+    return 1;
+}
+
+/* Write all elements as one request. For the result, see ckpt_upload(). */
+static SaAisErrorT upload_all(const struct ckpt_transfer *t, uint32_t *bad)
+{
+    struct ckpt_vectors_request request = {
+        .id = CKPT_REQUEST_WRITE, .checkpoint = t->checkpoint->number, .vector_count = t->count};
+    const size_t count = 2 + 2 * (size_t)t->count;
+    struct ckpt_vector *vectors;
+    struct iovec *parts;
+    SaAisErrorT result = SA_AIS_ERR_NO_MEMORY;
+
+    if (t->count > CKPT_UPLOAD_VECTORS_MAX)
+        return SA_AIS_ERR_NOT_SUPPORTED;
+    vectors = calloc(t->count, sizeof *vectors);
+    parts = calloc(count, sizeof *parts);
+    if (vectors != NULL && parts != NULL) {
+        parts[0] = (struct iovec){&request, sizeof request};
+        parts[1] = (struct iovec){vectors, t->count * sizeof *vectors};
+        for (uint32_t i = 0; i < t->count; i++) {
+            const SaCkptIOVectorElementT *element = &t->elements[i];
+
+            vectors[i].data_offset = element->dataOffset;
+            vectors[i].data_size = vectors[i].total_size = element->dataSize;
+            vectors[i].section_id_size = element->sectionId.idLen;
+            parts[2 + i] = (struct iovec){element->sectionId.id, element->sectionId.idLen};
+            parts[2 + t->count + i] = (struct iovec){element->dataBuffer, element->dataSize};
+        }
+        result = ckpt_upload(t->checkpoint, parts, count, bad, NULL);
+    }
+    free(vectors);
+    free(parts);
+    return result;
+}
+
+static SaAisErrorT write_atomically(struct ckpt_transfer *t, uint32_t *bad)
+{
+    if (!fits_one_request(t->elements, t->count)) {
+        SaAisErrorT result = upload_all(t, bad);
+
+        if (result != SA_AIS_ERR_NOT_SUPPORTED)
+            return result;
+    }
+    return write_all(t, bad);
+}
+
 static SaAisErrorT check(const SaCkptIOVectorElementT *elements, uint32_t count, uint32_t *bad)
 {
     for (uint32_t i = 0; i < count; i++)
@@ -82,7 +141,7 @@ SaAisErrorT saCkptCheckpointWrite(SaCkptCheckpointHandleT checkpointHandle,
     transfer.checkpoint = checkpoint;
     result = check(ioVector, numberOfElements, &bad);
     if (result == SA_AIS_OK)
-        result = write_all(&transfer, &bad);
+        result = write_atomically(&transfer, &bad);
     if (result != SA_AIS_OK && erroneousVectorIndex != NULL)
         *erroneousVectorIndex = bad;
     ais_handle_put(checkpoint);

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import errno
 import threading
 from collections.abc import Iterator
@@ -216,17 +217,48 @@ def test_closed_checkpoint_raises_bad_handle(
         checkpoint.sections()
 
 
-def test_long_data_of_a_new_section_follows_in_writes(
-    executive: ScriptedExecutive, checkpoint: ckpt.Checkpoint
+@contextlib.contextmanager
+def answering(executive, *responses):
+    """Answer one request after the other with these errors or messages, and yield the requests."""
+    requests = []
+
+    def answer():
+        for response in responses:
+            requests.append(executive.request())
+            if isinstance(response, bytes):
+                assert executive.rings[1].write(response)
+            else:
+                executive.respond(response)
+
+    thread = threading.Thread(target=answer)
+    thread.start()
+    yield requests
+    thread.join(TIMEOUT)
+
+
+def test_interrupted_upload_begins_again(executive, checkpoint):
+    results = CsError.OK, CsError.INTERRUPT, CsError.OK, CsError.OK
+    committed = layout.CkptCommitResponse(CkptRequest.UPLOAD_COMMIT, 0, CsError.OK, 0, 3)
+    data = b"x" * DATA_MAX + b"yz"
+    with answering(executive, *results, layout.CKPT_COMMIT_RESPONSE.pack(committed) + b"new") as requests:
+        assert checkpoint.section_create(data=data) == b"new"
+    *pieces, commit = requests
+    assert [layout.CKPT_UPLOAD_REQUEST.unpack(piece).offset for piece in pieces] == [0, DATA_MAX] * 2
+    whole = b"".join(piece[layout.CKPT_UPLOAD_REQUEST.size :] for piece in pieces[2:])
+    assert layout.CKPT_SECTION_CREATE_REQUEST.unpack(whole).data_size == len(data)
+    assert whole[layout.CKPT_SECTION_CREATE_REQUEST.size :] == data
+    assert REQUEST_HEADER.unpack(commit).id == CkptRequest.UPLOAD_COMMIT
+
+
+@pytest.mark.parametrize("refusal", [CsError.INVALID_PARAM, CsError.NOT_SUPPORTED], ids=["daemon", "member"])
+def test_long_data_follows_in_writes_if_a_node_is_too_old(
+    executive: ScriptedExecutive, checkpoint: ckpt.Checkpoint, refusal: CsError
 ) -> None:
     created = layout.CkptSectionCreateResponse(CkptRequest.SECTION_CREATE, 0, CsError.OK, 3)
-    assert executive.rings[1].write(layout.CKPT_SECTION_CREATE_RESPONSE.pack(created) + b"new")
-    executive.respond(CsError.OK)
-    requests: list[bytes] = []
-    thread = threading.Thread(target=lambda: requests.extend(executive.request() for _ in range(2)))
-    thread.start()
-    assert checkpoint.section_create(data=b"x" * DATA_MAX + b"yz") == b"new"
-    thread.join(TIMEOUT)
+    response = layout.CKPT_SECTION_CREATE_RESPONSE.pack(created) + b"new"
+    with answering(executive, refusal, response, CsError.OK) as requests:
+        assert checkpoint.section_create(data=b"x" * DATA_MAX + b"yz") == b"new"
+    del requests[0]
     create = layout.CKPT_SECTION_CREATE_REQUEST.unpack(requests[0])
     assert (create.total_size, create.data_size, create.section_id_size) == (DATA_MAX + 2, DATA_MAX, 0)
     [(vector, key)], at = layout.unpack_vectors(requests[1], layout.CKPT_VECTORS_REQUEST.size, 1)

@@ -33,6 +33,7 @@ from aisexec.services.data.ckpt.messages import (
     SyncKind,
     SyncPart,
     Tag,
+    UploadPiece,
     Version,
 )
 from aisexec.totem.types import RingId
@@ -101,6 +102,8 @@ AT: Final = CKPT_OP.size
 
 _EXPIRED = struct.Struct("<qI")
 _IDLE_MARK = struct.Struct("<Q")
+_CLIENT = struct.Struct("<Q")
+_UPLOAD = struct.Struct("<QQQ")
 _DIGEST = struct.Struct(f"<{HASH_SIZE}sQII")
 _OPEN = struct.Struct("<IQI")
 _DIGEST_END = struct.Struct(f"<?{HASH_SIZE}sB")
@@ -158,6 +161,27 @@ def unpack_idle_mark(message: bytes) -> int:
     """Return the idle mark of an EXPIRE_CHECKPOINT message."""
     mark: int = _IDLE_MARK.unpack(payload(message, AT, _IDLE_MARK.size))[0]
     return mark
+
+
+def pack_upload(piece: UploadPiece) -> bytes:
+    """Encode the body of UPLOAD."""
+    return _UPLOAD.pack(piece.client, piece.total, piece.offset) + piece.data
+
+
+def unpack_upload(message: bytes) -> UploadPiece:
+    client, total, offset = _UPLOAD.unpack(payload(message, AT, _UPLOAD.size))
+    return UploadPiece(client, total, offset, memoryview(message)[AT + _UPLOAD.size :])
+
+
+def pack_client(client: int) -> bytes:
+    """Encode the body of UPLOAD_COMMIT or UPLOAD_ABORT."""
+    return _CLIENT.pack(client)
+
+
+def unpack_client(message: bytes) -> int:
+    """Return the connection whose upload an UPLOAD_COMMIT or UPLOAD_ABORT message ends."""
+    client: int = _CLIENT.unpack(payload(message, AT, _CLIENT.size))[0]
+    return client
 
 
 def pack_quorum(report: QuorumReport) -> bytes:

@@ -8,6 +8,7 @@ and the protocol is in docs/protocol/services.md.
     requests, responses           requests that change something
     reading, queries              requests that the local copy answers
     batches                       requests that store many sections
+    uploading, uploads, pins      changes and reads that are too long for one request
     follower, following           clients that follow a checkpoint's changes
     outbox                        this node's operations in flight
     state, registry, ops          checkpoints, and the effect of operations on them
@@ -27,6 +28,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import ClassVar, cast
 
 from aisexec.config.types.options import ExecutiveOptions
+from aisexec.services.base.messages import LEVEL_1_11_0
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Request, Service
 from aisexec.services.data.ckpt import codec
@@ -57,6 +59,7 @@ from aisexec.services.data.ckpt.scheduler import Scheduler
 from aisexec.services.data.ckpt.state import Checkpoint
 from aisexec.services.data.ckpt.sync import Exchange
 from aisexec.services.data.ckpt.transfer import Transfer
+from aisexec.services.data.ckpt.uploads import function_of
 from aisexec.services.durable.engine import Durable
 from aisexec.totem.types import LOG_WARNING, Configuration, RingId
 from aisexec_ipc.errors import CsError
@@ -75,7 +78,16 @@ from aisexec_ipc.layouts.sa import SaName, name_of
 # Operations on sections are the hot path, so their header is decoded without building an OperationHeader.
 _op_head = CKPT_OP.struct.unpack_from
 
-BARE = frozenset({CkptRequest.CHECKPOINT_CLOSE, Function.EXPIRE_SECTIONS, Function.EXPIRE_CHECKPOINT})
+BARE = frozenset(
+    {
+        CkptRequest.CHECKPOINT_CLOSE,
+        CkptRequest.UPLOAD,
+        CkptRequest.UPLOAD_COMMIT,
+        Function.UPLOAD_ABORT,
+        Function.EXPIRE_SECTIONS,
+        Function.EXPIRE_CHECKPOINT,
+    }
+)
 """Operations whose header is not followed by a client request."""
 
 EXPIRING = frozenset({CkptRequest.SECTION_CREATE, CkptRequest.EXPIRATION_TIME_SET})
@@ -98,6 +110,7 @@ class Ckpt(Service):
         self._scheduler = Scheduler(context)
         limits = read_limits(context.map)
         self._requests = Requests(context, self._scheduler, self.registry, self._outbox, limits)
+        self._uploads = self._requests.uploading.uploads
         self._outbox.safe = read_guarantee(context.map)
         self._expiry = Expiry(context, self.registry.table, self._submit_expiry)
         self._transfer = Transfer(context, self.registry, self._outbox, self._expiry, self._on_transferred)
@@ -198,10 +211,13 @@ class Ckpt(Service):
     # ------------------------------------------------------------- executive messages
 
     def messages(self) -> Mapping[int, Message]:
-        handlers: dict[int, Callable[[int, bytes], None]] = {
+        on_sections: dict[int, Callable[[int, bytes], None]] = {
             function: self._section_handler(function, operation) for function, operation in OPERATIONS.items()
         }
-        handlers |= {
+        handlers = on_sections | {
+            CkptRequest.UPLOAD: self._on_upload,
+            CkptRequest.UPLOAD_COMMIT: lambda nodeid, message: self._on_commit(on_sections, nodeid, message),
+            Function.UPLOAD_ABORT: self._on_upload_abort,
             CkptRequest.CHECKPOINT_OPEN: self._on_open,
             CkptRequest.CHECKPOINT_OPEN_ASYNC: self._on_open,
             CkptRequest.CHECKPOINT_CLOSE: self._on_close,
@@ -266,6 +282,33 @@ class Ckpt(Service):
                     requests.on_applied(pending, error, detail)
 
         return handle
+
+    def _on_upload(self, nodeid: int, message: bytes) -> None:
+        operation = unpack_operation(message)
+        if operation.epoch != self._outbox.epoch:
+            self._discard(nodeid, operation.serial)
+            return
+        error = self._uploads.add(nodeid, codec.unpack_upload(message), operation.time)
+        self._answer_now(nodeid, operation.serial, error)
+
+    def _on_commit(
+        self, handlers: Mapping[int, Callable[[int, bytes], None]], nodeid: int, message: bytes
+    ) -> None:
+        """Apply an uploaded request as an ordinary operation that has the header of this message."""
+        operation = unpack_operation(message)
+        whole = None
+        if operation.epoch == self._outbox.epoch:
+            whole = self._uploads.take(nodeid, codec.unpack_client(message), message[:AT])
+        if whole is None:
+            self._answer_now(nodeid, operation.serial, CsError.INTERRUPT)
+        else:
+            handlers[function_of(whole)](nodeid, whole)
+
+    def _on_upload_abort(self, nodeid: int, message: bytes) -> None:
+        operation = unpack_operation(message)
+        if operation.epoch == self._outbox.epoch:  # otherwise a sync has dropped the upload
+            self._uploads.drop(nodeid, codec.unpack_client(message))
+        self._answer_now(nodeid, operation.serial)
 
     def _hold(self, checkpoint: Checkpoint, function: int, nodeid: int, message: bytes) -> bool:
         """Buffer an operation and return True if the checkpoint's section index has not arrived yet."""
@@ -518,6 +561,7 @@ class Ckpt(Service):
             else:
                 self._expiry.watch_all(checkpoint)
         self._outbox.epoch = epoch_of(mark)
+        self._uploads.reset(is_supported=self.context.protocol_level >= LEVEL_1_11_0)
         incomplete = [checkpoint for checkpoint in table if checkpoint.incoming is not None]
         self._receiver.restart(incomplete, self._outbox.epoch)
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from aisexec.icmap import Icmap
+from aisexec_ipc.layouts.ckpt import UPLOAD_BYTES_MAX
 
 CKPT_PART_BYTES: Final = 32 * 1024
 """Maximum size of one sync or state-transfer message. Sending one takes one or two token visits."""
@@ -24,6 +25,15 @@ CKPT_HELD_BYTES_MAX: Final = 64 * 1024 * 1024
 
 CKPT_SECTION_BYTES_MAX: Final = 1024 * 1024 * 1024
 """Maximum size of a section, even if its checkpoint's attributes allow more."""
+
+CKPT_UPLOADS_BYTES_MAX: Final = UPLOAD_BYTES_MAX
+"""Maximum total size of the unfinished uploads of one node's clients. It is not part of ckpt.bytes."""
+
+CKPT_PINNED_BYTES_MAX: Final = 2 * CKPT_SECTION_BYTES_MAX
+"""Maximum total size of the section versions that one node keeps for several long reads."""
+
+CKPT_IDLE_CALL_SECONDS: Final = 10
+"""An upload or a long read that has made no progress for this long is dropped if another needs its room."""
 
 CKPT_SYNC_BYTES_MAX: Final = 64 * 1024 * 1024
 """Maximum size of the digest, or of the checkpoint metadata, that one node sends in a sync."""

@@ -26,6 +26,7 @@ class Function(IntEnum):
     DATA = 38
     COMPLETE = 39
     QUORUM = 40
+    UPLOAD_ABORT = 41
 
 
 class CheckpointId(NamedTuple):
@@ -64,6 +65,17 @@ class OperationHeader(NamedTuple):
     """Increases with each operation of the sender, even across restarts."""
     time: int
     """The sender's wall clock in nanoseconds since 1970."""
+
+
+class UploadPiece(NamedTuple):
+    """The body of an UPLOAD operation. Those of UPLOAD_COMMIT and UPLOAD_ABORT have only the client."""
+
+    client: int
+    """The id of the connection on the sender's node."""
+    total: int
+    """The size of the whole request."""
+    offset: int
+    data: Buffer
 
 
 class QuorumReport(NamedTuple):

@@ -11,7 +11,7 @@ from aisexec.services.data.ckpt.limits import (
     CKPT_ITERATIONS_PER_CLIENT_MAX,
     CKPT_SECTIONS_PER_ANSWER_MAX,
 )
-from aisexec.services.data.ckpt.state import Checkpoint, Section
+from aisexec.services.data.ckpt.state import Checkpoint
 from aisexec.services.data.ckpt.user import Answer, Iteration, User
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer
@@ -46,23 +46,34 @@ from aisexec_ipc.layouts.sa import TIME_END
 
 def read(user: User, checkpoint: Checkpoint, message: bytes) -> Answer:
     """Return data from one or more sections, read atomically."""
+
+    def data_of(key: bytes) -> Buffer | None:
+        section = checkpoint.sections.get(key)
+        return None if section is None or checkpoint.inactive else section.data
+
+    return Answer(b"".join(read_response(CkptRequest.READ, data_of, message)))
+
+
+def read_response(
+    request: CkptRequest, data_of: Callable[[bytes], Buffer | None], message: bytes
+) -> list[Buffer]:
+    """Return the parts of the response to READ or READ_PINNED: its head, and the data of each vector."""
     count = CKPT_VECTORS_REQUEST.unpack(message).vector_count
     vectors, _ = unpack_vectors(message, CKPT_VECTORS_REQUEST.size, count)
     results: list[Buffer] = []
     data: list[Buffer] = []
     room = DATA_MAX
     for index, (vector, key) in enumerate(vectors):
-        section = checkpoint.sections.get(key)
-        if checkpoint.inactive or section is None or vector.data_offset > section.size:
-            missing = checkpoint.inactive or section is None
-            error = CsError.NOT_EXIST if missing else CsError.INVALID_PARAM
-            return Answer(_read_response(error, index, 0, 0))
-        some = _bytes_of(section, vector, room)
+        whole = data_of(key)
+        if whole is None or vector.data_offset > len(whole):
+            error = CsError.NOT_EXIST if whole is None else CsError.INVALID_PARAM
+            return [_read_head(request, error, index, 0, 0)]
+        some = _bytes_of(whole, vector, room)
         room -= len(some)
-        results.append(CKPT_READ_RESULT.struct.pack(len(some), section.size))
+        results.append(CKPT_READ_RESULT.struct.pack(len(some), len(whole)))
         data.append(some)
-    head = _read_response(CsError.OK, 0, count, DATA_MAX - room)
-    return Answer(b"".join((head, *results, *data)))
+    head = _read_head(request, CsError.OK, 0, count, DATA_MAX - room)
+    return [b"".join((head, *results)), *data]
 
 
 def status(user: User, checkpoint: Checkpoint, message: bytes) -> Answer:
@@ -166,17 +177,16 @@ def requested_checkpoint(message: bytes) -> int:
     return CKPT_CHECKPOINT_REQUEST.unpack(message).checkpoint
 
 
-def _read_response(error: CsError, index: int, count: int, size: int) -> bytes:
+def _read_head(request: CkptRequest, error: CsError, index: int, count: int, size: int) -> bytes:
     total = CKPT_READ_RESPONSE.size + count * CKPT_READ_RESULT.size + size
-    return CKPT_READ_RESPONSE.pack(CkptReadResponse(CkptRequest.READ, total, error, index, count))
+    return CKPT_READ_RESPONSE.pack(CkptReadResponse(request, total, error, index, count))
 
 
-def _bytes_of(section: Section, vector: CkptVector, room: int) -> Buffer:
-    assert section.data is not None
+def _bytes_of(data: Buffer, vector: CkptVector, room: int) -> Buffer:
     size = min(vector.data_size, room)
-    if vector.data_offset == 0 and size >= section.size:
-        return section.data
-    return memoryview(section.data)[vector.data_offset : vector.data_offset + size]
+    if vector.data_offset == 0 and size >= len(data):
+        return data
+    return memoryview(data)[vector.data_offset : vector.data_offset + size]
 
 
 _CHOSEN: dict[int, Callable[[int, int], bool]] = {

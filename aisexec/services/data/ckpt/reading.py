@@ -8,11 +8,13 @@ from aisexec.services.base.service import Context
 from aisexec.services.data.ckpt import queries
 from aisexec.services.data.ckpt.following import Following
 from aisexec.services.data.ckpt.outbox import Outbox
+from aisexec.services.data.ckpt.pins import Pins
 from aisexec.services.data.ckpt.queries import requested_checkpoint
 from aisexec.services.data.ckpt.scheduler import Handler, Scheduler
 from aisexec.services.data.ckpt.state import Checkpoint
 from aisexec.services.data.ckpt.user import Answer, Iteration, User
 from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import pack_response
 from aisexec_ipc.layouts.ckpt import (
     CKPT_CHANGES_REQUEST,
     CKPT_FOLLOW_RESPONSE,
@@ -22,6 +24,7 @@ from aisexec_ipc.layouts.ckpt import (
     CkptFollowResponse,
     CkptOpenFlag,
     CkptRequest,
+    unpack_vectors,
 )
 
 Query = Callable[[User, Checkpoint, bytes], Answer]
@@ -36,6 +39,7 @@ class Reading:
         self._scheduler = scheduler
         self._following = following
         self._outbox = outbox
+        self.pins = Pins()
 
     def handlers(self) -> dict[int, Handler]:
         """Return the handlers by request id."""
@@ -48,11 +52,10 @@ class Reading:
             CkptRequest.ITERATION_NEXT: self._iteration_step(queries.iteration_next),
             CkptRequest.ITERATION_READ: self._iteration_step(queries.iteration_read),
             CkptRequest.ITERATION_FINALIZE: self._iteration_finalize,
-            CkptRequest.READ: self._query(
-                queries.read,
-                lambda message: CKPT_VECTORS_REQUEST.unpack(message).checkpoint,
-                CkptOpenFlag.READ,
-            ),
+            CkptRequest.READ: self._query(queries.read, _checkpoint_of_vectors, CkptOpenFlag.READ),
+            CkptRequest.PIN: self._query(self._pin, _checkpoint_of_vectors, CkptOpenFlag.READ),
+            CkptRequest.READ_PINNED: self._read_pinned,
+            CkptRequest.UNPIN: self._unpin,
             CkptRequest.FOLLOW: self._follow,
             CkptRequest.CHANGES: self._changes,
             CkptRequest.READ_SECTIONS: self._query(
@@ -90,6 +93,36 @@ class Reading:
         known = user.iterations.pop(CKPT_ITERATION_REQUEST.unpack(message).iteration, None)
         self._scheduler.refuse(user, message, CsError.OK if known is not None else CsError.BAD_HANDLE)
 
+    # Long reads.
+
+    def _pin(self, user: User, checkpoint: Checkpoint, message: bytes) -> Answer:
+        """Pin sections. Like that of a read, the answer waits until their versions are committed."""
+        count = CKPT_VECTORS_REQUEST.unpack(message).vector_count
+        vectors, _ = unpack_vectors(message, CKPT_VECTORS_REQUEST.size, count)
+        keys = [key for _, key in vectors] or checkpoint.sections
+        if checkpoint.inactive:
+            error = CsError.NOT_EXIST
+        elif self.pins.pin(user.id, checkpoint, keys, self._context.now):
+            error = CsError.OK
+        else:
+            error = CsError.TRY_AGAIN
+        return Answer(pack_response(CkptRequest.PIN, error), lambda: self.pins.unpin(user.id))
+
+    def _read_pinned(self, user: User, message: bytes) -> None:
+        sections = self.pins.use(user.id, self._context.now)
+        if sections is None:
+            self._scheduler.refuse(user, message, CsError.INTERRUPT)
+            return
+        head, *data = queries.read_response(CkptRequest.READ_PINNED, sections.get, message)
+        if len(data) == 1:
+            self._context.respond_with(user.id, bytes(head), data[0])
+        else:
+            self._context.respond(user.id, b"".join((head, *data)))
+
+    def _unpin(self, user: User, message: bytes) -> None:
+        self.pins.unpin(user.id)
+        self._scheduler.refuse(user, message, CsError.OK)
+
     # Followers.
 
     def _follow(self, user: User, message: bytes) -> None:
@@ -123,3 +156,7 @@ class Reading:
                 self._scheduler.answer(user, checkpoint, message, answer)
         if not user.busy:
             following.end(user.id)
+
+
+def _checkpoint_of_vectors(message: bytes) -> int:
+    return CKPT_VECTORS_REQUEST.unpack(message).checkpoint

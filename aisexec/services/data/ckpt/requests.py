@@ -16,6 +16,7 @@ from aisexec.services.data.ckpt.reading import Reading
 from aisexec.services.data.ckpt.registry import Registry, check_attributes
 from aisexec.services.data.ckpt.scheduler import Scheduler
 from aisexec.services.data.ckpt.state import Checkpoint
+from aisexec.services.data.ckpt.uploading import Uploading
 from aisexec.services.data.ckpt.user import Batch, Handle, Pending, User
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.calls import BadMessageError
@@ -67,7 +68,11 @@ class Requests:
         self.persistence: Persistence | None = None
         """The persistence layer, or None if this node does not support durable checkpoints."""
         self._following = Following(context, scheduler.retry)
-        scheduler.handlers = Reading(context, scheduler, self._following, outbox).handlers() | {
+        self.reading = Reading(context, scheduler, self._following, outbox)
+        self.uploading = Uploading(context, scheduler, registry, outbox, lambda: self.limits)
+        scheduler.handlers = {
+            **self.reading.handlers(),
+            **self.uploading.handlers(),
             CkptRequest.CHECKPOINT_OPEN: self._open,
             CkptRequest.CHECKPOINT_OPEN_ASYNC: self._open,
             CkptRequest.CHECKPOINT_CLOSE: self._close,
@@ -102,6 +107,8 @@ class Requests:
         """Forget a connection and close the checkpoints that it had open."""
         user = self.users.pop(client.id)
         self._following.end(user.id)
+        self.reading.pins.unpin(user.id)
+        self.uploading.abort(user.id)
         for handle in user.handles.values():
             self._following.remove(handle)
             self._release(None, handle.checkpoint)
@@ -341,6 +348,8 @@ class Requests:
             return
         if user.id not in self.users:
             self._release(None, opened)
+            if pending.function == CkptRequest.UPLOAD:  # the first piece can be delivered after the hang-up
+                self.uploading.abort(user.id)
             return
         function = pending.function
         if function in (CkptRequest.CHECKPOINT_OPEN, CkptRequest.CHECKPOINT_OPEN_ASYNC):

@@ -8,12 +8,14 @@ from aisexec.services.data.ckpt.user import Pending
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.calls import pack_response
 from aisexec_ipc.layouts.ckpt import (
+    CKPT_COMMIT_RESPONSE,
     CKPT_OPEN_EVENT,
     CKPT_OPEN_REQUEST,
     CKPT_SECTION_CREATE_RESPONSE,
     CKPT_SYNCHRONIZE_EVENT,
     CKPT_SYNCHRONIZE_REQUEST,
     CKPT_WRITE_RESPONSE,
+    CkptCommitResponse,
     CkptEvent,
     CkptOpenEvent,
     CkptRequest,
@@ -34,6 +36,14 @@ def write_response(error: CsError, index: int) -> bytes:
     )
 
 
+def commit_response(error: CsError, detail: int | bytes) -> bytes:
+    """Encode the response to UPLOAD_COMMIT. `detail` is a failed vector's index or a new section's id."""
+    index, key = (0, detail) if isinstance(detail, bytes) else (detail, b"")
+    size = CKPT_COMMIT_RESPONSE.size + len(key)
+    head = CkptCommitResponse(CkptRequest.UPLOAD_COMMIT, size, error, index, len(key))
+    return CKPT_COMMIT_RESPONSE.pack(head) + key
+
+
 def stored_response(stored: bytes) -> bytes:
     """Encode the response to STORE_SECTIONS. `stored` has one byte for each section."""
     size = RESPONSE_HEADER.size + len(stored)
@@ -51,6 +61,8 @@ def response(function: int, error: CsError, detail: int | bytes) -> bytes:
         size = CKPT_SECTION_CREATE_RESPONSE.size + len(detail)
         head = CkptSectionCreateResponse(function, size, error, len(detail))
         return CKPT_SECTION_CREATE_RESPONSE.pack(head) + detail
+    if function == CkptRequest.UPLOAD_COMMIT:
+        return commit_response(error, detail)
     return DONE[CkptRequest(function)] if error is CsError.OK else pack_response(function, error)
 
 

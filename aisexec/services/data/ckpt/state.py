@@ -61,6 +61,14 @@ class Section(SectionState):
         self.revision = 0
         self.log = None
 
+    def frozen(self) -> Buffer:
+        """Return the data, which later writes will not change."""
+        assert self.data is not None
+        if isinstance(self.data, bytearray):
+            # A read-only view forces the next write to copy the data.
+            self.data = memoryview(self.data).toreadonly()
+        return self.data
+
 
 class Checkpoint(CheckpointState):
     """This node's replica of a checkpoint."""

@@ -171,10 +171,7 @@ def data_bodies(checkpoint: Checkpoint, keys: Sequence[bytes]) -> Iterator[bytes
     for ordinal, key in enumerate(keys):
         section = checkpoint.sections.get(key)
         if section is not None and section.data is not None:
-            if isinstance(section.data, bytearray):
-                # A read-only view forces the next write to copy the data.
-                section.data = memoryview(section.data).toreadonly()
-            snapshot.append((ordinal, section.data))
+            snapshot.append((ordinal, section.frozen()))
     return _data_bodies(snapshot)
 
 

@@ -2,6 +2,7 @@
 
 from aisexec_tools.sim.services.ckpt import (
     agreement,
+    atomicity,
     durability,
     failover,
     following,
@@ -35,6 +36,7 @@ CKPT = SimulatedService(
         once.check,
         quorum.check,
         retention.check,
+        atomicity.check,
     ),
     mutations=MUTATIONS,
     keys=failover.guarantee,

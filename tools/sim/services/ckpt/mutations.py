@@ -4,16 +4,19 @@ from __future__ import annotations
 
 from typing import Any
 
+from aisexec.services.data.ckpt import codec, expiry, merge, persistence
 from aisexec.services.data.ckpt import engine as ckpt
-from aisexec.services.data.ckpt import expiry, merge, persistence
 from aisexec.services.data.ckpt.follower import Follower
 from aisexec.services.data.ckpt.ops import DONE, OPERATIONS
+from aisexec.services.data.ckpt.reading import Reading
 from aisexec.services.data.ckpt.requests import Requests
 from aisexec.services.data.ckpt.state import includes
+from aisexec.services.data.ckpt.uploading import Uploading
 from aisexec.services.durable import agreement, view_change
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.layouts.ckpt import CkptRequest
+from aisexec_ipc.layouts.ckpt import CKPT_OVERWRITE_REQUEST, CkptRequest
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
+from aisexec_tools.sim.services.ckpt.program import LONG
 
 MUTATIONS = Mutations("ckpt")
 mutation = MUTATIONS.add
@@ -117,6 +120,40 @@ def _ckpt_no_reset() -> Patches:
         self._changed = changed
 
     return [(Follower, "attach", attach)]
+
+
+@mutation("ckpt-upload-in-place", "the first piece of an upload replaces the section", "checkpoint atomicity")
+def _ckpt_upload_in_place() -> Patches:
+    exact = ckpt.Ckpt._on_upload
+
+    def on_upload(self: ckpt.Ckpt, nodeid: int, message: bytes) -> None:
+        exact(self, nodeid, message)
+        piece = codec.unpack_upload(message)
+        for checkpoint in self.registry.table:
+            if piece.offset == 0 and (section := checkpoint.sections.get(LONG)) is not None:
+                data = bytes(piece.data[CKPT_OVERWRITE_REQUEST.size + len(LONG) :])
+                checkpoint.used += len(data) - section.size
+                section.data, section.size = data, len(data)
+
+    return [(ckpt.Ckpt, "_on_upload", on_upload)]
+
+
+@mutation("ckpt-read-unpinned", "each piece of a long read shows the newest version", "checkpoint atomicity")
+def _ckpt_read_unpinned() -> Patches:
+    exact = Reading._read_pinned
+
+    def read_pinned(self: Reading, user: Any, message: bytes) -> None:
+        for handle in user.handles.values():
+            if handle.checkpoint is not None and handle.checkpoint.incoming is None:
+                self.pins.pin(user.id, handle.checkpoint, [LONG], self._context.now)
+        exact(self, user, message)
+
+    return [(Reading, "_read_pinned", read_pinned)]
+
+
+@mutation("ckpt-upload-kept", "the pieces of a dead client are never freed", "left behind")
+def _ckpt_upload_kept() -> Patches:
+    return [(Uploading, "abort", lambda self, client: None)]
 
 
 @mutation("durable-answers-early", "durable changes are acknowledged before they are on any disk",

@@ -23,6 +23,15 @@ SECTIONS = 32
 COPIED = (b"a", b"b", b"c")
 """The sections that a follower reads after a reset. They are those that the workloads write."""
 
+LONG = b"long"
+"""The section that is only created, uploaded and read as a whole."""
+
+PIECE_SIZE = 1000
+"""The bytes of one upload or read request. The library's pieces are longer, but the daemon takes any size."""
+
+PIECE_TIME = 0.001
+"""The seconds that a reader needs for each piece. Other clients' changes are delivered meanwhile."""
+
 GENERATED = "-"
 """In a plan, the section id that asks the service to generate one."""
 
@@ -40,7 +49,9 @@ class CkptProgram(Caller):
     * write: section id, offset, message
     * overwrite: section id, message
     * store: section ids, messages. Each section is also recorded as an overwrite, for the checkers.
-    * read, copy, delete: section id
+    * piece: nothing. The commit of an upload is recorded as an overwrite.
+    * read, copy, delete, pin: section id
+    * read pinned: section id, the data read before
     * expire: section id, expiration time
 
     For unlink it holds only the name. Durations and times are in nanoseconds.
@@ -59,6 +70,8 @@ class CkptProgram(Caller):
         "overwrite": "NODE PID SECTION COUNT SIZE: replace the section with SIZE bytes, COUNT times",
         "store": "NODE PID SECTIONS COUNT SIZE: store SECTIONS, such as `a,b`, in one batch, COUNT times",
         "read": "NODE PID SECTION",
+        "upload": "NODE PID COUNT SIZE: replace the section `long` with SIZE bytes in pieces, COUNT times",
+        "download": "NODE PID COUNT: pin the section `long` and read it in pieces, COUNT times",
         "changes": "NODE PID TIME: wait up to TIME seconds for changes, and read the sections that are named",
     }
 
@@ -103,8 +116,7 @@ class CkptProgram(Caller):
     def want_close(self) -> None:
         """Close the checkpoint but keep the connection."""
         if self._name:
-            layout = ckpt.CKPT_CHECKPOINT_REQUEST
-            self._with("close", pack(layout, CkptRequest.CHECKPOINT_CLOSE, layout.size, self._number))
+            self._with("close", self._plain(CkptRequest.CHECKPOINT_CLOSE))
             self._name = ""
 
     def want_unlink(self, name: str) -> None:
@@ -178,6 +190,55 @@ class CkptProgram(Caller):
             head = pack(layout, CkptRequest.OVERWRITE, total, len(data), self._number, len(key), len(data))
             self._with("overwrite", head + key + data, key, self.recorder.intern(data))
 
+    def want_upload(self, count: str, size: str) -> None:
+        """Overwrite the section LONG in pieces. Every piece of the data names its message."""
+        for _ in range(int(count)):
+            unit = self.recorder.new_message(20)
+            data = unit * (int(size) // len(unit))
+            layout = ckpt.CKPT_OVERWRITE_REQUEST
+            request = pack(layout, CkptRequest.OVERWRITE, 0, len(data), self._number, len(LONG), len(data))
+            request += LONG + data
+            for offset in range(0, len(request), PIECE_SIZE):
+                piece = request[offset : offset + PIECE_SIZE]
+                size_of_piece = ckpt.CKPT_UPLOAD_REQUEST.size + len(piece)
+                fields = size_of_piece, len(request), offset, self._number
+                self._with("piece", pack(ckpt.CKPT_UPLOAD_REQUEST, CkptRequest.UPLOAD, *fields) + piece)
+            commit = self._plain(CkptRequest.UPLOAD_COMMIT)
+            self._with("overwrite", commit, LONG, self.recorder.intern(data))
+
+    def want_download(self, count: str) -> None:
+        """Read the section LONG in pieces. `answered` continues each read."""
+        request = b"".join(ckpt.pack_vectors(CkptRequest.PIN, self._number, [Vector(LONG, 0, 0, 0)]))
+        for _ in range(int(count)):
+            self._with("pin", request, LONG)
+
+    def _continue_download(self, pending: Pending, error: int, answer: bytes) -> None:
+        number, name = pending.about.about[:2]
+        if pending.what == "pin":
+            data, is_complete = b"", False
+        elif error == CsError.OK:
+            result = ckpt.CKPT_READ_RESULT.unpack(answer, ckpt.CKPT_READ_RESPONSE.size)
+            data = pending.about.about[3] + answer[len(answer) - result.read_size :]
+            is_complete = len(data) >= result.section_size
+            if is_complete:
+                self.record_event("downloaded", name, data)
+        else:
+            data, is_complete = b"", True
+        if is_complete:
+            what, request = "unpin", self._plain(CkptRequest.UNPIN)
+        else:
+            vector = Vector(LONG, len(data), PIECE_SIZE, PIECE_SIZE)
+            what = "read pinned"
+            request = b"".join(ckpt.pack_vectors(CkptRequest.READ_PINNED, number, [vector]))
+        self._calls += 1
+        # The library finishes one call before it begins the next.
+        self.todo.appendleft(Pending(what, request, Call(self._calls, (number, name, LONG, data))))
+        self.busy_until = self.recorder.now + PIECE_TIME
+        self.recorder.later(PIECE_TIME, self.woken)
+
+    def _plain(self, request: CkptRequest) -> bytes:
+        return pack(ckpt.CKPT_CHECKPOINT_REQUEST, request, ckpt.CKPT_CHECKPOINT_REQUEST.size, self._number)
+
     def want_store(self, sections: str, count: str, size: str) -> None:
         """Create or overwrite several sections with one request, as `Mapping.update` does, `count` times."""
         layout, keys = ckpt.CKPT_SECTIONS_REQUEST, tuple(sections.encode().split(b","))
@@ -201,8 +262,7 @@ class CkptProgram(Caller):
         """Ask what has changed. `ready` fills in the ticket and the sequence number."""
         if self._followed != self._number:
             self._followed = self._number
-            layout = ckpt.CKPT_CHECKPOINT_REQUEST
-            self._with("follow", pack(layout, CkptRequest.FOLLOW, layout.size, self._number))
+            self._with("follow", self._plain(CkptRequest.FOLLOW))
         size = ckpt.CKPT_CHANGES_REQUEST.size
         request = pack(ckpt.CKPT_CHANGES_REQUEST, CkptRequest.CHANGES, size, 0, 0, _nanoseconds(time))
         self._with("changes", request)
@@ -242,6 +302,8 @@ class CkptProgram(Caller):
             # The response gives no reason for a section that was not stored. The library would repeat it.
             is_stored = error == CsError.OK and answer[RESPONSE_HEADER.size + place]
             super().answered(overwrite, CsError.OK if is_stored else CsError.TRY_AGAIN, b"")
+        if pending.what == "read pinned" or (pending.what == "pin" and error == CsError.OK):
+            self._continue_download(pending, error, answer)
         if pending.what == "follow" and error == CsError.OK:
             self._ticket = ckpt.CKPT_FOLLOW_RESPONSE.unpack(answer).ticket
             self._sequence = 0

@@ -49,6 +49,10 @@ class ServiceSnapshot(NamedTuple):
     is_writable: bool = False
     """True if durable checkpoints may change, which implies that the node has the newest state."""
     deleted: frozenset[tuple[int, int]] = frozenset()
+    uploads: int = 0
+    """The number of unfinished uploads that the node keeps for the clients of all nodes."""
+    pins: int = 0
+    """The number of local clients for which the node keeps pinned sections."""
 
 
 def hold(engine: Ckpt, pids: Mapping[int, int]) -> ServiceSnapshot:
@@ -78,11 +82,16 @@ def hold(engine: Ckpt, pids: Mapping[int, int]) -> ServiceSnapshot:
     goes_on = engine._persistence is not None and engine._persistence.is_writable
     clock = engine.context.wall_time
     deleted = frozenset(engine.registry.tombstones)
-    return ServiceSnapshot(checkpoints, handles, clock, engine.registry.keeps_idle, goes_on, deleted)
+    uploads = sum(map(len, engine._uploads.by_node.values()))
+    pins = len(engine._requests.reading.pins.by_client)
+    keeps_idle = engine.registry.keeps_idle
+    return ServiceSnapshot(checkpoints, handles, clock, keeps_idle, goes_on, deleted, uploads, pins)
 
 
 def left_behind(content: ServiceSnapshot, clock: int) -> Iterator[str]:
     """Describe everything that should have been closed or deleted. `clock` is that of the slowest node."""
+    if content.uploads or content.pins:
+        yield f"{content.uploads} unfinished uploads, and the pinned sections of {content.pins} clients"
     for ident, one in content.checkpoints.items():
         if one.opens:
             yield f"checkpoint {one.name!r} {ident} open at {dict(one.opens)}"

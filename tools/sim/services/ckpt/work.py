@@ -66,7 +66,7 @@ def draw_same_checkpoints(draw: random.Random, nodes: Sequence[int], times: Time
             if draw.random() < 0.7:
                 steps += [worker.step("ckpt.close", at=at), worker.step("ckpt.open", "one", "end", at=at)]
                 steps += [worker.step("ckpt.create", section, 20, "end", at=at) for section in SECTIONS]
-    return steps
+    return steps + _draw_long_calls(random.Random(repr(steps[-1:])), nodes, times, 5501)
 
 
 def draw_durable_checkpoints(draw: random.Random, nodes: Sequence[int], times: Times) -> list[Step]:
@@ -88,7 +88,28 @@ def draw_durable_checkpoints(draw: random.Random, nodes: Sequence[int], times: T
                     steps.append(worker.step("ckpt.write", section, draw.choice((0, 10)), count, size))
                 case _:
                     steps.append(worker.step("ckpt.read", section))
-    return steps + _draw_followers(random.Random(repr(steps[:1])), nodes, times)
+    steps += _draw_followers(random.Random(repr(steps[:1])), nodes, times)
+    return steps + _draw_long_calls(random.Random(repr(steps[-1:])), nodes, times, 6801)
+
+
+def _draw_long_calls(draw: random.Random, nodes: Sequence[int], times: Times, first_pid: int) -> list[Step]:
+    """Return the steps of two clients that write and read one section in pieces at the same moments."""
+    begin = round(draw.uniform(0.02, 0.6) * times.end, 4)
+    pids = first_pid, first_pid + 1
+    workers = [Worker(draw, str(draw.choice(nodes)), str(pid), times, begin, True) for pid in pids]
+    moments = sorted(workers[0].at() for _ in range(3))
+    steps: list[Step] = []
+    for worker in workers:
+        steps.append(worker.step("use", "ckpt", at=begin))
+        steps.append(worker.step("ckpt.open", "one", "end", at=begin))
+        steps.append(worker.step("ckpt.create", "long", 20, "end", at=begin))
+        for at in moments:
+            if draw.random() < 0.6:
+                steps.append(worker.step("ckpt.upload", 2, draw.choice((1500, 4000)), at=at))
+            steps.append(worker.step("ckpt.download", 2, at=at))
+        if draw.random() < 0.5:
+            steps.append(worker.step("exit", at=round(moments[-1] + draw.uniform(0, 0.01), 4)))
+    return steps
 
 
 def _draw_followers(draw: random.Random, nodes: Sequence[int], times: Times) -> list[Step]:

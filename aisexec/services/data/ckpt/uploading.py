@@ -1,0 +1,103 @@
+"""Serves the local clients' requests that upload a long change. See aisexec.services.data.ckpt.uploads."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from aisexec.services.base.service import Context
+from aisexec.services.data.ckpt import codec, responses
+from aisexec.services.data.ckpt.limits import Limits
+from aisexec.services.data.ckpt.messages import Function, UploadPiece
+from aisexec.services.data.ckpt.outbox import Outbox
+from aisexec.services.data.ckpt.queries import requested_checkpoint
+from aisexec.services.data.ckpt.registry import Registry
+from aisexec.services.data.ckpt.scheduler import Handler, Scheduler
+from aisexec.services.data.ckpt.state import Checkpoint
+from aisexec.services.data.ckpt.uploads import Demand, Uploads, demand_of
+from aisexec.services.data.ckpt.user import Pending, User
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import BadMessageError
+from aisexec_ipc.layouts.ckpt import (
+    CKPT_UPLOAD_REQUEST,
+    DATA_MAX,
+    UPLOAD_BYTES_MAX,
+    CkptOpenFlag,
+    CkptRequest,
+)
+
+
+class Uploading:
+    """The handlers of UPLOAD and UPLOAD_COMMIT."""
+
+    def __init__(
+        self,
+        context: Context,
+        scheduler: Scheduler,
+        registry: Registry,
+        outbox: Outbox,
+        limits: Callable[[], Limits],
+    ) -> None:
+        self._context = context
+        self._scheduler = scheduler
+        self._registry = registry
+        self._outbox = outbox
+        self._limits = limits
+        self.uploads = Uploads()
+
+    def handlers(self) -> dict[int, Handler]:
+        """Return the handlers by request id."""
+        return {CkptRequest.UPLOAD: self._upload, CkptRequest.UPLOAD_COMMIT: self._commit}
+
+    def abort(self, client: int) -> None:
+        """Make all nodes drop a local client's upload, if it has one."""
+        if self.uploads.has(self._context.nodeid, client):
+            self._outbox.submit(Pending(None, Function.UPLOAD_ABORT, None, codec.pack_client(client)))
+
+    def _upload(self, user: User, message: bytes) -> None:
+        request = CKPT_UPLOAD_REQUEST.unpack(message)
+        data = memoryview(message)[CKPT_UPLOAD_REQUEST.size :]
+        if len(data) > DATA_MAX or not request.offset + len(data) <= request.total_size <= UPLOAD_BYTES_MAX:
+            raise BadMessageError(
+                f"{len(data)} bytes at offset {request.offset} of an upload of {request.total_size} bytes"
+            )
+        if self._scheduler.opened(user, message, request.checkpoint, CkptOpenFlag.WRITE) is None:
+            return
+        if not self.uploads.is_supported:
+            self._scheduler.refuse(user, message, CsError.NOT_SUPPORTED)
+            return
+        user.busy = True
+        body = codec.pack_upload(UploadPiece(user.id, request.total_size, request.offset, data))
+        self._outbox.submit(Pending(user, CkptRequest.UPLOAD, None, body))
+
+    def _commit(self, user: User, message: bytes) -> None:
+        checkpoint = self._scheduler.opened(user, message, requested_checkpoint(message), CkptOpenFlag.WRITE)
+        if checkpoint is None:
+            return
+        whole = self.uploads.whole(self._context.nodeid, user.id)
+        refusal = (CsError.INTERRUPT, 0) if whole is None else self._refusal(checkpoint, demand_of(whole))
+        if refusal is not None:
+            self.abort(user.id)
+            self._context.respond(user.id, responses.commit_response(*refusal))
+            return
+        user.busy = True
+        self._outbox.submit(Pending(user, CkptRequest.UPLOAD_COMMIT, checkpoint, codec.pack_client(user.id)))
+
+    def _refusal(self, checkpoint: Checkpoint, demand: Demand) -> tuple[CsError, int] | None:
+        """Return the error and the vector's index if this node refuses the request, and otherwise None."""
+        limits, registry = self._limits(), self._registry
+        if demand.expiration < 0:
+            return CsError.INVALID_PARAM, 0
+        if demand.function is CkptRequest.SECTION_CREATE and registry.sections >= limits.sections:
+            return CsError.NO_RESOURCES, 0
+        sizes: dict[bytes, int] = {}
+        growth = 0
+        for index, (key, end) in enumerate(demand.ends):
+            section = checkpoint.sections.get(key)
+            old = sizes.get(key, 0 if section is None else section.size)
+            # The operation itself refuses a section that the attributes do not allow.
+            if old < end <= checkpoint.attributes.max_section_size:
+                sizes[key] = end
+                growth += end - old
+                if registry.bytes + growth > limits.bytes:
+                    return CsError.NO_RESOURCES, index
+        return None

@@ -1,0 +1,158 @@
+"""Collects the pieces of the requests that are too long for one message.
+
+Each piece is an operation in the total order, and changes no checkpoint. UPLOAD_COMMIT then applies the whole
+request as one operation, so replicas, followers and the journal never see a part of it. Every sync drops all
+uploads, because a joining node lacks their pieces. Their clients get INTERRUPT, and begin again.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from io import BytesIO
+from typing import NamedTuple
+
+from aisexec.services.data.ckpt.codec import AT
+from aisexec.services.data.ckpt.limits import CKPT_IDLE_CALL_SECONDS, CKPT_UPLOADS_BYTES_MAX
+from aisexec.services.data.ckpt.messages import UploadPiece
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import BadMessageError, payload
+from aisexec_ipc.layouts.ckpt import (
+    CKPT_OVERWRITE_REQUEST,
+    CKPT_SECTION_CREATE_REQUEST,
+    CKPT_VECTORS_REQUEST,
+    UPLOAD_VECTORS_MAX,
+    CkptRequest,
+    unpack_vectors,
+)
+from aisexec_ipc.layouts.headers import REQUEST_HEADER
+
+
+@dataclass(slots=True)
+class Upload:
+    """The pieces of one request that have been delivered."""
+
+    total: int
+    time: int
+    """The sender's wall clock at the last piece, in nanoseconds."""
+    message: BytesIO
+    """Room for an operation's header, followed by the pieces. BytesIO returns them without a copy."""
+
+    @property
+    def received(self) -> int:
+        return self.message.tell() - AT
+
+
+class Uploads:
+    """The unfinished uploads of all nodes' clients. They depend only on the delivered messages."""
+
+    def __init__(self) -> None:
+        self.is_supported = False
+        """True if all members of the last synchronised ring understand uploads."""
+        self.by_node: dict[int, dict[int, Upload]] = {}
+        """The upload of each connection, by node id and client id."""
+
+    def reset(self, *, is_supported: bool) -> None:
+        """Drop all uploads at a sync."""
+        self.is_supported = is_supported
+        self.by_node = {}
+
+    def has(self, nodeid: int, client: int) -> bool:
+        return client in self.by_node.get(nodeid, ())
+
+    def add(self, nodeid: int, piece: UploadPiece, time: int) -> CsError:
+        """Add a delivered piece, and return the answer for its client."""
+        if not self.is_supported:
+            return CsError.NOT_SUPPORTED
+        uploads = self.by_node.setdefault(nodeid, {})
+        if piece.offset == 0:
+            uploads.pop(piece.client, None)
+            if not _make_room(uploads, piece.total, time):
+                return CsError.TRY_AGAIN
+            uploads[piece.client] = Upload(piece.total, time, BytesIO())
+            uploads[piece.client].message.write(bytes(AT))
+        upload = uploads.get(piece.client)
+        if upload is None:
+            return CsError.INTERRUPT
+        if piece.offset != upload.received or piece.offset + len(piece.data) > upload.total:
+            del uploads[piece.client]
+            return CsError.INTERRUPT
+        upload.message.write(piece.data)
+        upload.time = time
+        return CsError.OK
+
+    def whole(self, nodeid: int, client: int) -> bytes | None:
+        """Return an upload's message with an empty header, or None unless all its pieces are here."""
+        upload = self.by_node.get(nodeid, {}).get(client)
+        if upload is None or upload.received != upload.total:
+            return None
+        return upload.message.getvalue()
+
+    def take(self, nodeid: int, client: int, header: bytes) -> bytes | None:
+        """Remove an upload. Return it as an operation with this header, or None if it is incomplete."""
+        assert len(header) == AT
+        upload = self.by_node.get(nodeid, {}).pop(client, None)
+        if upload is None or upload.received != upload.total:
+            return None
+        upload.message.seek(0)
+        upload.message.write(header)
+        return upload.message.getvalue()
+
+    def drop(self, nodeid: int, client: int) -> None:
+        self.by_node.get(nodeid, {}).pop(client, None)
+
+
+def _make_room(uploads: dict[int, Upload], size: int, time: int) -> bool:
+    """Return True if one node's uploads have room for another. Drop the idle ones if that is necessary."""
+
+    def has_room() -> bool:
+        return size + sum(upload.total for upload in uploads.values()) <= CKPT_UPLOADS_BYTES_MAX
+
+    if not has_room():
+        for client, upload in list(uploads.items()):
+            # A clock that was set back must not keep an upload for ever.
+            if abs(time - upload.time) > CKPT_IDLE_CALL_SECONDS * 1_000_000_000:
+                del uploads[client]
+    return has_room()
+
+
+class Demand(NamedTuple):
+    """What an uploaded request asks for."""
+
+    function: CkptRequest
+    ends: list[tuple[bytes, int]]
+    """The section id and the end offset of each write."""
+    expiration: int = 0
+
+
+def function_of(message: bytes) -> CkptRequest:
+    """Return the kind of an uploaded request. Raises BadMessageError or ShortBufferError."""
+    function = REQUEST_HEADER.unpack(message, AT).id
+    if function not in (CkptRequest.SECTION_CREATE, CkptRequest.WRITE, CkptRequest.OVERWRITE):
+        raise BadMessageError(f"request {function} cannot be uploaded")
+    return CkptRequest(function)
+
+
+def demand_of(message: bytes) -> Demand:
+    """Validate an uploaded request. Raises BadMessageError or ShortBufferError."""
+    function, expiration = function_of(message), 0
+    if function is CkptRequest.WRITE:
+        count = CKPT_VECTORS_REQUEST.unpack(message, AT).vector_count
+        if count > UPLOAD_VECTORS_MAX:
+            raise BadMessageError(f"an upload of {count} I/O vectors, limit {UPLOAD_VECTORS_MAX}")
+        vectors, data_at = unpack_vectors(message, AT + CKPT_VECTORS_REQUEST.size, count)
+        data_size = sum(vector.data_size for vector, _ in vectors)
+        ends = [(key, vector.data_offset + vector.data_size) for vector, key in vectors]
+    else:
+        if function is CkptRequest.SECTION_CREATE:
+            creation = CKPT_SECTION_CREATE_REQUEST.unpack(message, AT)
+            id_at, expiration = AT + CKPT_SECTION_CREATE_REQUEST.size, creation.expiration_time
+            id_size, data_size = creation.section_id_size, creation.data_size
+        else:
+            overwrite = CKPT_OVERWRITE_REQUEST.unpack(message, AT)
+            id_at = AT + CKPT_OVERWRITE_REQUEST.size
+            id_size, data_size = overwrite.section_id_size, overwrite.data_size
+        data_at = id_at + id_size
+        ends = [(payload(message, id_at, id_size), data_size)]
+    if data_at + data_size != len(message):
+        raise BadMessageError(f"the sizes in an upload do not match its size of {len(message) - AT} bytes")
+    return Demand(function, ends, expiration)

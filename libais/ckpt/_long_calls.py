@@ -1,0 +1,122 @@
+"""Makes the changes and reads atomic that are too long for one request.  See `aisexec_ipc.layouts.ckpt`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
+
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.ckpt import (
+    CKPT_CHECKPOINT_REQUEST,
+    CKPT_COMMIT_RESPONSE,
+    CKPT_UPLOAD_REQUEST,
+    DATA_MAX,
+    UPLOAD_BYTES_MAX,
+    CkptCheckpointRequest,
+    CkptRequest,
+    CkptUploadRequest,
+    pack_vectors,
+)
+from libais._common import send_check
+from libais.ckpt._handle import CheckpointHandle
+from libais.ckpt._types import ReadParts
+from libais.ckpt._vectors import Reading, within_ring_limit
+from libais.errors import InterruptError, InvalidParamError, NotExistError, NotSupportedError
+
+Send = Callable[[str, Sequence[Buffer] | Buffer], bytes]
+
+
+class LongCalls:
+    """The long calls on one open checkpoint.  `change` and `query` send its requests."""
+
+    def __init__(self, handle: CheckpointHandle[Any, Any], number: int, change: Send, query: Send) -> None:
+        self._handle = handle
+        self._number = number
+        self._change = change
+        self._query = query
+
+    def upload(self, what: str, request: Sequence[Buffer]) -> bytes | None:
+        """Apply a long request wholly or not at all, and return the id of the section that it has created.
+
+        Return None if the request has had no effect, and must be split into ordinary requests.
+        """
+        total = sum(map(len, request))
+        if total > UPLOAD_BYTES_MAX:
+            return None
+        with self._handle._long_call(what):
+            while True:
+                try:
+                    if not self._send_pieces(what, request, total):
+                        return None
+                    response = self._change(what, self._plain(CkptRequest.UPLOAD_COMMIT))
+                except InterruptError:
+                    send_check.before_retry()
+                else:
+                    size = self._handle._unpack(what, CKPT_COMMIT_RESPONSE, response).section_id_size
+                    return response[CKPT_COMMIT_RESPONSE.size :][:size]
+
+    def _send_pieces(self, what: str, request: Sequence[Buffer], total: int) -> bool:
+        offset = 0
+        for piece in _pieces(request):
+            size = sum(map(len, piece))
+            head = CkptUploadRequest(
+                CkptRequest.UPLOAD, CKPT_UPLOAD_REQUEST.size + size, total, offset, self._number
+            )
+            try:
+                self._change(what, within_ring_limit([CKPT_UPLOAD_REQUEST.pack(head), *piece]))
+            except (InvalidParamError, NotSupportedError):  # the daemon or a member is too old
+                return False
+            offset += size
+        return True
+
+    def read(self, what: str, parts: ReadParts) -> list[bytes]:
+        """Read the parts from one state of the checkpoint."""
+        with self._handle._long_call(what):
+            while True:
+                if not self._pin(what, parts):
+                    return self._read(what, CkptRequest.READ, parts)
+                try:
+                    results = self._read(what, CkptRequest.READ_PINNED, parts)
+                except InterruptError:
+                    continue
+                except (InvalidParamError, NotExistError):
+                    self._query(what, self._plain(CkptRequest.UNPIN))
+                    raise
+                self._query(what, self._plain(CkptRequest.UNPIN))
+                return results
+
+    def _pin(self, what: str, parts: ReadParts) -> bool:
+        batch = Reading(parts, what).next_batch()
+        assert batch is not None
+        # A request without vectors pins all sections.
+        vectors = batch.vectors if len(batch.vectors) == len(parts) else []
+        try:
+            self._query(what, pack_vectors(CkptRequest.PIN, self._number, vectors))
+        except InvalidParamError:  # the daemon is too old
+            return False
+        return True
+
+    def _read(self, what: str, request: CkptRequest, parts: ReadParts) -> list[bytes]:
+        reading = Reading(parts, what)
+        return reading.finish(lambda vectors: self._query(what, pack_vectors(request, self._number, vectors)))
+
+    def _plain(self, request: CkptRequest) -> bytes:
+        head = CkptCheckpointRequest(request, CKPT_CHECKPOINT_REQUEST.size, self._number)
+        return CKPT_CHECKPOINT_REQUEST.pack(head)
+
+
+def _pieces(request: Sequence[Buffer]) -> Iterator[list[Buffer]]:
+    """Cut the buffers of a request into pieces of DATA_MAX bytes, without copying them."""
+    piece: list[Buffer] = []
+    room = DATA_MAX
+    for buffer in request:
+        rest = memoryview(buffer)
+        while len(rest):
+            piece.append(rest[:room])
+            rest = rest[room:]
+            room -= len(piece[-1])
+            if not room:
+                yield piece
+                piece, room = [], DATA_MAX
+    if piece:
+        yield piece
