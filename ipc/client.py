@@ -19,6 +19,7 @@ from aisexec_ipc.layouts.headers import (
     CONNECT_REQUEST,
     CONNECT_RESPONSE,
     CONNECTION_TYPE_SHM,
+    KEEPS_BACKLOGS,
     ConnectRequest,
     ConnectResponse,
 )
@@ -64,11 +65,13 @@ def connect(
             request = CONNECT_REQUEST.pack(ConnectRequest(CONNECT_ID, CONNECT_REQUEST.size, max_msg_size))
         else:
             request = pack_request(max_msg_size, ring_sizes)
-        rings = _open_rings(_handshake(sock, service, request, timeout, waiter), service, ring_sizes)
+        answer = _handshake(sock, service, request, timeout, waiter)
+        keeps_backlog = answer.connection >> 32 == KEEPS_BACKLOGS
+        rings = _open_rings(answer, service, ring_sizes)
     except BaseException:
         sock.close()
         raise
-    return Connection(service, sock, rings, rings.request.max_msg_size, waiter)
+    return Connection(service, sock, rings, rings.request.max_msg_size, waiter, keeps_backlog)
 
 
 def _raise_if_interruption(error: OSError) -> None:

@@ -71,13 +71,21 @@ class Connection(Channel):
     """A connection to one service, returned by `connect`.  Threads and greenlets may share it."""
 
     def __init__(
-        self, service: str, sock: socket.socket, rings: Rings, max_msg_size: int, waiter: Waiter
+        self,
+        service: str,
+        sock: socket.socket,
+        rings: Rings,
+        max_msg_size: int,
+        waiter: Waiter,
+        keeps_backlog: bool = False,
     ) -> None:
         super().__init__(sock.fileno(), rings.request, rings.response, rings.event, waiter)
         self.service = service
         self.max_msg_size = max_msg_size
         self.has_small_response_ring = rings.response.max_msg_size < max_msg_size
         """False with a daemon of release 1.4.0, which ignores the requested ring sizes."""
+        self.keeps_backlog = keeps_backlog
+        """False with corosync and up to release 1.10.0, which drop unread multicasts at a disconnect."""
         self.waiter = waiter
         self.server_pid = _peer_pid(sock)
         self._sock = sock

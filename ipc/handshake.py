@@ -11,6 +11,7 @@ from aisexec_ipc.layouts.headers import (
     CONNECT_REQUEST,
     CONNECT_RESPONSE,
     CONNECTION_TYPE_SHM,
+    KEEPS_BACKLOGS,
     ConnectRequest,
     ConnectResponse,
 )
@@ -99,7 +100,7 @@ class Handshake:
                 0,
                 CONNECTION_TYPE_SHM,
                 max_msg_size,
-                connection,
+                KEEPS_BACKLOGS << 32 | connection & 0xFFFFFFFF,
                 *names,
             )
         )

@@ -238,6 +238,11 @@ CLIENTS: Final = (
         f" `/dev/shm`, but at most {100 * ipc.RING_SHARE_RESERVED:.0f} % of it",
         "The daemon also refuses root and the etcd gateway.",
     ),
+    Limit(
+        "[Backlogs](guarantees.md#when-a-program-ends) of disconnected clients",
+        f"{count(ipc.BACKLOGS_MAX)} each for CPG, EVS and events, each within its request ring",
+        "New connections to that service get `TRY_AGAIN`. No backlog is dropped.",
+    ),
     Limit("File descriptors of the daemon", count(realtime.OPEN_FILES_WANTED), REFUSED),
     Limit(
         "Unfinished handshakes",

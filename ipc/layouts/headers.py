@@ -6,7 +6,7 @@ read and written as zeros.
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Final
 
 from aisexec_ipc.layout import I32, U32, U64, Chars, Layout
 from aisexec_ipc.structure import NamedTuple
@@ -57,6 +57,9 @@ class ConnectResponse(NamedTuple):
     response: Annotated[bytes, Chars(RING_NAME_SIZE)]
     event: Annotated[bytes, Chars(RING_NAME_SIZE)]
 
+
+KEEPS_BACKLOGS: Final = 0x424B4C47
+"""The upper half of `connection` if the daemon sends a disconnected client's backlog.  No pointer has it."""
 
 REQUEST_HEADER = Layout(RequestHeader, align=0)
 RESPONSE_HEADER = Layout(ResponseHeader, align=0)

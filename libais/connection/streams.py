@@ -212,7 +212,7 @@ class Group(Subscription[cpg.Handle, cpg.Handle, cpg.Deliver | cpg.ConfigChange]
     ) -> None:
         # The link refers to this object, so the process stays a member even if the program drops it.
         link = Link(session, cpg.Handle, self._join, lambda _: [Loss("group", name, DISCONNECTED)])
-        link.finish = cpg.Handle.finalize  # the daemon drops the messages that it has not read yet
+        link.finish = cpg.Handle.finalize  # corosync drops the messages that it has not read yet
         on_link(link)
         super().__init__("group", name, link, timeout)
 

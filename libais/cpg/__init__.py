@@ -450,10 +450,12 @@ class Handle(MulticastHandle[Event]):
     def finalize(self) -> None:
         """Leave the joined group, if any, and disconnect (cpg_finalize(3)).
 
-        The handle is closed even if this raises LibraryError or TryAgainError.
+        The handle is closed even if this raises LibraryError or TryAgainError.  It waits as `close` does, or
+        until the daemon has read all multicasts if that daemon would drop them, as corosync does.
         """
         try:
-            self._request("cpg_finalize", pack_request(CpgRequest.FINALIZE))
+            if self._connection.is_broken or not self._connection.keeps_backlog:
+                self._request("cpg_finalize", pack_request(CpgRequest.FINALIZE))
         finally:
             self.close()
 

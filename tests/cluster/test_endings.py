@@ -9,7 +9,7 @@ import signal
 import subprocess
 import sys
 import time
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -187,6 +187,26 @@ def test_short_lived_publishers_lose_none_of_10000_events(ring):
         for ending in itertools.islice(itertools.cycle(ENDINGS), 100):
             run(ring[1], "c", "evt_publish", name, 100, 64, ending)
             assert [event.data for event in received(handle, evt.Event, 100)] == payloads(100, 64)
+
+
+@pytest.mark.tier("all")
+def test_backlog_outlasts_a_membership_change(new_cluster):
+    nodes = new_cluster("aaa")
+    nodes.start()
+    name, sent = next(NAMES), []
+    with inside(nodes[2]), group_member("cpg_mcast", name, sent):
+        with inside(nodes[1]):
+            sender = cpg.Handle(retry_for=TIMEOUT)
+        sender.join(name)
+        wait_until(lambda: len(sender.membership_get(name)) == 2, TIMEOUT, "the sender has joined")
+        nodes[3].kill()
+        sender.retry_for = 0.0
+        with suppress(errors.TryAgainError):
+            for message in payloads(1000, 20_000):
+                sender.mcast_joined(message)
+                sent.append(message)
+        assert 50 <= len(sent) < 1000, "the request ring must be full"
+        sender.close()
 
 
 # The rest needs only one node.
