@@ -209,6 +209,37 @@ def test_backlog_outlasts_a_membership_change(new_cluster):
         sender.close()
 
 
+# A ring's daemon reads a hang-up and the next call in one turn, which a single node rarely does.
+
+
+def test_lock_and_queue_are_free_after_finalize_in_c(ring):
+    assert ring[1].run([compiled("leaving_client"), "finalized"], timeout=TIMEOUT) == ""
+
+
+CLOSES = {
+    "finalize": lambda handle: handle.finalize(),
+    "close": lambda handle: handle.close(),
+    "aclose": lambda handle: asyncio.run(handle.aclose()),
+}
+
+
+@pytest.mark.tier("ci", after=1)
+@pytest.mark.parametrize("close", CLOSES.values(), ids=CLOSES)
+def test_lock_and_queue_are_free_after_close(ring, close):
+    name = next(NAMES)
+    with inside(ring[1]), lck.Handle() as next_locks, msg.Handle() as next_messages:
+        for _ in range(20):
+            locks, messages = lck.Handle(), msg.Handle()
+            lock = locks.exclusive(name, TIMEOUT)
+            close(locks)
+            next_locks.exclusive(name, 0).release()
+            assert lock.lost
+            queue = messages.open(name, create=True)
+            close(messages)
+            next_messages.open(name, create=True).close()
+            queue.close()
+
+
 # The rest needs only one node.
 
 
@@ -231,37 +262,12 @@ def output_of(*arguments):
     return result.stdout
 
 
-@pytest.mark.tier("ci", after=1)
-@pytest.mark.parametrize("mode", ["finalized", "cancelled"])
-def test_c_program_leaves_nothing_held(alone, mode):
-    assert output_of(compiled("leaving_client"), mode) == ""
+def test_cancelled_thread_takes_no_message_or_lock(alone):
+    assert output_of(compiled("leaving_client"), "cancelled") == ""
 
 
 def test_own_signal_handler_runs_after_dlclose(alone):
     assert output_of(compiled("unloading_client"), Path(linking.get_library_dir(), "libais.so.1")) == ""
-
-
-CLOSES = {
-    "finalize": lambda handle: handle.finalize(),
-    "close": lambda handle: handle.close(),
-    "aclose": lambda handle: asyncio.run(handle.aclose()),
-}
-
-
-@pytest.mark.parametrize("close", CLOSES.values(), ids=CLOSES)
-def test_lock_and_queue_are_free_after_close(alone, close):
-    name = next(NAMES)
-    with lck.Handle() as next_locks, msg.Handle() as next_messages:
-        for _ in range(20):
-            locks, messages = lck.Handle(), msg.Handle()
-            lock = locks.exclusive(name, TIMEOUT)
-            close(locks)
-            next_locks.exclusive(name, 0).release()
-            assert lock.lost
-            queue = messages.open(name, create=True)
-            close(messages)
-            next_messages.open(name, create=True).close()
-            queue.close()
 
 
 @contextmanager
