@@ -25,6 +25,7 @@ from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from aisexec.journal.backlog import Backlog
+from aisexec.journal.joined import Content
 from aisexec.journal.limits import (
     BACKLOG_BYTES_MAX,
     COMMIT_BYTES_MAX,
@@ -99,7 +100,7 @@ class Tail(NamedTuple):
 class Journal:
     """The write-ahead log of one node."""
 
-    def __init__(self, value_of: Callable[[bytes], Buffer | None], start: Start | None = None) -> None:
+    def __init__(self, value_of: Callable[[bytes], Content | None], start: Start | None = None) -> None:
         """`value_of` returns the current value of a key, or None if the key does not exist."""
         start = start or Start()
         self.lsn = self.synced = start.lsn
@@ -145,9 +146,15 @@ class Journal:
 
     # Changes.
 
-    def put(self, key: bytes, value: Buffer) -> None:
+    def put(self, key: bytes, value: Content) -> None:
         """Record that the key now has this value."""
-        self._add(_PUT, key, 0, bytes(value))
+        if BACKLOG_BYTES_MAX < len(value) <= VALUE_BYTES_MAX and len(key) <= KEY_BYTES_MAX:
+            # The backlog would drop a copy at once. The new chain reads the value in pieces.
+            self.lsn += 1
+            self._index.add(key, len(value))
+            self._start_new_chain()
+        else:
+            self._add(_PUT, key, 0, bytes(value))
 
     def patch(self, key: bytes, offset: int, data: Buffer) -> None:
         """Record a change to part of a value. The value grows if necessary, and zeros fill any gap."""
@@ -410,7 +417,7 @@ class Journal:
             if self._copying is not None and self._copying.key == key:
                 _, offset, segment = self._copying
             is_whole = not offset and len(value) <= room
-            data = bytes(value if is_whole else memoryview(value)[offset : offset + room])
+            data = bytes(value if is_whole else value[offset : offset + room])
             record = _COPY, key, offset, data
             room -= RECORD_OVERHEAD + len(key) + len(data)
             offset += len(data)

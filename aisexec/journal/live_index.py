@@ -31,7 +31,9 @@ class LiveIndex:
         return iter(self._sizes)
 
     def add(self, key: bytes, size: int) -> None:
-        """Add a recovered key. `move` then gives it its segment."""
+        """Add a key, or replace its size. `move` then gives it its segment."""
+        if key in self._sizes:
+            self.bytes -= RECORD_OVERHEAD + len(key) + self._sizes[key]
         self._sizes[key] = size
         self.bytes += RECORD_OVERHEAD + len(key) + size
 

@@ -141,8 +141,8 @@ CHECKPOINTS: Final = (
     setting("Open checkpoints per connection", "ckpt.opens", NO_RESOURCES),
     Limit("Size of a section", size(ckpt.CKPT_SECTION_BYTES_MAX), NO_RESOURCES),
     Limit(
-        "Writes and size of one atomic call",
-        f"{count(ckpt_layout.UPLOAD_VECTORS_MAX)} and {size(ckpt_layout.UPLOAD_BYTES_MAX)}",
+        "Writes and size of one atomic write call",
+        f"{count(ckpt_layout.UPLOAD_VECTORS_MAX)} and {size(ckpt.CKPT_ATOMIC_WRITE_BYTES_MAX)}",
         "The call is split, and is not atomic.",
     ),
     Limit(

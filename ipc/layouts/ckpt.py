@@ -63,8 +63,8 @@ STORE_SECTIONS_MAX: Final = 256
 UPLOAD_BYTES_MAX: Final = 1040 * 1024 * 1024
 """The maximum size of an uploaded request.  It has room for the longest section."""
 
-UPLOAD_VECTORS_MAX: Final = 16_384
-"""The maximum number of vectors in an uploaded WRITE, which the daemon applies without a pause."""
+UPLOAD_VECTORS_MAX: Final = 4096
+"""The maximum number of vectors in an uploaded WRITE, which the daemon applies in one step."""
 
 
 class CkptRequest(IntEnum):
@@ -386,7 +386,8 @@ class CkptOverwriteRequest(NamedTuple):
 class CkptUploadRequest(NamedTuple):
     """The UPLOAD request, followed by the bytes from `offset` on of a request of `total_size` bytes.
 
-    Offset 0 replaces the connection's previous upload.  NOT_SUPPORTED means that a member is too old.
+    Offset 0 replaces the connection's previous upload.  NOT_SUPPORTED means that a member is too old,
+    or that the request is a WRITE which the daemon could not apply quickly enough.
     """
 
     id: WideI32

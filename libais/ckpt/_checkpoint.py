@@ -269,7 +269,7 @@ class Checkpoint(Closing):
     def write_parts(self, parts: WriteParts) -> None:
         """Do several writes, each (section, offset, data).  They take effect together or not at all.
 
-        A call with more than 16,384 writes or 1 GB is split, and is not atomic.
+        A call with more than 4,096 writes or 64 MiB is split, and is not atomic.
         """
         what = "saCkptCheckpointWrite"
         writes = list(parts)  # a generator would be empty the second time

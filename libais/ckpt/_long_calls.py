@@ -64,7 +64,7 @@ class LongCalls:
             )
             try:
                 self._change(what, within_ring_limit([CKPT_UPLOAD_REQUEST.pack(head), *piece]))
-            except (InvalidParamError, NotSupportedError):  # the daemon or a member is too old
+            except (InvalidParamError, NotSupportedError):  # a node is too old, or the write too long
                 return False
             offset += size
         return True

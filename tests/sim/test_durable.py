@@ -112,7 +112,7 @@ def test_journal_matches_the_state_in_memory(plan: Plan) -> None:
             found = recover(node.disk.read())
             assert not found.damage
             assert {key: bytes(value) for key, value in found.entries.items()} == {
-                key: writer.value_of(key) for key in found.entries
+                key: bytes(writer.value_of(key)) for key in found.entries
             }
             compared += len(found.entries)
     assert compared

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Generator, Iterator
 from typing import ClassVar, Final, Protocol, TypeAlias
 
+from aisexec.journal.joined import Content
 from aisexec.journal.limits import RECORDS_PER_SLICE
 from aisexec.journal.recovery import Value
-from aisexec_ipc.layout import Buffer
 
 SLICE_BYTES: Final = 4 * 1024 * 1024
 
@@ -67,7 +67,7 @@ class Owner(Protocol):
         service's durable state, and keeps its volatile state.
         """
 
-    def value_of(self, key: bytes) -> Buffer | None:
+    def value_of(self, key: bytes) -> Content | None:
         """Return the current value of a journal key, or None if the key does not exist."""
 
     def compare(self) -> Iterator[None]:

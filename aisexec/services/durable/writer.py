@@ -10,6 +10,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
+from aisexec.journal.joined import Content
 from aisexec.journal.journal import Journal
 from aisexec.journal.steps import DropSegments, ReadSegment, Step
 from aisexec.services.base.machine import Writes
@@ -164,7 +165,7 @@ class Writer:
             self.failure = failure
             self._on_disk_changed()
 
-    def value_of(self, key: bytes) -> Buffer | None:
+    def value_of(self, key: bytes) -> Content | None:
         """Return what was last written under a key."""
         if key in self._own_entries:
             return self._own_entries[key]
@@ -200,7 +201,7 @@ class Writer:
 
     # Writes of the owners.
 
-    def put(self, key: bytes, value: Buffer) -> None:
+    def put(self, key: bytes, value: Content) -> None:
         """Write a whole value."""
         assert self._journal is not None
         self._journal.put(key, value)

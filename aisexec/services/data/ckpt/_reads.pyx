@@ -69,8 +69,8 @@ cdef class ReadRequests:
         data = section.data
         offset = request.data_offset
         size = min(request.data_size, DATA_MAX, <uint64_t>len(data) - offset)
-        # A write can change a bytearray in place before the response is in the ring.
-        if size < _long_payload or isinstance(data, bytearray):
+        # A write can change writable data in place before the response is in the ring.
+        if size < _long_payload or not memoryview(data).readonly:
             self.context.respond(client[0], answered(data, section.size, offset, size))
         else:
             head = new_answer(section.size, size, 0)

@@ -29,6 +29,9 @@ CKPT_SECTION_BYTES_MAX: Final = 1024 * 1024 * 1024
 CKPT_UPLOADS_BYTES_MAX: Final = UPLOAD_BYTES_MAX
 """Maximum total size of the unfinished uploads of one node's clients. It is not part of ckpt.bytes."""
 
+CKPT_ATOMIC_WRITE_BYTES_MAX: Final = 64 * 1024 * 1024
+"""Maximum size of an uploaded WRITE. Unlike a create or an overwrite, it copies its data in one step."""
+
 CKPT_PINNED_BYTES_MAX: Final = 2 * CKPT_SECTION_BYTES_MAX
 """Maximum total size of the section versions that one node keeps for several long reads."""
 

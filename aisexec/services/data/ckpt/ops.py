@@ -2,6 +2,7 @@
 
 Each function takes the whole message, in which the client's request starts at AT, and returns a Result. A
 failed operation changes nothing. To be deterministic, it may depend only on the checkpoint and the message.
+The message of an upload is a bytearray, which nothing else uses afterwards.
 """
 
 from __future__ import annotations
@@ -85,7 +86,7 @@ def overwrite(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, 
     """Replace the data of a section."""
     _, _, total, _, id_size, data_size = _overwrite_head(message, AT)
     start = AT + CKPT_OVERWRITE_REQUEST.size + id_size
-    key = message[start - id_size : start]
+    key = bytes(message[start - id_size : start])
     section = checkpoint.sections.get(key)
     if section is None:
         return NOT_EXIST
@@ -104,7 +105,7 @@ def write(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, time
     if len(message) >= _ONE_END:
         _, _, _, count, offset, data_size, total, id_size = _one_vector(message, AT)
         if count == 1:
-            key = message[_ONE_END : _ONE_END + id_size]
+            key = bytes(message[_ONE_END : _ONE_END + id_size])
             section = checkpoint.sections.get(key)
             if section is None:
                 return NOT_EXIST
@@ -124,9 +125,10 @@ def write(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, time
     if refusal := _unwritable(checkpoint, vectors):
         return refusal
     for vector, key in vectors:
-        # Copy the data, because a view would keep the whole message in memory.
-        data = bytes(_data_at(message, at, vector.data_size))
+        data = _data_at(message, at, vector.data_size)
         section = checkpoint.replaced(key) if checkpoint.snapshots else checkpoint.sections[key]
+        if section.data is None or vector.data_size >= section.size:
+            data = bytes(data)  # the section may keep it, and a view would keep the whole message in memory
         _write_one(checkpoint, section, vector.data_offset, data, (nodeid, serial, time))
         at += vector.data_size
     checkpoint.changed(nodeid, serial, time)
@@ -159,6 +161,9 @@ def _write_one(
         _replace(checkpoint, section, data, next_revision(0, nodeid, serial), time)
         return
     if section.data is not None:
+        if section.versions:
+            for version in section.live_versions():
+                version.save(offset, size)
         section.data = patched(section.data, offset, data)
     elif section.log is not None:
         section.log.append((offset, data))
@@ -169,8 +174,11 @@ def _write_one(
     section.last_update = time
 
 
-def patched(old: Buffer, offset: int, data: Buffer) -> bytearray:
+def patched(old: Buffer, offset: int, data: Buffer) -> Buffer:
     """Return `old` with `data` written at `offset`. Zeros fill any gap."""
+    if isinstance(old, memoryview) and not old.readonly and offset + len(data) <= len(old):
+        old[offset : offset + len(data)] = data
+        return old
     new = old if isinstance(old, bytearray) else bytearray(old)
     if offset > len(new):
         new.extend(bytes(offset - len(new)))

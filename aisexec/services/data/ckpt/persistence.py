@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import ClassVar, Final, NamedTuple
 
+from aisexec.journal.joined import Content
 from aisexec.journal.recovery import Value
 from aisexec.services.base.service import Context
 from aisexec.services.data.ckpt.messages import CheckpointId
@@ -28,7 +29,6 @@ from aisexec.services.durable.owner import Loading, Slices
 from aisexec.services.durable.persistence import UNDECIDED, BasePersistence
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.layout import Buffer
 
 NOTHING: Final = (0, -1)
 """A (revision, expiration) pair that matches no section. It marks a journal entry as invalid."""
@@ -88,8 +88,6 @@ class Persistence(BasePersistence):
         self._heads: dict[CheckpointId, bytes] = {}
         self._changed: dict[CheckpointId, Checkpoint] = {}
         """The checkpoints whose metadata must be written to the journal at the end of the batch."""
-        self._packed: tuple[tuple[bytes, int, int], bytes] = (b"", 0, 0), b""
-        """The last section encoded, cached because the journal reads a long value many times."""
         self._waiting: deque[Waiting] = deque()
         self._readers: deque[tuple[int, int]] = deque()
         """The deferred reads, as pairs of the position that must be committed and the client's id."""
@@ -168,8 +166,11 @@ class Persistence(BasePersistence):
             checkpoint.changed_at = UNDECIDED
             return
         if self._service.journal is not None and error is CsError.OK:
+            ranges: dict[bytes, list[tuple[int, int]]] = {}
             for key, offset, size in touched(function, message, detail):
-                self._write_part(checkpoint, key, offset, size)
+                ranges.setdefault(key, []).append((offset, size))
+            for key, parts in ranges.items():
+                self._write_parts(checkpoint, key, parts)
             self._changed[checkpoint.id] = checkpoint
         checkpoint.changed_at = self._service.changed()
 
@@ -289,7 +290,7 @@ class Persistence(BasePersistence):
 
         return install
 
-    def value_of(self, key: bytes) -> Buffer | None:
+    def value_of(self, key: bytes) -> Content | None:
         ident, section = parse_key(key)
         checkpoint = self._registry.table.get(ident)
         if section is None:
@@ -298,10 +299,7 @@ class Persistence(BasePersistence):
             return None
         now = None if checkpoint is None else checkpoint.sections.get(section)
         if now is not None and now.data is not None:
-            state = key, now.revision, now.expiration
-            if self._packed[0] != state:
-                self._packed = state, pack_section(now)
-            return self._packed[1]
+            return pack_section(now)
         # The section is about to be deleted or is being transferred, so its journal entry is invalid.
         self._written[ident][section] = NOTHING
         return b""
@@ -360,17 +358,19 @@ class Persistence(BasePersistence):
 
     # Journal writes.
 
-    def _write_part(self, checkpoint: Checkpoint, key: bytes, offset: int, size: int) -> None:
+    def _write_parts(self, checkpoint: Checkpoint, key: bytes, parts: list[tuple[int, int]]) -> None:
+        """Write the (offset, size) ranges that one operation has changed, or the whole section once."""
         journal, written = self._service.journal, self._written.setdefault(checkpoint.id, {})
         assert journal is not None
         section = checkpoint.sections.get(key)
         known = journal.is_compared and written.get(key, NOTHING) != NOTHING
-        if section is None or not known or size * PART > section.size:
+        if section is None or not known or sum(size for _, size in parts) * PART > section.size:
             self._write_section(checkpoint, key)
             return
         written[key] = section.revision, section.expiration
-        for at, data in patches(section, offset, size):
-            journal.patch(section_key(checkpoint.id, key), at, data)
+        for offset, size in parts:
+            for at, data in patches(section, offset, size):
+                journal.patch(section_key(checkpoint.id, key), at, data)
 
     def _write_section(self, checkpoint: Checkpoint, key: bytes) -> None:
         journal = self._service.journal

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from aisexec.services.data.ckpt.limits import CKPT_IDLE_CALL_SECONDS, CKPT_PINNED_BYTES_MAX
+from aisexec.services.data.ckpt.long_version import LongVersion
 from aisexec.services.data.ckpt.state import Checkpoint
 from aisexec_ipc.layout import Buffer
 
@@ -14,7 +15,7 @@ from aisexec_ipc.layout import Buffer
 class Pinned:
     """The data that one connection is reading, by section id. It never changes."""
 
-    sections: Mapping[bytes, Buffer]
+    sections: Mapping[bytes, Buffer | LongVersion]
     size: int
     used_at: float
 
@@ -28,7 +29,7 @@ class Pins:
     def pin(self, client: int, checkpoint: Checkpoint, keys: Iterable[bytes], now: float) -> bool:
         """Replace a client's pins with those of the sections that exist. Return False if there is no room."""
         self.unpin(client)
-        sections = {key: checkpoint.sections[key].frozen() for key in keys if key in checkpoint.sections}
+        sections = {key: checkpoint.sections[key].pinned() for key in keys if key in checkpoint.sections}
         self.by_client[client] = Pinned(sections, sum(map(len, sections.values())), now)
         if self._is_over_limit():
             for other, pinned in list(self.by_client.items()):
@@ -47,7 +48,7 @@ class Pins:
         sizes = {id(data): len(data) for pinned in everything for data in pinned.sections.values()}
         return sum(sizes.values()) > CKPT_PINNED_BYTES_MAX
 
-    def use(self, client: int, now: float) -> Mapping[bytes, Buffer] | None:
+    def use(self, client: int, now: float) -> Mapping[bytes, Buffer | LongVersion] | None:
         """Return a client's pinned sections, or None if it has none."""
         pinned = self.by_client.get(client)
         if pinned is None:

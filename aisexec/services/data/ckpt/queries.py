@@ -11,6 +11,7 @@ from aisexec.services.data.ckpt.limits import (
     CKPT_ITERATIONS_PER_CLIENT_MAX,
     CKPT_SECTIONS_PER_ANSWER_MAX,
 )
+from aisexec.services.data.ckpt.long_version import LongVersion
 from aisexec.services.data.ckpt.state import Checkpoint
 from aisexec.services.data.ckpt.user import Answer, Iteration, User
 from aisexec_ipc.errors import CsError
@@ -55,7 +56,7 @@ def read(user: User, checkpoint: Checkpoint, message: bytes) -> Answer:
 
 
 def read_response(
-    request: CkptRequest, data_of: Callable[[bytes], Buffer | None], message: bytes
+    request: CkptRequest, data_of: Callable[[bytes], Buffer | LongVersion | None], message: bytes
 ) -> list[Buffer]:
     """Return the parts of the response to READ or READ_PINNED: its head, and the data of each vector."""
     count = CKPT_VECTORS_REQUEST.unpack(message).vector_count
@@ -182,8 +183,10 @@ def _read_head(request: CkptRequest, error: CsError, index: int, count: int, siz
     return CKPT_READ_RESPONSE.pack(CkptReadResponse(request, total, error, index, count))
 
 
-def _bytes_of(data: Buffer, vector: CkptVector, room: int) -> Buffer:
+def _bytes_of(data: Buffer | LongVersion, vector: CkptVector, room: int) -> Buffer:
     size = min(vector.data_size, room)
+    if isinstance(data, LongVersion):
+        return data.read(vector.data_offset, size)
     if vector.data_offset == 0 and size >= len(data):
         return data
     return memoryview(data)[vector.data_offset : vector.data_offset + size]

@@ -110,7 +110,7 @@ class Incoming:
             return b""
         if section is None or section.revision != entry.revision or section.size != entry.size:
             return None
-        return bytes(section.data) if isinstance(section.data, bytearray) else section.data
+        return None if section.data is None else section.frozen()
 
     def end_index(self, tag: Tag, summary: Summary) -> None:
         """Install the complete index and replay the buffered operations."""

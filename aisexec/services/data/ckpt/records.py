@@ -6,6 +6,8 @@ import struct
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
+from aisexec.journal.joined import Joined
+from aisexec.journal.limits import COPY_BYTES_MAX
 from aisexec.journal.recovery import Value
 from aisexec.services.data.ckpt._state import SectionState
 from aisexec.services.data.ckpt.codec import (
@@ -69,10 +71,11 @@ def pack_stored_head(checkpoint: Checkpoint) -> bytes:
     return head + pack_quorate_change(checkpoint.quorate_change) + _NEXT_SECTION.pack(checkpoint.next_section)
 
 
-def pack_section(section: SectionState) -> bytes:
+def pack_section(section: SectionState) -> bytes | Joined:
     """Return the journal value of a section."""
     assert section.data is not None
-    return _SECTION.pack(section.expiration, section.last_update, section.revision) + section.data
+    head = _SECTION.pack(section.expiration, section.last_update, section.revision)
+    return head + section.data if section.size <= COPY_BYTES_MAX else Joined(head, section.data)
 
 
 def load_checkpoints(entries: Mapping[bytes, Value], now: float) -> Iterator[Checkpoint]:

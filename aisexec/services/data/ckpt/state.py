@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Iterable, Iterator, Mapping
 
 from aisexec.services.base.precedence import NEVER, QuorateChange
 from aisexec.services.data.ckpt._state import CheckpointState, SectionState
+from aisexec.services.data.ckpt.long_version import LongVersion
 from aisexec.services.data.ckpt.messages import CheckpointId, Version
 from aisexec_ipc.layout import Buffer
-from aisexec_ipc.layouts.ckpt import CkptAttributes, CkptCreationFlag
+from aisexec_ipc.layouts.ckpt import DATA_MAX, CkptAttributes, CkptCreationFlag
 
 # Plain ints are faster than flags.
 _COLLOCATED = int(CkptCreationFlag.COLLOCATED)
@@ -51,7 +53,7 @@ def next_revision(revision: int, nodeid: int, serial: int) -> int:
 class Section(SectionState):
     """One section of a checkpoint. Its id is its key in `Checkpoint.sections`."""
 
-    __slots__ = ()
+    __slots__ = ("versions",)
 
     def __init__(self, data: Buffer | None, size: int, expiration: int) -> None:
         self.data = data
@@ -60,11 +62,30 @@ class Section(SectionState):
         self.last_update = 0
         self.revision = 0
         self.log = None
+        self.versions: tuple[weakref.ref[LongVersion], ...] = ()
+        """The versions that long reads may still use, which a write in place must first save."""
+
+    def pinned(self) -> Buffer | LongVersion:
+        """Return the present version for a long read."""
+        assert self.data is not None
+        if self.size <= DATA_MAX or memoryview(self.data).readonly:
+            return self.frozen()
+        versions = self.live_versions()
+        if not versions or not versions[-1].is_same_as(self.data):
+            versions.append(LongVersion(self.data))
+            self.versions += (weakref.ref(versions[-1]),)
+        return versions[-1]
+
+    def live_versions(self) -> list[LongVersion]:
+        """Return the versions that are in use and share the section's data. Forget the others."""
+        versions = [one for known in self.versions if (one := known()) is not None and one.data is self.data]
+        self.versions = tuple(map(weakref.ref, versions))
+        return versions
 
     def frozen(self) -> Buffer:
         """Return the data, which later writes will not change."""
         assert self.data is not None
-        if isinstance(self.data, bytearray):
+        if not memoryview(self.data).readonly:
             # A read-only view forces the next write to copy the data.
             self.data = memoryview(self.data).toreadonly()
         return self.data
@@ -150,6 +171,7 @@ class Checkpoint(CheckpointState):
         old = self.sections[key]
         new = self.sections[key] = Section(old.data, old.size, old.expiration)
         new.last_update, new.revision = old.last_update, old.revision
+        new.versions = old.versions
         return new
 
     def changed(self, nodeid: int, serial: int, time: int) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from aisexec.services.base.service import Context
 from aisexec.services.data.ckpt import codec, responses
-from aisexec.services.data.ckpt.limits import Limits
+from aisexec.services.data.ckpt.limits import CKPT_ATOMIC_WRITE_BYTES_MAX, Limits
 from aisexec.services.data.ckpt.messages import Function, UploadPiece
 from aisexec.services.data.ckpt.outbox import Outbox
 from aisexec.services.data.ckpt.queries import requested_checkpoint
@@ -24,6 +24,9 @@ from aisexec_ipc.layouts.ckpt import (
     CkptOpenFlag,
     CkptRequest,
 )
+
+_WRITE_ID = CkptRequest.WRITE.to_bytes(4, "little")
+"""The first bytes of a WRITE request."""
 
 
 class Uploading:
@@ -62,7 +65,8 @@ class Uploading:
             )
         if self._scheduler.opened(user, message, request.checkpoint, CkptOpenFlag.WRITE) is None:
             return
-        if not self.uploads.is_supported:
+        is_write = request.offset == 0 and data[: len(_WRITE_ID)] == _WRITE_ID
+        if not self.uploads.is_supported or (is_write and request.total_size > CKPT_ATOMIC_WRITE_BYTES_MAX):
             self._scheduler.refuse(user, message, CsError.NOT_SUPPORTED)
             return
         user.busy = True

@@ -8,8 +8,7 @@ uploads, because a joining node lacks their pieces. Their clients get INTERRUPT,
 from __future__ import annotations
 
 from dataclasses import dataclass
-from io import BytesIO
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 from aisexec.services.data.ckpt.codec import AT
 from aisexec.services.data.ckpt.limits import CKPT_IDLE_CALL_SECONDS, CKPT_UPLOADS_BYTES_MAX
@@ -34,12 +33,12 @@ class Upload:
     total: int
     time: int
     """The sender's wall clock at the last piece, in nanoseconds."""
-    message: BytesIO
-    """Room for an operation's header, followed by the pieces. BytesIO returns them without a copy."""
+    message: bytearray
+    """Room for an operation's header, followed by the pieces. A section keeps it, and is written in place."""
 
     @property
     def received(self) -> int:
-        return self.message.tell() - AT
+        return len(self.message) - AT
 
 
 class Uploads:
@@ -68,15 +67,14 @@ class Uploads:
             uploads.pop(piece.client, None)
             if not _make_room(uploads, piece.total, time):
                 return CsError.TRY_AGAIN
-            uploads[piece.client] = Upload(piece.total, time, BytesIO())
-            uploads[piece.client].message.write(bytes(AT))
+            uploads[piece.client] = Upload(piece.total, time, bytearray(AT))
         upload = uploads.get(piece.client)
         if upload is None:
             return CsError.INTERRUPT
         if piece.offset != upload.received or piece.offset + len(piece.data) > upload.total:
             del uploads[piece.client]
             return CsError.INTERRUPT
-        upload.message.write(piece.data)
+        upload.message += piece.data
         upload.time = time
         return CsError.OK
 
@@ -85,17 +83,19 @@ class Uploads:
         upload = self.by_node.get(nodeid, {}).get(client)
         if upload is None or upload.received != upload.total:
             return None
-        return upload.message.getvalue()
+        return cast(bytes, upload.message)
 
     def take(self, nodeid: int, client: int, header: bytes) -> bytes | None:
-        """Remove an upload. Return it as an operation with this header, or None if it is incomplete."""
+        """Remove an upload. Return it as an operation with this header, or None if it is incomplete.
+
+        The result is really the upload's bytearray, because a copy would stall the daemon.
+        """
         assert len(header) == AT
         upload = self.by_node.get(nodeid, {}).pop(client, None)
         if upload is None or upload.received != upload.total:
             return None
-        upload.message.seek(0)
-        upload.message.write(header)
-        return upload.message.getvalue()
+        upload.message[:AT] = header
+        return cast(bytes, upload.message)
 
     def drop(self, nodeid: int, client: int) -> None:
         self.by_node.get(nodeid, {}).pop(client, None)

@@ -7,7 +7,7 @@ import random
 import pytest
 
 from aisexec.services.base.messages import LEVEL_1_10_0
-from aisexec.services.data.ckpt import pins, uploads
+from aisexec.services.data.ckpt import long_version, ops, pins, state, uploading, uploads
 from aisexec.services.data.ckpt.limits import CKPT_IDLE_CALL_SECONDS, Limits
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import ckpt as layouts
@@ -164,6 +164,27 @@ def test_upload_is_not_supported_beside_an_older_member(ring):
     assert unfinished(ring) == [0, 0]
 
 
+def test_only_a_write_is_too_long_to_be_uploaded(ring, monkeypatch):
+    monkeypatch.setattr(uploading, "CKPT_ATOMIC_WRITE_BYTES_MAX", len(NEW))
+    program = opened(ring, 0)
+    assert send_piece(program, write_request((b"a", 0, NEW)), 0) == CsError.NOT_SUPPORTED
+    assert upload(program, overwrite_request(HANDLE, b"a", NEW))[0] == CsError.OK
+
+
+def test_uploaded_section_is_written_in_place_unless_it_is_pinned(ring, monkeypatch):
+    monkeypatch.setattr(ops, "COPIED_MAX", 10)
+    program = opened(ring, 0)
+    assert upload(program, overwrite_request(HANDLE, b"a", NEW))[0] == CsError.OK
+    section = program.node.ckpt.registry.table.named(b"c").sections[b"a"]
+    uploaded = section.data
+    program.write(HANDLE, (b"a", 1, b"p"))
+    assert section.data is uploaded
+    assert pin(program, b"a") == CsError.OK
+    program.write(HANDLE, (b"a", 2, b"q"))
+    assert read_pinned(program, b"a") == b"np" + NEW[2:]
+    assert [node.content()[b"c"][b"a"] for node in ring.nodes] == [b"npq" + NEW[3:]] * 2
+
+
 def test_full_cluster_can_overwrite_but_not_grow(ring):
     program = opened(ring, 0)
     program.create(HANDLE, b"b")
@@ -216,6 +237,37 @@ def test_pinned_version_outlasts_every_change(ring, keys):
     assert read_pinned(reader, b"b") == CsError.NOT_EXIST
     assert reader.numbered(CkptRequest.UNPIN, HANDLE) == CsError.OK
     assert read_pinned(reader, b"a") == CsError.INTERRUPT
+
+
+def test_writes_beside_long_reads_stay_in_place(ring, monkeypatch):
+    monkeypatch.setattr(state, "DATA_MAX", 10)
+    monkeypatch.setattr(long_version, "PAGE_BYTES", 16)
+    chance, writer = random.Random(1), opened(ring, 0)
+    readers = [opened(ring, 0) for _ in range(3)]
+    writer.write(HANDLE, (b"a", 0, b"p"))
+    checkpoint = writer.node.ckpt.registry.table.named(b"c")
+    data, expected = checkpoint.sections[b"a"].data, {}
+    for _ in range(100):
+        reader = chance.choice(readers)
+        assert pin(reader, b"a") == CsError.OK
+        expected[reader] = bytes(data)
+        checkpoint.snapshots = chance.randrange(2)
+        offset = chance.randrange(1, len(data) + 20)
+        writer.write(HANDLE, (b"a", offset, chance.randbytes(chance.randrange(40))))
+        assert checkpoint.sections[b"a"].data is data
+        assert {reader: read_pinned(reader, b"a") for reader in expected} == expected
+    assert len(checkpoint.sections[b"a"].versions) <= len(readers)
+
+
+def test_long_version_is_read_at_any_offset(monkeypatch):
+    monkeypatch.setattr(long_version, "PAGE_BYTES", 4)
+    old = bytes(range(10))
+    version = long_version.LongVersion(data := bytearray(old))
+    version.save(7, 5)
+    data[7:] = b"later"
+    for offset in range(11):
+        for size in range(12):
+            assert version.read(offset, size) == old[offset:][:size]
 
 
 def test_readers_of_one_version_share_its_room(ring, monkeypatch):
