@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from itertools import chain, repeat
-from typing import Any, Final, SupportsIndex
+from typing import Any, Final, SupportsIndex, TypeVar, overload
 
 from aisexec_ipc.layouts.ckpt import DATA_MAX, SECTION_ID_MAX, STORE_SECTIONS_MAX
 from libais._common.call_thread import Assignment, Store, awaitable
@@ -17,6 +17,8 @@ from libais.ckpt._dictionary import Dictionary, listed_keys
 from libais.ckpt._following import await_report
 from libais.ckpt._types import Attributes, Changes
 from libais.errors import AccessError, ExistError, InvalidParamError, NoSpaceError, NotExistError
+
+T = TypeVar("T")
 
 DEFAULT: Final = Attributes(
     max_sections=16_000,
@@ -193,10 +195,15 @@ class Mapping(Closing, Dictionary[Name]):
         """Close the checkpoint.  Its content is kept."""
         self.checkpoint.close()
 
-    @awaitable
-    def aget(self, key: Name, default: bytes | None = None) -> bytes | None:
+    @overload
+    async def aget(self, key: Name) -> bytes | None: ...
+
+    @overload
+    async def aget(self, key: Name, default: T) -> bytes | T: ...
+
+    async def aget(self, key: Name, default: object = None) -> object:
         """Return the value of `key`, or `default` if the key is missing."""
-        return self.get(key, default)
+        return await awaitable(lambda mapping: mapping.get(key, default))(self)
 
     @awaitable
     def akeys(self) -> list[str]:

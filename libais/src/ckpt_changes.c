@@ -88,22 +88,12 @@ static SaAisErrorT ask(struct ckpt_checkpoint *checkpoint, struct ckpt_changes_r
     return result;
 }
 
-SaAisErrorT saCkptCheckpointChangesGet(SaCkptCheckpointHandleT checkpointHandle, SaTimeT timeout,
-                                       SaCkptChangesT *changes)
+static SaAisErrorT get_changes(struct ckpt_checkpoint *checkpoint, SaTimeT timeout, SaCkptChangesT *changes)
 {
     struct ckpt_changes_request request = {.id = CKPT_REQUEST_CHANGES, .timeout = timeout};
-    struct ckpt_checkpoint *checkpoint;
-    struct ais_connection *connection;
-    SaAisErrorT result;
+    struct ais_connection *connection = ckpt_service_of(checkpoint)->base.connection;
+    SaAisErrorT result = ais_usable(connection);
 
-    if (changes == NULL || timeout < 0)
-        return SA_AIS_ERR_INVALID_PARAM;
-    *changes = (SaCkptChangesT){SA_FALSE, 0, NULL};
-    checkpoint = ais_handle_get(checkpointHandle, AIS_KIND_CHECKPOINT);
-    if (checkpoint == NULL)
-        return SA_AIS_ERR_BAD_HANDLE;
-    connection = ckpt_service_of(checkpoint)->base.connection;
-    result = ais_usable(connection);
     if (result == SA_AIS_OK)
         result = get_ticket(checkpoint, &request.ticket);
     if (result == SA_AIS_OK) {
@@ -112,6 +102,23 @@ SaAisErrorT saCkptCheckpointChangesGet(SaCkptCheckpointHandleT checkpointHandle,
         if (result != SA_AIS_OK && ais_has_hung_up(connection))
             result = ais_gone(connection);
     }
-    ais_handle_put(checkpoint);
+    return result;
+}
+
+SaAisErrorT saCkptCheckpointChangesGet(SaCkptCheckpointHandleT checkpointHandle, SaTimeT timeout,
+                                       SaCkptChangesT *changes)
+{
+    struct ckpt_checkpoint *checkpoint;
+    SaAisErrorT result;
+
+    if (changes == NULL || timeout < 0)
+        return SA_AIS_ERR_INVALID_PARAM;
+    *changes = (SaCkptChangesT){SA_FALSE, 0, NULL};
+    checkpoint = ais_handle_get(checkpointHandle, AIS_KIND_CHECKPOINT);
+    if (checkpoint == NULL)
+        return SA_AIS_ERR_BAD_HANDLE;
+    pthread_cleanup_push(ais_handle_put, checkpoint); /* the thread may be cancelled while it waits */
+    result = get_changes(checkpoint, timeout, changes);
+    pthread_cleanup_pop(1);
     return result;
 }

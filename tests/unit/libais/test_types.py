@@ -24,6 +24,9 @@ async def read(settings: libais.Settings) -> None:
     assert_type(await settings.aget("a"), bytes | None)
     assert_type(await settings.aget("a", b""), bytes)
     assert_type(await settings.aget("a", default=0), bytes | int)
+
+async def read_mapping(mapping: libais.ckpt.Mapping) -> None:
+    assert_type(await mapping.aget("a", b""), bytes)
 """
 
 
