@@ -64,6 +64,8 @@ class _Connection:
 
     server_pid = 0
     is_broken = has_unanswered = False
+    service = ""
+    """No name, so that `close` does not wait: the simulated daemon releases everything at once."""
 
     def __init__(self, site: Site, node: ConfiguredNode, process: _Process) -> None:
         self._site, self._node, self._process = site, node, process
