@@ -3,6 +3,7 @@
 import os
 import shutil
 import signal
+import subprocess
 import tempfile
 from contextlib import ExitStack
 from pathlib import Path
@@ -104,3 +105,29 @@ def test_standby_passes_only_while_it_is_synchronous_and_replaying(pair, monkeyp
     configure(replica, "max_connections = 150")
     control(replica, "restart")
     expect("")
+
+
+@pytest.mark.parametrize("user", ["postgres", "replicator"], ids=["all slots", "unreserved slots"])
+def test_full_primary_is_told_from_a_broken_standby(pair, user, monkeypatch):
+    primary, replica = pair
+    monkeypatch.setattr(os, "geteuid", lambda: replica.stat().st_uid)
+    monkeypatch.setenv("PGUSER", "postgres")
+    configure(primary, "max_connections = 5")
+    control(primary, "restart")
+
+    def examine():
+        return standby.examine(str(replica))
+
+    wait_until(lambda: "not synchronous" in examine().problem, 30, "the standby streams", poll=0.2)
+    with ExitStack() as clients:
+
+        def is_full():
+            words = [PROGRAMS / "psql", "-h", primary, "-U", user, "postgres"]
+            clients.enter_context(subprocess.Popen(words, stdin=subprocess.PIPE))
+            return examine().is_primary_full
+
+        wait_until(is_full, 30, "the primary is full", poll=0.2)
+        assert "cannot ask the primary" in examine().problem
+        ask(replica, "select pg_wal_replay_pause()")
+        assert "replay is paused" in examine().problem
+        assert not examine().is_primary_full

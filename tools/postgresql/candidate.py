@@ -47,7 +47,7 @@ def _standby_problem(url: str, body: bytes, server: standby.Server) -> str:
         return "Patroni's tags forbid a failover to this node"
     if member.get("watchdog_failed"):
         return "Patroni requires a watchdog, and cannot use it"
-    if server.problem:
+    if server.problem and not server.is_primary_full:  # Patroni keeps its own connection to a full primary
         return server.problem
     if not has_leader:
         return "Patroni has no leader"

@@ -39,14 +39,26 @@ select pg_is_in_recovery() as is_standby \gset
 \endif
 """
 
+NO_FREE_CONNECTION = re.compile("too many (clients|connections)|remaining connection slots")
+"""The words for SQLSTATE 53300, which psql does not print for a refused connection."""
+
 
 class Server:
     """What the local PostgreSQL and its primary have answered."""
 
-    def __init__(self, problem: str, *, is_primary: bool = False, primary_position: int = 0) -> None:
+    def __init__(
+        self,
+        problem: str,
+        *,
+        is_primary: bool = False,
+        primary_position: int = 0,
+        is_primary_full: bool = False,
+    ) -> None:
         self.problem = problem
         self.is_primary = is_primary
         self.primary_position = primary_position
+        self.is_primary_full = is_primary_full
+        """True if the standby streams and replays, and only its primary has had no connection to spare."""
 
 
 def standby(directory: str) -> str:
@@ -73,7 +85,12 @@ def examine(directory: str, timeout: float | None = None) -> Server:
     facts = dict(line.split("|", 1) for line in done.stdout.splitlines() if "|" in line)
     if done.returncode:
         reason = done.stderr.partition("\n")[0].rpartition(": ")[2].strip()
-        return Server(f"cannot ask {'the primary' if 'is_stalled' in facts else 'PostgreSQL'}: {reason}")
+        if "is_stalled" not in facts:
+            return Server(f"cannot ask PostgreSQL: {reason}")
+        if problem := _replay_problem(facts):
+            return Server(problem)
+        is_full = NO_FREE_CONNECTION.search(done.stderr) is not None
+        return Server(f"cannot ask the primary: {reason}", is_primary_full=is_full)
     if facts["is_standby"] == "f":
         return Server("", is_primary=True)
     return Server(_problem(facts), primary_position=int(facts.get("position") or 0))
@@ -95,17 +112,22 @@ def _problem(facts: dict[str, str]) -> str:
     for name in LIMITS:
         if int(facts[name]) < int(facts.get(f"primary_{name}", 0)):
             return f"{name} is lower than on the primary; raise it and restart this standby"
-    if facts["is_paused"] == "t":
-        return "WAL replay is paused; see PostgreSQL's log"
-    if facts["is_streaming"] == "f" or facts["is_cascaded"] == "t":
-        return "the standby is not streaming from a primary; see PostgreSQL's log"
-    if facts["is_stalled"] == "t":
-        return "WAL replay makes no progress"
+    if problem := _replay_problem(facts):
+        return problem
     if not is_listed(facts["name"], facts["names"]):
         return "the standby is not synchronous"
     if facts["synchronous_commit"] in ("off", "local"):
         return f"the standby is not synchronous: synchronous_commit is {facts['synchronous_commit']}"
     return ""
+
+
+def _replay_problem(facts: dict[str, str]) -> str:
+    """Judge the standby, with or without its primary's answer."""
+    if facts["is_paused"] == "t":
+        return "WAL replay is paused; see PostgreSQL's log"
+    if facts["is_streaming"] == "f" or facts.get("is_cascaded") == "t":
+        return "the standby is not streaming from a primary; see PostgreSQL's log"
+    return "WAL replay makes no progress" if facts["is_stalled"] == "t" else ""
 
 
 def is_listed(name: str, setting: str) -> bool:

@@ -123,6 +123,19 @@ def test_standby_follows_patronis_rules(member, config, lag, problem, capsys, mo
     assert problem in capsys.readouterr().out
 
 
+@pytest.mark.parametrize(
+    ("is_full", "is_synchronous", "problem"),
+    [(True, True, ""), (True, False, "not recorded"), (False, True, "cannot ask")],
+)
+def test_patronis_word_counts_for_a_full_primary(is_full, is_synchronous, problem, capsys, monkeypatch):
+    server = standby.Server("cannot ask the primary", is_primary_full=is_full)
+    monkeypatch.setattr(standby, "examine", lambda *_: server)
+    positions = {"received_location": 900, "replayed_location": 1}
+    with api(reply(503, state="running", sync_standby=is_synchronous, xlog=positions)) as url:
+        assert check.main(["standby", "data", url]) == bool(problem)
+    assert problem in capsys.readouterr().out
+
+
 @pytest.mark.parametrize("response", [reply(200, role="primary"), reply(503, role="primary"), b""])
 def test_standby_fails_on_a_primary_that_is_not_the_leader(response, capsys, monkeypatch):
     monkeypatch.setattr(standby, "examine", lambda *_: standby.Server("", is_primary=True))
