@@ -83,6 +83,8 @@ class Host:
 
     Every start fails while it is set.
     """
+    lacks_bus: bool = False
+    """True while the guard cannot watch systemd units, because it does not reach systemd through D-Bus."""
     has_guard_report: bool = False
     """True once the guard has reported what runs.
 

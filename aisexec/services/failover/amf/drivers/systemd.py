@@ -71,8 +71,16 @@ def find_end(env: UnitEnvironment, component: Component) -> Task:
 
     Unlike `watch_systemd_unit`, this needs no D-Bus, and spares a unit that systemd is about to restart.
     """
-    command = Command((*SHOW_END, component.systemd_unit), {}, keeps=False)
-    result = yield from env.run(component, command, SHOW_TIMEOUT)
+    return parse_end((yield from env.run(component, end_query(component), SHOW_TIMEOUT)))
+
+
+def end_query(component: Component) -> Command:
+    """Return the command that asks systemd whether a component's systemd unit has ended."""
+    return Command((*SHOW_END, component.systemd_unit), {}, keeps=False)
+
+
+def parse_end(result: Ran) -> str:
+    """Return how a systemd unit has ended according to `end_query`, or "" if it may still run."""
     shown = next(iter(parse_properties(result.output)), {})
     if result.status or shown.get("ActiveState") not in STOPPED_STATES or shown.get("Job") not in ("", "0"):
         return ""

@@ -13,11 +13,18 @@ from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.dispatcher import TimerFired
 from aisexec.services.failover.amf.drivers.environment import Fault, UnitEnvironment
 from aisexec.services.failover.amf.drivers.process import ProcessDriver
-from aisexec.services.failover.amf.drivers.systemd import is_systemd_check, watch_systemd_unit
+from aisexec.services.failover.amf.drivers.systemd import (
+    SHOW_TIMEOUT,
+    end_query,
+    is_systemd_check,
+    parse_end,
+    watch_systemd_unit,
+)
 from aisexec.services.failover.amf.limits import ROLE_CHECK_INTERVAL
 from aisexec.services.failover.amf.runner import own_checks
 from aisexec.services.failover.amf.runner.disk_probes import DiskProbes
 from aisexec.services.failover.amf.runner.mount_probes import MountProbes
+from aisexec.totem.types import LOG_NOTICE
 
 
 class Checks:
@@ -50,6 +57,8 @@ class Checks:
         """The latest problem of each component whose check has failed fewer than `fall` times in a row."""
         self._watched: set[str] = set()
         """The components that need no polling, because systemd notifies the guard when they exit."""
+        self._end_queries: dict[str, int] = {}
+        """The request number of each component's latest `end_query`, by the component's name."""
 
     def __contains__(self, number: int) -> bool:
         return number in self._pending
@@ -63,6 +72,7 @@ class Checks:
         self._pending.clear()
         self._postponed.clear()
         self._watched.clear()
+        self._end_queries.clear()
         self._failures.clear()
         self.problems.clear()
 
@@ -118,6 +128,7 @@ class Checks:
         self.disks.stop(component)
         self.mounts.stop(component.name)
         self._watched.discard(component.name)
+        self._end_queries.pop(component.name, None)
         self._failures.pop(component.name, None)
         self.problems.pop(component.name, None)
         self.pause(component)
@@ -136,10 +147,22 @@ class Checks:
         If the guard reports a problem with the watch, resume polling.
         """
         for component in components:
-            if self._env.exit_requests.get(component.name) == event.number:
+            if self._env.exit_requests.get(component.name) != event.number:
+                continue
+            self._note_bus(event.problem)
+            # Each failed reconnection repeats the problem, which must not postpone the next check.
+            if bool(event.problem) == (component.name in self._watched):
                 self.pause(component)
                 (self._watched.discard if event.problem else self._watched.add)(component.name)
                 self.schedule(component)
+
+    def _note_bus(self, problem: str) -> None:
+        """Log the loss of D-Bus once for all of the node's units."""
+        host = self._env.host
+        if problem and not host.lacks_bus:
+            text = f"Cannot watch systemd units through D-Bus ({problem}); polling them at each check"
+            host.context.log(LOG_NOTICE, f"{text}. If this lasts, install and start dbus")
+        host.lacks_bus = bool(problem)
 
     def on_event(self, event: Any, running: Container[str]) -> Fault | None:
         """Start a check that is due, or evaluate a finished one. Return the fault that it found, if any."""
@@ -171,6 +194,11 @@ class Checks:
         if was_resident and own_checks.was_killed(event):
             self._run(component, check, may_repeat=False)
             return None
+        if self._end_queries.get(component.name) == event.number:
+            if end := parse_end(event):
+                return Fault(component, end.removeprefix("it "))
+            self.schedule(component)
+            return None
         problem = driver.check_problem(component, event)
         self._failures[component.name] = failures = self._failures[component.name] + 1 if problem else 0
         self.problems.pop(component.name, None)
@@ -178,8 +206,21 @@ class Checks:
             return Fault(component, problem)
         if problem:
             self.problems[component.name] = problem
-        self.schedule(component)
+        if not problem and self._could_end_unnoticed(component):
+            self._query_end(component)
+        else:
+            self.schedule(component)
         return None
+
+    def _could_end_unnoticed(self, component: Component) -> bool:
+        """Return True for an unwatched systemd unit with its own check, which may only look for hangs."""
+        return self._env.host.lacks_bus and bool(component.systemd_unit) and not is_systemd_check(component)
+
+    def _query_end(self, component: Component) -> None:
+        host = self._env.host
+        number = self._end_queries[component.name] = host.dispatcher.register(self._env.waiter)
+        self._pending[number] = component
+        host.programs.run(number, component.name, end_query(component), SHOW_TIMEOUT)
 
     def _run(self, component: Component, check: Check, *, may_repeat: bool) -> None:
         host = self._env.host
@@ -187,7 +228,7 @@ class Checks:
         self._pending[number] = component
         command = self._drivers[component.kind].check_command(component, check)
         # In another directory, the process could keep an operator from unmounting it during maintenance.
-        may_repeat &= command.directory == "/"
+        may_repeat &= command.directory == "/" and not self._could_end_unnoticed(component)
         if may_repeat and own_checks.can_be_resident(command.argv, host.programs):
             variables = own_checks.repeat_variables("", check.period, check.duration, is_resident=True)
             command = command._replace(env={**command.env, **variables})
