@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from aisexec.config.types.cluster import LINK_CHECK, Kind, NodeCheck, Unit
+from aisexec.config.types.cluster import LINK_CHECK, Group, Kind, NodeCheck, Unit
 from aisexec.services.failover.amf.drivers.systemd import MISSING_STATES
 from aisexec.services.failover.amf.limits import TEXT_MAX
 from aisexec.services.failover.amf.messages import FIT, Fitness, FitnessReport, Shortfall
 from aisexec.services.failover.amf.names import service_of
+from aisexec.services.failover.amf.runner.former_leaders import FormerLeaders
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.node_probes import MissingUnits, Probe
 from aisexec.services.failover.amf.table.role_checks import no_result
@@ -39,8 +40,12 @@ class NodeFitness:
         self._users: dict[NodeCheck, list[int]] = {}
         """The local units that depend on each check."""
         self._missing = MissingUnits(host, self.report_all)
-        self._asked: set[int] = set()
-        """The units whose probes are being repeated because `Table.rechecking` asks for that."""
+        self._asked: dict[int, int] = {}
+        """The units whose probes are being repeated because `Table.rechecking` asks for that.
+
+        The value is the number of the group's units that had reported when the repetition began.
+        """
+        self._former_leaders = FormerLeaders()
         self._mounted: set[str] = set()
         """The services of which some node has mounted a disk outside cluster control."""
         self._is_guard_ready = False
@@ -69,6 +74,7 @@ class NodeFitness:
             del self._missing.states[name]
         if self._is_guard_ready:
             self._missing.query(self._systemd_units())
+        self._former_leaders.load(cluster.groups)
         self.forget_rechecks()
 
     def _new_probe(self, check: NodeCheck) -> Probe:
@@ -78,6 +84,10 @@ class NodeFitness:
         def on_result() -> None:
             if check.address and not probe.is_settled:
                 return  # nothing has changed, so avoid a report's pass over all addresses of the unit
+            cluster = self._host.table.cluster
+            for number in self._users[check]:
+                group = cluster.groups[cluster.units[number].group]
+                self._former_leaders.on_result(group, check, self._probes)
             self._report_some(self._users[check])
             for number in self._users[check]:
                 if not check.address:
@@ -150,10 +160,8 @@ class NodeFitness:
         group = table.cluster.groups[unit.group]
         # A failover may wait for this report, so the report never waits for the takeover check.
         probes = [self._probes[check] for check in (*self._checks[number], group.leader_check) if check]
-        if number in table.rechecking and number not in self._asked:
-            self._asked.add(number)
-            for probe in probes:
-                probe.check_again()
+        if number in table.rechecking:
+            self._recheck(unit, probes)
         assumed = None if group.node_checks or group.role_checks else FIT
         is_mounted = any(service_of(step.name) in self._mounted for step in unit.components[:1])
         # A node that is assumed to be fit would get a failback while it waits for its link checks.
@@ -163,15 +171,31 @@ class NodeFitness:
         fitness = fitness._replace(
             reason=_as_sent(fitness.reason),
             not_leading=_as_sent(self._role_problem(group.leader_check)),
-            not_ready=FOREIGN_MOUNT if is_mounted else _as_sent(self._role_problem(group.takeover_check)),
+            not_ready=FOREIGN_MOUNT if is_mounted else _as_sent(self._takeover_problem(group)),
         )
         known = table.fitness.get(number, assumed)
         if known is not None and number in self._asked:
             # Any report counts as the result of the repeated checks, so a takeover verdict waits for them.
             known = known._replace(not_ready=fitness.not_ready)
         if fitness != known or (number in self._asked and all(probe.is_settled for probe in probes)):
-            self._asked.discard(number)
+            self._asked.pop(number, None)
             self._reports.send((self, number), FitnessReport(number, fitness), again=True)
+
+    def _recheck(self, unit: Unit, probes: Iterable[Probe]) -> None:
+        """Repeat a unit's checks. A failure must be newer than the other nodes' first results."""
+        table = self._host.table
+        reported = sum(number in table.fitness for number in table.cluster.groups[unit.group].units)
+        before = self._asked.get(unit.number)
+        self._asked[unit.number] = reported
+        for probe in probes:
+            if before is None or (reported > before and probe.problem):
+                probe.check_again()
+
+    def _takeover_problem(self, group: Group) -> str:
+        problem = self._role_problem(group.takeover_check)
+        if not problem and group.takeover_check and group in self._former_leaders:
+            return no_result(group.takeover_check.name)
+        return problem
 
     def _role_problem(self, check: NodeCheck | None) -> str:
         if check is None:

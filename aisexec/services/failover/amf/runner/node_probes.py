@@ -50,6 +50,8 @@ class Probe:
         """The reason why the check counts as failed, "" if it passes, or None before its first verdict."""
         self.last_failure = ""
         """The latest failed result. `problem` keeps the first one of a series."""
+        self.has_just_passed = False
+        """True if the latest result is a success, whatever the verdict is."""
         self._streak = 0
         """The number of consecutive results that contradict `problem`."""
         self._results_due = 0
@@ -109,11 +111,16 @@ class Probe:
         """
         if not (self._check.argv and self._request):
             return
-        was_settled = self.is_settled
+        # A run that has begun before the request must not confirm a failure.
+        is_due_now = self.is_settled or (bool(self.problem) and not self._streak)
         self._results_due = max(self._results_due, self._results_to_confirm())
-        if was_settled:
-            self.stop()
-            self._run()
+        if is_due_now:
+            self.start()
+
+    def start_afresh(self) -> None:
+        """Abandon a running command, and run one that returns its result even if that is no news."""
+        self._results_due = max(self._results_due, 1)
+        self.start()
 
     def _results_to_confirm(self) -> int:
         """Return how many results confirm the verdict.
@@ -186,6 +193,7 @@ class Probe:
         check = self._check
         self._results_due = max(0, self._results_due - 1)
         self._recent.append(bool(problem))
+        self.has_just_passed = not problem
         self.last_failure = problem or self.last_failure
         # Waiting for `fall` failures in a row protects a running service from a spurious failure. If no
         # service that uses the check runs here, the wait would only let one start on a failing node. In that

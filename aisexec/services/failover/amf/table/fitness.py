@@ -3,7 +3,8 @@
 Fitness is relative. A service leaves a node only for a fitter one, so a fault that all nodes share moves
 nothing. However, nodes notice a shared fault at different moments. Whenever one node's fitness changes, the
 group's other nodes therefore repeat their checks, and a service moves only between nodes that have reported
-the new result.
+the new result. A node that joins may itself have ended the others' failures, as the host that they ping. Its
+first result therefore has them repeat their failing checks.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from itertools import takewhile
 from typing import NamedTuple
 
 from aisexec.config.types.cluster import Group, Redundancy, Unit
+from aisexec.services.base.messages import LEVEL_1_11_0
 from aisexec.services.failover.amf.messages import FIT, Fitness, FitnessReport, Shortfall
 from aisexec.services.failover.amf.table.dependencies import planned_units, with_dependencies
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, HistoryEvent, Plan
@@ -34,10 +36,15 @@ def apply_fitness(table: Table, report: FitnessReport, sender: int, time: int) -
     unit = table.cluster.units[report.unit]
     if unit.nodeid != sender or not table.all_have_ledger:
         return
+    is_first = is_unreported(table, unit)
     before = table.fitness.get(unit.number, FIT)
     fitness = report.fitness
     table.fitness[unit.number] = fitness
     table.rechecking.discard(unit.number)
+    if is_first and table.protocol_level >= LEVEL_1_11_0:
+        # This includes the sender's own failure, which may date from before the merge.
+        units = table.cluster.groups[unit.group].units
+        table.rechecking.update(one for one in units if table.fitness.get(one, FIT).rank > FIT.rank)
     if fitness.rank != before.rank:
         others = (table.cluster.units[number] for number in table.cluster.groups[unit.group].units)
         table.rechecking.update(other.number for other in others if other is not unit)
