@@ -17,11 +17,11 @@ from tests.drop_in.year.acts import FAILURE, NO_PAUSE, PLANNED
 from tests.drop_in.year.cluster import running_cluster
 from tests.drop_in.year.events import undisturbed
 from tests.drop_in.year.forecast import record, single_fault
-from tests.drop_in.year.network_faults import bulk_load, pulled_cable
+from tests.drop_in.year.network_faults import bulk_load, dead_port, pulled_cable
 from tests.drop_in.year.patroni_recipe import CONFIG, members
 from tests.drop_in.year.patroni_setups import TwoServers
 from tests.drop_in.year.recipe import ask
-from tests.drop_in.year.servers import PAIR
+from tests.drop_in.year.servers import PAIR, ROUTER
 from tests.harness.pages import ROOT
 from tests.harness.shared.drop_in.patroni_checks import (
     DETECTION,
@@ -51,6 +51,19 @@ import socket, sys, time
 connections = [socket.create_connection((sys.argv[1], 8008)) for _ in range(5)]
 time.sleep({2 * DETECTION})
 """
+
+ALL_CONNECTIONS = """\
+import psycopg2, time
+connections = []
+try:
+    while True:
+        connections.append(psycopg2.connect(dbname="postgres"))
+except psycopg2.OperationalError as error:
+    print(error, flush=True)
+time.sleep(120)
+"""
+
+SILENT_PORT_MAX = 20
 
 
 class RecipeWithClock(TwoServers):
@@ -172,6 +185,59 @@ def test_reboot_of_the_switch_keeps_the_primary(cluster):
                 time.sleep(20)
             time.sleep(5)
         cluster.wait_for_write()
+
+
+def test_reboots_of_the_standby_keep_the_primary_if_the_router_ignores_pings(cluster):
+    """The primary's check `public` fails while the standby is off, and needs 20 passes afterwards."""
+    primary, replica, servers = cluster.primary, cluster.replica, cluster.servers
+    servers.network.unplug(ROUTER)
+    try:
+        for _ in range(5):
+            with primary_survives(cluster), outage(cluster, "reboot of the standby", PLANNED):
+                servers.shut_down(replica)
+                wait_for_text(cluster, primary, "aisctl service why patroni", "node check public fails")
+                servers.switch_on(replica)
+                cluster.wait_until_healthy()
+    finally:
+        servers.network.plug_in(ROUTER)
+
+
+def test_silent_port_of_the_primary_fails_over(cluster):
+    replica = cluster.replica
+    with outage(cluster, "silent port of the primary", SILENT_PORT_MAX), dead_port(cluster, cluster.primary):
+        cluster.wait(lambda: replica in primaries(cluster), "the standby is promoted")
+        cluster.wait_for_write()
+
+
+def test_healthy_status_after_a_switchover_means_that_the_old_primary_can_take_over(cluster):
+    old, new = cluster.primary, cluster.replica
+    patronictl(cluster, f"switchover --candidate {new} --force")
+
+    def is_healthy():
+        status = cluster.status(new)
+        db = next(service for service in status["services"] if service["name"] == "db")
+        return db["active"] == [new] and status["state"] == "healthy"
+
+    cluster.wait(is_healthy, "the status is healthy", poll=0.1)
+    with outage(cluster, "standby after a switchover", PLANNED):
+        cluster.aisctl(new, f"node standby {new}")
+        wait_for_primary(cluster, old)
+    cluster.aisctl(old, f"node unstandby {new}")
+
+
+def test_primary_at_max_connections_can_hand_over(cluster):
+    old, new = cluster.primary, cluster.replica
+    holder = f"setsid runuser -u postgres -- python3 -c '{ALL_CONNECTIONS}' >/root/refusal 2>&1 &"
+    cluster.run(old, f"cd /; {holder}")
+    wait_for_text(cluster, old, "cat /root/refusal", "too many clients")
+    check = "cd /; runuser -u postgres -- aisexec-pgcheck standby /srv/pg/data"
+    wait_for_text(cluster, new, check, "cannot ask the primary")
+    cluster.run(new, f"{check} http://127.0.0.1:8008")
+    time.sleep(3 * LOOP_WAIT)
+    assert cluster.status(old)["state"] == "healthy"
+    cluster.aisctl(old, f"node standby {old}")
+    wait_for_primary(cluster, new)
+    cluster.aisctl(new, f"node unstandby {old}")
 
 
 def test_standby_without_its_watchdog_is_not_offered(cluster):
