@@ -9,7 +9,7 @@ from aisexec_ipc.status.health import ClusterHealth
 from aisexec_tools.sim.edits.resources import STEPS, lines_of
 from aisexec_tools.sim.operations.run import OperatedSimulation
 from aisexec_tools.sim.plans.plan import parse
-from tests.sim.pairs.planned.machines import Database, SlowKernel, draw_times
+from tests.sim.pairs.planned.machines import SLOW_STEP, Database, SlowKernel, draw_times
 from tests.sim.pairs.planned.table import Setup
 from tests.sim.pairs.table import Layout
 
@@ -68,7 +68,7 @@ class Cluster:
         lines = {
             APP: [*lines_of("disk1"), f"unit = {STEPS['unit2' if APP in changed else 'unit1']}"],
             BASE: [f"run = {STEPS['program2' if BASE in changed else 'program1']}"],
-            DB: lines_of("data1:1" if DB in changed else "data1"),
+            DB: [*lines_of("data1:1" if DB in changed else "data1"), f"unit = {STEPS[SLOW_STEP]}"],
         }
         if BASE in self.services:
             lines[DB].append(f"after = {BASE}")
