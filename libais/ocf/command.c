@@ -5,6 +5,7 @@
  *
  * On any unusual argument or failure it executes START.PY, which behaves the same and reports errors.
  */
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -346,16 +347,29 @@ static void print_node(const struct row *row)
            strcmp(row->note, "maintenance") == 0 ? "true" : "false");
 }
 
-static void print_resource(const struct rows *rows, const struct row *row)
+static bool is_own_service(const struct row *row)
 {
     const char *service = strrchr(variable("SA_AMF_COMPONENT_NAME"), '=');
-    const char *caller = service != NULL ? service + 1 : variable("SA_AMF_COMPONENT_NAME");
 
+    return strcmp(row->label, service != NULL ? service + 1 : variable("SA_AMF_COMPONENT_NAME")) == 0;
+}
+
+/* See is_announced_primary in command.py. */
+static bool is_announced_primary(const struct rows *rows, const struct row *row)
+{
+    return strcmp(variable("OCF_RESKEY_CRM_meta_notify_type"), "post") == 0
+           && strcmp(variable("OCF_RESKEY_CRM_meta_notify_operation"), "promote") == 0
+           && strcmp(variable("OCF_RESKEY_CRM_meta_notify_promote_uname"), label_of(rows, row->numbers.nodeid)) == 0
+           && is_own_service(row) && !row->numbers.confirmed && row->numbers.role != HA_STATE_STANDBY;
+}
+
+static void print_resource(const struct rows *rows, const struct row *row)
+{
     fputs("    <resource id=", stdout);
-    print_quoted(strcmp(row->label, caller) == 0 ? resource() : row->label);
+    print_quoted(is_own_service(row) ? resource() : row->label);
     printf(" resource_agent=\"ocf\" role=\"%s\" active=\"true\" orphaned=\"false\" blocked=\"false\" managed=\"true\""
            " failed=\"false\" nodes_running_on=\"1\"><node name=",
-           row->numbers.role == HA_STATE_ACTIVE ? "Promoted" : "Unpromoted");
+           row->numbers.role == HA_STATE_ACTIVE || is_announced_primary(rows, row) ? "Promoted" : "Unpromoted");
     print_quoted(label_of(rows, row->numbers.nodeid));
     printf(" id=\"%u\" cached=\"true\"/></resource>\n", row->numbers.nodeid);
 }
@@ -376,7 +390,9 @@ static int crm_mon(char **words)
     for (size_t i = 0; i < rows.count; i++) {
         const struct amf_row *row = &rows.all[i].numbers;
 
-        if (row->entity == ENTITY_ASSIGNMENT && row->confirmed && row->role != HA_STATE_NONE)
+        if (row->entity != ENTITY_ASSIGNMENT || row->role == HA_STATE_NONE)
+            continue;
+        if (row->confirmed || is_announced_primary(&rows, &rows.all[i]))
             print_resource(&rows, &rows.all[i]);
     }
     printf("  </resources>\n</%s>\n", root);

@@ -23,6 +23,9 @@ ACTION, HERE = "OCF_RESKEY_CRM_meta_name", "OCF_RESKEY_CRM_meta_on_node"
 
 PROMOTABLE = "OCF_RESKEY_CRM_meta_promotable"
 
+NOTIFY = "OCF_RESKEY_CRM_meta_notify_"
+"""The prefix of the environment variables that describe a notification."""
+
 AGENTS = "ocf"
 """The `resource_agent` value that crm_mon reports for every resource."""
 
@@ -214,15 +217,28 @@ def resource_elements(rows: Sequence[Row]) -> list[str]:
     labels = {row.nodeid: row.label for row in rows if row.entity is Entity.NODE}
     found = []
     for row in rows:
-        if row.entity is not Entity.ASSIGNMENT or not row.confirmed or row.role == HaState.NONE:
+        if row.entity is not Entity.ASSIGNMENT or row.role == HaState.NONE:
+            continue
+        is_announced = is_announced_primary(row, labels.get(row.nodeid, ""))
+        if not (row.confirmed or is_announced):
             continue
         name = resource() if row.label == service() else row.label
-        role = "Promoted" if row.role == HaState.ACTIVE else "Unpromoted"
+        role = "Promoted" if row.role == HaState.ACTIVE or is_announced else "Unpromoted"
         node = f'<node name={quoted(labels.get(row.nodeid, ""))} id="{row.nodeid}" cached="true"/>'
         states = 'active="true" orphaned="false" blocked="false" managed="true" failed="false"'
         agent = f'resource_agent="{AGENTS}" role="{role}"'  # agents expect text between id and role
         found.append(f'<resource id={quoted(name)} {agent} {states} nodes_running_on="1">{node}</resource>')
     return found
+
+
+def is_announced_primary(row: Row, node: str) -> bool:
+    """Return whether the caller is being notified of this assignment's promotion, and no demotion has ended.
+
+    The assignment is confirmed only once the steps below the agent run, which may need the caller's replica.
+    """
+    kind = os.environ.get(f"{NOTIFY}type"), os.environ.get(f"{NOTIFY}operation")
+    is_named = kind == ("post", "promote") and node == os.environ.get(f"{NOTIFY}promote_uname")
+    return is_named and row.label == service() and not row.confirmed and row.role != HaState.STANDBY
 
 
 def crm_resource(words: Sequence[str]) -> int:
@@ -266,8 +282,12 @@ def print_locations(*, is_quiet: bool) -> int:
     promotable = os.environ.get(PROMOTABLE) == "true"
     roles = (HaState.ACTIVE, HaState.STANDBY) if promotable else (HaState.ACTIVE,)
     for row in rows:
-        if row.entity is Entity.ASSIGNMENT and row.confirmed and row.label == service() and row.role in roles:
-            node, role = labels[row.nodeid], " Master" if promotable and row.role == HaState.ACTIVE else ""
+        if row.entity is not Entity.ASSIGNMENT or row.label != service():
+            continue
+        is_announced = is_announced_primary(row, labels.get(row.nodeid, ""))
+        if is_announced or (row.confirmed and row.role in roles):
+            is_primary = is_announced or (promotable and row.role == HaState.ACTIVE)
+            node, role = labels[row.nodeid], " Master" if is_primary else ""
             print(node if is_quiet else f"resource {resource()} is running on: {node}{role}")
     return OK
 

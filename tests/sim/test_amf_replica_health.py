@@ -136,4 +136,8 @@ def test_failed_notify_action_is_logged_and_stops_nothing(actions, monkeypatch):
     ((priority, text),) = [line for line in lines if "post-promote notify action of db" in line[1]]
     assert priority == LOG_WARNING
     assert "no state file" in text
+    assert f"{old}: its replica has not been told of the primary" in status(cluster).reason
+    assert sorted(cluster.running("db", "pgsql")) == sorted([old, new])
+    actions.clear()
+    cluster.pass_time(3)
     assert status(cluster).state is Health.HEALTHY

@@ -87,6 +87,28 @@ def test_attribute_queries_print_pacemakers_format(kept, capsys):
     assert run("crm_attribute -p -D") == 0
 
 
+@pytest.mark.parametrize(
+    ("kind", "node", "role", "is_confirmed", "is_shown"),
+    [
+        ("post", "alpha", HaState.ACTIVE, False, True),
+        ("post", "alpha", HaState.QUIESCED, False, True),
+        ("post", "alpha", HaState.QUIESCED, True, False),
+        ("post", "beta", HaState.ACTIVE, False, False),
+        ("pre", "alpha", HaState.ACTIVE, False, False),
+    ],
+)
+def test_notified_agent_sees_the_primary_before_its_later_steps_run(
+    monkeypatch, kind, node, role, is_confirmed, is_shown
+):
+    for name, value in (("type", kind), ("operation", "promote"), ("promote_uname", node)):
+        monkeypatch.setenv(command.NOTIFY + name, value)
+    rows = [
+        Row(Entity.NODE, "1", "alpha", nodeid=1),
+        Row(Entity.ASSIGNMENT, "safSi=db", "db", nodeid=1, role=role, confirmed=is_confirmed),
+    ]
+    assert ('role="Promoted"' in "".join(command.resource_elements(rows))) is is_shown
+
+
 def test_membership_and_promotion_are_reported(capsys):
     assert command.main("crm_mon", ["-1", "--output-as=xml"]) == 0
     shown = capsys.readouterr().out

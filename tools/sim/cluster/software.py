@@ -109,7 +109,8 @@ class Software:
             return self._fence
         if component.startswith(notifier.NOTIFIER_COMPONENTS):
             return lambda process: notifier.notify(process, self._records.record)
-        if component.startswith(CHECK_PREFIX) or RESIDENT in process.env:
+        is_node_check = component.startswith(CHECK_PREFIX) and not is_agent_action(process.argv)
+        if is_node_check or RESIDENT in process.env:
             return lambda process: self._check(process, self.kernel.clock.now + LIFETIME)
         if component.startswith("metadata=") and process.argv[0] in self.fence_metadata:
             return lambda process: process.exit(*self.fence_metadata[process.argv[0]])

@@ -98,7 +98,10 @@ MOUNT_SOURCES_MAX: Final = 1024
 """The most reports of absent nodes' mount units that a member passes on. Those of disks come first."""
 
 FOLLOW_TIME: Final = 10.0
-"""Seconds that a replica's agent may spend on the notification of a new primary before the status says so."""
+"""Seconds after which a replica that has not been told of a promotion reports a trouble."""
+
+MOVE_WAIT_MAX: Final = 8.0
+"""The most seconds for which a planned move waits until its target has been told of the primary."""
 
 ROLE_CHECK_INTERVAL: Final = 2.0
 """Seconds between two tests of a replica's role while its service is in maintenance."""

@@ -8,6 +8,7 @@ from typing import Final
 
 from aisexec import icmap
 from aisexec.services.base.service import Client, Context
+from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.admin.dlm_fencing import DlmFencing
 from aisexec.services.failover.amf.admin.history import Listing, record_command
 from aisexec.services.failover.amf.admin.operations import Verdict, confirms_setting, validate_request
@@ -15,6 +16,7 @@ from aisexec.services.failover.amf.admin.pending import NO_QUORUM, PendingComman
 from aisexec.services.failover.amf.admin.restart_plan import WithDefaults, restart_plan
 from aisexec.services.failover.amf.admin.standby_plan import standby_plan
 from aisexec.services.failover.amf.admin.status import status_rows
+from aisexec.services.failover.amf.admin.untold_targets import awaits_replica
 from aisexec.services.failover.amf.admin.what_if import what_if
 from aisexec.services.failover.amf.admin.why import why
 from aisexec.services.failover.amf.cluster.status import NodeStatus
@@ -23,7 +25,7 @@ from aisexec.services.failover.amf.health.observer import Observer
 from aisexec.services.failover.amf.health.service import service_health
 from aisexec.services.failover.amf.health.service_facts import see_why
 from aisexec.services.failover.amf.health.waits import waits_of
-from aisexec.services.failover.amf.limits import HEALTH_UNITS_MAX, LISTINGS_MAX
+from aisexec.services.failover.amf.limits import HEALTH_UNITS_MAX, LISTINGS_MAX, MOVE_WAIT_MAX
 from aisexec.services.failover.amf.messages import AdminCommand, Send
 from aisexec.services.failover.amf.names import EntityRef, decode_name, find_entity
 from aisexec.services.failover.amf.table.commands import service_of
@@ -53,6 +55,9 @@ from aisexec_ipc.status.rolling import RestartPlan, StandbyPlan, pack_plan
 
 _ANSWERED_AT_ONCE: Final = (Operation.GONE, Operation.FENCE, Operation.ENSURE_OFF)
 
+REPLICA_POLL_INTERVAL: Final = 0.05
+"""Seconds between two tests of whether a command still has to wait for a replica."""
+
 MISMATCHED: Final = "amf.conf on this node differs from the cluster's; run the command on another node"
 
 
@@ -81,11 +86,15 @@ class Commands:
         self.pending = PendingCommands(context, status, send, takeover.ledger)
         self._listings: dict[int, tuple[object, list[Row]]] = {}
         """For each client that has read a part of a listing, its expected next request and all rows."""
+        self._deferred: dict[int, Alarm] = {}
+        """The timer of each client whose command waits for a replica. A client has one call at a time."""
 
     def on_disconnected(self, client: int) -> None:
         """Forget a client's command and listing."""
         self.pending.on_disconnected(client)
         self._listings.pop(client, None)
+        if (timer := self._deferred.pop(client, None)) is not None:
+            timer.cancel()
 
     def handlers(self) -> Mapping[AmfRequest, Callable[[Client, bytes], None]]:
         """Return the handlers by request id."""
@@ -97,7 +106,7 @@ class Commands:
             AmfRequest.WHY: self._why,
             AmfRequest.WHAT_IF: self._what_if,
             AmfRequest.PLAN: self._plan,
-            AmfRequest.ADMIN: self._admin,
+            AmfRequest.ADMIN: self._admin_when_ready,
         }
 
     def _list(self, client: Client, message: bytes) -> None:
@@ -226,8 +235,37 @@ class Commands:
             return MISMATCHED
         if self._ledger.has_provider and not self._context.quorate:
             return NO_QUORUM
+        if awaits_replica(self._status.table, command):
+            return ""  # the command itself waits, and is refused if that does not help
         error, reason = validate_request(self._status.table, command)
         return reason if error is CsError.BAD_OPERATION else ""
+
+    def _admin_when_ready(self, client: Client, message: bytes) -> None:
+        """Handle a command. A planned move first waits up to MOVE_WAIT_MAX for its target's replica."""
+        deadline = self._context.now + MOVE_WAIT_MAX
+        request = bytes(message)
+
+        def attempt() -> None:
+            if (timer := self._deferred.pop(client.id, None)) is not None:
+                timer.cancel()
+            if self._context.now < deadline and self._awaits_replica(request):
+                self._deferred[client.id] = self._context.call_later(REPLICA_POLL_INTERVAL, attempt)
+            else:
+                self._admin(client, request)
+
+        attempt()
+
+    def _awaits_replica(self, message: bytes) -> bool:
+        request = AMF_ENTITY_REQUEST.unpack(message)
+        table = self._status.table
+        if not table.ties.replicas or request.operation not in tuple(Operation):
+            return False
+        target = find_entity(table.cluster, decode_name(request.entity))
+        destination = decode_name(request.node)
+        node = find_entity(table.cluster, destination) if destination else EntityRef(Entity.NODE, 0)
+        if target is None or node is None or node.entity is not Entity.NODE:
+            return False
+        return awaits_replica(table, AdminCommand(Operation(request.operation), target, node.number))
 
     def _admin(self, client: Client, message: bytes) -> None:
         request = AMF_ENTITY_REQUEST.unpack(message)

@@ -14,6 +14,7 @@ from aisexec.services.failover.amf.admin.service_maintenance import (
     disturbed_maintenance,
     obstacle_to_maintenance,
 )
+from aisexec.services.failover.amf.admin.untold_targets import untold_target
 from aisexec.services.failover.amf.health.replicas import has_trouble, repair_replica, switchover_by_hand
 from aisexec.services.failover.amf.messages import AdminCommand, TroubleCause
 from aisexec.services.failover.amf.names import EntityRef, in_words, units_of
@@ -52,7 +53,9 @@ def validate_request(table: Table, command: AdminCommand) -> Verdict:
     what could lose a replica's data.
     """
     verdict = validate(table, command)
-    reason = ""
+    reason = untold_target(table, command) if verdict.error in (CsError.OK, CsError.BAD_OPERATION) else ""
+    if reason:
+        return Verdict(CsError.BAD_OPERATION, reason)
     if verdict.error is not CsError.OK:
         return verdict
     if command.operation is Operation.SI_SWAP:

@@ -24,6 +24,7 @@ from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.attributes import ATTRIBUTES_FILE, unpack_attributes
 from aisexec.services.failover.amf.table.data_sets import identity_of
+from aisexec.services.failover.amf.table.promotions import is_untold, lacks_primary, promotions
 from aisexec.services.failover.amf.table.records import ACTIVE, NONE, STANDBY, STOP_ANNOUNCED
 from aisexec.services.failover.amf.table.replica_record import DataState, ReplicaRecord
 from aisexec.services.failover.amf.table.state import Table, has_one_primary
@@ -394,9 +395,8 @@ class ReplicaKeeper:
         if table.guards_replicas(group):
             self._drop_lagging_replicas(group)
         (host.recorded_primaries.add if is_recorded else host.recorded_primaries.discard)(group.number)
-        primaries = [
-            n for n, assignment in table.assignments[group.instances[0]].items() if assignment.role is ACTIVE
-        ]
+        assigned = [number for number, has in table.assignments_of(group) if has.role is ACTIVE]
+        primaries = assigned, promotions(table, group)
         seen = is_recorded, table.data_state(group, self._status.nodeid), table.has_primary(group), primaries
         if seen != self._seen.get(group.label):
             self._seen[group.label] = seen
@@ -455,17 +455,21 @@ class ReplicaKeeper:
 
         An asynchronous primary goes on writing during a slow or failed stop, in maintenance, until its peer
         is fenced, and beside a bad disk. Making a replica stale is safe in all of these. A replica that
-        is known to have stopped is dropped at once, because the demotion may end before its timer does.
+        is known to have stopped is dropped at once, because the demotion may end before its timer does. So is
+        one that has not been told of this primary when a planned demotion begins.
         """
         table = self._status.table
         record = table.replica_record(group)
         may_write = self._may_write(group)
         missing = record.current - self._followers(group) - {record.primary} if may_write else frozenset()
-        overdue = self._lags.overdue(self._name(group), missing)
+        untold = record.current & _untold_replicas(table, group) if may_write else frozenset()
+        overdue = self._lags.overdue(self._name(group), missing | untold)
         # The fallback would also drop the replicas that follow, so it is used only if no time is left.
         unit = self._sound_primary(group)
         if unit is not None and (self._is_committed(group, record) or is_demotion_due(unit)):
             overdue |= missing & _stopped_replicas(table, group)
+        if unit is not None and unit.agent.is_demoting:
+            overdue |= untold
         if not overdue or self._is_proposing(group):
             return
         if self._is_committed(group, record):
@@ -490,7 +494,11 @@ class ReplicaKeeper:
         stopped = _stopped_replicas(table, group) - {self._status.nodeid}
         if self._sound_primary(group) is None:
             stopped -= table.replica_record(group).current  # they may restart together with the primary
-        return _assigned_followers(table, group) - stopped
+        # A current replica has LAG_MAX to learn of a new primary, but a stale one gets no data until it has.
+        units = (table.cluster.units[number] for number in group.units)
+        detached = {unit.nodeid for unit in units if lacks_primary(table, unit)}
+        detached -= table.replica_record(group).current | {self._status.nodeid}
+        return _assigned_followers(table, group) - stopped - detached
 
     def _may_write(self, group: Group) -> bool:
         """Return True if the record's primary is still promoted on this node, which has quorum."""
@@ -525,6 +533,12 @@ def _possible_followers(table: Table, group: Group) -> frozenset[int]:
     units = (table.cluster.units[number] for number in group.units)
     barred = {unit.nodeid for unit in units if table.is_barred_by_agent(unit)}
     return table.present - barred | {table.replica_record(group).primary}
+
+
+def _untold_replicas(table: Table, group: Group) -> set[int]:
+    """Return the members whose replica has not been told of the latest promotion."""
+    units = (table.cluster.units[number] for number in group.units)
+    return {unit.nodeid for unit in units if is_untold(table, unit)}
 
 
 def _stopped_replicas(table: Table, group: Group) -> set[int]:

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from aisexec.config.types.cluster import Unit
+from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.messages import WaitReason
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.dependencies import planned_units
+from aisexec.services.failover.amf.table.promotions import is_untold
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
 from aisexec.services.failover.amf.table.state import Table
 
@@ -29,7 +30,7 @@ class Successors:
         table = local.host.table
         # A replica that runs and is still stale may stay so, and must not delay every shutdown.
         units = local.neighbours.units.values()
-        self._units = [unit for unit in units if not table.is_confirmed(unit.group)]
+        self._units = [unit for unit in units if _is_settling(table, unit.group)]
 
     def awaited(self) -> list[str]:
         """Return the services for which the shutdown still waits."""
@@ -46,6 +47,14 @@ class Successors:
         return not (is_blocked or unit.records.is_removed) and unit.failed_at < self._asked_at
 
 
+def _is_settling(table: Table, group: Group) -> bool:
+    """Return True if a role is changing, or a replica is about to follow the primary."""
+    units = (table.cluster.units[number] for number in group.units)
+    # A notification that is overdue may never succeed.
+    sound = (unit for unit in units if unit.number not in table.troubles)
+    return not table.is_confirmed(group) or any(is_untold(table, unit) for unit in sound)
+
+
 def _expects_successor(table: Table, unit: Unit) -> bool:
     """Return True if a unit is the primary, and has planned replicas of which none could take over yet."""
     group = table.cluster.groups[unit.group]
@@ -59,5 +68,6 @@ def _expects_successor(table: Table, unit: Unit) -> bool:
     replicas = [other for other in planned if other.nodeid in table.present and not table.is_stalled(other)]
     following = {number for number, has in assignments.items() if has.role is STANDBY and has.done}
     current = table.replica_record(group).current
-    has_successor = any(other.number in following and other.nodeid in current for other in replicas)
+    told = (other for other in replicas if not is_untold(table, other))
+    has_successor = any(other.number in following and other.nodeid in current for other in told)
     return bool(replicas) and not has_successor

@@ -12,9 +12,11 @@ from aisexec.services.failover.amf.drivers import ocf, replicas
 from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import Mode, UnitEnvironment
 from aisexec.services.failover.amf.drivers.ocf import Action
+from aisexec.services.failover.amf.drivers.own_view import OwnView
 from aisexec.services.failover.amf.drivers.process import NO_OPERATION, ProcessDriver
 from aisexec.services.failover.amf.messages import NotifyAgents
 from aisexec.services.failover.amf.reports import Current
+from aisexec.services.failover.amf.table.promotions import Promotion, promotions
 from aisexec.services.failover.amf.table.records import ACTIVE
 
 NOTIFY_DELIVERY_TIME: Final = 1.0
@@ -35,11 +37,10 @@ class AgentDriver(ProcessDriver):
         self.preparing_for: list[str] | None = None
         """The primaries that the running `prepare` command was told of, or None if no such command runs."""
         self.may_not_follow = False
-        """True if the notify action for the latest promotion is overdue or has timed out.
-
-        Agents connect a replica to the new primary in that action. Its exit status means nothing, because
-        Pacemaker ignores it.
-        """
+        """True if the replica has not been told of a promotion within FOLLOW_TIME."""
+        self.view = OwnView(env)
+        self.is_demoting = False
+        """True while the demote action runs. By then, all replicas have had their notifications."""
 
     @property
     def other_primaries(self) -> list[str]:
@@ -72,8 +73,8 @@ class AgentDriver(ProcessDriver):
 
     def start(self, component: Component) -> Task:
         """Read the agent's metadata, probe the resource, stop any stray, then start and monitor it."""
-        self.may_not_follow &= not component.promotes
         yield from self._read_metadata(component)
+        self._clear_view(component)
         times = self.effective(component).times
         probe = yield from self._probe(component)
         if probe.status in ocf.CANNOT_RUN:
@@ -90,9 +91,12 @@ class AgentDriver(ProcessDriver):
         if problem := (yield from self._prepare(component)):
             return problem
         is_announced = yield from self._notify_before(component, "start")
+        named = self._confirmed_promotions(component)
         started = yield from self._act(component, Action("start", times.instantiate), keeps=True)
         if started.status:
             return self._describe(started, "start", times.instantiate, "start")
+        if named := named & self._confirmed_promotions(component):
+            self.view.on_told(named)
         self._notify_after(component, "start", is_announced=is_announced)
         problem = yield from self.check_now(component)
         for _ in range(component.check_options.rise - 1):
@@ -129,6 +133,7 @@ class AgentDriver(ProcessDriver):
         times = self.effective(component).times
         is_announced = yield from self._notify_before(component, "stop")
         if not (problem := (yield from self._stop_by_guard(component, times))):
+            self._clear_view(component)
             self._notify_after(component, "stop", is_announced=is_announced)
         return problem
 
@@ -150,11 +155,20 @@ class AgentDriver(ProcessDriver):
         """
         timeout = self._timeout(component, operation, ocf.START_TIMEOUT)
         self.promoted = component.name
-        self.may_not_follow = False
+        if operation == "promote":
+            self._clear_view(component)
         is_announced = yield from self._notify_before(component, operation)
-        result = yield from self._act(component, Action(operation, timeout), keeps=True)
+        self.is_demoting = operation == "demote"
+        try:
+            result = yield from self._act(component, Action(operation, timeout), keeps=True)
+        finally:
+            self.is_demoting = False
         if result.status:
             return self._describe(result, operation, timeout, "timeouts")
+        if operation == "promote" and self.has_notify_action(component):
+            self.view.on_promoted()
+        else:
+            self._clear_view(component)
         self._notify_after(component, operation, is_announced=is_announced)
         if operation == "promote":
             return ""
@@ -202,6 +216,10 @@ class AgentDriver(ProcessDriver):
         """Return True if the component's agent takes part in the notifications of its service."""
         return component.wants_notifications and replicas.is_clone(self._group, component)
 
+    def has_notify_action(self, component: Component) -> bool:
+        """Return True if the agent takes part in notifications, and its metadata has that action."""
+        return self.is_notified(component) and bool(self._notify_timeout(component))
+
     def notify_command(self, component: Component, message: NotifyAgents) -> tuple[Command, float] | None:
         """Return the command and timeout of an agent's notify action, or None if it has none."""
         timeout = self._notify_timeout(component)
@@ -216,6 +234,19 @@ class AgentDriver(ProcessDriver):
         # The agent's notify action might restart a failed resource, so that it can be stopped cleanly.
         # `keeps` makes the guard track the processes of that resource instead of killing them.
         return ocf.build_command(component, unit.node, action, variables, keeps=has_failed), timeout
+
+    def _clear_view(self, component: Component) -> None:
+        if component.promotes:
+            self.view.clear(is_notified=self.has_notify_action(component))
+
+    def _confirmed_promotions(self, component: Component) -> set[Promotion]:
+        """Return the promotions that the variables of a start action and crm_mon would name now."""
+        if not (component.promotes and self.has_notify_action(component)):
+            return set()
+        table = self._env.host.table
+        actives = (number for instance in self._group.instances for number in table.actives(instance))
+        nodes = {table.cluster.units[number].nodeid for number in actives} - {self._env.unit.nodeid}
+        return {promotion for promotion in promotions(table, self._group) if promotion.nodeid in nodes}
 
     def _prepare(self, component: Component) -> Task:
         self.preparing_for = self.other_primaries
@@ -283,8 +314,7 @@ class AgentDriver(ProcessDriver):
         return self._timeout(component, "notify", ocf.NOTIFY_TIMEOUT) if "notify" in actions else 0.0
 
     def _should_notify(self, component: Component) -> bool:
-        is_notified = self.is_notified(component) and bool(self._notify_timeout(component))
-        return is_notified and self._env.host.mode is Mode.RUN
+        return self.has_notify_action(component) and self._env.host.mode is Mode.RUN
 
     def _notify_before(self, component: Component, operation: str) -> Task:
         """Announce an operation to the agents of all replicas, and wait for them or for the timeout.

@@ -11,18 +11,29 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from aisexec.services.base.programs import Command, ProgramEvent, Programs, Ran, Stopped
+from aisexec.services.base.programs import NODE_CHECK_PREFIX, Command, ProgramEvent, Programs, Ran, Stopped
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.limits import AGENT_ACTIONS_MAX
 
 _FOR_RUNNING_RESOURCES: Final = ("monitor", "notify")
 """The actions that are dropped from a resource's queue when the resource has stopped."""
 
+INTERRUPTIBLE_PREFIX: Final = f"{NODE_CHECK_PREFIX}repeated action of "
+"""An action that runs under this prefix and its component's name gives way to all others but monitors.
+
+The guard can kill only all that runs under one name, and holds nothing for a name with a node check's prefix.
+"""
+
+INTERRUPT_TIMEOUT: Final = 1.0
+"""The seconds between SIGTERM and SIGKILL for an interrupted action."""
+
 
 class _Request(NamedTuple):
     number: int
     action: str
     send: Callable[[], None]
+    interruptible_as: str = ""
+    """The name under which the guard runs an interruptible action."""
 
 
 class SerialActions:
@@ -59,7 +70,8 @@ class SerialActions:
         if action == "notify" and len(queue) >= AGENT_ACTIONS_MAX:  # only notifications can pile up
             self._dispatch(Ran(number, 1, False, "too many actions are waiting"))
         else:
-            self._submit(queue, _Request(number, action, send))
+            name = component if component.startswith(INTERRUPTIBLE_PREFIX) else ""
+            self._submit(queue, _Request(number, action, send, name))
 
     def stop(self, number: int, component: str, timeout: float, *, asked: bool = False) -> None:
         """Stop a component. The stop of an OCF resource waits for the resource's earlier actions."""
@@ -76,7 +88,9 @@ class SerialActions:
             queue = self._executing.pop(event.number)
             finished = queue.popleft()
             assert finished.number == event.number, "the guard executes only the first request of a queue"
-            if isinstance(event, Stopped) and not event.problem:
+            if isinstance(event, Stopped) and finished.interruptible_as:
+                event = Ran(event.number, 1, False, "it was interrupted")
+            elif isinstance(event, Stopped) and not event.problem:
                 skipped = [one for one in queue if one.action in _FOR_RUNNING_RESOURCES]
                 for one in skipped:
                     queue.remove(one)
@@ -95,7 +109,20 @@ class SerialActions:
         queue.append(request)
         if len(queue) == 1:
             self._send_first(queue)
+        elif sum(map(_is_urgent, queue)) == 1 and _is_urgent(request):
+            self._interrupt_first(queue)
 
     def _send_first(self, queue: deque[_Request]) -> None:
         self._executing[queue[0].number] = queue
         queue[0].send()
+        if any(map(_is_urgent, queue)):
+            self._interrupt_first(queue)
+
+    def _interrupt_first(self, queue: deque[_Request]) -> None:
+        """Kill the running action if it is interruptible. `Stopped` then ends it, unless `Ran` is earlier."""
+        if name := queue[0].interruptible_as:
+            self._programs.stop(queue[0].number, name, INTERRUPT_TIMEOUT)
+
+
+def _is_urgent(request: _Request) -> bool:
+    return request.action != "monitor" and not request.interruptible_as

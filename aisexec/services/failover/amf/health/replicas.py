@@ -6,6 +6,7 @@ from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.messages import TroubleCause
+from aisexec.services.failover.amf.table.promotions import is_untold
 from aisexec.services.failover.amf.table.records import STANDBY
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
@@ -14,6 +15,7 @@ from aisexec_ipc.status.health import abbreviate
 
 BARRED: Final = "the agent bars its replica with a negative score"
 NO_DISK: Final = "the node cannot store a promotion in its state directory"
+UNTOLD: Final = "its replica has not been told of the primary yet"
 UNSCORED: Final = "the agent has not scored its replica"
 
 
@@ -35,6 +37,8 @@ def is_barred(table: Table, unit: Unit) -> bool:
 def replica_problem(table: Table, unit: Unit) -> str:
     """Return why a unit's replica could not be promoted now, or "" if it could."""
     group = table.cluster.groups[unit.group]
+    if is_untold(table, unit) and table.data_state(group, unit.nodeid) is DataState.STALE:
+        return UNTOLD
     if unit.number in (table.scores(group) or ()):
         return ""
     if is_barred(table, unit):
@@ -51,7 +55,7 @@ def repair_replica(table: Table, unit: Unit) -> Advice:
     """Return the advice for a replica that runs but may not take over. It is empty for other units."""
     if table.lacks_disk_for_promotion(unit):
         return Advice.of(act(Act.REPAIR_DISK, unit.label))
-    is_late = has_trouble(table, unit, TroubleCause.NOT_FOLLOWING)
+    is_late = has_trouble(table, unit, TroubleCause.NOT_FOLLOWING) or is_untold(table, unit)
     if unit.replica is None or not (is_late or is_barred(table, unit)):
         return NO_ADVICE
     parameters = dict(unit.replica.env)

@@ -7,12 +7,13 @@ from typing import Final
 from aisexec.config.types.cluster import Redundancy, Unit
 from aisexec.config.types.disks import DISK_REMEDY
 from aisexec.services.failover.amf.health.nodes import end_maintenance
-from aisexec.services.failover.amf.health.replicas import UNSCORED, repair_replica
+from aisexec.services.failover.amf.health.replicas import UNSCORED, UNTOLD, repair_replica
 from aisexec.services.failover.amf.health.service_facts import ServiceFacts, list_problems, list_units
 from aisexec.services.failover.amf.health.targets import NO_VOTE, clear_unit, remedy, repair_shortfall
 from aisexec.services.failover.amf.health.view import Verdict
 from aisexec.services.failover.amf.messages import FIT, TroubleCause
 from aisexec.services.failover.amf.table.failures import is_exhausted, start_failure
+from aisexec.services.failover.amf.table.promotions import is_untold
 from aisexec.services.failover.amf.table.records import MAKE_IT_A_STEP
 from aisexec.services.failover.amf.table.state import has_single_active
 from aisexec_ipc.layouts.amf import Entity
@@ -152,7 +153,7 @@ def unfenceable(service: ServiceFacts) -> Verdict | None:
 
 def impaired(service: ServiceFacts) -> Verdict | None:
     """Return a verdict for the remaining faults, such as those of a standby."""
-    return _may_be_split(service) or _faulty_unit(service) or _changing_roles(service)
+    return _may_be_split(service) or _faulty_unit(service) or _changing_roles(service) or _untold(service)
 
 
 def _may_be_split(service: ServiceFacts) -> Verdict | None:
@@ -191,3 +192,11 @@ def _changing_roles(service: ServiceFacts) -> Verdict | None:
         return None
     reason = f"Its role on {list_units(changing)} is changing."
     return Verdict(Health.DEGRADED, reason, service.why, in_transition=True)
+
+
+def _untold(service: ServiceFacts) -> Verdict | None:
+    """Return a verdict while a replica's notification runs. After FOLLOW_TIME, its node reports a trouble."""
+    for unit in service.present:
+        if is_untold(service.table, unit):
+            return Verdict(Health.DEGRADED, f"On {unit.label}, {UNTOLD}.", service.why, in_transition=True)
+    return None

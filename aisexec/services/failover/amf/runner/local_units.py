@@ -18,7 +18,6 @@ from aisexec.services.base.programs import (
     Ran,
 )
 from aisexec.services.base.service import Context
-from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.agent_notifier import AgentNotifier
 from aisexec.services.failover.amf.drivers.dispatcher import Dispatcher
 from aisexec.services.failover.amf.drivers.environment import Host, Mode
@@ -26,7 +25,6 @@ from aisexec.services.failover.amf.drivers.mount import frees_busy_mounts
 from aisexec.services.failover.amf.drivers.registry import Registry
 from aisexec.services.failover.amf.drivers.serial_actions import SerialActions
 from aisexec.services.failover.amf.drivers.slots import Slots
-from aisexec.services.failover.amf.limits import FOLLOW_TIME
 from aisexec.services.failover.amf.messages import (
     DETACH,
     AgentNotified,
@@ -40,7 +38,7 @@ from aisexec.services.failover.amf.names import service_of
 from aisexec.services.failover.amf.reports import Reports
 from aisexec.services.failover.amf.runner import following
 from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
-from aisexec.services.failover.amf.runner.action_results import without_secrets
+from aisexec.services.failover.amf.runner.follower import log_failed_notification
 from aisexec.services.failover.amf.runner.inventory import Input, Inventory, UnitRecords
 from aisexec.services.failover.amf.runner.maintenance_end import MaintenanceEnd
 from aisexec.services.failover.amf.runner.prober import Prober
@@ -58,7 +56,6 @@ from aisexec.services.failover.amf.table.renaming import (
 )
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.history.engine import History
-from aisexec.totem.types import LOG_WARNING
 
 START_CHECKS: Final = f"{NODE_CHECK_PREFIX}start checks"
 """The component under which the guard runs the start checks. No node check can have this name."""
@@ -529,7 +526,11 @@ class LocalUnits:
         numbers = cluster.groups[cluster.units[message.unit].group].units
         if not host.notifier.accept(sender, message.request):
             return
-        unit = next((self.runners[number].unit for number in numbers if number in self.runners), None)
+        runner = next((self.runners[number] for number in numbers if number in self.runners), None)
+        is_promotion = message.after and message.operation == "promote"
+        if runner and is_promotion and runner.follower.on_announced(message):
+            return
+        unit = runner.unit if runner else None
         if unit and message.operation == DETACH:
             following.answer_after_demotion(unit, acknowledge)
             return
@@ -537,28 +538,10 @@ class LocalUnits:
         if unit and copy and copy.name in unit.running and unit.starting is not copy:
             action = unit.agent.notify_command(copy, message)
             if action is not None:
-                has_new_primary = message.after and message.operation == "promote" and not unit.agent.promoted
-                on_result = self._await_following(unit) if has_new_primary else acknowledge
-                handler = partial(_on_notify_result, unit, message, on_result)
+                handler = partial(_on_notify_result, unit, message, acknowledge)
                 host.programs.run(host.dispatcher.register(handler), copy.name, *action)
                 return
         acknowledge()
-
-    def _await_following(self, unit: LocalUnit) -> Callable[[Ran], None]:
-        """Return the handler for the notify action after a promotion, which needs no acknowledgement."""
-
-        def report(*, is_late: bool) -> None:
-            unit.agent.may_not_follow = is_late and not unit.agent.promoted
-            self.report_troubles()
-
-        def on_result(result: Ran) -> None:
-            timer.cancel()
-            report(is_late=result.timed_out)
-
-        if unit.follow_timer is not None:
-            unit.follow_timer.cancel()
-        timer = unit.follow_timer = self.host.context.call_later(FOLLOW_TIME, lambda: report(is_late=True))
-        return on_result
 
     def on_agent_notified(self, sender: int, message: AgentNotified) -> None:
         """Record a node's acknowledgement of an agent notification, if this node sent the notification."""
@@ -590,10 +573,5 @@ class LocalUnits:
 def _on_notify_result(
     unit: LocalUnit, message: NotifyAgents, proceed: Callable[[Ran], None], result: Ran
 ) -> None:
-    """Log a failed notify action, unless the resource has stopped. As in Pacemaker, nothing is recovered."""
-    if result.timed_out or result.status not in (0, ocf.NOT_RUNNING):
-        kind = f"{'post' if message.after else 'pre'}-{message.operation}"
-        problem = without_secrets(unit, ocf.describe_result(result))
-        text = f"The {kind} notify action of {unit.group.label} has not succeeded ({problem})"
-        unit.env.host.context.log(LOG_WARNING, f"{text}; check that the copy on this node works")
+    log_failed_notification(unit, message, result)
     proceed(result)

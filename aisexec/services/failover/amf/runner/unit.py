@@ -19,6 +19,7 @@ from aisexec.services.failover.amf.drivers.environment import Host, Mode, UnitEn
 from aisexec.services.failover.amf.limits import TASKS_AT_ONCE_MAX
 from aisexec.services.failover.amf.messages import UnitFailed, UnitReport, Wait, WaitReason
 from aisexec.services.failover.amf.runner import batches, waits
+from aisexec.services.failover.amf.runner.follower import Follower
 from aisexec.services.failover.amf.runner.inventory import Input
 from aisexec.services.failover.amf.runner.recovery import RETRY_DELAY_MIN, Escalation
 from aisexec.services.failover.amf.runner.unit_changes import UnitChanges
@@ -56,6 +57,7 @@ class UnitRunner:
         self._reporter = UnitReporter(self.unit)
         self._tasks = UnitTasks(self.unit, self._reporter, lambda: on_availability(self.unit))
         self._changes = UnitChanges(self.unit, self._tasks)
+        self.follower = Follower(self.unit, self.reconcile)
         self._start_loop()
 
     def _start_loop(self) -> None:
@@ -85,6 +87,7 @@ class UnitRunner:
             self._resume(None)
         elif starting and unit.mode is Mode.RUN:
             self._reporter.confirm_assignments(only_stops=True)
+        self.follower.update()
         self._reporter.report_failures()
         self._reporter.report_trouble()
 
@@ -275,6 +278,7 @@ class UnitRunner:
         unit.csis.on_interrupted()
         unit.neighbours.inventory.on_guard_stopped(unit.records)
         unit.reset()
+        self.follower.reset()
         self._reporter.reset()
         self._start_loop()
 
@@ -387,6 +391,8 @@ class UnitRunner:
     def on_removed(self) -> None:
         """End the unit's reports, because a reload has removed it."""
         self._reporter.close()
+        self.follower.reset()
+        self.unit.agent.view.close()
 
     def on_table_replaced(self) -> None:
         """Compare the unit with its entry in the table, which may have lost reports or gained a fault."""

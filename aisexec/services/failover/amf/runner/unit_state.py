@@ -11,7 +11,6 @@ from aisexec.config.types.cluster import Component, Group, Kind, Recovery, Unit
 from aisexec.config.types.step_changes import StepChanges, consecutive_addresses, step_changes
 from aisexec.config.types.stop_time import command_timeout
 from aisexec.services.base.programs import StopPlan
-from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.drivers import csi_assignments
 from aisexec.services.failover.amf.drivers.address import AddressDriver
 from aisexec.services.failover.amf.drivers.agent import AgentDriver
@@ -115,14 +114,10 @@ class LocalUnit:
         """What the start checks have found, as the reason of a `TroubleReport`."""
         self.check_warning = ""
         """The first `Probe.warning` of the unit's node checks."""
-        self.follow_timer: Alarm | None = None
-        """Sets `AgentDriver.may_not_follow`, unless the notify action ends first."""
         self.reset()
 
     def reset(self) -> None:
         """Return to the state in which nothing runs."""
-        if self.follow_timer is not None:
-            self.follow_timer.cancel()
         self.checks.clear()
         self.env.faults.clear()
         self.env.stop_plans.clear()

@@ -1,0 +1,54 @@
+"""Holds back a planned move to a replica that has yet to be told of its primary."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from aisexec.config.types.cluster import Unit
+from aisexec.services.failover.amf.health.replicas import UNTOLD, repair_replica
+from aisexec.services.failover.amf.messages import AdminCommand
+from aisexec.services.failover.amf.names import units_of
+from aisexec.services.failover.amf.table.commands import units_to_swap
+from aisexec.services.failover.amf.table.promotions import is_joining, is_untold
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import Entity, Operation
+from aisexec_ipc.status.advice import Advice, aisctl
+
+
+def awaits_replica(table: Table, command: AdminCommand) -> bool:
+    """Return True if a command moves a primary, and its successor may be ready in a moment."""
+    return any(
+        all(is_untold(table, unit) or is_joining(table, unit) for unit in targets)
+        for targets in _targets(table, command)
+    )
+
+
+def untold_target(table: Table, command: AdminCommand) -> str:
+    """Return why a command is refused if no successor has been told of the primary, or else ""."""
+    for targets in _targets(table, command):
+        if all(is_untold(table, unit) for unit in targets):
+            advice = repair_replica(table, targets[0])
+            if command.operation is not Operation.SI_SWAP:
+                label = table.cluster.groups[targets[0].group].label
+                advice |= Advice.of(aisctl("service", "stop", label, purpose="to accept an outage"))
+            return f"on {targets[0].label}, {UNTOLD}; {advice.clause}"
+    return ""
+
+
+def _targets(table: Table, command: AdminCommand) -> Iterator[list[Unit]]:
+    """Yield the possible successors of each primary that a command would demote, if it has any."""
+    cluster = table.cluster
+    if command.operation is Operation.SI_SWAP and command.target.entity is Entity.INSTANCE:
+        source, destination = units_to_swap(table, command)
+        if source is not None and destination is not None:
+            yield [cluster.units[destination]]
+    is_lock = command.operation in (Operation.LOCK, Operation.SHUTDOWN)
+    if not is_lock or command.target.entity not in (Entity.NODE, Entity.UNIT):
+        return
+    for number in units_of(cluster, command.target):
+        group = cluster.groups[cluster.units[number].group]
+        if not table.guards_replicas(group) or not table.may_be_active(number):
+            continue
+        others = (cluster.units[other] for other, _ in table.assignments_of(group) if other != number)
+        if usable := [unit for unit in others if not any(table.own_obstacles(unit))]:
+            yield usable

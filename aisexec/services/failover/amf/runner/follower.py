@@ -1,0 +1,193 @@
+"""Tells a replica of its primary until that has succeeded.
+
+Agents connect a replica to a new primary in the notify action after the promotion. That action is no task of
+the unit, so a stop or a promotion never waits for a back-off.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from aisexec.services.base.programs import Ran
+from aisexec.services.base.timers import Alarm
+from aisexec.services.failover.amf.drivers import ocf
+from aisexec.services.failover.amf.drivers.environment import Mode
+from aisexec.services.failover.amf.drivers.serial_actions import INTERRUPTIBLE_PREFIX
+from aisexec.services.failover.amf.limits import FOLLOW_TIME
+from aisexec.services.failover.amf.messages import NotifyAgents, WaitReason
+from aisexec.services.failover.amf.runner.action_results import without_secrets
+from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
+from aisexec.services.failover.amf.table.promotions import NO_STAMP, Promotion, may_hide_promotion, promotions
+from aisexec.services.failover.amf.table.records import ACTIVE
+from aisexec.totem.types import LOG_WARNING
+
+RETRY_DELAY_MIN: Final = 1.0
+RETRY_DELAY_MAX: Final = 30.0
+"""The bounds of the back-off, in seconds, between two notifications of the same promotion."""
+
+
+class Follower:
+    """Compares the promotions in the table with those that a unit's replica was told of.
+
+    Calls `on_change` after a timer or an action, which must lead to `update`.
+    """
+
+    def __init__(self, unit: LocalUnit, on_change: Callable[[], None]) -> None:
+        self._unit = unit
+        self._on_change = on_change
+        self._announced: Promotion | None = None
+        """The latest promotion that is known only from its `NotifyAgents` message."""
+        self._target: Promotion | None = None
+        """The promotion to which the following fields refer."""
+        self._attempts = 0
+        self._request = 0
+        """The number of the notify action that runs or is queued, or 0."""
+        self._delay = RETRY_DELAY_MIN
+        self._retry_timer: Alarm | None = None
+        self._overdue_timer: Alarm | None = None
+
+    def update(self) -> None:
+        """Run the notify action if it is due."""
+        if self._unit.replica is None:
+            return
+        self._correct_inherited_view()
+        self._aim()
+        if self._target is not None and not (self._request or self._retry_timer) and self._may_repeat:
+            self._notify(self._target)
+
+    def on_announced(self, message: NotifyAgents) -> bool:
+        """Handle the message that follows a promote action. Return False if the replica is no standby."""
+        if not self._is_standby:
+            return False
+        table = self._unit.env.host.table
+        primary = table.cluster.units[message.unit]
+        if may_hide_promotion(table, primary):
+            self._announced = Promotion(primary.nodeid, NO_STAMP)
+            self._unit.agent.view.forget(self._announced)
+            self._set_target(None)
+        self._aim()
+        # Like every other notification, the first is also passed on in mode HOLD and in maintenance.
+        if self._target is not None and not self._attempts:
+            self._notify(self._target)
+        return True
+
+    def reset(self) -> None:
+        """Cancel the timers, and ignore the result of a running action."""
+        self._announced = None
+        self._set_target(None)
+
+    @property
+    def _is_standby(self) -> bool:
+        """True if the unit has a started replica that gets notifications, and is not to be promoted."""
+        unit = self._unit
+        replica = unit.replica
+        if replica is None or replica.name not in unit.running or unit.is_starting(replica):
+            return False
+        is_primary = bool(unit.agent.promoted) or unit.is_assigned_active
+        return not (is_primary or unit.records.is_removed) and unit.agent.has_notify_action(replica)
+
+    @property
+    def _may_repeat(self) -> bool:
+        unit = self._unit
+        assert unit.replica is not None
+        if unit.mode is not Mode.RUN or unit.may_be_run_by_hand or unit.to_readopt:
+            return False
+        if unit.env.faults or unit.stopping_for:
+            return False
+        wait = unit.neighbours.waits.get(unit)
+        if wait is not None and wait.reason is WaitReason.DEMOTION:
+            return True  # the replica stops only after its primary
+        return unit.activity is not Activity.STOPPING and unit.should_run(unit.replica)
+
+    def _correct_inherited_view(self) -> None:
+        """Publish the change of role whose end an earlier daemon has missed."""
+        unit = self._unit
+        view = unit.agent.view
+        assert unit.replica is not None
+        if not view.is_inherited or unit.mode is not Mode.RUN or unit.to_readopt or unit.inherited:
+            return
+        if (stored := view.current) is None or unit.replica.name not in unit.running:
+            return
+        if unit.agent.promoted and not stored.promoted:
+            view.on_promoted()
+        elif stored.promoted and not unit.agent.promoted:
+            view.clear(is_notified=True)
+
+    def _aim(self) -> None:
+        """Choose a promotion that the replica has not been told of, if there is one."""
+        unit = self._unit
+        if not self._is_standby:
+            self.reset()
+            return
+        table = unit.env.host.table
+        latest = {promotion.nodeid: promotion for promotion in promotions(table, unit.group)}
+        if self._announced is not None:
+            primary = table.ties.units.get((unit.config.group, self._announced.nodeid))
+            roles = [has.role for has in table.unit_assignments[primary.number].values()] if primary else []
+            if primary and ACTIVE in roles and primary.nodeid in table.present:
+                latest.setdefault(primary.nodeid, self._announced)
+            else:
+                self._announced = None
+        latest.pop(unit.config.nodeid, None)
+        untold = set(latest.values()) - unit.agent.view.told
+        if self._target not in untold:
+            self._set_target(min(untold, default=None))
+
+    def _set_target(self, target: Promotion | None) -> None:
+        host = self._unit.env.host
+        for timer in (self._retry_timer, self._overdue_timer):
+            if timer is not None:
+                timer.cancel()
+        host.dispatcher.cancel(self._request)
+        self._target = target
+        self._attempts = 0
+        self._request = 0
+        self._delay = RETRY_DELAY_MIN
+        self._retry_timer = None
+        self._overdue_timer = host.context.call_later(FOLLOW_TIME, self._on_overdue) if target else None
+        self._unit.agent.may_not_follow = False
+
+    def _notify(self, target: Promotion) -> None:
+        unit = self._unit
+        host = unit.env.host
+        assert unit.replica is not None
+        primary = host.table.ties.units[unit.config.group, target.nodeid]
+        message = NotifyAgents(primary.number, "promote", after=True, request=0)
+        action = unit.agent.notify_command(unit.replica, message)
+        assert action is not None, "`_is_standby` requires a notify action"
+        # A repetition may hang like the first attempt, and must hold up no node's stop or promotion.
+        name = (INTERRUPTIBLE_PREFIX if self._attempts else "") + unit.replica.name
+        self._attempts += 1
+        self._request = host.dispatcher.register(partial(self._on_result, target, message))
+        host.programs.run(self._request, name, *action)
+
+    def _on_result(self, target: Promotion, message: NotifyAgents, result: Ran) -> None:
+        self._request = 0
+        # An agent that advertises the action without implementing it cannot depend on it.
+        if not result.timed_out and result.status in (0, ocf.UNIMPLEMENTED):
+            self._unit.agent.view.on_told({target})
+        else:
+            if self._attempts == 1:
+                log_failed_notification(self._unit, message, result)
+            self._retry_timer = self._unit.env.host.context.call_later(self._delay, self._on_retry_due)
+            self._delay = min(2 * self._delay, RETRY_DELAY_MAX)
+        self._on_change()
+
+    def _on_retry_due(self) -> None:
+        self._retry_timer = None
+        self._on_change()
+
+    def _on_overdue(self) -> None:
+        self._unit.agent.may_not_follow = True
+        self._on_change()
+
+
+def log_failed_notification(unit: LocalUnit, message: NotifyAgents, result: Ran) -> None:
+    """Log a failed notify action, unless the resource has stopped. As in Pacemaker, nothing is recovered."""
+    if result.timed_out or result.status not in (0, ocf.NOT_RUNNING):
+        kind = f"{'post' if message.after else 'pre'}-{message.operation}"
+        problem = without_secrets(unit, ocf.describe_result(result))
+        text = f"The {kind} notify action of {unit.group.label} has not succeeded ({problem})"
+        unit.env.host.context.log(LOG_WARNING, f"{text}; check that the copy on this node works")

@@ -1,0 +1,123 @@
+"""The latest promotions of a service, and which of them each replica was told of.
+
+Each node publishes the `ReplicaView` of its replica as a persistent cluster attribute, so the view outlasts a
+restart of any daemon. See docs/internals/replicas.md.
+"""
+
+from __future__ import annotations
+
+import json
+from functools import lru_cache
+from typing import Final, NamedTuple
+
+from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.base.messages import LEVEL_1_11_0
+from aisexec.services.failover.amf.table.attributes import AttributeKey
+from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
+from aisexec.services.failover.amf.table.replica_record import DataState
+from aisexec.services.failover.amf.table.state import Table
+
+VIEW_PREFIX: Final = "aisexec-told-"
+
+VIEW_CACHE_SIZE: Final = 1024
+"""The number of parsed views that are cached, because views are read after each delivered message."""
+
+NO_STAMP: Final = 0
+"""The stamp of a promotion that its node has not published, as under release 1.10.0."""
+
+
+class Promotion(NamedTuple):
+    """A successful promote action. The stamp tells the promotions of one node apart."""
+
+    nodeid: int
+    stamp: int
+
+
+class ReplicaView(NamedTuple):
+    """What a node knows about the replica of an agent that gets notifications."""
+
+    promoted: int = NO_STAMP
+    """The stamp of the replica's own promotion, from the end of that action to the end of the demotion."""
+    told: frozenset[Promotion] = frozenset()
+    """The promotions that a successful start or notification has named, at most one for each node."""
+
+    @property
+    def text(self) -> str:
+        """The value of the view's attribute."""
+        return json.dumps([self.promoted, sorted(self.told)])
+
+
+def view_key(group: Group, nodeid: int) -> AttributeKey:
+    """Return the key of the attribute that holds a node's view."""
+    return AttributeKey(0, f"{VIEW_PREFIX}{nodeid}-{group.label}", persistent=True)
+
+
+def stored_view(table: Table, unit: Unit) -> ReplicaView | None:
+    """Return the view that a unit's node has published last, or None if it has published none."""
+    value = table.attributes.value(view_key(table.cluster.groups[unit.group], unit.nodeid))
+    return None if value is None else _parse(value)
+
+
+@lru_cache(maxsize=VIEW_CACHE_SIZE)
+def _parse(value: str) -> ReplicaView | None:
+    try:
+        promoted, told = json.loads(value)
+        promotions = frozenset(Promotion(int(nodeid), int(stamp)) for nodeid, stamp in told)
+        return ReplicaView(int(promoted), promotions)
+    except (ValueError, TypeError, OverflowError):
+        return None
+
+
+def may_hide_promotion(table: Table, unit: Unit) -> bool:
+    """Return True if a unit may be promoted although its node has not published that."""
+    view = stored_view(table, unit)
+    # A node that was downgraded leaves an outdated view behind.
+    return view is None or (not view.promoted and table.protocol_level < LEVEL_1_11_0)
+
+
+def promotions(table: Table, group: Group) -> set[Promotion]:
+    """Return the latest promotion of each member that is still a primary, whatever its later steps do."""
+    found = set()
+    for number, assignment in table.assignments_of(group):
+        unit = table.cluster.units[number]
+        if not assignment.may_be_active or unit.nodeid not in table.present:
+            continue
+        view = stored_view(table, unit)
+        if view is not None and view.promoted:
+            found.add(Promotion(unit.nodeid, view.promoted))
+        elif assignment.role is ACTIVE and assignment.done and may_hide_promotion(table, unit):
+            found.add(Promotion(unit.nodeid, NO_STAMP))
+    return found
+
+
+def _binding_view(table: Table, unit: Unit) -> ReplicaView | None:
+    """Return a member's view if the cluster may base decisions on it."""
+    if table.protocol_level < LEVEL_1_11_0 or unit.replica is None or unit.nodeid not in table.present:
+        return None
+    return stored_view(table, unit)
+
+
+def is_untold(table: Table, unit: Unit) -> bool:
+    """Return True if a unit has a standby replica that has yet to be told of a primary."""
+    view = _binding_view(table, unit)
+    if view is None or not table.unit_assignments[unit.number] or table.may_be_active(unit.number):
+        return False
+    return not promotions(table, table.cluster.groups[unit.group]) <= view.told
+
+
+def lacks_primary(table: Table, unit: Unit) -> bool:
+    """Return True if a unit's replica depends on notifications, and has not been told of a running primary.
+
+    Unlike `is_untold`, this also holds before the promotion.
+    """
+    view = _binding_view(table, unit)
+    return view is not None and view.told.isdisjoint(promotions(table, table.cluster.groups[unit.group]))
+
+
+def is_joining(table: Table, unit: Unit) -> bool:
+    """Return True if a standby was told of the primary, and the record does not list it as current yet."""
+    group = table.cluster.groups[unit.group]
+    if _binding_view(table, unit) is None or lacks_primary(table, unit) or table.is_barred_by_agent(unit):
+        return False
+    is_standby = any(has.role is STANDBY for has in table.unit_assignments[unit.number].values())
+    return is_standby and table.data_state(group, unit.nodeid) is DataState.STALE
