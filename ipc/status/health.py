@@ -185,6 +185,8 @@ class ServiceHealth(_Advised):
     actions: tuple[RunningAction, ...] = field(default=(), kw_only=True)
     last_failure: str = field(default="", kw_only=True)
     """The action that has failed in the last attempt to bring it up, while the cluster tries again."""
+    slow_stops: tuple[str, ...] = field(default=(), kw_only=True)
+    """For each planned stop that takes long, a sentence with its limit and the way to end a hung unit."""
     attributes: dict[str, dict[str, str]] = field(default_factory=dict, kw_only=True, hash=False)
     """The node attributes that the agents of its replicas have set, by node name and attribute name."""
     degraded_as_planned: bool = field(default=False, kw_only=True)
@@ -197,7 +199,8 @@ class ServiceHealth(_Advised):
         keys = RunningAction.__dataclass_fields__
         actions = tuple(RunningAction(*(action[key] for key in keys)) for action in data.get("actions", ()))
         state = Health(data["state"])
-        return cls(**_fields(cls, data, state=state, active=active, standby=standby, actions=actions))
+        lists = {"active": active, "standby": standby, "slow_stops": tuple(data.get("slow_stops", ()))}
+        return cls(**_fields(cls, data, state=state, actions=actions, **lists))
 
 
 @dataclass(frozen=True)

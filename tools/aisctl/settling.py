@@ -7,6 +7,7 @@ from typing import Final
 
 import libais
 from aisexec_tools.amf.admin_commands import CONNECT_TIMEOUT, POLLED_ROWS_PER_SECOND
+from aisexec_tools.amf.deadline import SlowStops
 from aisexec_tools.common.health import (
     ClusterHealth,
     DaemonTooOld,
@@ -44,6 +45,7 @@ def wait_until_settled(timeout: float) -> tuple[ClusterHealth, list[str]]:
     """
     deadline = time.monotonic() + timeout
     was_settled = False
+    slow_stops = SlowStops()
     while True:
         is_last = time.monotonic() >= deadline
         rows = 0
@@ -64,4 +66,5 @@ def wait_until_settled(timeout: float) -> tuple[ClusterHealth, list[str]]:
             if is_last or (was_settled and not phrases):
                 return health, phrases
             was_settled = not phrases
+            slow_stops.print_new(health.services)
         time.sleep(max(POLL_INTERVAL, rows / POLLED_ROWS_PER_SECOND))

@@ -12,7 +12,7 @@ from aisexec.config.amf.check_options import count, duration, user
 from aisexec.config.amf.commands import argv
 from aisexec.config.amf.grammar import Block, Item
 from aisexec.config.types.cluster import LINK_CHECK, Group, NodeCheck
-from aisexec.config.types.wrappers import PING
+from aisexec.config.types.wrappers import DRAIN, PING
 
 NODE_CHECKS_MAX: Final = 256
 """The most `node_check` blocks in a file."""
@@ -21,7 +21,7 @@ WEIGHT_MAX: Final = 1_000_000
 SWITCHOVER_MAX: Final = 200
 """The most characters in the command of a `leader_check` line."""
 
-# These scripts are part of the configuration digest, so a change would break rolling upgrades.
+# This script is part of the configuration digest, so a change would break rolling upgrades.
 SPACE: Final = """\
 found=$(stat -f -c '%a %S %b' "$1") || exit
 set -- "$@" $found
@@ -29,7 +29,6 @@ set -- "$@" $found
 echo "$1 has $(($5 * $6 / 1048576))M free, less than $4"; exit 1
 """
 """The arguments are the directory, the least bytes, the least percentage, and the limit as it was written."""
-DRAIN: Final = '[ ! -e "$1" ] || { echo "$1 exists"; exit 1; }'
 
 OPTIONS: Final = ("every", "timeout", "fall", "rise", "user", "weight", "if_all_fail")
 
@@ -195,7 +194,7 @@ def _drain(item: Item, builder: Builder) -> NodeCheck:
         builder.problems.error(
             item.where, f"drain: {item.value!r} is a relative path", "use an absolute path"
         )
-    return _script(DRAIN, item.value)
+    return NodeCheck("", (*DRAIN, item.value))
 
 
 _TESTS: Final[Mapping[str, Callable[[Item, Builder], NodeCheck]]] = {

@@ -35,6 +35,12 @@ PING: Final = ("/bin/sh", "-c", _PING_IN_TURN, "node_check")
 The daemon runs it only if guard/pinger.py cannot run.
 """
 
+DRAIN: Final = ("/bin/sh", "-c", '[ ! -e "$1" ] || { echo "$1 exists"; exit 1; }', "node_check")
+"""A prefix for the file of a `drain` check. It is part of the configuration digest, so it must not change.
+
+The daemon recognises such a check by this prefix.
+"""
+
 _SHOWN_AS: Final = {KILL_UNIT: "systemctl stop ", UNLESS_MISSING: "", STOP_REPLICA: ""}
 
 

@@ -29,3 +29,18 @@ def test_only_the_default_timeout_waits_for_a_stop_and_none_for_its_retries(
     while not until.has_passed() and now < 3 * STOP_TIME:
         now += 1
     assert now == pytest.approx(gives_up_at, abs=deadline.HEALTH_INTERVAL)
+
+
+@pytest.mark.parametrize("timeout", [COMMAND_TIMEOUT, 60.0])
+def test_waiting_command_names_a_slow_stop_once(monkeypatch, capsys, timeout):
+    now = 0
+
+    def health():
+        stops = ("On alpha, its planned stop may take up to 15 min.",) if now > 30 else ()
+        return SimpleNamespace(services=[ServiceHealth("db", Health.FAILED, slow_stops=stops)])
+
+    monkeypatch.setattr(deadline, "time", SimpleNamespace(monotonic=lambda: now))
+    until = deadline.Deadline(SimpleNamespace(health=health), timeout)
+    while not until.has_passed():
+        now += 1
+    assert capsys.readouterr() == ("", "db: On alpha, its planned stop may take up to 15 min.\n")

@@ -22,6 +22,7 @@ _WHOLE_REASONS: Final[Mapping[TroubleCause, str]] = {
 
 _PHRASES: Final[Mapping[TroubleCause, str]] = {
     TroubleCause.STOP_HELD_UP: " is still busy: ",
+    TroubleCause.SLOW_STOP: "its planned stop may take up to ",
     TroubleCause.RESTART_LOOP: "it has failed repeatedly",
     TroubleCause.ACTIVE_MEMBERS: "these of its systemd units are active: ",
     TroubleCause.ONLY_GROUPS_UNITS: " only groups units that the cluster does not supervise: ",

@@ -119,6 +119,7 @@ class Kind(IntEnum):
     RELOAD_APPLIED = 4
     FAILBACK_DUE = 5
     FITNESS = 16
+    DRAINED_FITNESS = 17
     REPLICA_REPORT = 24
     TROUBLE = 40
     KEEP = 48
@@ -169,6 +170,7 @@ AMF_ENTRY = Layout(AmfEntry, align=0)
 _TERM = struct.Struct("<q")
 _RECORD_STATUS = struct.Struct("<Iq??")
 _TEXT_SEPARATOR = b"\xff"  # UTF-8 never has this byte
+_WITHOUT_DRAIN = struct.Struct("<BI")
 _DISK_CLAIM = struct.Struct("<II?")
 _MOUNT_SOURCE = struct.Struct("<IBHH")
 _FOREIGN_COPY = struct.Struct("<??HH")
@@ -233,10 +235,7 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
     ReloadApplied: lambda m: _Fields(Function.CONTINUE, detail=Kind.RELOAD_APPLIED),
     ReloadPosition: lambda m: _Fields(Function.CONTINUE, m.ring, Kind.RELOAD_POSITION, m.checksum),
     ReplicaReport: lambda m: _Fields(Function.CONTINUE, m.ring, Kind.REPLICA_REPORT, payload=_pack_report(m)),
-    FitnessReport: lambda m: _Fields(
-        Function.CONTINUE, m.fitness.weight, Kind.FITNESS, m.unit, m.fitness.shortfall,
-        _pack_reasons(m.fitness),
-    ),
+    FitnessReport: lambda m: _fitness_fields(m.unit, m.fitness),
     TroubleReport: lambda m: _Fields(
         Function.CONTINUE, m.has_failed, Kind.TROUBLE, m.unit, m.is_unknown, _pack_text(m.reason)
     ),
@@ -328,9 +327,17 @@ def _decode_hello(op: AmfOp, payload: bytes) -> AmfMessage:
     return Hello(op.instance, *flags)
 
 
-def _decode_fitness(op: AmfOp, payload: bytes) -> AmfMessage:
+def _decode_fitness(op: AmfOp, payload: bytes) -> FitnessReport:
     reasons = map(_unpack_text, payload.split(_TEXT_SEPARATOR, 2))
     return FitnessReport(op.unit, Fitness(Shortfall(op.instance), op.number, *reasons))
+
+
+def _decode_drained_fitness(op: AmfOp, payload: bytes) -> AmfMessage:
+    if len(payload) < _WITHOUT_DRAIN.size:
+        raise ValueError(f"the fitness report of a drained node cannot have {len(payload)} bytes")
+    shortfall, weight = _WITHOUT_DRAIN.unpack_from(payload)
+    unit, fitness = _decode_fitness(op, payload[_WITHOUT_DRAIN.size :])
+    return FitnessReport(unit, fitness._replace(without_drain=(Shortfall(shortfall), weight)))
 
 
 def _decode_trouble_report(op: AmfOp, payload: bytes) -> AmfMessage:
@@ -409,6 +416,13 @@ _DECODERS: Final[Mapping[Function, Callable[[AmfOp, bytes], AmfMessage]]] = {
 def _hello_flags(hello: Hello) -> int:
     flags = _UNSURE * hello.unsure | _NEEDS_LEASE * hello.needs_lease | _DOUBTS * hello.doubts
     return _HELLO_CAPABILITIES | flags
+
+
+def _fitness_fields(unit: int, fitness: Fitness) -> _Fields:
+    kind, payload = Kind.FITNESS, _pack_reasons(fitness)
+    if fitness.without_drain is not None:
+        kind, payload = Kind.DRAINED_FITNESS, _WITHOUT_DRAIN.pack(*fitness.without_drain) + payload
+    return _Fields(Function.CONTINUE, fitness.weight, kind, unit, fitness.shortfall, payload)
 
 
 def _attribute_fields(message: SetAttribute | RestoreAttribute, number: int, flags: int) -> _Fields:
@@ -548,6 +562,7 @@ _KIND_DECODERS: Final[Mapping[int, Callable[[AmfOp, bytes], AmfMessage]]] = {
     Kind.RELOAD_APPLIED: lambda op, _: ReloadApplied(),
     Kind.FAILBACK_DUE: lambda op, _: FailbackDue(op.unit),
     Kind.FITNESS: _decode_fitness,
+    Kind.DRAINED_FITNESS: _decode_drained_fitness,
     Kind.REPLICA_REPORT: lambda op, payload: _unpack_report(op.number, payload),
     Kind.TROUBLE: _decode_trouble_report,
     Kind.KEEP: lambda op, payload: Keep(op.number, _unpack_numbers(payload)),

@@ -412,6 +412,8 @@ class TroubleCause(Enum):
     OTHER = auto()
     STOP_HELD_UP = auto()
     """The stop of a step waits for something, such as the users of a file system."""
+    SLOW_STOP = auto()
+    """The planned stop of a systemd unit takes long, but is within its limit."""
     HELD_BY_FAILED_STOP = auto()
     """The unit ran when its guard began to stop everything, which the guard has failed to do."""
     RESTART_LOOP = auto()
@@ -524,6 +526,19 @@ class Fitness(NamedTuple):
     """How the service's `leader_check` fails, or "" if it passes."""
     not_ready: str = ""
     """Why no planned move may go to the node, such as a failing `takeover_check`, or ""."""
+    without_drain: tuple[Shortfall, int] | None = None
+    """If a `drain` check fails, the shortfall and the weight of the other checks.
+
+    It is None beside a member of release 1.10.0.
+    """
+
+    @property
+    def undrained(self) -> Fitness:
+        """The fitness that the node would have without its `drain` files."""
+        if self.without_drain is None:
+            return self
+        shortfall, weight = self.without_drain
+        return self._replace(shortfall=shortfall, weight=weight, without_drain=None)
 
     @property
     def rank(self) -> tuple[int, int]:

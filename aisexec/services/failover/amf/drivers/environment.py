@@ -121,6 +121,10 @@ class UnitEnvironment:
     """The plan that the guard has got for each running component, by component name."""
     first_check_problem: str = ""
     """The latest result of the starting component's check, while that check fails."""
+    is_stop_urgent: bool = False
+    """True once a stop is urgent whatever the table says, until the unit starts a step or is idle."""
+    slow_stop: tuple[str, float] | None = None
+    """The systemd unit whose planned stop is taking long, and that stop's limit in seconds."""
 
     @property
     def is_service_block(self) -> bool:

@@ -27,6 +27,9 @@ It matches no definition, so the next daemon inherits the step and stops it agai
 FAILURE_POLL_INTERVAL: Final = 0.5
 """Seconds between tests of whether a stop that has outlasted the timeout in amf.conf is still planned."""
 
+SLOW_STOP_TIME: Final = 30.0
+"""Seconds after which the status names the limit of a planned stop."""
+
 
 @dataclass(slots=True)
 class PlannedStop:
@@ -40,6 +43,8 @@ class PlannedStop:
     is_planned: Callable[[], bool]
     template: Command = Command((), {}, keeps=False)  # noqa: RUF009 (a tuple that nothing changes)
     """The settings of the commands that stop the unit."""
+    on_slow: Callable[[float], None] = lambda limit: None
+    """Gets the stop's limit in seconds, once the stop has taken SLOW_STOP_TIME."""
 
     def run(self) -> Task:
         """Ask systemd to stop the unit, and kill the unit if that fails or takes too long."""
@@ -73,10 +78,13 @@ class PlannedStop:
         host = self.host
         number = self.waiter.expect()
         host.programs.run(number, self.step, command, timeout)
-        host.dispatcher.set_timeout(number, max(0.0, deadline - host.context.now))
+        left = max(0.0, deadline - host.context.now)
+        host.dispatcher.set_timeout(number, min(left, SLOW_STOP_TIME))
         while not isinstance(event := (yield), Ran):
-            if not self.is_planned():
+            if host.context.now >= deadline and not self.is_planned():
                 return None
+            if timeout > SLOW_STOP_TIME:
+                self.on_slow(timeout)
             self.waiter.awaited = host.dispatcher.register(self.waiter, number)
             host.dispatcher.set_timeout(number, FAILURE_POLL_INTERVAL)
         return event

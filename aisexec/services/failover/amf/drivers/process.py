@@ -105,11 +105,19 @@ class ProcessDriver:
     def stop_as_planned(self, component: Component, unit: str, is_planned: Callable[[], bool]) -> Task:
         """Stop the systemd unit that a component runs. An inherited one may run another than it names."""
         env = self._env
+
+        def on_slow(limit: float) -> None:
+            env.slow_stop = unit, limit
+
         self._unwatch(component)
         stop = PlannedStop(env.host, env.waiter, component.name, unit, component.times, is_planned)
+        stop.on_slow = on_slow
         if unit == component.systemd_unit:
             stop.template = self._command(component, ())
-        yield from stop.run()
+        try:
+            yield from stop.run()
+        finally:
+            env.slow_stop = None
         return (yield from self._stop_by_guard(component, component.times))
 
     def stop_inherited(self, component: Component) -> Task:

@@ -6,11 +6,14 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from aisexec.config.types.cluster import Group, Instance, Unit
+from aisexec.services.failover.amf.health.replicas import has_trouble
 from aisexec.services.failover.amf.health.targets import reachable
 from aisexec.services.failover.amf.health.view import View
 from aisexec.services.failover.amf.health.waits import waits_of
+from aisexec.services.failover.amf.messages import TroubleCause
 from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.failover.amf.table.stop_causes import is_recovering
 from aisexec.services.history.entries import RUN, Entry, describe_action
 from aisexec_ipc.history import EventKind
 from aisexec_ipc.layouts.amf import Presence
@@ -44,7 +47,19 @@ def with_progress(view: View, instance: Instance, health: ServiceHealth) -> Serv
                 began_at = operation.since / 1e9
                 running.append(RunningAction(unit.label, operation.step, operation.action, began_at))
     actions = tuple(running[:NAMED_MAX])
-    return replace(health, reason=reason, since=since, actions=actions, last_failure=last_failure)
+    health = replace(health, reason=reason, since=since, actions=actions, last_failure=last_failure)
+    return _with_slow_stops(table, units, health)
+
+
+def _with_slow_stops(table: Table, units: Sequence[Unit], health: ServiceHealth) -> ServiceHealth:
+    slow = [unit for unit in units if has_trouble(table, unit, TroubleCause.SLOW_STOP)][:NAMED_MAX]
+    if not slow:
+        return health
+    stops = tuple(f"On {unit.label}, {table.troubles[unit.number].reason}." for unit in slow)
+    reason = " ".join((health.reason, *(text for text in stops if text not in health.reason)))
+    # The rules for troubles do not know that this one ends by itself.
+    in_transition = health.in_transition or health.reason in stops
+    return replace(health, reason=reason, slow_stops=stops, in_transition=in_transition)
 
 
 def _waits(view: View, group: Group) -> Iterator[str]:
@@ -100,6 +115,8 @@ def is_moving_as_planned(view: View, instance: Instance, health: ServiceHealth) 
     table = view.table
     group = table.cluster.groups[instance.group]
     if not health.in_transition or health.last_failure or not _is_coming(table, group):
+        return False
+    if is_recovering(table, group):
         return False
     down = (
         needed

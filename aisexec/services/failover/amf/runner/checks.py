@@ -200,17 +200,22 @@ class Checks:
             self.schedule(component)
             return None
         problem = driver.check_problem(component, event)
-        self._failures[component.name] = failures = self._failures[component.name] + 1 if problem else 0
-        self.problems.pop(component.name, None)
-        if failures >= component.check_options.fall:
+        if self.count(component, problem):
             return Fault(component, problem)
-        if problem:
-            self.problems[component.name] = problem
         if not problem and self._could_end_unnoticed(component):
             self._query_end(component)
         else:
             self.schedule(component)
         return None
+
+    def count(self, component: Component, problem: str) -> bool:
+        """Count the result of a check. Return True if the check has now failed `fall` times in a row."""
+        self._failures[component.name] = failures = self._failures[component.name] + 1 if problem else 0
+        self.problems.pop(component.name, None)
+        has_failed = failures >= component.check_options.fall
+        if problem and not has_failed:
+            self.problems[component.name] = problem
+        return has_failed
 
     def _could_end_unnoticed(self, component: Component) -> bool:
         """Return True for an unwatched systemd unit with its own check, which may only look for hangs."""

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from aisexec.config.types.cluster import LINK_CHECK, Group, Kind, NodeCheck, Unit
+from aisexec.config.types.wrappers import DRAIN
 from aisexec.services.failover.amf.drivers.systemd import MISSING_STATES
 from aisexec.services.failover.amf.limits import TEXT_MAX
 from aisexec.services.failover.amf.messages import FIT, Fitness, FitnessReport, Shortfall
@@ -226,12 +227,20 @@ class NodeFitness:
         reasons = (
             f"node check {checked.name} fails: {why}" if checked.name else why for checked, why in failed
         )
-        weight = min(WEIGHT_MAX, sum(check.weight for check, _ in failed))
-        return Fitness(max(_shortfall(check) for check, _ in failed), weight, "; ".join(reasons))
+        checks = [check for check, _ in failed]
+        faults = [check for check in checks if check.argv[: len(DRAIN)] != DRAIN]
+        is_drained = faults != checks and self._host.table.records_stop_causes
+        without_drain = _severity(faults) if is_drained else None
+        return Fitness(*_severity(checks), "; ".join(reasons), without_drain=without_drain)
 
 
 def _as_sent(text: str) -> str:
     return text.encode("utf-8", "backslashreplace")[:TEXT_MAX].decode("utf-8", "ignore")
+
+
+def _severity(failed: list[NodeCheck]) -> tuple[Shortfall, int]:
+    weight = min(WEIGHT_MAX, sum(check.weight for check in failed))
+    return max(map(_shortfall, failed), default=Shortfall.NONE), weight
 
 
 def _shortfall(check: NodeCheck) -> Shortfall:

@@ -1,78 +1,79 @@
-"""Tells a planned stop from one for which the recovery from a failure waits.
+"""Tells a planned stop from an urgent one, for which the recovery from a failure waits.
 
-An assignment does not say why it was withdrawn, so a stop is planned unless something shows a failure.
+The table has the cause of each stop that ends an assignment (table/stop_causes.py). The runner adds what only
+this node knows: the unit's own failure, its lease, and a local recovery that changes no assignment.
 """
 
 from __future__ import annotations
 
-from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.failover.amf.runner.reachable import reachable
-from aisexec.services.failover.amf.runner.unit_state import LocalUnit
-from aisexec.services.failover.amf.table.dependencies import planned_units, with_dependencies
-from aisexec.services.failover.amf.table.fitness import assess
-from aisexec.services.failover.amf.table.records import ACTIVE
-from aisexec.services.failover.amf.table.state import Table
-from aisexec_ipc.layouts.amf import Presence
+from typing import Final
+
+from aisexec.config.types.cluster import Component
+from aisexec.services.failover.amf.drivers.dispatcher import Task
+from aisexec.services.failover.amf.runner import derived_stop_causes
+from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
+from aisexec.services.failover.amf.table.dependencies import with_dependencies
+from aisexec.services.failover.amf.table.records import StopCause
+
+RECHECK_INTERVAL_MAX: Final = 5.0
+"""The most seconds between two repetitions of a failed check, while a planned stop waits for them."""
 
 
 def is_stop_planned(unit: LocalUnit) -> bool:
     """Return True unless the unit, its node or a service that waits for its stop has failed."""
+    if unit.env.is_stop_urgent or _is_recorded_as_urgent(unit):
+        return False
     if unit.env.faults or unit.is_recovering or unit.stopping_for or unit.stop_failure:
         return False
     if unit.neighbours.are_assignments_void:
         return False
     if unit.records.is_removed:  # its table is out of date
         return True
-    table = unit.env.host.table
-    if any(table.conflicts(instance, unit.config.number) for instance in unit.assignments):
-        return False
-    return not (_follows_failover(unit) or _delays_recovery(unit))
+    if derived_stop_causes.applies_to(unit):
+        return derived_stop_causes.is_planned(unit)
+    return not _delays_local_recovery(unit)
 
 
-def _follows_failover(unit: LocalUnit) -> bool:
-    """Return True if a service that the unit runs `with`, directly or not, has failed on this node."""
-    leaders = reachable(unit, lambda other: other.units_of(other.group.beside))
-    return any(other.has_failed_over for other in leaders)
+def remember_urgency(unit: LocalUnit) -> None:
+    """Keep a running stop urgent, even if the table loses its cause in a merge or to an older member."""
+    if unit.activity is Activity.STOPPING and _is_recorded_as_urgent(unit):
+        unit.env.is_stop_urgent = True
 
 
-def _delays_recovery(unit: LocalUnit) -> bool:
-    table = unit.env.host.table
-    groups = table.cluster.groups
-    own = unit.config.group
-    needed = with_dependencies(table.cluster, [own])
-    for other in unit.units_of(needed):
-        awaits_dependents = other.is_restarting or not other.is_available
-        if other.is_recovering and awaits_dependents:
-            return True
-    providers = (table.cluster.units[number] for group in needed - {own} for number in groups[group].units)
-    if any(_leaves_unfit_node(table, config) for config in (unit.config, *providers)):
-        return True
-    leaders = (groups[leader] for number in needed for leader in groups[number].restarts_with)
-    if any(_restarts_after_failure(table, leader) for leader in leaders):
-        return True
-    tied = {*needed, *table.ties.followers[own], *table.ties.excluded[own]} - {own}
-    return any(_is_failing_over(table, groups[number]) for number in tied)
+def _is_recorded_as_urgent(unit: LocalUnit) -> bool:
+    return any(assignment.stop_cause is StopCause.URGENT for assignment in unit.assignments.values())
 
 
-def _leaves_unfit_node(table: Table, unit: Unit) -> bool:
-    """Return True if an active unit's service moves to a node whose checks have better results."""
-    successors = set(planned_units(table.cluster.groups[unit.group], table.plan, ACTIVE))
-    if unit.number in successors or not table.may_be_active(unit.number):
-        return False
-    if successors and unit.number in table.fitness and table.fitness[unit.number].not_leading:
-        return True
-    here = assess(table, unit)
-    others = (assess(table, table.cluster.units[number]) for number in successors)
-    return here.is_current and any(other.is_current and other.rank < here.rank for other in others)
+def _delays_local_recovery(unit: LocalUnit) -> bool:
+    """Return True if a local service that the unit needs has failed, and waits for its dependents to stop."""
+    needed = unit.units_of(with_dependencies(unit.env.host.table.cluster, [unit.config.group]))
+    return any(other.is_recovering and (other.is_restarting or not other.is_available) for other in needed)
 
 
-def _restarts_after_failure(table: Table, group: Group) -> bool:
-    states = (table.units[number] for number in group.units if table.may_be_active(number))
-    return any(state.presence is Presence.RESTARTING and state.last_failure for state in states)
+def has_doubtful_check(unit: LocalUnit, step: Component) -> bool:
+    """Return True if a step's last check has failed, and the planned stop has to repeat it first."""
+    return step.name in unit.checks.problems and unit.env.host.table.records_stop_causes
 
 
-def _is_failing_over(table: Table, group: Group) -> bool:
-    """Return True if a group has lost its active unit, and the successor may not start yet."""
-    previous = filter(None, map(table.previous_active.get, group.instances))
-    is_lost = any(not active.quiesced for active in previous)
-    return is_lost and not all(map(table.may_be_active, planned_units(group, table.plan, ACTIVE)))
+def repeat_check(unit: LocalUnit, step: Component) -> Task:
+    """Repeat a failed check until it passes. Return its problem if it fails `fall` times in a row instead.
+
+    One failure does not tell a hung unit from an overloaded one, which needs its time to stop most of all.
+    """
+    env = unit.env
+    driver = unit.drivers[step.kind]
+    check = driver.effective(step).check
+    assert check is not None, "only a step with a check has a problem"
+    unit.checks.pause(step)
+    confirmed = ""
+    while is_stop_planned(unit) and not unit.is_in_maintenance:
+        result = yield from env.run(step, driver.check_command(step, check), check.duration)
+        problem = driver.check_problem(step, result)
+        if unit.checks.count(step, problem):
+            confirmed = problem
+        if confirmed or not problem:
+            break
+        yield from env.waiter.sleep(min(check.period, RECHECK_INTERVAL_MAX))
+    unit.checks.pause(step)
+    unit.checks.schedule(step)  # maintenance can postpone the stop
+    return confirmed

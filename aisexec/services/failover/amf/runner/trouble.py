@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import Final
 
 from aisexec.services.failover.amf.cause_codec import encode_trouble
@@ -36,6 +37,9 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
         return TroubleReport(number, unit.stop_failure, has_failed=True)
     if _is_held_by_failed_stop(unit) and not unit.stop_failure:
         return TroubleReport(number, encode_trouble(TroubleCause.HELD_BY_FAILED_STOP), has_failed=True)
+    if unit.env.slow_stop is not None and not failure_of(unit):
+        reason = _describe_slow_stop(*unit.env.slow_stop)
+        return TroubleReport(number, reason, has_failed=bool(_served(unit)))
     reason = failure_of(unit) or (interruption_of(unit) if _served(unit) else "")
     if unit.is_left_to_owner:  # a recorded fault may be the owner's restart
         if unit.checks.is_promoted_by_hand:
@@ -60,6 +64,12 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
     if (unit.config.replica or unit.config.is_sa_aware) and not unit.is_active:
         return TroubleReport(number)  # any trouble would count as an obstacle to this standby's takeover
     return TroubleReport(number, unit.check_warning)
+
+
+def _describe_slow_stop(systemd_unit: str, seconds: float) -> str:
+    limit = f"{seconds:g} s" if seconds % 60 else f"{seconds / 60:g} min"
+    command = f"systemctl kill --signal=KILL {shlex.quote(systemd_unit)}"
+    return encode_trouble(TroubleCause.SLOW_STOP, details=f"{limit}; if it hangs, run `{command}` there")
 
 
 def _unsupervised_parts(unit: LocalUnit) -> str:

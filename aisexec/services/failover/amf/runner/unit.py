@@ -18,7 +18,7 @@ from aisexec.services.failover.amf.drivers.dispatcher import NoAnswer, Task, Wai
 from aisexec.services.failover.amf.drivers.environment import Host, Mode, UnitEnvironment
 from aisexec.services.failover.amf.limits import TASKS_AT_ONCE_MAX
 from aisexec.services.failover.amf.messages import UnitFailed, UnitReport, Wait, WaitReason
-from aisexec.services.failover.amf.runner import batches, waits
+from aisexec.services.failover.amf.runner import batches, stop_causes, waits
 from aisexec.services.failover.amf.runner.follower import Follower
 from aisexec.services.failover.amf.runner.inventory import Input
 from aisexec.services.failover.amf.runner.recovery import RETRY_DELAY_MIN, Escalation
@@ -80,6 +80,7 @@ class UnitRunner:
         unit = self.unit
         starting = unit.starting
         unit.update_held()
+        stop_causes.remember_urgency(unit)
         self._decline_if_blocked()
         if starting and unit.mode is not Mode.HOLD and not unit.may_continue_start(starting):
             self._resume(None, StartCancelled())

@@ -19,7 +19,7 @@ from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.runner import batches, following, waits
 from aisexec.services.failover.amf.runner.inventory import Input, Origin, State
 from aisexec.services.failover.amf.runner.recovery import RESTARTS, RETRY_DELAY_MIN
-from aisexec.services.failover.amf.runner.stop_causes import is_stop_planned
+from aisexec.services.failover.amf.runner.stop_causes import has_doubtful_check, is_stop_planned, repeat_check
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
 from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
 from aisexec.services.failover.amf.table.failures import has_better_node
@@ -66,6 +66,7 @@ class UnitTasks:
 
     def idle(self) -> Task:
         """Report that the unit has reached its assigned state, and wait for a change."""
+        self._env.is_stop_urgent = False
         self._end_restart()
         self._reporter.send_steady_state()
         if self._unit.mode is not Mode.HOLD:
@@ -131,6 +132,7 @@ class UnitTasks:
         """
         unit = self._unit
         name = component.name
+        self._env.is_stop_urgent = False
         if unit.start_delay:
             yield from self._back_off(component)
             return
@@ -443,6 +445,8 @@ class UnitTasks:
             yield from self._stop_proxied_by(component)
         if component.promotes:
             yield from self._detach_replica()
+        if has_doubtful_check(unit, component) and self._unit_to_stop_as_planned(component):
+            yield from self._find_hang(component)
         unit.enter(Activity.STOPPING, component, *others)
         self._reporter.start_slow_step_timer()
         for step in unit.batch.values():
@@ -459,6 +463,14 @@ class UnitTasks:
             yield from self._try_to_stop()
         unit.stop_failure = ""
         unit.enter(Activity.IDLE)
+
+    def _find_hang(self, step: Component) -> Task:
+        """Repeat a failed check before a planned stop, and make the stop urgent if it keeps failing."""
+        problem = yield from repeat_check(self._unit, step)
+        self._postpone_in_maintenance()
+        if problem:
+            self._env.is_stop_urgent = True
+            self._reporter.log_failure(f"{short_name(step.name)} {problem}; it gets no extra time to stop")
 
     def _unit_to_stop_as_planned(self, step: Component) -> str:
         """Return the systemd unit that a step runs if its stop is planned, or else an empty string."""

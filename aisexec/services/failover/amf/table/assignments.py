@@ -12,6 +12,7 @@ from aisexec.services.failover.amf.table.records import (
     Assignment,
     HistoryEvent,
     PreviousActive,
+    StopCause,
 )
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Entity, HaState, Presence
@@ -24,6 +25,8 @@ def issue(table: Table, instance: int, unit: int, role: HaState) -> None:
     if assignment is None:
         assignment = Assignment(role, table.last_serial)
         table.assignments[instance][unit] = table.unit_assignments[unit][instance] = assignment
+    if assignment.done and role in (ACTIVE, STANDBY):
+        assignment.stop_cause = StopCause.NONE  # any stop has ended
     assignment.role = role
     assignment.serial = table.last_serial
     assignment.done = False
@@ -67,7 +70,11 @@ def complete_if_confirmed(table: Table, unit: int, instance: int, assignment: As
     assignment.since = time
     table.units[unit].step = None
     if role is not ACTIVE:
-        _mark_inactive(table, instance, assignment)
+        _mark_inactive(table, unit, instance, assignment)
+    elif table.recovering:
+        table.recovering.difference_update(table.cluster.groups[config.group].units)
+    if role in (ACTIVE, STANDBY):
+        assignment.stop_cause = StopCause.NONE
     if not config.is_sa_aware:
         # A unit that is not SA-aware runs only while it is active. A unit with a replica runs in any role.
         runs = role is ACTIVE or (config.replica is not None and role is not NONE)
@@ -95,7 +102,9 @@ def require_confirmations_again(table: Table) -> None:
             assignment.unconfirmed = set() if assignment.done else table.hosts(table.cluster.units[unit])
 
 
-def release(table: Table, unit: Unit, time: int, reason: str, up_to: int | None = None) -> None:
+def release(
+    table: Table, unit: Unit, time: int, reason: str, up_to: int | None = None, *, has_failed: bool = True
+) -> None:
     """Remove the assignments of a unit that has stopped.
 
     `up_to` is the highest serial that the unit had seen when it reported the stop. If it is given,
@@ -109,6 +118,8 @@ def release(table: Table, unit: Unit, time: int, reason: str, up_to: int | None 
             table.previous_active[instance] = PreviousActive(unit.number, quiesced=False)
             text = f"no longer active: {reason}"
             table.record(HistoryEvent(time, Entity.INSTANCE, instance, unit.number, text))
+        if has_failed and assignment.role is ACTIVE:
+            table.note_recovery(unit.number)
         _remove(table, unit.number, instance)
         table.plan[instance].pop(unit.number, None)
 
@@ -116,13 +127,15 @@ def release(table: Table, unit: Unit, time: int, reason: str, up_to: int | None 
 def _remove(table: Table, unit: int, instance: int) -> None:
     assignment = table.assignments[instance].pop(unit)
     del table.unit_assignments[unit][instance]
-    _mark_inactive(table, instance, assignment)
+    _mark_inactive(table, unit, instance, assignment)
     table.dirty_units.add(unit)
 
 
-def _mark_inactive(table: Table, instance: int, assignment: Assignment) -> None:
+def _mark_inactive(table: Table, unit: int, instance: int, assignment: Assignment) -> None:
     """Clear `may_be_active`, and wake the instance's other units that may be waiting for this stop."""
     if assignment.may_be_active:
         assignment.may_be_active = False
+        if assignment.stop_cause is StopCause.URGENT:
+            table.note_recovery(unit)
         others = table.assignments[instance].items()
-        table.dirty_units.update(unit for unit, competing in others if competing.may_be_active)
+        table.dirty_units.update(other for other, competing in others if competing.may_be_active)

@@ -35,6 +35,16 @@ class Phase(IntEnum):
     """Service instances are assigned to units."""
 
 
+class StopCause(IntEnum):
+    """Why an assignment ends. stop_causes.py records it."""
+
+    NONE = 0
+    """No stop is due, or the role was withdrawn beside a member of release 1.10.0."""
+    PLANNED = 1
+    URGENT = 2
+    """A failure has caused the stop, or the recovery from one waits for it."""
+
+
 @dataclass(slots=True)
 class Assignment:
     """The role that a unit has been told to take for one service instance."""
@@ -57,6 +67,8 @@ class Assignment:
     """The nodes that have not yet confirmed the role."""
     must_restart: bool = False
     """True if a service in `restart_with` has restarted. The scheduler then replaces the assignment."""
+    stop_cause: StopCause = StopCause.NONE
+    """Why the role is no longer due. URGENT stays until the unit is confirmed in a role that it keeps."""
 
 
 class PendingStep(NamedTuple):

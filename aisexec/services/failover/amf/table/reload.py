@@ -137,6 +137,7 @@ def _copy_states(
         known = numbers.get(entity)
         if known is None or number in known:
             new.admin[entity, number if known is None else known[number]] = admin
+    new.recovering = {units[number] for number in old.recovering & units.keys()}
     new.maintained = frozenset(groups[number] for number in old.maintained & groups.keys())
     recent = {}
     for setting, time in old.admin_stamps.recent.items():

@@ -32,6 +32,7 @@ from aisexec.services.failover.amf.table.records import (
 )
 from aisexec.services.failover.amf.table.role_checks import leader_problem
 from aisexec.services.failover.amf.table.state import Table, has_single_active, scopes
+from aisexec.services.failover.amf.table.stop_causes import record_causes
 from aisexec_ipc.layouts.amf import Admin, Entity, HaState
 
 
@@ -66,7 +67,7 @@ def _schedule_group(table: Table, group: Group) -> None:
         table.mark_related(group.number)
     for number in group.instances:
         table.plan[number] = plan.get(number, {})
-        _issue_next(table, group, number)
+        _issue_next(table, group, number, decision.move)
     if group.needs and is_active(group, table.assignments):
         # A dependency's plan decides whether the rest of the chain keeps running.
         table.dirty_groups.update(dict.fromkeys(table.ties.dependents.get(group.number, ())))
@@ -118,10 +119,11 @@ def _is_candidate(table: Table, unit: Unit) -> bool:
     return node is not None and node.ready and table.may_be_active(unit.number)
 
 
-def _issue_next(table: Table, group: Group, instance: int) -> None:
+def _issue_next(table: Table, group: Group, instance: int, move: Move | None) -> None:
     """Issue the next assignments in an instance's plan, except those that must wait for another unit."""
     plan = due_roles(table, group, instance)
     current = table.assignments[instance]
+    record_causes(table, instance, plan, move)
     # First, the units that the plan no longer needs give up their roles.
     for unit, assignment in list(current.items()):
         config = table.cluster.units[unit]

@@ -15,6 +15,7 @@ from aisexec.services.failover.amf.table.records import (
     Failback,
     NodeState,
     Phase,
+    StopCause,
     UnitState,
 )
 from aisexec.services.failover.amf.table.stamps import Setting, Stamps
@@ -25,13 +26,15 @@ from aisexec_ipc.layouts.amf import Admin, Entity, HaState, Presence
 _PERSISTENT, _DELETED = 1, 2
 # Flags of the snapshot entries ASSIGNMENT and NODE.
 _DONE, _MAY_BE_ACTIVE, _MUST_RESTART = 1, 2, 4
+_STOP_CAUSE_SHIFT, _STOP_CAUSE_MASK = 3, 3
 _READY, _UNLEASED = 1, 2
 # The parts of `number` in the snapshot entry UNIT.
 _FAILBACK_MASK, _HAS_FAILED, _IS_CHOSEN = 3, 4, 8
 # Values of `flags` in the extra CLUSTER entries, which carry `Table.admin_stamps` and `Table.leftover_nodes`.
 _STATE_STAMP, _MAINTENANCE_STAMP, _FLOOR, _LEFTOVER = 1, 2, 3, 4
-# A flag of the snapshot entry UNIT: the unit's group is in `Table.maintained`.
-_MAINTAINED = 1
+# Flags of the snapshot entry UNIT: its group is in `Table.maintained`, and it is in `Table.recovering`.
+# Release 1.10.0 ignores the second, as it does an assignment's stop cause.
+_MAINTAINED, _RECOVERING = 1, 2
 
 
 def snapshot(table: Table) -> Iterator[SnapshotEntry]:
@@ -57,6 +60,7 @@ def snapshot(table: Table) -> Iterator[SnapshotEntry]:
     for number, unit in enumerate(table.units):
         marks = unit.failback | _HAS_FAILED * unit.has_failed | _IS_CHOSEN * unit.is_chosen
         flags = _MAINTAINED * (table.cluster.units[number].group in table.maintained)
+        flags |= _RECOVERING * (number in table.recovering)
         if unit.since or unit.fault or marks or flags or unit.presence is not Presence.UNINSTANTIATED:
             yield entry(kind.UNIT, number, 0, unit.presence, flags, marks, unit.since, unit.fault)
         for component, nodeid in unit.registered_on.items():
@@ -64,7 +68,7 @@ def snapshot(table: Table) -> Iterator[SnapshotEntry]:
     for instance, units in enumerate(table.assignments):
         for number, assignment in units.items():
             flags = _DONE * assignment.done | _MAY_BE_ACTIVE * assignment.may_be_active
-            flags |= _MUST_RESTART * assignment.must_restart
+            flags |= _MUST_RESTART * assignment.must_restart | assignment.stop_cause << _STOP_CAUSE_SHIFT
             yield entry(
                 kind.ASSIGNMENT, number, instance, assignment.role, flags, assignment.serial, assignment.since
             )
@@ -119,6 +123,8 @@ def restore(table: Table, entries: Iterable[SnapshotEntry]) -> None:
                 state.has_failed = bool(number & _HAS_FAILED)
                 state.is_chosen = bool(number & _IS_CHOSEN)
                 state.failback = Failback(number & _FAILBACK_MASK)
+                if flags & _RECOVERING:
+                    table.recovering.add(unit)
                 if flags & _MAINTAINED:
                     table.maintained |= {table.cluster.units[unit].group}
             case EntryKind.REGISTRATION:
@@ -128,6 +134,7 @@ def restore(table: Table, entries: Iterable[SnapshotEntry]) -> None:
                 may_be_active = bool(flags & _MAY_BE_ACTIVE)
                 assignment = Assignment(HaState(detail), number, done, may_be_active, since)
                 assignment.must_restart = bool(flags & _MUST_RESTART)
+                assignment.stop_cause = StopCause(flags >> _STOP_CAUSE_SHIFT & _STOP_CAUSE_MASK)
                 table.assignments[instance][unit] = table.unit_assignments[unit][instance] = assignment
             case EntryKind.PLANNED:
                 table.plan[instance][unit] = HaState(detail)

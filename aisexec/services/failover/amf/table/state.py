@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from aisexec.config.types.cluster import Cluster, Group, Redundancy, Unit
-from aisexec.services.base.messages import PROTOCOL_LEVEL
+from aisexec.services.base.messages import LEVEL_1_11_0, PROTOCOL_LEVEL
 from aisexec.services.failover.amf.messages import FIT, Fitness, RecordStatus, ReplicaReport, TroubleReport
 from aisexec.services.failover.amf.names import in_words, resource_name
 from aisexec.services.failover.amf.table.attributes import AttributeKey, Attributes
@@ -31,6 +31,7 @@ from aisexec.services.failover.amf.table.records import (
     Phase,
     Plan,
     PreviousActive,
+    StopCause,
     Trouble,
     UnitState,
 )
@@ -117,6 +118,8 @@ class Table:
     """The last active unit of each instance that is being handed over."""
     handovers: dict[int, str] = field(default_factory=dict)
     """For each instance that has lost its active unit, a text that names the unit and the reason."""
+    recovering: set[int] = field(default_factory=set)
+    """The units whose active work a failure has ended or interrupted, until their group is active again."""
     attributes: Attributes = field(default_factory=Attributes)
     replica_reports: dict[int, ReplicaReport] = field(default_factory=dict)
     """Each member's latest `ReplicaReport`.
@@ -173,6 +176,7 @@ class Table:
         self.leftover_nodes = set()
         self.previous_active = {}
         self.handovers = {}
+        self.recovering = set()
         self.attributes = Attributes()
         self.fitness = {}
         self.rechecking = set()
@@ -222,6 +226,23 @@ class Table:
     def record(self, event: HistoryEvent) -> None:
         """Queue an event for the log and the history."""
         self.events.append(event)
+
+    # The causes of stops (see stop_causes.py).
+
+    @property
+    def records_stop_causes(self) -> bool:
+        """False beside a member of release 1.10.0, whose table has neither causes nor `recovering`."""
+        return self.protocol_level >= LEVEL_1_11_0
+
+    def note_recovery(self, unit: int) -> None:
+        """Add a unit to `recovering`."""
+        if self.records_stop_causes:
+            self.recovering.add(unit)
+
+    def stops_urgently(self, unit: int) -> bool:
+        """Return True if a unit may still be active, and has to stop because of a failure."""
+        assignments = self.unit_assignments[unit].values()
+        return any(has.may_be_active and has.stop_cause is StopCause.URGENT for has in assignments)
 
     # Units and instances.
 
@@ -399,11 +420,14 @@ class Table:
         return not has_leaving_dependency(self.cluster, group, self.plan, self.assignments, self._ends_chain)
 
     def _ends_chain(self, group: Group) -> bool:
-        """Return True if maintenance keeps a group from stopping, or a failed check makes its stop urgent."""
+        """Return True if maintenance keeps a group from stopping, or if its stop is urgent."""
         for number in filter(self.may_be_active, group.units):
-            fitness = self.fitness.get(number, FIT)
-            is_unfit = fitness.shortfall or fitness.not_leading
-            if is_unfit or self.is_in_maintenance(self.cluster.units[number].nodeid):
+            if self.records_stop_causes:
+                is_urgent = self.stops_urgently(number)
+            else:
+                fitness = self.fitness.get(number, FIT)
+                is_urgent = bool(fitness.shortfall or fitness.not_leading)
+            if is_urgent or self.is_in_maintenance(self.cluster.units[number].nodeid):
                 return True
         return False
 

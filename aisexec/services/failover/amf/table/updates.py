@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from aisexec.config.types.cluster import Kind
 from aisexec.services.failover.amf.cause_codec import STUCK_NODE_FAULT
@@ -21,6 +21,7 @@ from aisexec.services.failover.amf.messages import (
     UnitReport,
 )
 from aisexec.services.failover.amf.names import EntityRef
+from aisexec.services.failover.amf.table import stop_causes
 from aisexec.services.failover.amf.table.assignments import complete_if_confirmed, confirm, issue, release
 from aisexec.services.failover.amf.table.attributes import SCORE_PREFIX, AttributeKey
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
@@ -36,6 +37,7 @@ from aisexec.services.failover.amf.table.records import (
     NodeState,
     PendingStep,
     Phase,
+    StopCause,
     Trouble,
     UnitState,
     swapped_roles,
@@ -60,7 +62,7 @@ def enter_phase(table: Table, phase: Phase) -> None:
         enter_phase(table, Phase.WORKING)
 
 
-def release_node(table: Table, nodeid: int, time: int, reason: str) -> None:
+def release_node(table: Table, nodeid: int, time: int, reason: str, *, has_failed: bool = True) -> None:
     """Remove the assignments, registrations and transient attributes of a node on which nothing runs."""
     table.leftover_nodes.discard(nodeid)
     table.newcomers -= {nodeid}
@@ -80,7 +82,7 @@ def release_node(table: Table, nodeid: int, time: int, reason: str) -> None:
     table.attributes.drop(nodeid)
     for unit in table.cluster.units:
         if unit.nodeid == nodeid:
-            release(table, unit, time, reason)
+            release(table, unit, time, reason, has_failed=has_failed)
             table.units[unit.number] = UnitState()
             table.mark_group(unit.group)
 
@@ -95,7 +97,7 @@ def set_node_idle(table: Table, nodeid: int, time: int, reason: str) -> None:
 
 
 def adopt_running(
-    table: Table, nodeid: int, units: Iterable[RunningUnit], time: int, *, retains: bool = False
+    table: Table, nodeid: int, units: Sequence[RunningUnit], time: int, *, retains: bool = False
 ) -> None:
     """Record that a node runs these units and no others.
 
@@ -110,6 +112,8 @@ def adopt_running(
     to_restart: set[int] = set()
     for assignments in table.assignments:
         to_restart.update(unit for unit, assignment in assignments.items() if assignment.must_restart)
+    was_recovering = set(table.recovering)
+    urgent = {running.unit for running in units if table.stops_urgently(running.unit)}
     set_node_idle(table, nodeid, time, "daemon restarted")
     if was_unleased:
         table.nodes[nodeid].unleased = True
@@ -117,8 +121,13 @@ def adopt_running(
         unit = table.cluster.units[running.unit]
         group = table.cluster.groups[unit.group]
         if unit.nodeid == nodeid and is_adoptable(group):
+            if unit.number not in was_recovering:  # the restart of a daemon is no failure of its services
+                table.recovering.discard(unit.number)
             _adopt_unit(table, group.instances[0], running, nodeid, time, at_startup=at_startup)
-            table.assignments[group.instances[0]][unit.number].must_restart = unit.number in to_restart
+            adopted = table.assignments[group.instances[0]][unit.number]
+            adopted.must_restart = unit.number in to_restart
+            if unit.number in urgent:
+                stop_causes.record(table, unit, adopted, StopCause.URGENT)
             is_active = table.plan[group.instances[0]].get(unit.number) is ACTIVE
             if retains and table.retained is not None and is_active and not running.standby:
                 table.retained |= {group.instances[0]}
@@ -155,7 +164,7 @@ def _adopt_unit(
         while conflicts:
             _stop_conflicting(table, instance, conflicts.pop())
     if not standby and (instance in table.awaited_leftovers or conflicts):
-        _stop_conflicting(table, instance, unit)
+        _stop_conflicting(table, instance, unit, StopCause.URGENT if conflicts else StopCause.PLANNED)
         return
     table.plan[instance][unit] = role = STANDBY if standby else ACTIVE
     issue(table, instance, unit, role)
@@ -163,11 +172,12 @@ def _adopt_unit(
         confirm(table, unit, instance, table.last_serial, nodeid, time)
 
 
-def _stop_conflicting(table: Table, instance: int, unit: int) -> None:
+def _stop_conflicting(table: Table, instance: int, unit: int, cause: StopCause = StopCause.URGENT) -> None:
     """Tell a unit to stop, and keep other units from becoming active until it has stopped."""
     table.plan[instance].pop(unit, None)
     issue(table, instance, unit, QUIESCED)
     table.assignments[instance][unit].may_be_active = True
+    stop_causes.record(table, table.cluster.units[unit], table.assignments[instance][unit], cause)
 
 
 def clear_awaited_leftovers(table: Table, instance: int, nodeid: int) -> None:
@@ -280,6 +290,8 @@ def _set_presence(table: Table, report: UnitPresence, time: int) -> None:
         state.note = note or state.note
         table.mark_group(table.cluster.units[unit].group)
         enter_phase(table, table.phase)
+    has_failed = bool(note) and not is_planned_restart
+    stop_causes.on_presence(table, table.cluster.units[unit], presence, has_failed=has_failed)
     if presence is Presence.RESTARTING:
         on_restart(table, table.cluster.units[unit])
     if presence is Presence.TERMINATION_FAILED:

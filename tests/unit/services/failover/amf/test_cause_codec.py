@@ -39,6 +39,7 @@ TROUBLES = {
     ),
     # Release 1.10.0 sends this text, and only displays it.
     TroubleCause.RESTART_LOOP: ("", " (last: web exited)", "it has failed repeatedly (last: web exited)"),
+    TroubleCause.SLOW_STOP: ("", "15 min", "its planned stop may take up to 15 min"),
     TroubleCause.MOUNT_IN_THE_WAY: ("mount", "it is held", "mount would fail to stop, because it is held"),
     TroubleCause.CHECK_STARTS_PROCESSES: (
         "node check db", "", "node check db starts processes, which are killed after each check",

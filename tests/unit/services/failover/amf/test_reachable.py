@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from aisexec.services.failover.amf.runner.derived_stop_causes import _follows_failover
 from aisexec.services.failover.amf.runner.following import _is_stuck
-from aisexec.services.failover.amf.runner.stop_causes import _follows_failover
 
 
 class Unit:
