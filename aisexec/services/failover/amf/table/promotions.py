@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.base.messages import LEVEL_1_11_0
 from aisexec.services.failover.amf.table.attributes import AttributeKey
-from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
+from aisexec.services.failover.amf.table.records import ACTIVE, NONE, STANDBY, STOP_ANNOUNCED
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
 
@@ -97,10 +97,17 @@ def _binding_view(table: Table, unit: Unit) -> ReplicaView | None:
     return stored_view(table, unit)
 
 
+def _runs_unpromoted(table: Table, unit: Unit) -> bool:
+    """Return True if a unit's replica is no primary, and is neither starting nor stopping."""
+    assignments = table.unit_assignments[unit.number].values()
+    has_role = any(has.done and not has.may_be_active and has.role is not NONE for has in assignments)
+    return has_role and table.units[unit.number].presence not in STOP_ANNOUNCED
+
+
 def is_untold(table: Table, unit: Unit) -> bool:
-    """Return True if a unit has a standby replica that has yet to be told of a primary."""
+    """Return True if a unit runs a standby replica that has yet to be told of a primary."""
     view = _binding_view(table, unit)
-    if view is None or not table.unit_assignments[unit.number] or table.may_be_active(unit.number):
+    if view is None or not _runs_unpromoted(table, unit):
         return False
     return not promotions(table, table.cluster.groups[unit.group]) <= view.told
 
