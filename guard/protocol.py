@@ -27,6 +27,10 @@ NOT_UNDERSTOOD: Final = "does not understand the executive"
 """Part of the Notice that answers an unknown request. The executive matches it, so it must not change."""
 KILLED_FOR_DISK: Final = ": killed to release its disk: "
 """Separates a component from the names of processes in a Notice, which executives of all releases can log."""
+UNMOUNTED_FOR_DISK: Final = ": unmounted to release its disk: "
+"""Separates a component from the directory of a foreign mount in a Notice, since release 1.10.0."""
+UNRESTORED_BIND: Final = " is a bind mount that a stop removes and no start restores: make it a mount step"
+"""Follows a directory in `MountsProbed.obstacle`. A 1.10.0 executive would reject a new member."""
 HUNG_BEFORE_EXEC: Final = (
     "the process hung before the program was executed; check that the user database and the file systems of"
     " its directory and its program respond"
@@ -453,7 +457,10 @@ class DiskProbed(NamedTuple):
 
 
 class MountsProbed(NamedTuple):
-    """The reply to ProbeMounts. `obstacle` describes a mount that the guard would leave, or is empty."""
+    """The reply to ProbeMounts.
+
+    `obstacle` describes a mount that the guard would leave, or ends in UNRESTORED_BIND, or is empty.
+    """
 
     number: int
     obstacle: str

@@ -17,7 +17,7 @@ from typing import Final, Protocol
 from aisexec.config.types.cluster import DLM_AGENT
 from aisexec.config.types.wrappers import without_wrappers
 from aisexec.host.guard_files import NoteFile, name_of, record_of
-from aisexec.services.base.guard_requests import GuardRequests, killed_for_disk
+from aisexec.services.base.guard_requests import GuardRequests, disk_event
 from aisexec.services.base.programs import (
     RELEASE_WITHOUT_HANDOVER,
     GuardLost,
@@ -310,8 +310,8 @@ class GuardedPrograms(GuardRequests):
             self._handle(decode_report(line))
 
     def _handle(self, report: protocol.Report) -> None:
-        if isinstance(report, protocol.Notice) and (killed := killed_for_disk(report)):
-            self._deliver(killed)
+        if isinstance(report, protocol.Notice) and (cleared := disk_event(report)):
+            self._deliver(cleared)
             return
         if isinstance(report, protocol.Notice):
             # An older guard rejects newer requests, which is harmless because nothing waits for its answer.

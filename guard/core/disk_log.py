@@ -8,7 +8,7 @@ from typing import Final
 from aisexec_guard.core.effects import WriteSystemLog
 from aisexec_guard.core.events import MountCleared, UsersKilled
 from aisexec_guard.core.resource import Context
-from aisexec_guard.protocol import KILLED_FOR_DISK
+from aisexec_guard.protocol import KILLED_FOR_DISK, UNMOUNTED_FOR_DISK
 
 NAMED_MAX: Final = 16384
 """The most processes that are remembered. One that waits for its disk gets SIGKILL in every attempt."""
@@ -33,8 +33,7 @@ class DiskLog:
 
     def on_cleared(self, event: MountCleared, *, has_executive: bool) -> None:
         directory = "".join(letter if letter.isprintable() else "?" for letter in event.directory)
-        text = f"{event.component}: unmounted to release its disk: {directory}"
-        self._log(text, has_executive=has_executive)
+        self._log(event.component + UNMOUNTED_FOR_DISK + directory, has_executive=has_executive)
 
     def _log(self, text: str, *, has_executive: bool) -> None:
         if has_executive:

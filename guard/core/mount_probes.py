@@ -1,4 +1,4 @@
-"""Tells the executive in advance which mount would make the stop of a disk fail."""
+"""Tells the executive in advance which mount would make the stop of a disk fail, or be lost in it."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from aisexec_guard.core.mount_clearing import propagation_problem
 from aisexec_guard.core.mount_tree import MountTree
 from aisexec_guard.core.mounts import FileSystem
 from aisexec_guard.core.resource import HELD, Context
-from aisexec_guard.protocol import TEXT_MAX, MountsProbed, ProbeMounts
+from aisexec_guard.protocol import TEXT_MAX, UNRESTORED_BIND, MountsProbed, ProbeMounts
 
 
 def probe_mounts(context: Context, request: ProbeMounts) -> None:
@@ -37,4 +37,15 @@ def _obstacle(context: Context, disk: FileSystem, earlier: list[str]) -> str:
             if is_tested and (problem := propagation_problem(tree, mount, disk.device)):
                 return problem
             tree.unmount(mount)
-    return disk.clearing(context, list(tree.mounts.values())).obstacle()
+    return disk.clearing(context, list(tree.mounts.values())).obstacle() or _unrestored_bind(tree, disk)
+
+
+def _unrestored_bind(tree: MountTree, disk: FileSystem) -> str:
+    """Describe a bind mount whose removal would uncover a directory of the node's own, or return "".
+
+    The mounts inside the disk are left out, because a container runtime makes such mounts all the time.
+    """
+    for bind in disk.hand_made_binds(list(tree.mounts.values())):
+        if all(above.device != disk.device for above in tree.ancestors(bind)):
+            return bind.directory[: TEXT_MAX - len(UNRESTORED_BIND)] + UNRESTORED_BIND
+    return ""

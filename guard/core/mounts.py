@@ -86,6 +86,8 @@ class FileSystem(Resource):
     binds: list[str] = field(default_factory=list)
     """The id and directory of each other mount of the disk that has existed beside this one, and still does.
     """
+    started_binds: list[str] = field(default_factory=list)
+    """Those of `binds` that have appeared during some step's start, which presumably makes them again."""
     is_own: bool = False
     """True if the file system was mounted nowhere before. Only then may its users be disturbed."""
     spares_users: bool = False
@@ -166,7 +168,18 @@ class FileSystem(Resource):
         else:
             self.directories = mount_points(table, self.device)
             binds = [mount for mount in table if mount.device == self.device and mount != own]
-        self.binds = list(map(_bind_key, binds))
+        keys = list(map(_bind_key, binds))
+        started = set(self.started_binds)
+        new = set(keys).difference(self.binds)
+        if new and (self.state is ACQUIRING or _is_any_step_starting(context)):
+            started |= new
+        self.binds = keys
+        self.started_binds = [key for key in keys if key in started]
+
+    def hand_made_binds(self, table: Sequence[Entry]) -> list[Entry]:
+        """Return the disk's other mounts that no start has made."""
+        started = set(self.started_binds)
+        return [mount for mount in self._known_binds(table) if _bind_key(mount) not in started]
 
     def _serves_another_step(self, context: Context) -> bool:
         """Return True if a step that is not being stopped has mounted the same disk."""
@@ -480,6 +493,10 @@ class FileSystem(Resource):
 
 def _bind_key(entry: Entry) -> str:
     return f"{entry.mount_id} {entry.directory}"
+
+
+def _is_any_step_starting(context: Context) -> bool:
+    return any(isinstance(other, Processes) and other.is_changing for other in context.resources.values())
 
 
 def _is_only(table: Sequence[Entry], entry: Entry | None) -> bool:

@@ -74,6 +74,15 @@ def test_disk_moves_with_a_bind_mount_and_a_tmpfs(site, tmp_path):
         assert f"unmounted to release its disk: {tmp_path / name}" in site.active.log.text(0)
 
 
+def test_hand_made_bind_mount_is_named_before_and_after_a_restart(site, tmp_path):
+    site.shell("mkdir place/mysql mysql; mount --bind place/mysql mysql")
+    wait_until(lambda: "make it a mount step" in site.aisctl("service", "why", "db"), TIMEOUT, "a warning")
+    restart = 'exec "$0" -m aisexec_tools.aisctl service restart db 2>&1'
+    printed = site.standby.run(["sh", "-c", restart, sys.executable])
+    assert f"on node1 has unmounted {tmp_path}/mysql," in printed
+    assert f"no step holds: {tmp_path}/mysql" in site.aisctl("service", "history", "db")
+
+
 def test_status_warns_of_an_rbind_and_its_remedy_lets_the_disk_move(site, tmp_path):
     site.shell("mkdir -p /dev/pts place/dev; mount -t tmpfs none /dev/pts")
     before = site.mounts()

@@ -28,11 +28,28 @@ def assert_healthy_and_moves(cluster):
     assert cluster.node("alpha").powered
 
 
-@pytest.mark.parametrize(("source", "directory"), [("/srv/www", "/var/www"), ("tmpfs", "/srv/tmp")])
+@pytest.mark.parametrize(("source", "directory"), [("/srv/www", "/srv/copy"), ("tmpfs", "/srv/tmp")])
 def test_idle_mount_does_not_hold_up_a_move(source, directory):
     cluster, mounts = started()
     mounts.mount(source, directory, is_bind=source != "tmpfs")
     assert_healthy_and_moves(cluster)
+
+
+@pytest.mark.parametrize(("operation", "node"), [(Operation.RESTART, "alpha"), (Operation.SI_SWAP, "beta")])
+def test_status_warns_of_a_hand_made_bind_mount_and_the_history_names_its_unmount(operation, node):
+    cluster, mounts = started()
+    mounts.mount("/srv/mysql", "/var/lib/mysql", is_bind=True)
+    cluster.pass_time(NOTICE)
+    assert health(cluster).state is Health.DEGRADED
+    assert health(cluster).reason == (
+        "On alpha, /var/lib/mysql is a bind mount that a stop removes and no start restores:"
+        " make it a mount step."
+    )
+    assert cluster.order(operation, "files") == "OK"
+    cluster.pass_time(3)
+    assert cluster.running("files") == [node]
+    named = [(event.node, event.text) for event in cluster.events("files", at="beta") if event.output]
+    assert named == [("alpha", "stop of step mount removed a mount that no step holds: /var/lib/mysql")]
 
 
 def test_status_warns_of_an_rbind_until_its_advice_is_followed():

@@ -30,6 +30,7 @@ from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.aisctl.rolling import rolling_command
 from aisexec_tools.aisctl.rolling_standby import move_in_batches
 from aisexec_tools.aisctl.status import node_lines, print_lines
+from aisexec_tools.aisctl.unmounts import naming_unmounts
 from aisexec_tools.amf.admin_commands import FENCE_TIMEOUT, also_awaited
 from aisexec_tools.common.health import (
     HealthUnavailable,
@@ -79,7 +80,7 @@ def standby(node: str, rolling: bool, no_wait: bool, timeout: float) -> int:
     batch. Services with failback, apart or prefer_apart, and those that cannot be moved, leave last and all
     at once. If a move fails or you interrupt the moves, the node is not on standby; repeat the command.
     """
-    with connect() as amf:
+    with connect() as amf, naming_unmounts(amf, no_wait):
         rows = amf.entities()
         _warn_of_catching_up(amf)
         if can_run_nothing(rows, named := find_node(node)):

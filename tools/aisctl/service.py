@@ -27,6 +27,7 @@ from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.aisctl.rolling import rolling_command
 from aisexec_tools.aisctl.rolling_restart import RollingRestart
 from aisexec_tools.aisctl.status import Line, print_lines, service_lines
+from aisexec_tools.aisctl.unmounts import naming_unmounts
 from aisexec_tools.amf.admin_commands import places_of
 from aisexec_tools.amf.history import HISTORY_HEAD, event_json, history_table, read_history
 from aisexec_tools.amf.status import ABSENT_NOTE, role_of
@@ -217,7 +218,7 @@ def stop(
     Services that must run with it or after it stop too. SERVICE/NODE keeps the service off that node only,
     so it moves to another one.
     """
-    with connect() as amf:
+    with connect() as amf, naming_unmounts(amf, no_wait):
         rows = amf.entities()
         service = _chosen(rows, service, everything)
         targets = _targets(rows, service)
@@ -255,7 +256,7 @@ def restart(service: str, rolling: bool, no_wait: bool, timeout: float) -> int:
     otherwise it moves back. A service with failback ends where it began. Copies restart one after another.
     --timeout applies to each step. After a failure or an interruption, you can repeat the command.
     """
-    with connect() as amf:
+    with connect() as amf, naming_unmounts(amf, no_wait):
         rows = amf.entities()
         targets = find_targets(rows, service)
         if rolling:
@@ -317,7 +318,7 @@ def move(service: str, node: str | None, no_wait: bool, timeout: float) -> int:
 
     Ctrl-C ends only the wait: the cluster continues with the move.
     """
-    with connect() as amf:
+    with connect() as amf, naming_unmounts(amf, no_wait):
         rows = amf.entities()
         instance = _one_instance(rows, service)
         request = Request(amf, service, no_wait, timeout)

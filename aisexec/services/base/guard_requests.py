@@ -15,6 +15,7 @@ from aisexec.services.base.programs import (
     KilledForDisk,
     Mount,
     ProgramEvent,
+    UnmountedForDisk,
     is_at_least,
 )
 from aisexec.version import VERSION
@@ -181,10 +182,13 @@ class GuardRequests(ABC):
         return self._release
 
 
-def killed_for_disk(notice: protocol.Notice) -> KilledForDisk | None:
-    """Return the event for a line of the guard that names the killed users of a disk."""
+def disk_event(notice: protocol.Notice) -> KilledForDisk | UnmountedForDisk | None:
+    """Return the event for a line of the guard that says what it has done to release a disk."""
     component, found, names = notice.text.partition(protocol.KILLED_FOR_DISK)
-    return KilledForDisk(component, names) if found else None
+    if found:
+        return KilledForDisk(component, names)
+    component, found, directory = notice.text.partition(protocol.UNMOUNTED_FOR_DISK)
+    return UnmountedForDisk(component, directory) if found else None
 
 
 def _identity(command: Command) -> tuple[str, str, dict[str, list[int]]]:

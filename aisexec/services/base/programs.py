@@ -113,9 +113,16 @@ class KilledForDisk(NamedTuple):
     names: str
 
 
+class UnmountedForDisk(NamedTuple):
+    """The guard has removed a mount that no step holds, because it kept a component's disk busy."""
+
+    component: str
+    directory: str
+
+
 ProgramEvent = (
     Ran | Started | Ended | Watched | Stopped | Addressed | Mounted | Clean | StopFailed | Resumed | GuardLost
-    | Busy | DiskProbed | MountsProbed | KilledForDisk
+    | Busy | DiskProbed | MountsProbed | KilledForDisk | UnmountedForDisk
 )  # fmt: skip
 
 

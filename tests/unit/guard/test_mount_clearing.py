@@ -11,7 +11,17 @@ from aisexec_guard.core.mount_tree import MountTree
 from aisexec_guard.core.mounts import EVICTION_TIME
 from aisexec_guard.core.unit_names import mount_unit
 from aisexec_guard.kernel.mounts import Mounts
-from aisexec_guard.protocol import KILL_UNIT, Busy, Ended, MountsProbed, ProbeMounts, Ran, Run, Stop
+from aisexec_guard.protocol import (
+    KILL_UNIT,
+    UNRESTORED_BIND,
+    Busy,
+    Ended,
+    MountsProbed,
+    ProbeMounts,
+    Ran,
+    Run,
+    Stop,
+)
 from tests.conftest import variant
 from tests.harness.shared.unit.guard import EACH_RELEASE, STEP, mount, release, stop, stopped
 from tests.harness.shared.unit.guard import hardware as hardware
@@ -50,7 +60,7 @@ def test_idle_mounts_are_unmounted_deepest_first_and_logged(machine, cause):
     machine.mount("tmpfs", f"{PLACE}/a")
     machine.mount("tmpfs", f"{PLACE}/a/b")
     machine.mount(PLACE, OTHER, is_bind=True)
-    assert warning(machine) == ""
+    assert warning(machine) == OTHER + UNRESTORED_BIND
     release(machine, cause, lambda: stop(machine, NEVER))
     machine.has()
     assert logged(machine) == [f"{PLACE}/a/b", f"{PLACE}/a", OTHER]
@@ -85,6 +95,22 @@ def test_own_dev_and_run_survive_an_rbind_into_the_disk(machine):
     machine.stop_propagation(f"{PLACE}/run")
     assert stopped(machine) == ""
     assert machine.mount_points() == own
+
+
+@pytest.mark.parametrize("machine", ["fake"], indirect=True)
+def test_bind_mount_that_a_start_has_made_causes_no_warning(machine):
+    """The agent nfsserver binds its shared directory in this way."""
+
+    def start(process):
+        machine.kernel.mounts.mount(PLACE, OTHER, is_bind=True)
+        process.after(0.01, process.exit)
+
+    acquire(machine)
+    machine.kernel.programs["bind"] = start
+    assert machine.guard.call(Run, LATER, ["bind"], {}, ["true"], NEVER, answer=Ran).status == 0
+    assert warning(machine) == ""
+    machine.mount(PLACE, f"{OTHER}2", is_bind=True)
+    assert warning(machine) == f"{OTHER}2{UNRESTORED_BIND}"
 
 
 def test_user_of_a_bind_mount_has_the_stop_timeout(machine):

@@ -9,7 +9,7 @@ from math import inf
 from typing import Final, Protocol
 
 from aisexec.config.types.wrappers import without_wrappers
-from aisexec.services.base.guard_requests import GuardRequests, killed_for_disk
+from aisexec.services.base.guard_requests import GuardRequests, disk_event
 from aisexec.services.base.programs import RELEASE_WITHOUT_HANDOVER, Command, GuardLost, ProgramEvent, Resumed
 from aisexec.version import VERSION
 from aisexec_guard import protocol
@@ -300,8 +300,8 @@ class SimulatedPrograms(GuardRequests):
         match report:
             case protocol.Alive():
                 self._on_alive(self._deliver_soon)
-            case protocol.Notice() if killed := killed_for_disk(report):
-                self._deliver_soon(killed)
+            case protocol.Notice() if cleared := disk_event(report):
+                self._deliver_soon(cleared)
             case protocol.Notice(text):
                 self._warn(text)
             case protocol.Recalled():

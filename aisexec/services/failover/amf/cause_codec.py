@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from aisexec.services.failover.amf.messages import TroubleCause
+from aisexec_guard.protocol import UNRESTORED_BIND
 
 _WHOLE_REASONS: Final[Mapping[TroubleCause, str]] = {
     TroubleCause.HELD_BY_FAILED_STOP: "a failed stop holds all of the node's services",
@@ -28,6 +29,7 @@ _PHRASES: Final[Mapping[TroubleCause, str]] = {
     TroubleCause.ONLY_GROUPS_UNITS: " only groups units that the cluster does not supervise: ",
     TroubleCause.CHECK_STARTS_PROCESSES: " starts processes, which are killed after each check",
     TroubleCause.MOUNT_IN_THE_WAY: " would fail to stop, because ",
+    TroubleCause.UNRESTORED_BIND: UNRESTORED_BIND,
 }
 """The causes whose reason has a subject before the phrase, or details after it."""
 

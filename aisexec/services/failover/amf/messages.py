@@ -430,6 +430,8 @@ class TroubleCause(Enum):
     """A node check keeps leaving processes running."""
     MOUNT_IN_THE_WAY = auto()
     """A mount that the guard would leave alone holds one of the unit's disks."""
+    UNRESTORED_BIND = auto()
+    """A stop would remove a bind mount of one of the unit's disks, and no start would restore it."""
     MAY_NOT_START = auto()
     """The node lacks something that the unit's start needs."""
     STARTS_AT_BOOT = auto()

@@ -30,6 +30,7 @@ _WARNINGS: Final = (
     TroubleCause.ONLY_GROUPS_UNITS,
     TroubleCause.CHECK_STARTS_PROCESSES,
     TroubleCause.MOUNT_IN_THE_WAY,
+    TroubleCause.UNRESTORED_BIND,
 )
 """The causes of the troubles that say nothing about the program that runs now."""
 

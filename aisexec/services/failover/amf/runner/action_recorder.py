@@ -24,6 +24,7 @@ from aisexec.services.base.programs import (
     Ran,
     Started,
     Stopped,
+    UnmountedForDisk,
 )
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
@@ -46,9 +47,11 @@ from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.history.engine import History
 from aisexec.services.history.entries import RUN, Entry, Running
 from aisexec.services.history.limits import RUNNING_ACTIONS_MAX
-from aisexec.totem.types import LOG_WARNING
+from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 from aisexec_guard.check_protocol import RESIDENT
+from aisexec_guard.protocol import UNMOUNTED_FOR_DISK
 from aisexec_ipc.history import EventKind
+from aisexec_ipc.status.events import REMOVED_MOUNT
 
 FIRST_CHECK: Final = "first check"
 """All the checks with which a start waits until its step works. They count as one action."""
@@ -262,6 +265,12 @@ class ActionRecorder:
         name = event.component
         context.log(LOG_WARNING, f"Killed to release the disk of {resource_name(name)}: {event.names}")
         self._add_disk_entry(name, "killed users of its disk", event.names)
+
+    def on_unmounted(self, event: UnmountedForDisk) -> None:
+        """Name a foreign mount that a stop has removed in the log and the history."""
+        name = event.component
+        self._context.log(LOG_NOTICE, f"{resource_name(name)}{UNMOUNTED_FOR_DISK}{event.directory}")
+        self._add_disk_entry(name, REMOVED_MOUNT, event.directory)
 
     def on_copy_unmounted(self, name: str, device: str) -> None:
         """Advise a check of a disk that this node had mounted outside cluster control."""

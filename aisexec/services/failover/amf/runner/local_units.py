@@ -16,6 +16,7 @@ from aisexec.services.base.programs import (
     KilledForDisk,
     ProgramEvent,
     Ran,
+    UnmountedForDisk,
 )
 from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.drivers.agent_notifier import AgentNotifier
@@ -390,6 +391,9 @@ class LocalUnits:
             return
         if isinstance(event, KilledForDisk):
             self._recorder.on_killed(event)
+            return
+        if isinstance(event, UnmountedForDisk):
+            self._recorder.on_unmounted(event)
             return
         if isinstance(event, Ran) and event.number not in self._prober.unanswered:
             self.commands_failed += bool(event.status or event.timed_out)

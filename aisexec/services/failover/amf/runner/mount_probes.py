@@ -1,4 +1,6 @@
-"""Asks the guard whether another mount would make the stop of a unit's disk fail. Only the status uses that.
+"""Asks the guard whether another mount would make the stop of a unit's disk fail, or be lost in it.
+
+Only the status uses that.
 """
 
 from __future__ import annotations
@@ -14,6 +16,7 @@ from aisexec.services.failover.amf.drivers.dispatcher import TimerFired
 from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
 from aisexec.services.failover.amf.messages import TroubleCause
 from aisexec.services.failover.amf.names import short_name
+from aisexec_guard.protocol import UNRESTORED_BIND
 
 INTERVAL: Final = 10.0
 """The seconds between two probes of a step."""
@@ -41,8 +44,11 @@ class MountProbes:
 
     @property
     def warning(self) -> str:
-        """The trouble of the first disk that could not be released, or an empty string."""
+        """The trouble of the first disk that has such a mount, or an empty string."""
         for probe in self._probes.values():
+            if probe.obstacle.endswith(UNRESTORED_BIND):
+                directory = probe.obstacle.removesuffix(UNRESTORED_BIND)
+                return encode_trouble(TroubleCause.UNRESTORED_BIND, directory)
             if probe.obstacle:
                 return encode_trouble(TroubleCause.MOUNT_IN_THE_WAY, short_name(probe.step), probe.obstacle)
         return ""

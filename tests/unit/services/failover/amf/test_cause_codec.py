@@ -40,6 +40,9 @@ TROUBLES = {
     # Release 1.10.0 sends this text, and only displays it.
     TroubleCause.RESTART_LOOP: ("", " (last: web exited)", "it has failed repeatedly (last: web exited)"),
     TroubleCause.SLOW_STOP: ("", "15 min", "its planned stop may take up to 15 min"),
+    TroubleCause.UNRESTORED_BIND: (
+        "/a", "", "/a is a bind mount that a stop removes and no start restores: make it a mount step"
+    ),
     TroubleCause.MOUNT_IN_THE_WAY: ("mount", "it is held", "mount would fail to stop, because it is held"),
     TroubleCause.CHECK_STARTS_PROCESSES: (
         "node check db", "", "node check db starts processes, which are killed after each check",
