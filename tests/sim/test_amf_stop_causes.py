@@ -8,10 +8,13 @@ from math import inf
 import pytest
 
 from aisexec.services.base.messages import LEVEL_1_10_0, LEVEL_1_11_0
+from aisexec.services.failover.amf.messages import Fitness, FitnessReport, Shortfall
+from aisexec.services.failover.amf.table import events
 from aisexec.services.failover.amf.table.records import StopCause
+from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Operation
 from tests.conftest import variant
-from tests.harness.failover import Failover
+from tests.harness.failover import Failover, described
 from tests.harness.shared.sim.nodes import software
 from tests.harness.simulated import FAST
 
@@ -168,6 +171,17 @@ def test_leader_that_moves_for_its_failed_follower_keeps_the_default_timeout():
     assert is_killed(cluster, unit)
 
 
+@pytest.mark.parametrize("has_failed", [True, variant(False)])
+def test_making_way_is_urgent_only_for_a_failed_service(has_failed):
+    web = service("web", "run = /bin/web", "nodes = beta alpha", "migration_threshold = 1")
+    cluster, unit = start(web + db("apart = web"))
+    if has_failed:
+        cluster.node("beta").guard.kill("web")
+    else:
+        assert cluster.order(Operation.LOCK, "beta") == "OK"
+    assert is_killed(cluster, unit) is has_failed
+
+
 # Node checks.
 
 
@@ -245,6 +259,15 @@ def test_nothing_is_recorded_beside_the_previous_release():
     assert causes(cluster) == {StopCause.NONE}
     assert all(fitness.without_drain is None for fitness in cluster.engine().table.fitness.values())
     assert is_killed(cluster, unit)
+
+
+@pytest.mark.parametrize(("level", "is_applied"), [(LEVEL_1_10_0, False), (LEVEL_1_11_0, True)])
+def test_drain_report_in_flight_is_ignored_as_the_previous_release_does(level, is_applied):
+    table = Table(described(checked(), 2))
+    events.on_protocol_level(table, level)
+    report = FitnessReport(0, Fitness(Shortfall.CHECK, 1, "drained", without_drain=(Shortfall.NONE, 0)))
+    events.on_message(table, events.Ring(1, all_report=True), 1, report, 0)
+    assert bool(table.fitness) is is_applied
 
 
 @pytest.mark.parametrize("falls", [True, False], ids=["falls", "rises"])
