@@ -9,6 +9,7 @@ import pytest
 from aisexec.services.failover.amf.cluster.exit_waits import ExitWaits
 from aisexec.services.failover.amf.drivers import planned_stop
 from aisexec.services.failover.amf.table.state import Table
+from libais.ocf import command
 from tests.sim.pairs.planned.cluster import Cluster
 from tests.sim.pairs.planned.play import play
 from tests.sim.pairs.planned.table import Pair, Setup, Step, Timing, all_pairs
@@ -34,6 +35,7 @@ SAMPLE = (
     "unit-cluster_restart-reboot-during-4",
     "unit-apply-restart-during-4",
     "unit-daemon_restart-move-during-4",
+    "database-move-move-after-4",
     "database-apply-move-during-4",
     "database-reboot-reboot-during-4",
     "database-reboot-maintenance-during-4",
@@ -57,6 +59,11 @@ PLANTED = {
         (Table, "has_replicas", lambda table, group: False),
         "dependent-standby-start-after-15",
         "services_run_as_asked",
+    ),
+    "crm_mon-hides-the-new-primary": (
+        (command, "is_announced_primary", lambda row, node: False),
+        "database-move-move-after-4",
+        "no_write_is_lost",
     ),
     "unit-timeout-ignored": (
         (planned_stop, "parse_timeout", lambda output: 0.0),

@@ -11,6 +11,7 @@ from typing import Final
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.health.view import View
 from aisexec.services.failover.amf.table.fitness import is_unreported
+from aisexec.services.failover.amf.table.promotions import is_untold
 from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Presence
@@ -63,4 +64,4 @@ def _is_awaited(table: Table, unit: Unit) -> bool:
         return False
     if not all(assignment.done for assignment in table.unit_assignments[unit.number].values()):
         return True
-    return is_unreported(table, unit) and table.is_in_service(unit)
+    return is_untold(table, unit) or (is_unreported(table, unit) and table.is_in_service(unit))
