@@ -328,8 +328,9 @@ def _decode_hello(op: AmfOp, payload: bytes) -> AmfMessage:
 
 
 def _decode_fitness(op: AmfOp, payload: bytes) -> FitnessReport:
-    reasons = map(_unpack_text, payload.split(_TEXT_SEPARATOR, 2))
-    return FitnessReport(op.unit, Fitness(Shortfall(op.instance), op.number, *reasons))
+    texts = [*payload.split(_TEXT_SEPARATOR, 2), b"", b""]  # the sender omits empty texts at the end
+    reason, not_leading, not_ready = map(_unpack_text, texts[:3])
+    return FitnessReport(op.unit, Fitness(Shortfall(op.instance), op.number, reason, not_leading, not_ready))
 
 
 def _decode_drained_fitness(op: AmfOp, payload: bytes) -> AmfMessage:
