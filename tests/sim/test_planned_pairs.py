@@ -36,6 +36,8 @@ SAMPLE = (
     "unit-apply-restart-during-4",
     "unit-daemon_restart-move-during-4",
     "database-move-move-after-4",
+    "database-move-standby-during-4",
+    "database-restart-move-during-4",
     "database-apply-move-during-4",
     "database-reboot-reboot-during-4",
     "database-reboot-maintenance-during-4",

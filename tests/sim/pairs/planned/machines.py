@@ -176,7 +176,9 @@ class SlowKernel(WatchedKernel):
         return (lambda process: self._act_slowly(process, program)) if action in AGENT_TIMEOUTS else program
 
     def _nodes_in(self, process, variable):
-        names = process.env.get(f"{META}notify_{variable}_uname", "").split()
+        # An action that changes the resource gets its own variables through `env`.
+        given = process.env | dict(word.split("=", 1) for word in process.argv if "=" in word)
+        names = given.get(f"{META}notify_{variable}_uname", "").split()
         return {nodeid for nodeid, node in self._node.world.machines.items() if node.name in names}
 
     def _follow(self, process, program):

@@ -24,7 +24,7 @@ from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.attributes import ATTRIBUTES_FILE, unpack_attributes
 from aisexec.services.failover.amf.table.data_sets import identity_of
-from aisexec.services.failover.amf.table.promotions import is_untold, lacks_primary, promotions
+from aisexec.services.failover.amf.table.promotions import is_told, is_untold, lacks_primary, promotions
 from aisexec.services.failover.amf.table.records import ACTIVE, NONE, STANDBY, STOP_ANNOUNCED
 from aisexec.services.failover.amf.table.replica_record import DataState, ReplicaRecord
 from aisexec.services.failover.amf.table.state import Table, has_one_primary
@@ -553,11 +553,12 @@ def _stopped_replicas(table: Table, group: Group) -> set[int]:
 
 
 def _assigned_followers(table: Table, group: Group) -> set[int]:
-    """Return the primary's node, and each member with a confirmed standby whose score is not negative."""
+    """Return the primary's node, and each member with a standby or told replica that is not barred."""
     found = set()
     for number, assignment in table.assignments[group.instances[0]].items():
         unit = table.cluster.units[number]
-        follows = assignment.role is STANDBY and assignment.done and not table.is_barred_by_agent(unit)
+        is_replica = (assignment.role is STANDBY and assignment.done) or is_told(table, unit)
+        follows = is_replica and not table.is_barred_by_agent(unit)
         if unit.nodeid in table.present and (assignment.role is ACTIVE or follows):
             found.add(unit.nodeid)
     return found

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.base.messages import LEVEL_1_11_0
 from aisexec.services.failover.amf.table.attributes import AttributeKey
-from aisexec.services.failover.amf.table.records import ACTIVE, NONE, STANDBY, STOP_ANNOUNCED
+from aisexec.services.failover.amf.table.records import ACTIVE, NONE, STOP_ANNOUNCED
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
 
@@ -121,10 +121,19 @@ def lacks_primary(table: Table, unit: Unit) -> bool:
     return view is not None and view.told.isdisjoint(promotions(table, table.cluster.groups[unit.group]))
 
 
-def is_joining(table: Table, unit: Unit) -> bool:
-    """Return True if a standby was told of the primary, and the record does not list it as current yet."""
-    group = table.cluster.groups[unit.group]
-    if _binding_view(table, unit) is None or lacks_primary(table, unit) or table.is_barred_by_agent(unit):
+def is_told(table: Table, unit: Unit) -> bool:
+    """Return True if a unit's replica was told of a running primary.
+
+    A former primary follows from then on, although it becomes a standby only when the new one's steps run.
+    """
+    if _binding_view(table, unit) is None or lacks_primary(table, unit):
         return False
-    is_standby = any(has.role is STANDBY for has in table.unit_assignments[unit.number].values())
-    return is_standby and table.data_state(group, unit.nodeid) is DataState.STALE
+    assignments = table.unit_assignments[unit.number].values()
+    return any(has.role is not NONE and not has.may_be_active for has in assignments)
+
+
+def is_joining(table: Table, unit: Unit) -> bool:
+    """Return True if a replica was told of the primary, and the record does not list it as current yet."""
+    if not is_told(table, unit) or table.is_barred_by_agent(unit):
+        return False
+    return table.data_state(table.cluster.groups[unit.group], unit.nodeid) is DataState.STALE
