@@ -276,3 +276,48 @@ def test_upgrade_restarts_nothing_and_makes_no_replica_stale(told, monkeypatch):
     assert told.times[told.third]
     assert all(map(told.is_current, (told.old, told.new, told.third)))
     assert events(cluster, begin) == []
+
+
+def test_what_was_told_before_a_reboot_makes_no_replica_current(told, monkeypatch):
+    cluster = told.start()
+    cluster.node(told.third).power_off()
+    cluster.pass_time(LAG_MAX + 5)
+    assert not told.is_current(told.third)
+    usual = Software._run
+    delayed = []
+
+    def run(software, process):
+        return delayed.append(process) if process.argv[-1] == "meta-data" else usual(software, process)
+
+    monkeypatch.setattr(Software, "_run", run)
+    cluster.node(told.third).power_on()
+    assert cluster.wait(lambda: delayed, 20.0)
+    assert not cluster.wait(lambda: told.is_current(told.third), 2.0)
+
+
+def test_promotion_on_a_downgraded_node_is_passed_on(told, monkeypatch):
+    """Release 1.10.0 leaves the node's last view as it is."""
+    cluster = told.start()
+    set_level, report = table_events.on_protocol_level, OwnView._report
+    downgraded = NAMES.index(told.old) + 1
+    monkeypatch.setattr(table_events, "on_protocol_level", lambda table, _: set_level(table, LEVEL_1_10_0))
+    monkeypatch.setattr(OwnView, "_report", lambda v: None if v._env.unit.nodeid == downgraded else report(v))
+    cluster.node(told.old).restart(0.3)
+    cluster.pass_time(3)
+    told.move_without()
+    told.times[told.third].clear()
+    assert cluster.order(Operation.SI_SWAP, "db", told.old) == "OK"
+    assert cluster.wait(lambda: promoted(cluster) == [told.old], 5.0)
+    assert cluster.wait(lambda: told.times[told.third], 2.0)
+
+
+def test_hung_repetition_after_a_daemon_restart_holds_up_no_stop(told):
+    cluster = told.start(DB.replace("standby", "timeouts = notify=90s\nstandby"))
+    told.move_without(told.third, seconds=0.5)
+    told.statuses[told.third] = None
+    told.times[told.third].clear()
+    cluster.node(told.third).restart(0.3)
+    assert cluster.wait(lambda: told.times[told.third], 5.0)
+    cluster.pass_time(1)
+    assert cluster.order(Operation.LOCK, told.third) == "OK"
+    assert cluster.wait(lambda: told.third not in cluster.running("db", "pgsql"), 2.0)

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from aisexec.services.base.messages import LEVEL_1_11_0
 from aisexec.services.base.programs import Ran
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.drivers import ocf
@@ -39,8 +40,12 @@ class Follower:
         self._on_change = on_change
         self._announced: Promotion | None = None
         """The latest promotion that is known only from its `NotifyAgents` message."""
+        self._was_standby = False
+        """True if the previous comparison found a standby replica."""
         self._target: Promotion | None = None
         """The promotion to which the following fields refer."""
+        self._is_late = False
+        """True if the promotion is older than this daemon, or than the end of the replica's start."""
         self._attempts = 0
         self._request = 0
         """The number of the notify action that runs or is queued, or 0."""
@@ -67,6 +72,11 @@ class Follower:
             self._announced = Promotion(primary.nodeid, NO_STAMP)
             self._unit.agent.view.forget(self._announced)
             self._set_target(None)
+        if table.protocol_level < LEVEL_1_11_0:
+            # A node that was downgraded still shows the stamp of an earlier promotion.
+            for promotion in promotions(table, self._unit.group):
+                if promotion.nodeid == primary.nodeid:
+                    self._unit.agent.view.forget(promotion)
         self._aim()
         # Like every other notification, the first is also passed on in mode HOLD and in maintenance.
         if self._target is not None and not self._attempts:
@@ -76,6 +86,7 @@ class Follower:
     def reset(self) -> None:
         """Cancel the timers, and ignore the result of a running action."""
         self._announced = None
+        self._was_standby = False
         self._set_target(None)
 
     @property
@@ -134,6 +145,8 @@ class Follower:
         untold = set(latest.values()) - unit.agent.view.told
         if self._target not in untold:
             self._set_target(min(untold, default=None))
+            self._is_late = not self._was_standby
+        self._was_standby = True
 
     def _set_target(self, target: Promotion | None) -> None:
         host = self._unit.env.host
@@ -158,7 +171,7 @@ class Follower:
         action = unit.agent.notify_command(unit.replica, message)
         assert action is not None, "`_is_standby` requires a notify action"
         # A repetition may hang like the first attempt, and must hold up no node's stop or promotion.
-        name = (INTERRUPTIBLE_PREFIX if self._attempts else "") + unit.replica.name
+        name = (INTERRUPTIBLE_PREFIX if self._attempts or self._is_late else "") + unit.replica.name
         self._attempts += 1
         self._request = host.dispatcher.register(partial(self._on_result, target, message))
         host.programs.run(self._request, name, *action)

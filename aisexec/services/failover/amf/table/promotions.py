@@ -16,6 +16,7 @@ from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec.services.failover.amf.table.records import ACTIVE, NONE, STOP_ANNOUNCED
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import Presence
 
 VIEW_PREFIX: Final = "aisexec-told-"
 
@@ -122,11 +123,14 @@ def lacks_primary(table: Table, unit: Unit) -> bool:
 
 
 def is_told(table: Table, unit: Unit) -> bool:
-    """Return True if a unit's replica was told of a running primary.
+    """Return True if a unit's replica runs, and was told of a running primary.
 
     A former primary follows from then on, although it becomes a standby only when the new one's steps run.
     """
     if _binding_view(table, unit) is None or lacks_primary(table, unit):
+        return False
+    # A view outlasts a reboot and a stop by the guard, and the next start may be slow to clear it.
+    if table.units[unit.number].presence is not Presence.INSTANTIATED:
         return False
     assignments = table.unit_assignments[unit.number].values()
     return any(has.role is not NONE and not has.may_be_active for has in assignments)
