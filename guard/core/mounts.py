@@ -86,8 +86,11 @@ class FileSystem(Resource):
     binds: list[str] = field(default_factory=list)
     """The id and directory of each other mount of the disk that has existed beside this one, and still does.
     """
-    started_binds: list[str] = field(default_factory=list)
-    """Those of `binds` that have appeared during some step's start, which presumably makes them again."""
+    foreign_binds: list[str] = field(default_factory=list)
+    """Those of `binds` that are known to have appeared while no step was starting.
+
+    The record of release 1.10.0 lacks this, so the bind mounts from before an upgrade cause no warning.
+    """
     is_own: bool = False
     """True if the file system was mounted nowhere before. Only then may its users be disturbed."""
     spares_users: bool = False
@@ -169,17 +172,17 @@ class FileSystem(Resource):
             self.directories = mount_points(table, self.device)
             binds = [mount for mount in table if mount.device == self.device and mount != own]
         keys = list(map(_bind_key, binds))
-        started = set(self.started_binds)
+        foreign = set(self.foreign_binds)
         new = set(keys).difference(self.binds)
-        if new and (self.state is ACQUIRING or _is_any_step_starting(context)):
-            started |= new
+        if new and not (self.state is ACQUIRING or _is_any_step_starting(context)):
+            foreign |= new
         self.binds = keys
-        self.started_binds = [key for key in keys if key in started]
+        self.foreign_binds = [key for key in keys if key in foreign]
 
     def hand_made_binds(self, table: Sequence[Entry]) -> list[Entry]:
         """Return the disk's other mounts that no start has made."""
-        started = set(self.started_binds)
-        return [mount for mount in self._known_binds(table) if _bind_key(mount) not in started]
+        foreign = set(self.foreign_binds)
+        return [mount for mount in self._known_binds(table) if _bind_key(mount) in foreign]
 
     def _serves_another_step(self, context: Context) -> bool:
         """Return True if a step that is not being stopped has mounted the same disk."""

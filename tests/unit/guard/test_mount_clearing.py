@@ -9,6 +9,7 @@ from aisexec_guard.core.mount_clearing import CLEARED_MOUNTS_MAX, Clearing
 from aisexec_guard.core.mount_table import Entry
 from aisexec_guard.core.mount_tree import MountTree
 from aisexec_guard.core.mounts import EVICTION_TIME
+from aisexec_guard.core.record import resource_from
 from aisexec_guard.core.unit_names import mount_unit
 from aisexec_guard.kernel.mounts import Mounts
 from aisexec_guard.protocol import (
@@ -111,6 +112,17 @@ def test_bind_mount_that_a_start_has_made_causes_no_warning(machine):
     assert warning(machine) == ""
     machine.mount(PLACE, f"{OTHER}2", is_bind=True)
     assert warning(machine) == f"{OTHER}2{UNRESTORED_BIND}"
+
+
+@pytest.mark.parametrize("machine", ["fake"], indirect=True)
+def test_bind_mount_in_the_record_of_release_1_10_0_causes_no_warning(machine):
+    acquire(machine)
+    machine.mount(PLACE, OTHER, is_bind=True)
+    (bind,) = (entry for entry in machine.kernel.mounts.table if entry.directory == OTHER)
+    members = {"kind": "mount", "device": bind.device, "binds": [f"{bind.mount_id} {OTHER}"]}
+    disk = resource_from(members)
+    assert disk.has_other_mounts([bind])
+    assert disk.hand_made_binds([bind]) == []
 
 
 def test_user_of_a_bind_mount_has_the_stop_timeout(machine):
