@@ -27,6 +27,9 @@ LOCKS_WAIT: Final = "locks wait"
 NO_SERVICES: Final = 0xFFFFFFFF
 """The `skip` value of a request that wants no services."""
 
+REPEATED_CHECK: Final = "repeated check"
+"""The name of the running action that repeats a failed check before a planned stop."""
+
 
 class Health(StrEnum):
     """The state of a service, of durable state or of the cluster."""

@@ -123,6 +123,24 @@ def test_maintenance_during_the_repeated_check_postpones_the_stop():
     assert not cluster.wait(lambda: unit.state != "active", 20)
 
 
+def test_shutdown_of_a_dependency_waits_for_the_repeated_check():
+    base = service("base", "run = /bin/base", "nodes = beta")
+    app = db("nodes = alpha", "after = base", "check = /bin/check", "every = 10s", "fall = 12")
+    cluster, unit = start(base + app, needs=0.0, nodes=3)
+    cluster.node("alpha").guard.inject("ill", "db", 1000)
+    runners = cluster.engine().local.runners.values()
+    assert cluster.wait(lambda: any(runner.unit.checks.problems for runner in runners), 12)
+    cluster.node("beta").programs_end_timeout = None  # the real daemon's limit
+    cluster.node("beta").leave()
+    assert not cluster.wait(lambda: not cluster.running("base"), 45)
+    actions = [action.action for health in cluster.health("gamma").services for action in health.actions]
+    assert actions == ["repeated check"]
+    assert cluster.wait(lambda: not cluster.node("beta").up, 25)
+    assert unit.state != "active"
+    cluster.pass_time(MARGIN)
+    assert not any(health.actions for health in cluster.health("gamma").services)
+
+
 # Failures of other services.
 
 
@@ -160,6 +178,17 @@ def test_failure_that_is_over_leaves_the_next_stop_planned():
     assert cluster.wait(lambda: unit.main not in (None, main) and unit.state == "active", 10)
     cluster.pass_time(1)
     assert not cluster.engine().table.recovering
+    assert cluster.order(Operation.RESTART, "base") == "OK"
+    assert not is_killed(cluster, unit)
+
+
+def test_lost_copy_of_a_service_leaves_its_later_restart_planned():
+    base = service("base", "run = /bin/base", "copies = all", "nodes = beta gamma")
+    cluster, unit = start(base + db("nodes = alpha", "after = base", "restart_with = base"), nodes=3)
+    cluster.node("gamma").end("power")
+    assert cluster.wait(lambda: cluster.engine().table.recovering, 30)
+    cluster.pass_time(2)
+    assert unit.state == "active"
     assert cluster.order(Operation.RESTART, "base") == "OK"
     assert not is_killed(cluster, unit)
 

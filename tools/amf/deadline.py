@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from aisexec_ipc.status.health import ServiceHealth
+from aisexec_ipc.status.health import REPEATED_CHECK, ServiceHealth
 from libais.amf_admin import Handle
 from libais.errors import InvalidParamError, TryAgainError
 
@@ -42,7 +42,7 @@ class Deadline:
         self._until = time.monotonic() + timeout
         self._look_at = time.monotonic() + HEALTH_INTERVAL
         self._slow_stops = SlowStops()
-        self._first_stops: dict[tuple[str, str, str], float] = {}
+        self._first_stops: dict[tuple[str, str, str, str], float] = {}
         """When the first stop of each step began. Later ones do not count, because retries never end."""
 
     def has_passed(self) -> bool:
@@ -65,7 +65,8 @@ class Deadline:
     def _is_stopping(self, services: Iterable[ServiceHealth]) -> bool:
         is_stopping = False
         for service in services:
-            for stop in (action for action in service.actions if action.action == "stop"):
-                first = self._first_stops.setdefault((service.name, stop.node, stop.step), stop.since)
+            for stop in (action for action in service.actions if action.action in ("stop", REPEATED_CHECK)):
+                key = service.name, stop.node, stop.step, stop.action
+                first = self._first_stops.setdefault(key, stop.since)
                 is_stopping |= stop.since == first
         return is_stopping

@@ -13,7 +13,12 @@ STOP_TIME = 200
 
 @pytest.mark.parametrize(
     ("timeout", "action", "gives_up_at"),
-    [(COMMAND_TIMEOUT, "stop", STOP_TIME + 60), (COMMAND_TIMEOUT, "start", 60), (60.0, "stop", 60)],
+    [
+        (COMMAND_TIMEOUT, "stop", STOP_TIME + 60),
+        (COMMAND_TIMEOUT, "repeated check", STOP_TIME + 60),
+        (COMMAND_TIMEOUT, "start", 60),
+        (60.0, "stop", 60),
+    ],
 )
 def test_only_the_default_timeout_waits_for_a_stop_and_none_for_its_retries(
     monkeypatch, timeout, action, gives_up_at

@@ -123,6 +123,8 @@ class UnitEnvironment:
     """The latest result of the starting component's check, while that check fails."""
     is_stop_urgent: bool = False
     """True once a stop is urgent whatever the table says, until the unit starts a step or is idle."""
+    rechecked_step: str = ""
+    """The step whose failed check is being repeated before a planned stop."""
     slow_stop: tuple[str, float] | None = None
     """The systemd unit whose planned stop is taking long, and that stop's limit in seconds."""
 

@@ -52,6 +52,7 @@ from aisexec_guard.check_protocol import RESIDENT
 from aisexec_guard.protocol import UNMOUNTED_FOR_DISK
 from aisexec_ipc.history import EventKind
 from aisexec_ipc.status.events import REMOVED_MOUNT
+from aisexec_ipc.status.health import REPEATED_CHECK
 
 FIRST_CHECK: Final = "first check"
 """All the checks with which a start waits until its step works. They count as one action."""
@@ -96,6 +97,8 @@ class ActionRecorder:
         """The same requests by component name, without empty entries."""
         self._first_checks: dict[str, _Action] = {}
         """The first checks that have not passed yet, by component name."""
+        self._repeated_checks: dict[str, _Action] = {}
+        """One action for all the checks that a planned stop waits for, by component name."""
         self._abnormal: dict[tuple[str, str], str] = {}
         """The outcome of each component's latest check and probe, if that was abnormal."""
         self._stopped: set[str] = set()
@@ -179,7 +182,10 @@ class ActionRecorder:
         if action.name == STOP:
             self._abnormal.pop((action.component.name, CHECK), None)
             self._interrupt(action.component.name, only_first_check=True)
-        if self._timer is None and _holds_up(action):
+        is_repeated = action.name == CHECK and _is_rechecked(action)
+        if is_repeated:
+            self._repeated_checks.setdefault(action.component.name, replace(action, name=REPEATED_CHECK))
+        if self._timer is None and (is_repeated or _holds_up(action)):
             self._timer = self._context.call_later(SLOW_ACTION_TIME, self._on_timer)
 
     def _take(self, number: int) -> _Action | None:
@@ -364,7 +370,8 @@ class ActionRecorder:
 
     def _unfinished(self) -> list[_Action]:
         requests = (action for action in self._actions.values() if action.name != FIRST_CHECK)
-        return [*requests, *self._first_checks.values()]
+        repeated = filter(_is_rechecked, self._repeated_checks.values())
+        return [*requests, *self._first_checks.values(), *repeated]
 
     def _is_slow(self, action: _Action) -> bool:
         return not action.is_resident and self._context.now >= action.began + SLOW_ACTION_TIME
@@ -376,8 +383,11 @@ class ActionRecorder:
 
     def _on_timer(self) -> None:
         self._publish()
-        young = any(not self._is_slow(action) for action in self._shown())
-        self._timer = self._context.call_later(SLOW_ACTION_TIME, self._on_timer) if young else None
+        # No result ends a repeated check, so the timer has to notice its end.
+        repeated = self._repeated_checks.items()
+        self._repeated_checks = {name: action for name, action in repeated if _is_rechecked(action)}
+        may_change = self._repeated_checks or any(not self._is_slow(action) for action in self._shown())
+        self._timer = self._context.call_later(SLOW_ACTION_TIME, self._on_timer) if may_change else None
 
     def _publish_soon(self) -> None:
         """Publish at once, unless there are so many actions that their results have to share one pass."""
@@ -392,6 +402,10 @@ class ActionRecorder:
             for action in self._shown()
             if self._is_slow(action)
         )
+
+
+def _is_rechecked(action: _Action) -> bool:
+    return action.unit.env.rechecked_step == action.component.name
 
 
 def _holds_up(action: _Action) -> bool:

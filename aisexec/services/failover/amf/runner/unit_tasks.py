@@ -466,7 +466,11 @@ class UnitTasks:
 
     def _find_hang(self, step: Component) -> Task:
         """Repeat a failed check before a planned stop, and make the stop urgent if it keeps failing."""
-        problem = yield from repeat_check(self._unit, step)
+        self._env.rechecked_step = step.name
+        try:
+            problem = yield from repeat_check(self._unit, step)
+        finally:
+            self._env.rechecked_step = ""
         self._postpone_in_maintenance()
         if problem:
             self._env.is_stop_urgent = True

@@ -107,8 +107,9 @@ def _has_failed_dependency(table: Table, unit: Unit) -> bool:
     # The restarts on the failed service's own node change no assignment, so they hand no cause on.
     needed = with_dependencies(table.cluster, [unit.group])
     restarting = {leader for number in needed for leader in groups[number].restarts_with}
-    failed = (number for number in restarting if not table.recovering.isdisjoint(groups[number].units))
-    return any(map(table.is_restarting, failed))
+    # A copy that was lost long ago is still in `recovering`, and says nothing about this restart.
+    failed = {table.cluster.units[number].group for number in table.recovering if table.may_be_active(number)}
+    return any(map(table.is_restarting, restarting & failed))
 
 
 def _makes_way_for_recovery(table: Table, unit: Unit, move: Move | None) -> bool:
