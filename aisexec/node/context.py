@@ -133,8 +133,10 @@ class ServiceContext:
     def ring_ended_at(self) -> float:
         return self._executive.totem.ring_ended_at
 
-    def check_stall(self) -> Stall | None:
-        return self._executive.totem.stalls.check()
+    def check_stall(self, *, at_once: bool = False) -> Stall | None:
+        stalls = self._executive.totem.stalls
+        stall = stalls.suspect() if at_once else stalls.check()
+        return stall._replace(blocks_sync=True) if stall and self._executive.sync.running else stall
 
     @property
     def rotation_began_at(self) -> float:

@@ -31,6 +31,11 @@ class StallDetector:
 
     def check(self) -> Stall | None:
         """Take a sample, and return the stall if there is one."""
+        stall = self.suspect()
+        return stall if self._core.last_token_at - self._since >= STALL_TIME else None
+
+    def suspect(self) -> Stall | None:
+        """Take a sample, and return what will count as a stall once it has lasted for STALL_TIME."""
         core = self._core
         frame = core.last_token_frame
         is_waiting = core.aru_count and core.state in (State.OPERATIONAL, State.RECOVERY)
@@ -44,8 +49,6 @@ class StallDetector:
         if core.aru_count < core.settings.miss_count_const + STALL_REQUESTS:
             return None
         self._is_always_requested &= core.retransmits.arrived_with_request(core.my_token_seq, seq)
-        if core.last_token_at - self._since < STALL_TIME:
-            return None
         return self._diagnose(token.aru_addr, core.sort_queue().get(seq))
 
     def _diagnose(self, behind: int, frame: bytes | None) -> Stall:
@@ -66,4 +69,4 @@ class StallDetector:
         elif frame is not None and sender != core.me:
             is_from_sender = self._has_received_copy or wire.read_mcast_key(frame).nodeid == sender
             faulty = behind if is_from_sender else 0
-        return Stall(members, tuple(sorted(lacking)), sender, faulty)
+        return Stall(members, tuple(sorted(lacking)), sender, faulty, core.state is State.RECOVERY)

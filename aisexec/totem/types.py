@@ -17,6 +17,8 @@ class Stall(NamedTuple):
     """The member that retransmits it, unless that one lacks it too. It is 0 if all members lack it."""
     faulty: int
     """The member whose line loses the message, or 0 if this node cannot tell."""
+    blocks_sync: bool = False
+    """True if a membership change waits for the message, in Totem's recovery or in synchronisation."""
 
 
 class RingId(NamedTuple):

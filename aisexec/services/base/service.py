@@ -107,8 +107,11 @@ class Context(Protocol):
     def ring_ended_at(self) -> float:
         """The time at which this node last held the token of the previous ring."""
 
-    def check_stall(self) -> Stall | None:
-        """Return the stall of delivery, if there is one. Its time counts from the first call that saw it."""
+    def check_stall(self, *, at_once: bool = False) -> Stall | None:
+        """Return the stall of delivery, if there is one. Its time counts from the first call that saw it.
+
+        With `at_once`, the failed retransmissions suffice, however short their time.
+        """
 
     @property
     def rotation_began_at(self) -> float:

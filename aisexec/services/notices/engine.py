@@ -23,6 +23,7 @@ from aisexec.services.notices.certificates import certificate_readings
 from aisexec.services.notices.gauges import NO_RESERVE, DiskGauge, QueueGauge, store_readings
 from aisexec.services.notices.latches import Finding, Latches, Reading
 from aisexec.services.notices.links import LinkGauge
+from aisexec.services.notices.stalled_sync import stalled_sync_line
 from aisexec.services.notices.wording import CLEARED, describe
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING, Configuration
 from aisexec_ipc.state_keys import CATCHING_UP_KEY
@@ -52,6 +53,8 @@ class Notices(Service):
         self._sent: tuple[Finding, ...] | None = ()
         """What all members know of this node, or None if they may know different things."""
         self._is_synchronised = False
+        self._has_logged_stall = False
+        """True if a stall has been logged since the last complete synchronisation."""
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
@@ -95,9 +98,16 @@ class Notices(Service):
         self.context.call_later(CHECK_INTERVAL, self._on_timer)
 
     def _on_timer(self) -> None:
-        self.context.check_stall()  # so that the first request for the status already finds a stall
+        self._check_stall()
         self.check()
         self.context.call_later(CHECK_INTERVAL, self._on_timer)
+
+    def _check_stall(self) -> None:
+        """Log a stalled synchronisation. With these samples, the first status already shows a stall."""
+        stall = self.context.check_stall()
+        if stall and stall.blocks_sync and not self._has_logged_stall:
+            self._has_logged_stall = True
+            self.context.log(LOG_ERR, stalled_sync_line(self.context, stall))
 
     @property
     def has_replicas(self) -> bool:
@@ -162,4 +172,5 @@ class Notices(Service):
 
     def on_synchronised(self) -> None:
         self._is_synchronised = True
+        self._has_logged_stall = False
         self._send()

@@ -73,7 +73,7 @@ class StageContext:
         self.known_off: list[int] = []
         self.awaited_nodes = frozenset[int]()
 
-    def check_stall(self) -> None:
+    def check_stall(self, *, at_once: bool = False) -> None:
         return None
 
     @property

@@ -32,6 +32,7 @@ from aisexec.services.failover.amf.table.commands import service_of
 from aisexec.services.fencing.fence_topology import REQUEST_KEY, RequestState
 from aisexec.services.history.engine import History
 from aisexec.services.ledger.charter import Use
+from aisexec.services.notices.stalled_sync import describe_stalled_sync
 from aisexec.totem.types import LOG_NOTICE
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.history import pack_events
@@ -189,6 +190,9 @@ class Commands:
             lines += [f"Health: {service.state}. {service.reason}"] * bool(service.reason)
             if service.advice and service.advice != see_why(service.name):
                 lines.append(f"Next step: {service.next_step}")
+        if (stall := self._context.check_stall()) and stall.blocks_sync:
+            # The ledger has not seen the new ring yet, and would claim to wait for quorum.
+            return [*lines, f"Nothing starts or moves: {describe_stalled_sync(self._context, stall)}."]
         unsure = map(self._ledger.fences.name_of, sorted(self._status.awaited))
         waits = [
             Obstacle(

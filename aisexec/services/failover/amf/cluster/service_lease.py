@@ -16,6 +16,7 @@ from aisexec.services.failover.amf.messages import RenewLease, Send
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.decision import Claim
+from aisexec.services.notices.stalled_sync import describe_stalled_sync
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 
 UNLIMITED_LEASE: Final = 10 * 365 * 86400.0
@@ -27,7 +28,7 @@ _MOMENT: Final = 0.001
 class ServiceLease:
     """Renews the lease while this node has work, and tells the guard when the lease ends.
 
-    Calls `on_expired` if the lease has run out and other nodes are allowed to take over.
+    Calls `on_expired` with the reason if the lease has run out and other nodes are allowed to take over.
     """
 
     def __init__(
@@ -37,7 +38,7 @@ class ServiceLease:
         local: LocalUnits,
         takeover: Takeover,
         readoption: Readoption,
-        on_expired: Callable[[], None],
+        on_expired: Callable[[str], None],
     ) -> None:
         self._context = local.host.context
         self._status = status
@@ -219,6 +220,15 @@ class ServiceLease:
         self.pause_recovery.cancel()
         self._context.machine.programs.allow_pause(0.0)
         seconds = self._takeover.ledger.decision.lease
-        text = f"No quorum for {seconds:.1f} s: lease expired, stopping all services on this node"
+        # A short lease can expire before the wait for a message counts as a stall.
+        stall = self._context.check_stall(at_once=True) if self._context.quorate else None
+        if stall is None:
+            text = f"No quorum for {seconds:.1f} s: lease expired, stopping all services on this node"
+            reason = "lease expired without quorum"
+        else:
+            cause = describe_stalled_sync(self._context, stall)
+            text = f"No renewal for {seconds:.1f} s: lease expired, stopping all services on this node"
+            text += f"; {cause}"
+            reason = "lease expired during a stalled synchronisation"
         self._context.log(LOG_WARNING, text)
-        self._on_expired()
+        self._on_expired(reason)

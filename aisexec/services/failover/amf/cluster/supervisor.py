@@ -303,8 +303,8 @@ class Supervisor:
             return False
         return not self._local.is_known or self._local.is_busy
 
-    def _on_lease_expired(self) -> None:
-        self.node_reports.void_assignments("lease expired without quorum")
+    def _on_lease_expired(self, reason: str) -> None:
+        self.node_reports.void_assignments(reason)
         self.holdings.forget()
         now = self._context.now
         if now < self._lease_expired_at + RENEWAL:

@@ -34,8 +34,9 @@ from aisexec.services.fencing.policy_warning import POLICY_WARNING_KEY
 from aisexec.services.history.engine import History
 from aisexec.services.ledger.charter import Use
 from aisexec.services.notices.engine import Notices
+from aisexec.services.notices.stalled_sync import smaller_packets
 from aisexec_ipc.state_keys import CATCHING_UP_KEY, DISK_KEY
-from aisexec_ipc.status.advice import WAIT, Act, Advice, act
+from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Act, Advice, act
 from aisexec_ipc.status.durable import CATCHING_UP, SECOND_DISK
 from aisexec_ipc.status.health import ClusterHealth, DurableHealth, Health, Release, durable_health
 
@@ -85,7 +86,7 @@ class Observer:
         instances = view.table.cluster.instances if instances is None else tuple(instances)
         attributes = AgentAttributes(view.table)
         notices = self.notices.notices(view.names)
-        stalls = tuple(stall_notices(view, self._context.check_stall()))
+        stalls = tuple(stall_notices(view))
         disks = disk_problems(self._disks.faults, view.names)
         services = tuple(
             replace(service_health(view, instance), attributes=attributes.of(instance))
@@ -123,6 +124,7 @@ class Observer:
         has_term = context.quorate and (ledger.decision.is_deciding or ledger.decision.term is not None)
         is_unfenced_pair = ledger.fences.is_two_node and not ledger.decision.requires_fence
         takes_over_by_time = is_unfenced_pair and ledger.decision.may_be_replaced(Use.SERVICES)
+        stall = context.check_stall()
         return View(
             status.table,
             context.nodeid,
@@ -130,6 +132,8 @@ class Observer:
             {nodeid: self._absence(nodeid) for nodeid in sorted(nodes - members)},
             quorate=has_term or not ledger.has_provider,
             is_synchronised=is_synchronised,
+            stall=stall,
+            smaller_packets=smaller_packets(context) if stall else NO_ADVICE,
             participates=status.participates,
             may_run_twice=takes_over_by_time or not ledger.has_provider,
             survives=cache(lambda nodeid: self.may_act_without({nodeid})),
@@ -257,7 +261,7 @@ class Observer:
         keys = self._context.map
         if durable is None:
             return DurableHealth(Health.STOPPED, "Durable state is off, because there is no quorum provider.")
-        if self._context.check_stall():
+        if view.stall:
             return DurableHealth(Health.FAILED, "Durable state can block while delivery is stalled.")
         if not view.is_synchronised and view.quorate:
             return DurableHealth(Health.UNKNOWN, "The membership is changing.", advice=WAIT)

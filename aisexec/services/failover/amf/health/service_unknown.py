@@ -14,7 +14,9 @@ from aisexec.services.failover.amf.health.view import Verdict, View
 from aisexec.services.failover.amf.health.waits import advice_for, is_for_resource, waits_of
 from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.failover.amf.table.state import has_single_active
-from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Act, Advice, Step, look
+from aisexec.services.notices.stalled_sync import REPAIR
+from aisexec.totem.types import Stall
+from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Act, Advice, Step, act, look
 from aisexec_ipc.status.health import Health, Release
 
 ADVISED_MAX: Final = 8
@@ -24,6 +26,8 @@ ADVISED_MAX: Final = 8
 def out_of_sight(service: ServiceFacts) -> Verdict | None:
     """Return a verdict if this node cannot trust its table. All other rules rely on the table."""
     view = service.view
+    if view.stall and view.stall.blocks_sync:
+        return _stalled_sync(service, view.stall)
     if not view.is_synchronised:
         return Verdict(Health.UNKNOWN, "The membership is changing.", WAIT, in_transition=True)
     if not view.participates:
@@ -41,6 +45,17 @@ def out_of_sight(service: ServiceFacts) -> Verdict | None:
 
 def _advised_names(view: View, nodes: list[int]) -> list[str]:
     return [view.names[nodeid] for nodeid in nodes[:ADVISED_MAX]]
+
+
+def _stalled_sync(service: ServiceFacts, stall: Stall) -> Verdict:
+    """Return the verdict while a membership change cannot finish. The stall's notice has the full advice."""
+    view = service.view
+    reason = (
+        f"Synchronisation is stalled: messages do not reach {view.named(stall.lacking)}, so no lease is"
+        f" renewed. The service {view.here(service.group.number).words}."
+    )
+    repair = Advice.of(act(Act.REMOVE_CAUSE, subject=REPAIR))
+    return Verdict(Health.UNKNOWN, reason, NOT_BY_HAND | repair | view.smaller_packets)
 
 
 def _without_quorum(service: ServiceFacts) -> Verdict:

@@ -5,26 +5,28 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from aisexec.services.failover.amf.health.view import View
+from aisexec.services.notices.stalled_sync import REPAIR
 from aisexec.totem.types import Stall
 from aisexec_ipc.status.advice import NO_ADVICE, Act, Advice, act, confirm_off, look
 from aisexec_ipc.status.health import Notice, NoticeKind, Release
 
-REPAIR = "repair the network (check the MTU, packet filters, cable and switch port)"
 
-
-def stall_notices(view: View, stall: Stall | None) -> Iterator[Notice]:
+def stall_notices(view: View) -> Iterator[Notice]:
     """Yield the notice, if delivery is stalled."""
+    stall = view.stall
     if stall is None:
         return
     reason = (
         f"Delivery is stalled: messages do not reach {view.named(stall.lacking)}, although the token does."
         " Until that ends, the store, locks and commands may wait, and no service can move."
     )
+    if stall.blocks_sync:
+        reason += " The members cannot finish synchronising, so services stop when their lease expires."
     if stall.faulty:
         name = view.named([stall.faulty])
         direction = "to" if stall.faulty in stall.lacking else "from"
         reason += f" The line {direction} {name} loses them."
-        advice = Advice.of(act(Act.REMOVE_CAUSE, name, subject=REPAIR))
+        advice = Advice.of(act(Act.REMOVE_CAUSE, name, subject=REPAIR)) | view.smaller_packets
         advice |= _take_out(view, stall.faulty, "to restore service on the other nodes")
     else:
         reason += " This node cannot tell whether the sender's line or the receiver's loses them."
@@ -40,6 +42,7 @@ def _locate_fault(view: View, stall: Stall) -> Advice:
     # A node that lacks the message does not know which of the others has it.
     suspects = stall.members if view.nodeid in stall.lacking else ends
     advice = Advice.of(act(Act.REMOVE_CAUSE, *(names[nodeid] for nodeid in suspects), subject=REPAIR))
+    advice |= view.smaller_packets
     witnesses = [names[nodeid] for nodeid in stall.members if nodeid not in ends]
     if witnesses and view.nodeid in ends and len(stall.lacking) == 1:
         return look("status", on=witnesses[-1:]) | advice

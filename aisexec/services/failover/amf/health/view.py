@@ -13,6 +13,7 @@ from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.fencing.messages import Departure
 from aisexec.services.history.engine import History
 from aisexec.services.ledger.device_tests import FailedTests
+from aisexec.totem.types import Stall
 from aisexec_ipc.layouts.amf import Entity
 from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Act, Advice, Obstacle, act, bring_back
 from aisexec_ipc.status.health import Health, Release, abbreviate
@@ -73,6 +74,9 @@ class View:
     quorate: bool
     is_synchronised: bool
     """False while a ring is being formed. The table might be stale during that time."""
+    stall: Stall | None
+    smaller_packets: Advice
+    """How to get past a path that drops long packets. It is empty unless delivery is stalled."""
     participates: bool
     may_run_twice: bool
     """True if a partitioned node might run the services at the same time as this partition (split brain)."""

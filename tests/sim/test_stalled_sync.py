@@ -1,0 +1,100 @@
+"""A join that cannot finish stops the other nodes' services, and the log and the status name the cause."""
+
+import pytest
+
+from aisexec.icmap import text, u32
+from aisexec.totem import wire
+from aisexec_ipc.status.advice import WAIT, Act
+from aisexec_tools.sim.cluster.network import Fault
+from tests.harness.shared.sim.alerts import started
+
+UDPU = {"totem.transport": text("udpu")}
+FRAME_MAX = 1420 - 28
+"""The longest frame that fits into an IPv4 packet of 1,420 bytes."""
+
+
+def without_gamma(keys=UDPU, nodes=3):
+    cluster = started(keys=keys, nodes=nodes)
+    cluster.node("gamma").power_off()
+    cluster.pass_time(6)
+    cluster.faults.append(Fault(delay=0.003))  # so that fail_recv_const is not reached
+    return cluster
+
+
+def join_behind_narrow_path(cluster):
+    cluster.drop = lambda source, target, frame: 3 in (source, target) and len(frame) > FRAME_MAX
+    cluster.node("gamma").start()
+
+
+def logged(cluster, nodeid, words):
+    return [line for line in cluster.log(nodeid) if words in line]
+
+
+def test_log_and_rows_name_the_stalled_synchronisation_and_its_node():
+    cluster = without_gamma()
+    join_behind_narrow_path(cluster)
+    cluster.pass_time(10)
+    assert cluster.running("web") == []
+    assert logged(cluster, 1, "lease expired, stopping")[0].endswith("messages do not reach gamma")
+    for nodeid in cluster.nodes:
+        (line,) = logged(cluster, nodeid, "Synchronisation is stalled")
+        assert "do not reach gamma" in line
+        assert "'netmtu: 1200'" in line
+        assert not logged(cluster, nodeid, "No quorum for")
+        assert cluster.totem(nodeid).members == (1, 2, 3)
+    for name in "alpha", "beta":
+        (web,) = cluster.health(name).services
+        assert web.reason.startswith("Synchronisation is stalled: messages do not reach gamma")
+        assert [step.act for step in web.advice.steps] == [Act.REMOVE_CAUSE, Act.CONFIGURE, Act.CONFIGURE]
+        assert not web.in_transition
+        assert "quorum" not in " ".join(cluster.why("web", name))
+    cluster.heal()
+    assert cluster.wait(lambda: cluster.running("web"), 10)
+    assert not [event for event in cluster.events() if "without quorum" in str(event)]
+
+
+@pytest.mark.parametrize(
+    ("keys", "is_advised"),
+    [
+        ({"totem.transport": text("udp")}, True),
+        ({}, False),
+        ({"totem.transport": text("iba")}, False),
+        ({**UDPU, "totem.netmtu": u32(1200)}, False),
+    ],
+    ids=["udp", "knet", "iba", "already-small"],
+)
+def test_smaller_packets_are_advised_only_where_they_can_help(keys, is_advised):
+    cluster = without_gamma(keys)
+    join_behind_narrow_path(cluster)
+    cluster.pass_time(6)
+    health = cluster.health()
+    (line,) = logged(cluster, 1, "Synchronisation is stalled")
+    for advice in line, health.services[0].next_step, health.stall.next_step:
+        assert ("netmtu" in advice, "knet" in advice) == (is_advised, is_advised)
+
+
+def test_normal_synchronisation_keeps_its_texts():
+    cluster = without_gamma()
+    join_behind_narrow_path(cluster)
+    assert cluster.wait(lambda: cluster.totem(1).stats.mcast_retx, 5)
+    (web,) = cluster.health().services
+    assert (web.reason, web.advice) == ("The membership is changing.", WAIT)
+    cluster.heal()
+    cluster.pass_time(6)
+    assert cluster.running("web") == ["alpha"]
+    assert not logged(cluster, 1, "Synchronisation is stalled")
+
+
+def test_loss_of_quorum_keeps_its_texts_although_delivery_is_stalled():
+    cluster = started(keys=UDPU, nodes=5)
+    cluster.partition([1, 3], [2, 4, 5])
+    cluster.faults.append(Fault(delay=0.003))
+    assert cluster.wait(lambda: cluster.is_synchronised([1, 3]), 5)
+    cluster.drop = lambda source, target, frame: wire.check_header(frame) == wire.FrameType.MCAST
+    cluster.say(1, b"lost")
+    cluster.pass_time(6)
+    health = cluster.health()
+    assert health.stall
+    assert health.services[0].reason.startswith("This node has no quorum")
+    assert logged(cluster, 1, "No quorum for")
+    assert not logged(cluster, 1, "synchronising")
