@@ -2,6 +2,7 @@
 
 import pytest
 
+from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text, u32
 from aisexec.totem import wire
 from aisexec_ipc.status.advice import WAIT, Act
@@ -13,8 +14,8 @@ FRAME_MAX = 1420 - 28
 """The longest frame that fits into an IPv4 packet of 1,420 bytes."""
 
 
-def without_gamma(keys=UDPU, nodes=3):
-    cluster = started(keys=keys, nodes=nodes)
+def without_gamma(keys=UDPU):
+    cluster = started(keys=keys)
     cluster.node("gamma").power_off()
     cluster.pass_time(6)
     cluster.faults.append(Fault(delay=0.003))  # so that fail_recv_const is not reached
@@ -26,13 +27,28 @@ def join_behind_narrow_path(cluster):
     cluster.node("gamma").start()
 
 
+def join_without_last_barriers(cluster):
+    """Let alpha and beta complete the synchronisation, but not gamma."""
+
+    def drop(source, target, frame):
+        sync = cluster.nodes[source].executive.sync
+        is_done = len(cluster.totem(source).members) == 3 and (sync.last_barrier_sent or not sync.running)
+        return target == 3 and is_done and wire.check_header(frame) == wire.FrameType.MCAST
+
+    cluster.drop = drop
+    cluster.node("gamma").start()
+    assert cluster.wait(lambda: cluster.totem(1).stats.mcast_retx, 5)
+    assert cluster.wait(lambda: not cluster.nodes[1].executive.sync.running, 1)
+
+
 def logged(cluster, nodeid, words):
     return [line for line in cluster.log(nodeid) if words in line]
 
 
-def test_log_and_rows_name_the_stalled_synchronisation_and_its_node():
+@pytest.mark.parametrize("join", [join_behind_narrow_path, join_without_last_barriers])
+def test_log_and_rows_name_the_stalled_synchronisation_and_its_node(join):
     cluster = without_gamma()
-    join_behind_narrow_path(cluster)
+    join(cluster)
     cluster.pass_time(10)
     assert cluster.running("web") == []
     assert logged(cluster, 1, "lease expired, stopping")[0].endswith("messages do not reach gamma")
@@ -82,6 +98,19 @@ def test_normal_synchronisation_keeps_its_texts():
     cluster.heal()
     cluster.pass_time(6)
     assert cluster.running("web") == ["alpha"]
+    assert not logged(cluster, 1, "Synchronisation is stalled")
+
+
+@pytest.mark.parametrize("quorum", [QuorumOptions(), None], ids=["provider", "no-provider"])
+def test_stall_without_a_membership_change_stops_no_service(quorum):
+    cluster = started(keys=UDPU, quorum=quorum)
+    cluster.drop = lambda source, target, frame: target == 3 and len(frame) > FRAME_MAX
+    cluster.say(1, bytes(3000))
+    cluster.pass_time(8)
+    health = cluster.health()
+    assert "netmtu" in health.stall.next_step
+    assert cluster.running("web") == ["alpha"]
+    assert "ynchronis" not in health.services[0].reason + health.stall.reason
     assert not logged(cluster, 1, "Synchronisation is stalled")
 
 

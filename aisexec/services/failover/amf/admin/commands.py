@@ -180,7 +180,10 @@ class Commands:
         """Return the lines of `aisctl service why`."""
         table = self._status.table
         awaits_members = bool(self._status.awaited) and self._ledger.decision.term is not None
-        lines = list(why(table, target, self._context.wall_time, awaits_members=awaits_members))
+        stall = self._context.check_stall()
+        stalled_sync = describe_stalled_sync(self._context, stall) if stall and stall.blocks_sync else ""
+        now = self._context.wall_time
+        lines = list(why(table, target, now, awaits_members=awaits_members, stalled_sync=stalled_sync))
         if target.entity is Entity.INSTANCE:
             view = self._health.view()
             instance = table.cluster.instances[target.number]
@@ -190,9 +193,8 @@ class Commands:
             lines += [f"Health: {service.state}. {service.reason}"] * bool(service.reason)
             if service.advice and service.advice != see_why(service.name):
                 lines.append(f"Next step: {service.next_step}")
-        if (stall := self._context.check_stall()) and stall.blocks_sync:
-            # The ledger has not seen the new ring yet, and would claim to wait for quorum.
-            return [*lines, f"Nothing starts or moves: {describe_stalled_sync(self._context, stall)}."]
+        if stalled_sync:  # The ledger has not decided on the new ring, and would claim to wait for quorum.
+            return lines
         unsure = map(self._ledger.fences.name_of, sorted(self._status.awaited))
         waits = [
             Obstacle(

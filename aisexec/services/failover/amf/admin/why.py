@@ -23,10 +23,18 @@ from aisexec_ipc.layouts.amf import Admin, Entity, HaState, Presence
 ORDINALS = ("first", "second", "third")
 
 
-def why(table: Table, target: EntityRef, now: int, *, awaits_members: bool = False) -> Iterator[str]:
-    """Yield lines that explain the state of an entity. `now` is in nanoseconds since 1970."""
+def why(
+    table: Table, target: EntityRef, now: int, *, awaits_members: bool = False, stalled_sync: str = ""
+) -> Iterator[str]:
+    """Yield lines that explain the state of an entity. `now` is in nanoseconds since 1970.
+
+    `stalled_sync` is a clause that describes a stalled synchronisation, if there is one.
+    """
     cluster = table.cluster
-    yield from _why_nothing_moves(table, awaits_members=awaits_members)
+    if stalled_sync:
+        yield f"No services start or move: {stalled_sync}."
+    else:
+        yield from _why_nothing_moves(table, awaits_members=awaits_members)
     if target.entity is Entity.INSTANCE:
         yield from _why_instance(table, cluster.instances[target.number], now)
         return
