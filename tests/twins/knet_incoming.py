@@ -13,9 +13,10 @@ _HALF: Final = SEQ_MAX // 2
 class _Pieces:
     """The fragments of one frame that have arrived so far."""
 
-    __slots__ = ("missing", "parts", "size")
+    __slots__ = ("cycle", "missing", "parts", "size")
 
-    def __init__(self, count: int) -> None:
+    def __init__(self, cycle: int, count: int) -> None:
+        self.cycle = cycle
         self.parts: list[bytes | None] = [None] * count
         self.missing = count
         self.size = 0
@@ -50,7 +51,7 @@ class Incoming:
         self._followed = seq
         self.heard = False
 
-    def take(self, seq: int, pieces: int, piece: int, payload: bytes) -> bytes | None:
+    def take(self, seq: int, pieces: int, piece: int, payload: bytes, cycle: int = 0) -> bytes | None:
         self.heard = True
         place = self._place(seq)
         if self._closed[place % WINDOW]:
@@ -58,7 +59,7 @@ class Incoming:
         if pieces == 1:
             self._closed[place % WINDOW] = 1
             return payload
-        return self._join(place, pieces, piece, payload)
+        return self._join(place, cycle, pieces, piece, payload)
 
     def _place(self, seq: int) -> int:
         newest = self._newest
@@ -91,11 +92,11 @@ class Incoming:
         if self._joining and min(self._joining) < oldest:
             self._joining = {place: each for place, each in self._joining.items() if place >= oldest}
 
-    def _join(self, place: int, pieces: int, piece: int, payload: bytes) -> bytes | None:
+    def _join(self, place: int, cycle: int, pieces: int, piece: int, payload: bytes) -> bytes | None:
         joining = self._joining
         found = joining.pop(place, None)
-        if found is None or len(found.parts) != pieces:  # a mismatch means an unnoticed restart
-            found = _Pieces(pieces)
+        if found is None or found.cycle != cycle or len(found.parts) != pieces:
+            found = _Pieces(cycle, pieces)
             if len(joining) >= JOINS_MAX:
                 stalest = next(iter(joining))
                 del joining[stalest]

@@ -13,6 +13,7 @@ cdef class Pieces:
     # The last fragment, if it arrived before all others.
     cdef bytes last
     cdef int count
+    cdef int cycle
     cdef int missing
     cdef int size
     cdef int last_size
@@ -40,11 +41,11 @@ cdef class Incoming:
     cdef unsigned long long packets[LINKS]
     cdef unsigned long long sizes[LINKS]
 
-    cdef Pieces pieces_of(self, long long place, int pieces)
+    cdef Pieces pieces_of(self, long long place, int cycle, int pieces)
     cdef long long place_of(self, int seq)
     cdef long long start_at(self, int seq)
     cdef int drop_before(self, long long oldest) except -1
-    cdef bytes take_piece(self, int seq, int pieces, int piece, const unsigned char *data, int size)
+    cdef bytes take_piece(self, int seq, int cycle, int pieces, int piece, const unsigned char *data, int size)
 
 
 cdef class Receiver:

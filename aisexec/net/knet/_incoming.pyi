@@ -30,10 +30,11 @@ class Incoming:
         """
     def follow(self, seq: int) -> None:
         """Resynchronise to the node's sequence number `seq` if no frame has arrived since the last call."""
-    def take(self, seq: int, pieces: int, piece: int, payload: bytes) -> bytes | None:
+    def take(self, seq: int, pieces: int, piece: int, payload: bytes, cycle: int = 0) -> bytes | None:
         """Add a fragment, and return the frame if it is now complete and not a duplicate.
 
-        `piece` is between 1 and `pieces`; an unfragmented frame may have piece 0.
+        `piece` is between 1 and `pieces`; an unfragmented frame may have piece 0. A fragment replaces
+        those that have its `seq` but another `cycle`, because they belong to another frame.
         """
 
 Other = tuple[bytes, str, int]

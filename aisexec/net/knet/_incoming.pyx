@@ -29,6 +29,7 @@ cdef enum:
     NODEID = 2
     SEQ = 6
     COMPRESSION = 8
+    CYCLE = 9
     COUNT = 11
     PIECE = 12
     CHANNEL = 13
@@ -37,8 +38,8 @@ cdef enum:
     TOTEM_TYPE = 3
     TARGET = 9
 
-assert [DATA_LAYOUT.offset_of(name) for name in ("seq", "compression", "pieces", "piece", "channel")] == [
-    SEQ, COMPRESSION, COUNT, PIECE, CHANNEL]
+assert [DATA_LAYOUT.offset_of(name) for name in ("seq", "compression", "cycle", "pieces", "piece", "channel")] == [
+    SEQ, COMPRESSION, CYCLE, COUNT, PIECE, CHANNEL]
 assert (HEADER.offset_of("type"), HEADER.offset_of("nodeid"), DATA_LAYOUT.size) == (TYPE, NODEID, HEAD_SIZE)
 assert (NAMED_VERSION, PacketType.DATA) == (VERSION, DATA)
 assert (TOTEM_HEADER.offset_of("type"), TOTEM_HEADER.offset_of("target_nodeid")) == (TOTEM_TYPE, TARGET)
@@ -54,7 +55,8 @@ cdef Py_ssize_t _joins_max = JOINS_MAX
 cdef class Pieces:
     """The fragments of one frame that have arrived so far. All but the last have the same size."""
 
-    def __cinit__(self, int count):
+    def __cinit__(self, int cycle, int count):
+        self.cycle = cycle
         self.count = self.missing = count
         memset(self.there, 0, PIECES + 1)
 
@@ -130,13 +132,13 @@ cdef class Incoming:
         self.followed = seq
         self.heard = False
 
-    def take(self, int seq, int pieces, int piece, bytes payload not None):
+    def take(self, int seq, int pieces, int piece, bytes payload not None, unsigned char cycle=0):
         if not 0 < seq <= _seq_max or not 0 < pieces <= PIECES or not (0 < piece <= pieces or pieces == 1):
             raise ValueError(f"piece {piece} of {pieces} of frame {seq}")
         return self.take_piece(
-            seq, pieces, piece, <const unsigned char *>PyBytes_AS_STRING(payload), <int>len(payload))
+            seq, cycle, pieces, piece, <const unsigned char *>PyBytes_AS_STRING(payload), <int>len(payload))
 
-    cdef bytes take_piece(self, int seq, int pieces, int piece, const unsigned char *data, int size):
+    cdef bytes take_piece(self, int seq, int cycle, int pieces, int piece, const unsigned char *data, int size):
         cdef long long place = self.place_of(seq)
         cdef Pieces found
         cdef bytes frame
@@ -146,7 +148,7 @@ cdef class Incoming:
         if pieces == 1:
             self.closed[place % WINDOW] = True
             return PyBytes_FromStringAndSize(<const char *>data, size)
-        found = self.pieces_of(place, pieces)
+        found = self.pieces_of(place, cycle, pieces)
         frame = found.put(piece, data, size)
         if frame is not None:
             del self.joining[place]
@@ -154,18 +156,19 @@ cdef class Incoming:
             self.closed[place % WINDOW] = True
         return frame
 
-    cdef Pieces pieces_of(self, long long place, int pieces):
+    cdef Pieces pieces_of(self, long long place, int cycle, int pieces):
         """Return a frame's fragments and move them to the end of `joining`, which is in LRU order."""
         cdef Pieces found = self.latest
-        if found is not None and self.latest_place == place and found.count == pieces:
+        if found is not None and self.latest_place == place and found.cycle == cycle and found.count == pieces:
             return found
         found = self.joining.pop(place, None)
-        if found is None or found.count != pieces:  # a mismatch means an unnoticed restart
+        # A mismatch means that a link lags by a whole cycle, or that the node has restarted unnoticed.
+        if found is None or found.cycle != cycle or found.count != pieces:
             if len(self.joining) >= _joins_max:
                 stalest = next(iter(self.joining))
                 del self.joining[stalest]
                 self.closed[<long long>stalest % WINDOW] = True
-            found = Pieces(pieces)
+            found = Pieces(cycle, pieces)
         self.joining[place] = self.latest = found
         self.latest_place = place
         return found
@@ -308,7 +311,7 @@ cdef class Receiver:
         cdef uint32_t target
         if not seq or not pieces or packet[CHANNEL] or not (0 < piece <= pieces or (pieces == 1 and piece == 0)):
             return 0
-        frame = node.take_piece(seq, pieces, piece, packet + HEAD_SIZE, size - HEAD_SIZE)
+        frame = node.take_piece(seq, packet[CYCLE], pieces, piece, packet + HEAD_SIZE, size - HEAD_SIZE)
         if frame is not None and packet[COMPRESSION]:
             frame = self.decompress(packet[COMPRESSION], frame)
         if frame is None or PyBytes_GET_SIZE(frame) < TARGET + <int>sizeof(uint32_t):

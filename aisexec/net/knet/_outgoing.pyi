@@ -13,7 +13,8 @@ class Outgoing:
     size: int
     """The total size in bytes of the datagrams built so far."""
 
-    def __init__(self, nodeid: int) -> None: ...
+    def __init__(self, nodeid: int, cycle: int = 0) -> None:
+        """`cycle` is the value of that header field until `seq` first wraps."""
     def batches(
         self, frames: list[bytes], target: int, payload: int, seal: Seal, compression: int = 0
     ) -> list[Batch]:

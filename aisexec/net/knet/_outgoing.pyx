@@ -19,6 +19,7 @@ cdef enum:
     NODEID = 2
     SEQ = 6
     COMPRESSION = 8
+    CYCLE = 9
     TO_ALL = 10
     PIECES = 11
     PIECE = 12
@@ -26,8 +27,8 @@ cdef enum:
     # Offsets in a Totem frame.
     TARGET = 9
 
-assert [DATA.offset_of(name) for name in ("seq", "compression", "to_all", "pieces", "piece")] == [
-    SEQ, COMPRESSION, TO_ALL, PIECES, PIECE]
+assert [DATA.offset_of(name) for name in ("seq", "compression", "cycle", "to_all", "pieces", "piece")] == [
+    SEQ, COMPRESSION, CYCLE, TO_ALL, PIECES, PIECE]
 assert DATA.size == HEAD_SIZE
 assert HEADER.offset_of("target_nodeid") == TARGET
 
@@ -38,9 +39,10 @@ cdef int _seq_max = SEQ_MAX
 
 
 cdef class Outgoing:
-    def __cinit__(self, int nodeid):
+    def __cinit__(self, int nodeid, unsigned char cycle=0):
         head = DATA.pack(DataHeader(PacketHeader(VERSION, PacketType.DATA, nodeid, VERSION), 0, 0, 0, 0, 0, 0, 0))
         memcpy(self.head, PyBytes_AS_STRING(head), HEAD_SIZE)
+        self.head[CYCLE] = cycle
 
     cpdef list batches(self, list frames, uint32_t target, int payload, Seal seal, int compression=0):
         cdef list out = []
@@ -54,6 +56,8 @@ cdef class Outgoing:
         for frame in frames:
             if PyBytes_GET_SIZE(frame) > <Py_ssize_t>payload * _pieces_max:
                 raise ValueError(f"frame of {len(frame)} bytes needs too many datagrams of {payload} bytes")
+            if self.seq == _seq_max:
+                self.head[CYCLE] = (self.head[CYCLE] + 1) & 0xFF
             self.seq = self.seq % _seq_max + 1
             self.head[SEQ] = self.seq >> 8
             self.head[SEQ + 1] = self.seq & 0xFF

@@ -22,7 +22,7 @@ from aisexec.net.knet.retransmission import KeptDatagrams, RetransmissionDetecto
 from aisexec.net.knet.settings import Compression, Crypto, KnetSettings
 from aisexec.net.knet.statistics import HandleStats, LinkStats
 from aisexec.net.knet.topology import Topology
-from aisexec.net.knet.wire import DATA, HEADER, VERSION, PacketType
+from aisexec.net.knet.wire import CYCLES, DATA, HEADER, VERSION, PacketType
 from aisexec.totem.types import LOG_ERR, LOG_INFO, LOG_NOTICE, LOG_WARNING
 from aisexec.totem.wire import HEADER as TOTEM_HEADER
 
@@ -93,7 +93,8 @@ class Core:
         self.notes: list[Note] = []
         self.keys = Keys(settings.crypto, random)
         self.topology = Topology(settings, self.keys, self.notes)
-        self._outgoing = Outgoing(settings.nodeid)
+        # The clock gives the first cycle, because a slow link may still hold an earlier daemon's fragments.
+        self._outgoing = Outgoing(settings.nodeid, int(now) % CYCLES)
         self._unicast: tuple[int, list[bytes]] = 0, []
         """The target and the frames of the last unicast, to recognise a retransmission."""
         self._retransmissions = RetransmissionDetector(settings.nodeid)
@@ -170,7 +171,7 @@ class Core:
         """Return the datagrams that carry the frames to `target`, or to all reachable nodes if it is 0."""
         topology, before = self.topology, self._outgoing.seq
         if target and (target, frames) == self._unicast:
-            # This is a retransmission. The active link may be at fault, so use all links that are up.
+            # This is a retransmitted token. The active link may be at fault, so use all links that are up.
             bursts = self._over(topology.links_up(target), frames, target)
         elif not target and (repeated := self._retransmissions.find(frames)):
             bursts = self._retransmit(repeated)
@@ -216,12 +217,13 @@ class Core:
     def _retransmit(self, frames: list[bytes]) -> list[Burst]:
         """Return the datagrams for broadcasts that a member has missed.
 
+        They use only the active links, because they would fill a slow spare link until its pings time out.
         corosync nodes get them like new frames, because in libknet 1.34 and later an older datagram aborts
         the reassembly of all newer frames.
         """
         topology = self.topology
         corosync = [host.nodeid for host in topology.reachable if self._runs_corosync(host.nodeid)]
-        links = [link for host in topology.reachable if host.nodeid not in corosync for link in host.up]
+        links = [link for host in topology.reachable if host.nodeid not in corosync for link in host.active]
         bursts = []
         for frame in frames:
             chosen = [link for nodeid in corosync for link in topology.next_links(nodeid)]

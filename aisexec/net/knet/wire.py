@@ -47,7 +47,8 @@ class DataHeader(NamedTuple):
     seq: U16
     """The frame's sequence number, shared by its fragments. It runs from 1 to 65535 and wraps to 1."""
     compression: U8
-    pad: U8
+    cycle: U8
+    """Goes up by one whenever `seq` wraps. For libknet this byte is padding, which it sends as 0."""
     to_all: U8
     pieces: U8
     piece: U8
@@ -86,3 +87,6 @@ class Probe(NamedTuple):
 PROBE = Layout(Probe, order=ORDER)
 
 SEQ_MAX: Final = 65535
+
+CYCLES: Final = 256
+"""The number of values of the field `cycle`."""

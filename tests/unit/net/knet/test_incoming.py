@@ -115,7 +115,8 @@ def test_incoming_matches_twin() -> None:
             pieces = seq % 4 + 1
             piece = generator.randint(1, pieces)
             payload = bytes([seq % 251]) * (10 if piece < pieces else seq % 10 + 1)
-            assert incoming.take(seq, pieces, piece, payload) == twin.take(seq, pieces, piece, payload)
+            fragment = seq, pieces, piece, payload, generator.choice((0, 0, 0, 255))
+            assert incoming.take(*fragment) == twin.take(*fragment)
             for each in incoming, twin:
                 if seq % 89 == 0:
                     each.follow(seq)

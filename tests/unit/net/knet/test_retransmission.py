@@ -77,13 +77,23 @@ def test_frame_that_totem_has_dropped_arrives_again():
 
 
 @pytest.mark.parametrize("size", [10, 59_000])
-def test_retransmission_uses_and_fits_the_standby_link(size):
+@pytest.mark.parametrize(("mode", "links"), [("passive", [0]), ("active", [0, 1]), ("rr", [0, 1])])
+def test_retransmission_uses_only_the_active_links(mode, links, size):
+    wires = connected(links=2, mode=mode)
+    bursts = wires.cores[1].send([mcast(size=size)], wires.now)
+    assert [burst.link.number for burst in bursts] == links
+
+
+@pytest.mark.parametrize("size", [10, 59_000])
+def test_retransmission_fits_the_link_that_has_taken_over(size):
     wires, own = Wires(links=2), mcast(size=size, originator=1)
     wires.drops = lambda link, _from, _to, length: link == 1 and length > 1300
     wires.run(10)
     wires.drops = lambda link, _from, _to, length: link == 0 or length > 1300
-    wires.send(1, [own])
+    for _ in range(2):
+        wires.send(1, [own])
     assert wires.received[2] == []
+    wires.run(1)
     wires.send(1, [own])
     assert wires.received[2] == [own]
 

@@ -33,10 +33,11 @@ def test_replies_match_libknet() -> None:
 
 
 def test_data_packets_match_libknet() -> None:
+    """Ignores the maximum version and the cycle, which the captured nodes leave at zero."""
     wires = Wires(crypto=None)
     wires.run(1.0)
     whole = wires.cores[1].send([frame()], wires.now)[0].datagrams[0]
-    assert whole[:4] + b"\0" + whole[5:] == WHOLE + frame()
+    assert whole[:4] + b"\0" + whole[5:9] + b"\0" + whole[10:] == WHOLE + frame()
     pieces = wires.cores[1].send([frame(bytes(2000))], wires.now)[0].datagrams
     assert [DATA.unpack(piece)[-3:] for piece in pieces] == [(2, 1, 0), (2, 2, 0)]
     assert len(pieces[0]) == DATA.size + 1446
