@@ -86,6 +86,7 @@ class NoticeKind(StrEnum):
     DISK_NEARLY_FULL = "disk_nearly_full"
     DISK_SLOW = "disk_slow"
     LINK_DOWN = "link_down"
+    LINK_AVOIDED = "link_avoided"
     CERTIFICATE_EXPIRING = "certificate_expiring"
     FILES_EDITED = "files_edited"
 

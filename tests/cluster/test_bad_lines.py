@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import os
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from pathlib import Path
 
 import pytest
 
@@ -20,6 +22,8 @@ pytestmark = [pytest.mark.alone, pytest.mark.tier("all"), pytest.mark.timeout(30
 
 TIMEOUT = 90.0
 PUTS = 100
+LARGE_PUTS = 200
+AISCTL = Path(sys.executable).with_name("aisctl")
 
 
 def settings(directory, timing=TIMING, links=1):
@@ -71,6 +75,44 @@ def test_second_link_takes_over_from_a_lossy_one(mix, timing, new_cluster, tmp_p
         assert seconds[0.0] / seconds[0.1] >= 0.7
         assert logged("keeps losing") == pairs
         assert cluster.wait_formed() == ring
+
+
+def status_of(node):
+    return node.run(["sh", "-c", f"{AISCTL} status || true"])
+
+
+def test_retransmissions_leave_a_slow_spare_link_up(new_cluster, tmp_path):
+    value = os.urandom(900_000)
+    cluster = new_cluster("aaa", settings(tmp_path, links=2))
+    with Lines(cluster.network) as lines:
+        for nodeid in cluster.nodes:
+            lines.set(nodeid, link=1, mbit=10)
+        ring = cluster.start()
+        with store_of(cluster[1]) as store:
+            for nodeid in cluster.nodes:
+                lines.set(nodeid, link=0, direction="out", loss=0.03)
+            began = time.monotonic()
+            for _ in range(LARGE_PUTS):
+                store.put("key", value)
+        print(f"{LARGE_PUTS} puts took {time.monotonic() - began:.1f} s, {lines.counters()}")
+        assert lines.counters().lost
+        assert sum(node.output().count("link: 1 is down") for node in cluster.nodes.values()) == 0
+        assert cluster.wait_formed() == ring
+
+
+def test_status_warns_while_traffic_is_on_the_slow_spare_link(new_cluster, tmp_path):
+    warning = "Warning: node1 avoids a link that has been losing packets: link 0 to node2. Next step: Check"
+    cluster = new_cluster("aa", settings(tmp_path, {"token": 2000}, links=2))
+    node = cluster[1]
+    with Lines(cluster.network) as lines:
+        lines.set(2, link=1, mbit=10)
+        cluster.start()
+        with store_of(node) as store:
+            for _ in range(20):
+                store.put("key", bytes(900_000))
+        assert "avoids" not in status_of(node)
+        lines.set(2, link=0, loss=0.08)
+        wait_until(lambda: warning in status_of(node), TIMEOUT, lambda: status_of(node), poll=2.0)
 
 
 @pytest.mark.parametrize("narrow", [(3,), (1, 2, 3)], ids=["one", "all"])

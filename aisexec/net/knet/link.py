@@ -53,6 +53,10 @@ class Host:
     def up(self) -> list[Link]:
         return [link for link in self.links.values() if link.heartbeat.up]
 
+    def avoids(self, link: Link) -> bool:
+        """Return whether a link is up but carries no frames, and has been ranked last for its losses."""
+        return link.loss.is_avoided and link.heartbeat.up and link not in self.active
+
     def choose(self, mode: LinkMode) -> bool:
         """Recompute which links carry frames. Return True if they have changed."""
         up = self.up

@@ -28,6 +28,7 @@ class LinkView(NamedTuple):
     mtu: int
     source: str
     destination: str
+    is_avoided: bool = False
 
 
 class KnetLinks:
@@ -44,12 +45,11 @@ class KnetLinks:
         if nodeid == core.settings.nodeid:
             return [LinkView(0, True, OWN_MTU, next(iter(own.values())), "")]
         host = core.topology.hosts.get(nodeid)
-        links = () if host is None else host.links.values()
-        mtu = core.topology.payload_of
-        found = [
-            LinkView(link.number, link.heartbeat.up, mtu(link), own[link.number], link.address)
-            for link in links
-        ]
+        found = []
+        if host is not None:
+            for number, link in host.links.items():
+                is_up, mtu = link.heartbeat.up, core.topology.payload_of(link)
+                found.append(LinkView(number, is_up, mtu, own[number], link.address, host.avoids(link)))
         unresolved = (link.number for link in core.settings.links if link.addresses.get(nodeid) == "")
         return sorted([*found, *(LinkView(number, False, 0, own[number], "") for number in unresolved)])
 

@@ -29,6 +29,10 @@ class Link(Protocol):
     def destination(self) -> str:
         """The other node's address; empty for the loopback link."""
 
+    @property
+    def is_avoided(self) -> bool:
+        """True if the link is up, but this node prefers another one because this one has lost packets."""
+
 
 class Links(Protocol):
     """All links of this node, and control of their encryption key."""

@@ -1,8 +1,8 @@
-"""Finds the redundant links that are down while another link still reaches the member."""
+"""Finds the redundant links that are down or avoided while another link still reaches the member."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from aisexec.services.base.service import Context
@@ -25,16 +25,20 @@ class LinkGauge:
     def readings(self, context: Context) -> Iterator[Reading]:
         if context.links is None:
             return
-        down = []
+        down, avoided = [], []
         for nodeid in context.members if len(context.links.local_addresses()) > 1 else ():
             links = context.links.of(nodeid)
             if any(link.connected for link in links):
                 down += [(link.number, nodeid) for link in links if not link.connected]
+            avoided += [(link.number, nodeid) for link in links if link.is_avoided]
         self._checks = {link: self._checks.get(link, 0) + 1 for link in sorted(down)}
-        names = [
-            f"link {number} to {node_name(context, nodeid)}"
-            for (number, nodeid), count in self._checks.items()
-            if count >= DOWN_CHECKS
-        ]
-        if names or not down:
-            yield Reading(Finding(NoticeKind.LINK_DOWN, printable(abbreviate(names))), bool(names), not down)
+        dead = [link for link, count in self._checks.items() if count >= DOWN_CHECKS]
+        if dead or not down:
+            yield _reading(context, NoticeKind.LINK_DOWN, dead)
+        yield _reading(context, NoticeKind.LINK_AVOIDED, sorted(avoided))
+
+
+def _reading(context: Context, kind: NoticeKind, links: Sequence[tuple[int, int]]) -> Reading:
+    """Return a reading that is bad if there are any `links`, each of which is a number and a node."""
+    names = [f"link {number} to {node_name(context, nodeid)}" for number, nodeid in links]
+    return Reading(Finding(kind, printable(abbreviate(names))), bool(links), not links)

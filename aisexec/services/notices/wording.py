@@ -18,6 +18,7 @@ CLEARED: Final = {
     NoticeKind.DISK_NEARLY_FULL: "The state directory and /run have enough free space again",
     NoticeKind.DISK_SLOW: "The disk of the state directory is no longer slow",
     NoticeKind.LINK_DOWN: "All links to the other members are up",
+    NoticeKind.LINK_AVOIDED: "This node no longer avoids a link",
     NoticeKind.CERTIFICATE_EXPIRED: "The expired certificates have been replaced or removed",
     NoticeKind.CERTIFICATE_EXPIRING: "No further certificate is about to expire",
 }
@@ -57,6 +58,9 @@ def describe(finding: Finding, node: str = "", bad_disks: Sequence[str] = ()) ->
             advice = configure("give all nodes the same files, and run `corosync-cfgtool -R` on one of them")
         case NoticeKind.LINK_DOWN:
             reason = f"A redundant link of {node or 'this node'} is down: {subject}."
+            advice = Advice.of(act(Act.REPAIR_LINK, *nodes))
+        case NoticeKind.LINK_AVOIDED:
+            reason = f"{node or 'This node'} avoids a link that has been losing packets: {subject}."
             advice = Advice.of(act(Act.REPAIR_LINK, *nodes))
         case NoticeKind.CATCHING_UP if subject == WAITING_TO_WRITE and bad_disks:
             reason = f"{node} has copied durable state into memory, and waits for the disk of"

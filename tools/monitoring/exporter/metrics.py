@@ -235,7 +235,7 @@ FACTS: Final = (
         ("kind", "name"),
         "1 while the status has the notice that the `kind` label names: store_full, store_nearly_full or"
         " queue_nearly_full, or for the node `name` disk_nearly_full, disk_slow, certificate_expiring,"
-        " certificate_expired, link_down, delivery_stalled, files_edited or catching_up",
+        " certificate_expired, link_down, link_avoided, delivery_stalled, files_edited or catching_up",
         _notices,
     ),
     Fact(
