@@ -14,6 +14,10 @@ FRAME_MAX = 1420 - 28
 """The longest frame that fits into an IPv4 packet of 1,420 bytes."""
 
 
+def is_message(frame):
+    return wire.check_header(frame) == wire.FrameType.MCAST
+
+
 def without_gamma(keys=UDPU):
     cluster = started(keys=keys)
     cluster.node("gamma").power_off()
@@ -33,7 +37,7 @@ def join_without_last_barriers(cluster):
     def drop(source, target, frame):
         sync = cluster.nodes[source].executive.sync
         is_done = len(cluster.totem(source).members) == 3 and (sync.last_barrier_sent or not sync.running)
-        return target == 3 and is_done and wire.check_header(frame) == wire.FrameType.MCAST
+        return target == 3 and is_done and is_message(frame)
 
     cluster.drop = drop
     cluster.node("gamma").start()
@@ -89,6 +93,18 @@ def test_smaller_packets_are_advised_only_where_they_can_help(keys, is_advised):
         assert ("netmtu" in advice, "knet" in advice) == (is_advised, is_advised)
 
 
+def test_row_names_a_stall_between_the_synchronisation_and_the_members_reports():
+    cluster = without_gamma()
+    cluster.node("gamma").start()
+    status = cluster.engine("alpha").status
+    assert cluster.wait(lambda: status.synchronised and 3 in status.table.present, 5)
+    cluster.drop = lambda source, target, frame: source == 3 and is_message(frame)
+    cluster.pass_time(7)
+    (web,) = cluster.health().services
+    assert web.reason.startswith("Delivery is stalled: messages do not reach")
+    assert web.reason.endswith("The service still runs here.")
+
+
 def test_normal_synchronisation_keeps_its_texts():
     cluster = without_gamma()
     join_behind_narrow_path(cluster)
@@ -119,7 +135,7 @@ def test_loss_of_quorum_keeps_its_texts_although_delivery_is_stalled():
     cluster.partition([1, 3], [2, 4, 5])
     cluster.faults.append(Fault(delay=0.003))
     assert cluster.wait(lambda: cluster.is_synchronised([1, 3]), 5)
-    cluster.drop = lambda source, target, frame: wire.check_header(frame) == wire.FrameType.MCAST
+    cluster.drop = lambda source, target, frame: is_message(frame)
     cluster.say(1, b"lost")
     cluster.pass_time(6)
     health = cluster.health()

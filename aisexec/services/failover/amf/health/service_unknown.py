@@ -27,7 +27,7 @@ def out_of_sight(service: ServiceFacts) -> Verdict | None:
     """Return a verdict if this node cannot trust its table. All other rules rely on the table."""
     view = service.view
     if view.stall and view.stall.blocks_sync:
-        return _stalled_sync(service, view.stall)
+        return _stalled(service, view.stall, "Synchronisation is stalled", "no lease is renewed")
     if not view.is_synchronised:
         return Verdict(Health.UNKNOWN, "The membership is changing.", WAIT, in_transition=True)
     if not view.participates:
@@ -47,12 +47,12 @@ def _advised_names(view: View, nodes: list[int]) -> list[str]:
     return [view.names[nodeid] for nodeid in nodes[:ADVISED_MAX]]
 
 
-def _stalled_sync(service: ServiceFacts, stall: Stall) -> Verdict:
+def _stalled(service: ServiceFacts, stall: Stall, what: str, effect: str) -> Verdict:
     """Return the verdict while a membership change cannot finish. The stall's notice has the full advice."""
     view = service.view
     reason = (
-        f"Synchronisation is stalled: messages do not reach {view.named(stall.lacking)}, so no lease is"
-        f" renewed. The service {view.here(service.group.number).words}."
+        f"{what}: messages do not reach {view.named(stall.lacking)}, so {effect}."
+        f" The service {view.here(service.group.number).words}."
     )
     repair = Advice.of(act(Act.REMOVE_CAUSE, subject=REPAIR))
     return Verdict(Health.UNKNOWN, reason, NOT_BY_HAND | repair | view.smaller_packets)
@@ -94,6 +94,8 @@ def _before_go(service: ServiceFacts) -> Verdict:
         return Verdict(Health.UNKNOWN, reason, NOT_BY_HAND | advice)
     if verdict := awaits_release(service, view.absences):
         return verdict
+    if view.stall:
+        return _stalled(service, view.stall, "Delivery is stalled", "the members cannot find out what runs")
     reason = "The members are finding out what runs."
     return Verdict(Health.UNKNOWN, reason, NOT_BY_HAND | WAIT, in_transition=True)
 
