@@ -163,7 +163,11 @@ class CoreState:
     def window(self) -> int:
         """Return how many messages all members together may currently send in one rotation."""
     def resend_delay(self) -> float:
-        """Return the retransmission timeout for a token just forwarded; it is longer on an idle ring."""
+        """Return the retransmission timeout for a token just forwarded.
+
+        It is longer on an idle ring. Otherwise it is at most RESEND_FORMING until `steady_until`, except on a
+        synchronised ring with a corosync member.
+        """
     def slots_free(self) -> int:
         """Return the number of free slots in the send queue."""
     def wants_staged(self) -> bool:

@@ -6,7 +6,7 @@ from libc.math cimport INFINITY
 from aisexec.totem._wire cimport lt
 
 from aisexec.totem.limits import (
-    FRAME_OVERHEAD, GROUP_ROOM, RESEND_MIN, RESEND_ROTATIONS, SEND_QUEUE_BYTES,
+    FRAME_OVERHEAD, GROUP_ROOM, RESEND_FORMING, RESEND_MIN, RESEND_ROTATIONS, SEND_QUEUE_BYTES,
     WIDE_ROTATION, WIDE_VISITS,
 )
 from aisexec.totem.timers import Timer
@@ -25,6 +25,7 @@ cdef long long _wide_visits = WIDE_VISITS
 cdef double _wide_rotation = WIDE_ROTATION
 cdef double _resend_rotations = RESEND_ROTATIONS
 cdef double _resend_min = RESEND_MIN
+cdef double _resend_forming = RESEND_FORMING
 
 
 cdef class VisitCounts:
@@ -141,7 +142,12 @@ cdef class CoreState:
             self.grown += 1
 
     cpdef double resend_delay(self) except? -1:
-        return self.token_retransmit if self.token_held and self.hold_cancels <= 1 else self.resend_after
+        if self.token_held and self.hold_cancels <= 1:
+            return self.token_retransmit
+        if self.resend_after > _resend_forming and (self.old_saved or self.synchronising or self.wide):
+            if self.now < <double>self.steady_until:
+                return _resend_forming
+        return self.resend_after
 
     cpdef long long visit_max(self) except? -1:
         return self.max_messages + self.grown

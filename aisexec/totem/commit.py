@@ -5,6 +5,9 @@ See docs/protocol/totem.md 4.6, 4.7.
 
 from __future__ import annotations
 
+from math import inf
+from typing import Final
+
 from aisexec.totem import wire
 from aisexec.totem.core import Core, State
 from aisexec.totem.limits import RING_SEQ_GAP, RING_SEQ_SKIP, RING_SEQ_STEP
@@ -14,13 +17,20 @@ from aisexec.totem.types import LOG_DEBUG, RingId, StoreRingId
 
 _EMPTY_ENTRY = wire.CommitEntry(RingId(0, 0), 0, 0, 0)
 
+TOLERATES_DUPLICATES: Final = 0x41495358
+"""The representative's mark in the commit token's retrans_flg, which corosync sets to 0 and never reads.
+
+As the representative, corosync starts the ring too early on a duplicate commit token, and counts duplicate
+ORF tokens as idle rotations. The mark is in each token, so it cannot outlast a node's return to corosync.
+"""
+
 
 def create_commit_token(core: Core) -> wire.CommitToken:
     """Return the commit token, with a new ring id, that the future representative sends."""
     core.log(LOG_DEBUG, "Creating commit token because I am the rep.")
     members = tuple(sorted(core.believed_alive()))
     ring = RingId(core.me, _next_number(core))
-    return wire.CommitToken(core.me, 0, ring, 0, 0, members, (_EMPTY_ENTRY,) * len(members))
+    return wire.CommitToken(core.me, 0, ring, TOLERATES_DUPLICATES, 0, members, (_EMPTY_ENTRY,) * len(members))
 
 
 def _next_number(core: Core) -> int:
@@ -77,7 +87,8 @@ def enter_commit(core: Core, token: wire.CommitToken) -> None:
     core.widen(False)
     core.set_fast_resend_in_sync(False)
     # Consensus shows only that each member reaches the representative. The link to the next member may still
-    # be coming up, so retransmit as often as a JOIN at first. The interval doubles from there.
+    # be coming up, so retransmit at least as often as a JOIN at first.
+    core.steady_until = inf if token.retrans_flg == TOLERATES_DUPLICATES else -inf
     core.token_held = False
     core.resend_after = min(core.settings.join, core.settings.token_retransmit)
     core.arm_token_timers()

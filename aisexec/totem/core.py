@@ -110,6 +110,8 @@ class Core(CoreState):
         """The shortest token timeout since the ring was installed. Other members may still use it."""
         self.resends_fast_in_sync = False
         """True if adapt() shortens the token's retransmission timeout while the services synchronise."""
+        self.steady_until = float("-inf")
+        """When a new ring stops retransmitting its token at least every RESEND_FORMING."""
         self.expected_rotation = 0.0
         """The seconds of the shorter of the last two rotations in which the token was not parked."""
         self.change_report = MembershipReport()

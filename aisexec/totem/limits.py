@@ -44,6 +44,11 @@ RESEND_ROTATIONS: Final = 4
 RESEND_MIN: Final = 0.005
 """The minimum token retransmission timeout in seconds. It allows for a member that waits for a CPU."""
 
+RESEND_FORMING: Final = 0.02
+"""The longest token retransmission timeout in seconds while a ring forms and begins to renew leases.
+With a doubling timeout, one lossy node would delay the renewal until the others' services stop.
+"""
+
 RETRANSMIT_ENTRIES_MAX: Final = 30
 """The maximum number of entries in a token's retransmit list."""
 

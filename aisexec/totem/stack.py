@@ -257,6 +257,8 @@ class Totem:
         self._packer.flush()
         core = self.core
         core.waiting_trans_ack = False
+        # The first renewal of the leases takes several more rotations.
+        core.steady_until = min(core.steady_until, core.now + core.configured.token)
         if self._joined:
             core.q_new.extendleft(reversed(core.interrupted.restart()))
             self._joined = False

@@ -1,14 +1,16 @@
 """An attempt to form a ring that fails costs far less than a token timeout, and few rounds synchronise it."""
 
 from dataclasses import replace
+from itertools import pairwise
 from pathlib import Path
 from unittest.mock import patch
 
 import pytest
 
 from aisexec.services.base.messages import BARRIER, GROUP_SYNC
-from aisexec.totem import wire
+from aisexec.totem import commit, consensus, wire
 from aisexec.totem.core import State
+from aisexec.totem.limits import RESEND_FORMING
 from aisexec_tools.sim.cluster.history import Regular
 from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.plans.plan import parse
@@ -79,6 +81,51 @@ def test_commit_token_is_retransmitted_soon_wherever_it_is_lost(token_seq):
     cluster.drop = drop
     cluster.settle(ALL, within=SOON)
     assert len(lost) == 2
+
+
+def resend_intervals(is_wanted):
+    """Let 4 leave, and lose the first token to 3 that is wanted five times. Return the times between them."""
+    cluster = formed(ALL, settings=LONG)
+    copies, times = [], []
+
+    def drop(source, target, frame):
+        if target != 3 or len(times) == 5:
+            return False
+        is_lost = frame in copies if copies else is_wanted(cluster.totem(source).core, frame)
+        if is_lost:
+            copies.append(frame)
+            times.append(cluster.now)
+        return is_lost
+
+    cluster.drop = drop
+    cluster.nodes[4].leave()
+    cluster.settle([1, 2, 3])
+    return [later - earlier for earlier, later in pairwise(times)]
+
+
+def is_new_token(core, frame):
+    return frame[3] == wire.FrameType.ORF_TOKEN and len(core.new_memb) == 3
+
+
+PHASES = {
+    "commit": lambda core, frame: is_commit_token(frame),
+    "recovery": lambda core, frame: is_new_token(core, frame) and core.state is State.RECOVERY,
+    "synchronisation": lambda core, frame: is_new_token(core, frame) and core.state is State.OPERATIONAL,
+}
+
+
+@pytest.mark.parametrize("phase", PHASES)
+def test_token_is_retransmitted_at_a_steady_pace_while_the_ring_forms(phase):
+    assert resend_intervals(PHASES[phase]) == pytest.approx([RESEND_FORMING] * 4, abs=0.002)
+
+
+@pytest.mark.parametrize("phase", ["commit", "recovery"])
+def test_interval_doubles_if_the_representative_may_run_corosync(phase):
+    def without_mark(core):
+        return commit.create_commit_token(core)._replace(retrans_flg=0)
+
+    with patch.object(consensus, "create_commit_token", without_mark):
+        assert resend_intervals(PHASES[phase]) == pytest.approx([0.05, 0.1, 0.2, 0.4], abs=0.002)
 
 
 def test_new_ring_is_synchronised_with_four_barriers():
