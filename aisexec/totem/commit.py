@@ -30,7 +30,8 @@ def create_commit_token(core: Core) -> wire.CommitToken:
     core.log(LOG_DEBUG, "Creating commit token because I am the rep.")
     members = tuple(sorted(core.believed_alive()))
     ring = RingId(core.me, _next_number(core))
-    return wire.CommitToken(core.me, 0, ring, TOLERATES_DUPLICATES, 0, members, (_EMPTY_ENTRY,) * len(members))
+    entries = (_EMPTY_ENTRY,) * len(members)
+    return wire.CommitToken(core.me, 0, ring, TOLERATES_DUPLICATES, 0, members, entries)
 
 
 def _next_number(core: Core) -> int:
