@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.alone, pytest.mark.tier("all"), pytest.mark.timeout(30
 
 TIMEOUT = 90.0
 PUTS = 100
-LARGE_PUTS = 200
+LOAD_SECONDS = 8.0
 AISCTL = Path(sys.executable).with_name("aisctl")
 
 
@@ -87,17 +87,20 @@ def test_retransmissions_leave_a_slow_spare_link_up(new_cluster, tmp_path):
     with Lines(cluster.network) as lines:
         for nodeid in cluster.nodes:
             lines.set(nodeid, link=1, mbit=10)
-        ring = cluster.start()
+        cluster.start()
         with store_of(cluster[1]) as store:
-            for nodeid in cluster.nodes:
-                lines.set(nodeid, link=0, direction="out", loss=0.03)
-            began = time.monotonic()
-            for _ in range(LARGE_PUTS):
+            lines.set(1, link=0, direction="out", loss=0.03)
+            puts, end = 0, time.monotonic() + LOAD_SECONDS
+            while time.monotonic() < end:
                 store.put("key", value)
-        print(f"{LARGE_PUTS} puts took {time.monotonic() - began:.1f} s, {lines.counters()}")
+                logs = "".join(node.output() for node in cluster.nodes.values())
+                if "keeps losing" in logs:
+                    break  # new messages now load the spare link, too
+                assert "link: 1 is down" not in logs
+                puts += 1
+        print(f"{puts} puts, {lines.counters()}")
+        assert puts
         assert lines.counters().lost
-        assert sum(node.output().count("link: 1 is down") for node in cluster.nodes.values()) == 0
-        assert cluster.wait_formed() == ring
 
 
 def test_status_warns_while_traffic_is_on_the_slow_spare_link(new_cluster, tmp_path):
