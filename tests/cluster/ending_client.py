@@ -92,7 +92,7 @@ KEPT = []
 
 
 def keep(opened):
-    """Keep an object from being collected, which might close it in good order."""
+    """Keep an object from being collected, which might close it cleanly."""
     KEPT.append(opened)
     return opened
 
