@@ -21,7 +21,8 @@ OURS = {
     "libais._common", "libais._common.handle", "libais._common.iteration", "libais._common.records",
     "libais._common.misuse", "libais._common.types", "libais.cmap", "libais.cmap._iteration",
     "libais.cmap._keys", "libais.cmap._mapping", "libais.cmap._types", "libais.errors", "libais.limits",
-    "libais._common.send_check", "aisexec_ipc._forks",
+    "libais._common.send_check", "aisexec_ipc._forks", "libais._common.finalizing",
+    "libais._common.process_bound",
     "libais._cmap_types", "libais._types",  # second names of two of these, for pickles
 }  # fmt: skip
 """The project's modules that all three commands need."""
