@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from math import inf
+from typing import cast
 
 from aisexec.node.executive import Executive
 from aisexec.node.last_copy import LastCopy
+from aisexec.services.durable.engine import Durable
 
 PROGRAMS_END_TIMEOUT = 60.0
 """The seconds that local processes get to stop at shutdown. The services of amf.conf that are still stopping
@@ -19,6 +21,9 @@ LEAVE_FLUSH_TIMEOUT = 1.0
 CATCH_UP_TIMEOUT = 0.1
 """The further seconds for which a restart waits to deliver all messages, without which it hands over nothing.
 """
+
+WRITE_TIMEOUT = 1.0
+"""The seconds to wait for the disk to take the changes that no client has awaited, such as a job's `ack`."""
 
 LEAVE_POLL = 0.01
 """The seconds between two calls of `Leaving.over`."""
@@ -43,6 +48,7 @@ class Leaving:
         self._may_extend = True
         self._is_announced = self._sends = self._waits = False
         self._programs_until = self._flush_until = self._catch_up_until = inf
+        self._write_until = inf
 
     def advance(self, now: float) -> None:
         """Announce the shutdown, unless a transfer, move or action needs this node, which works as usual.
@@ -72,6 +78,10 @@ class Leaving:
     def over(self, now: float) -> bool:
         """Return True if the node may leave. The effects of `advance` must have been carried out."""
         if self._waits or not self._has_sent_all(now):
+            return False
+        self._write_until = min(self._write_until, now + WRITE_TIMEOUT)
+        durable = cast("Durable | None", self._executive.services.get(Durable.id))
+        if durable is not None and durable.write_before_exit() and now < self._write_until:
             return False
         self._catch_up_until = min(self._catch_up_until, now + CATCH_UP_TIMEOUT)
         is_behind = self._executive.machine.is_restarting and not self._executive.totem.is_up_to_date

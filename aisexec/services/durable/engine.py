@@ -9,18 +9,19 @@ partition can resume without it. See docs/protocol/services.md.
     states                  which state a forced resume keeps
     agreement               the replicated state of one ring
     loader, writer          this node's journal
+    progress                multicasts how far that journal has come
+    reporter                tells operators why durable state is unavailable
     owner                   the interface of a service with durable state
     messages, codec         the messages and their encodings
 """
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import ClassVar, Final, TypeVar, cast
 
 from aisexec.config.types.options import ExecutiveOptions
-from aisexec.icmap import Change, text
+from aisexec.icmap import Change
 from aisexec.services.base.machine import Writes
 from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.replicas import Replicas
@@ -32,6 +33,8 @@ from aisexec.services.durable.loader import Loader
 from aisexec.services.durable.messages import SERVICE, DiskProgress, Function, Status
 from aisexec.services.durable.missing_state import MissingState
 from aisexec.services.durable.owner import Owner
+from aisexec.services.durable.progress import ProgressSender
+from aisexec.services.durable.reporter import Reporter
 from aisexec.services.durable.states import CompleteStates, Contents
 from aisexec.services.durable.view_change import NO_NODES, ReplicaStatus, View, ViewNumber
 from aisexec.services.durable.voters import current_voters
@@ -39,20 +42,8 @@ from aisexec.services.durable.writer import Writer
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.facts import UNLISTED
-from aisexec.totem.types import LOG_NOTICE, LOG_WARNING, Configuration, RingId
-from aisexec_ipc.state_keys import (
-    AWAITED_KEY,
-    CATCHING_UP_KEY,
-    COPYING,
-    DISK_KEY,
-    FORCE_RESUME_KEY,
-    KEPT_KEY,
-    LOADING,
-    LOST_KEY,
-    OTHERS,
-    WAITING_TO_WRITE,
-)
-from aisexec_ipc.status.durable import SECOND_DISK, KeptState, format_given_up, format_nodes
+from aisexec.totem.types import Configuration, RingId
+from aisexec_ipc.state_keys import COPYING, FORCE_RESUME_KEY, LOADING, WAITING_TO_WRITE
 
 REPLY_INTERVAL: Final = 1.0
 """The seconds for which a non-member waits for the members' disks before it sends READY, and between tries.
@@ -97,20 +88,16 @@ class Durable(Service):
         self._status_pending = False
         """True if a newer status is waiting for room in the send queue."""
         self._sync_sent = False
-        self._unsent_progress: DiskProgress | None = None
-        """Disk progress that has not been multicast yet."""
-        self._redundant_at: tuple[int, bytes] | None = None
-        """The commit position that makes the last multicast of disk progress needless, and that message."""
+        self._progress = ProgressSender(context, self._ring_seq)
         self._probed_ring_seq: int | None = None
         """The last ring in which `_send_ready` has started a test write, which syncs the ring's number."""
         self._hang = ""
         """A description of the journal's write that hangs, if there is one."""
-        self._last_warning = ""
-        self.reported_wait = "", ""
-        """The arguments of `describe_wait` that go with AWAITED_KEY. Both are empty if nothing is awaited."""
+        self.reporter = Reporter(context, ledger)
         self._writable_until = 0.0
         self._synchronised = False
         self._is_leaving = False
+        self._last_before_exit: int | None = None
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service | None:
@@ -228,14 +215,30 @@ class Durable(Service):
         agreement = self._agreement
         return agreement.position > agreement.stored and self._writer.is_behind
 
-    def changed(self) -> int:
+    def changed(self, is_awaited: bool = True) -> int:
         """Count a durable change that the owner has applied and written to the journal. Return its position.
+
+        A change that no client awaits shares the next commit, if one begins within DEFERRAL_MAX.
         """
         self._agreement.position += 1
         position = self._agreement.position
         if not self.is_loading:
-            self._writer.changed(position)
+            self._writer.changed(position, is_awaited)
         return position
+
+    def hurry(self) -> None:
+        """Begin to commit all changes, because a client now waits for `position`."""
+        self._writer.hurry()
+
+    def write_before_exit(self) -> bool:
+        """Write the changes that no client has awaited. Return True until this node's disk has them.
+
+        Only the changes before the first call count, because other nodes may make more for ever.
+        """
+        if self._last_before_exit is None:
+            self._last_before_exit = self._writer.unawaited
+        self._writer.hurry()
+        return not self._hang and self._writer.will_write(self._last_before_exit)
 
     @property
     def journal(self) -> Writer | None:
@@ -282,14 +285,9 @@ class Durable(Service):
 
     def start(self) -> None:
         """Publish the status keys, and load the rest of a large journal."""
-        self._publish(CATCHING_UP_KEY, LOADING if self.is_loading else "")
+        self.reporter.start(is_loading=self.is_loading)
         if self.is_loading:
-            self.context.log(LOG_NOTICE, "Loading durable state in the background")
             self._loader.continue_later()
-        self._publish(AWAITED_KEY, "")
-        self._publish(LOST_KEY, "")
-        self._publish(KEPT_KEY, "")
-        self._publish(DISK_KEY, "")
         self.context.map.track(FORCE_RESUME_KEY, self._on_go_on_key)
         for key in VOTER_KEYS:  # votes can change without a reload, and the journals have to record them
             self.context.map.track(key, self._on_voters_changed, prefix=True)
@@ -330,27 +328,14 @@ class Durable(Service):
             state = WAITING_TO_WRITE if self._has_blocked_copy else COPYING
         else:
             state = ""
-        was_loading = self.context.map.text(CATCHING_UP_KEY) == LOADING
-        if was_loading and not is_loading:
-            self.context.log(LOG_NOTICE, "Durable state has been loaded")
-        self._publish(CATCHING_UP_KEY, state)
+        self.reporter.publish_catching_up(state)
 
     def _on_voters_changed(self, change: Change) -> None:
         self.context.call_later(0.0, self._send_status)  # votequorum has yet to count the votes again
 
-    def _publish(self, key: str, value: str) -> None:
-        if self.context.map.get(key) != text(value):
-            self.context.map.set(key, text(value))
-
     def _on_go_on_key(self, change: Change) -> None:
-        nodes = self.context.map.text(FORCE_RESUME_KEY)
-        self._publish(FORCE_RESUME_KEY, "")  # otherwise repeating the command would not change the key
-        if nodes and nodes == self._awaited:
-            self.context.log(LOG_WARNING, self._kept_state().describe())
+        if self.reporter.take_go_on(self._agreement):
             self._forced = True
-            given_up = format_given_up(nodes, _listed(self._agreement.lost))
-            line = f"Resuming durable state without {given_up} (forced by aisctl state go-on)"
-            self.context.log(LOG_WARNING, line)
             self._send_status()
 
     def messages(self) -> Mapping[int, Message]:
@@ -455,12 +440,12 @@ class Durable(Service):
 
     def _on_disk_progress(self, saved: DiskProgress) -> None:
         self._missing.on_view_recorded()
-        self._unsent_progress = saved
+        self._progress.unsent = saved
         self._send_progress()
 
     def _on_disk_changed(self) -> None:
         """Publish that the disk has started or stopped failing."""
-        self._publish(DISK_KEY, self._disk_error)
+        self.reporter.publish_disk_error(self._disk_error)
         if self._synchronised:
             self._publish_catching_up()
         self._send_status()
@@ -494,33 +479,12 @@ class Durable(Service):
             machine.probe_disk()
 
     def _send_progress(self) -> None:
-        saved = self._unsent_progress
-        if saved is None or not self._synchronised:
-            return
-        known = self._agreement.saved.get(self.context.nodeid)
-        is_only_position = (
-            known is not None and saved.number == known.number and saved.complete == known.complete
-        )
-        if is_only_position and saved.position <= self._agreement.stored:
-            self._unsent_progress = None  # no client is waiting for it
-        elif self.context.multicast([message := codec.pack_saved(self._ring_seq, saved)]):
-            self._unsent_progress = None
-            self._redundant_at = (saved.position, message) if is_only_position else None
-        else:
-            self.context.want_token()
-
-    def _cancel_progress(self) -> None:
-        """Take back disk progress that still waits for the token, if other disks have committed as much."""
-        if self._redundant_at is None:
-            return
-        position, message = self._redundant_at
-        if position <= self._agreement.stored:
-            self.context.cancel_multicast([message])
-            self._redundant_at = None
+        if self._synchronised:
+            self._progress.send(self._agreement)
 
     @property
     def wants_token(self) -> bool:
-        return self._synchronised and (self._status_pending or self._unsent_progress is not None)
+        return self._synchronised and (self._status_pending or self._progress.unsent is not None)
 
     def on_token_passed(self) -> None:
         if self.wants_token:
@@ -580,7 +544,7 @@ class Durable(Service):
             self._check_members_recorded()
         # Calls that have waited for working disks are sent now, even if no change was outstanding.
         if agreement.stored > stored_before or (agreement.has_disk_quorum and not had_disk_quorum):
-            self._cancel_progress()
+            self._progress.cancel_if_committed(agreement.stored)
             for owner in self._owners:
                 owner.on_committed()
 
@@ -614,68 +578,20 @@ class Durable(Service):
             for owner in self._present_owners:
                 owner.on_resumed()
 
-    @property
-    def _awaited(self) -> str:
-        """The value of AWAITED_KEY: the nodes that an operator gives up with `aisctl state go-on`."""
-        if not self._agreement.waits or self._agreement.reloading is not None:
-            return ""
-        return _listed(self._agreement.may_return or self._agreement.lost) or OTHERS
-
-    @property
-    def _awaited_loaders(self) -> frozenset[int]:
-        """The members for whose journals a quorate ring waits."""
-        agreement = self._agreement
-        if agreement.reloading is not None:
-            return frozenset({agreement.reloading})
-        return agreement.loading if self.context.quorate and agreement.view is None else NO_NODES
-
-    def _kept_state(self) -> KeptState:
-        sources = self._agreement.sources
-        name_of = self._ledger.fences.name_of
-        if self._awaited_loaders:
-            return KeptState(loading=name_of(min(self._awaited_loaders)))
-        if not sources or any(self._agreement.statuses[nodeid].replica.is_damaged for nodeid in sources):
-            return KeptState()
-        source = min(sources)
-        return KeptState(name_of(source), *self._agreement.statuses[source].contents)
-
     def _report(self) -> None:
         """Publish and log why durable state is unavailable, or that it is available again."""
         if self._ledger.decision.is_deciding or self._status_in_flight:
             return  # the ledger's decision may make the wait unnecessary
         self._publish_catching_up()
-        agreement = self._agreement
-        awaited = self._awaited
-        lost = _listed(agreement.lost) if awaited else ""
-        if agreement.reloading == self.context.nodeid:
+        if self._agreement.reloading == self.context.nodeid:
             self._loader.reload()
-        loaders = self._awaited_loaders
-        self._publish(KEPT_KEY, json.dumps(self._kept_state()._asdict()) if awaited or loaders else "")
-        self._publish(LOST_KEY, lost)
-        self._publish(AWAITED_KEY, awaited)
-        may_return = "" if awaited == lost else awaited
-        self.reported_wait = may_return, lost
-        if awaited:
-            reason, advice = self._ledger.explain.describe_durable_wait(*self.reported_wait)
-            warning = f"{reason} {advice.text}"
-        elif agreement.unconfigured and agreement.wanted:
-            nodes = format_nodes(_listed(agreement.unconfigured))
-            warning = f"Durable state is unavailable until a quorum provider is configured on {nodes}"
-        elif loaders:
-            nodes = format_nodes(_listed(loaders))
-            warning = f"Durable state is unavailable until it has been loaded on {nodes}"
-        elif agreement.awaits_second_disk:
-            warning = SECOND_DISK
-        else:
-            warning = ""
-        if warning and warning != self._last_warning:
-            self.context.log(LOG_WARNING, warning)
-        elif self._last_warning and not warning and agreement.view is not None:
-            self.context.log(LOG_NOTICE, "Durable state is available again")
-        if warning or agreement.view is not None:
-            self._last_warning = warning
+        self.reporter.publish_wait(self._agreement)
 
     # ------------------------------------------------------------- synchronisation
+
+    def on_ring_lost(self) -> None:
+        """Commit a deferred change, because nothing is written from the next configuration until a view."""
+        self._writer.hurry()
 
     def on_configuration(self, change: Configuration) -> None:
         """Stop writing: from the transitional configuration on, members may deliver different messages."""
@@ -699,8 +615,7 @@ class Durable(Service):
         self._sync_sent = False
         self._sent_status = None
         self._status_in_flight = 0
-        self._unsent_progress = None
-        self._redundant_at = None
+        self._progress = ProgressSender(self.context, self._ring_seq)
         self._pause_retention()
 
     def sync_process(self) -> bool:
@@ -742,10 +657,6 @@ class Durable(Service):
             self._rejoin_later()
         if self._is_leaving:
             self.on_leaving()  # rejoining the ring cancelled the earlier LEAVE
-
-
-def _listed(nodes: frozenset[int]) -> str:
-    return " ".join(map(str, sorted(nodes)))
 
 
 def _comparable(status: Status) -> Status:

@@ -41,6 +41,9 @@ RETRY_BYTES_PER_SECOND: Final = 16 * 1024 * 1024
 PROGRESS_MAX: Final = 4096
 """The reports that wait for a failing disk. The oldest is dropped, since each later one includes it."""
 
+DEFERRAL_MAX: Final = 0.01
+"""The seconds for which a change that no client awaits may wait to share the commit of another."""
+
 COMPARE_STEPS: Final = 48
 """The steps of `Owner.compare` that run without a pause."""
 
@@ -94,6 +97,12 @@ class Writer:
         """True if changes have been applied since the owners last finished a batch."""
         self._busy = False
         """True while a disk step is in flight or has been requested."""
+        self._is_step_due = False
+        """True if something has asked for a disk step since the last one was chosen."""
+        self._deferral: Alarm | None = None
+        """Runs while a change that no client awaits is left for the next commit."""
+        self.unawaited = 0
+        """The position of the last such change in this ring."""
         self._steps_ended = 0
         self._only_drops = False
         """True if the step in flight only deletes files. That also works on a full disk."""
@@ -226,7 +235,7 @@ class Writer:
             self.put(POSITION, self._own_entries[POSITION])
             self._pump()
 
-    def changed(self, position: int) -> None:
+    def changed(self, position: int, is_awaited: bool = True) -> None:
         """Note that an owner has written the change at `position`, and schedule a commit."""
         self._latest = position
         if self.complete and self.view is self._target:
@@ -236,8 +245,22 @@ class Writer:
             if self._journal is not None and self._journal.batch_is_full:
                 self._finish_batch()
                 self._journal.end_batch()
-            if not self._busy:
+                is_awaited = True
+            if is_awaited or self.position != position:
                 self._pump()
+                return
+            self.unawaited = position
+            if self._deferral is None:
+                self._deferral = self._context.call_later(DEFERRAL_MAX, self._pump)
+
+    def hurry(self) -> None:
+        """Commit a deferred change now."""
+        if self._deferral is not None:
+            self._pump()
+
+    def will_write(self, position: int) -> bool:
+        """Return True if the change at `position` is not on the disk yet, but on its way there."""
+        return self.writes and not self.failure and self._on_disk.position < position
 
     def _finish_batch(self) -> None:
         """Write the entries that every change would rewrite, such as the position, once per commit."""
@@ -262,6 +285,7 @@ class Writer:
         self._has_ring_state = False
         self._target = None
         self._comparing = None
+        self.unawaited = 0
 
     def _end_view(self) -> None:
         self._finish_batch()
@@ -383,6 +407,7 @@ class Writer:
         self._pump()
 
     def _pump(self) -> None:
+        self._is_step_due = True
         if not self._busy:
             self._busy = True
             self._context.write_journal(self._next_step, self._on_step_done)
@@ -393,6 +418,10 @@ class Writer:
             read, self._on_read = self._read
             self._read = None
             return read
+        self._is_step_due = False
+        if self._deferral is not None:
+            self._deferral.cancel()
+            self._deferral = None
         self._finish_batch()
         journal = self._journal if self.writes or self._recorded is not None else None
         step = None if journal is None else journal.take(may_copy=self.writes and self._comparing is None)
@@ -421,7 +450,8 @@ class Writer:
         saved = self._take_progress(journal)
         if self._comparing is not None:
             self.advance()
-        self._pump()
+        if self._deferral is None or self._is_step_due or self._progress_queue:
+            self._pump()
         if saved is not None and self._target is not None and saved.number == self._target.number:
             self._on_progress(saved)
 

@@ -106,6 +106,17 @@ class Persistence(BasePersistence):
                 self._write(journal, other)
         self._service.changed()
 
+    def area_changed(self, queue: Queue, priority: int, *, is_awaited: bool) -> None:
+        """Like `changed`, if only the messages of one priority have changed. See also `Durable.changed`."""
+        journal = self._service.journal
+        written = self._written.get(queue.key)
+        if journal is None or written is None or self._compared is not None or not self._table.synchronised:
+            self.changed(queue)
+            return
+        self.changes += 1
+        written.areas[priority].write_changes(journal, queue.areas[priority])
+        self._service.changed(is_awaited)
+
     def wait(self, serial: int, answer: Answer) -> None:
         """Call `answer` as soon as all changes made so far are committed."""
         decided = self._service.is_writable and self._table.synchronised

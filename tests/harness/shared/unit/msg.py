@@ -20,7 +20,7 @@ class Service:
     def join(self, owner):
         pass
 
-    def changed(self):
+    def changed(self, is_awaited=True):
         self.position += 1
 
     def put(self, key, value):

@@ -55,10 +55,13 @@ class Holds:
     Invariant: a job has at most one hold.
     """
 
-    def __init__(self, table: Table, changed: Callable[[Queue], None]) -> None:
-        """Create an empty record. `changed` is called with each queue whose jobs have changed."""
+    def __init__(
+        self, table: Table, changed: Callable[[Queue], None], acknowledged: Callable[[Queue], None]
+    ) -> None:
+        """`changed` is called with each queue whose jobs have changed, and `acknowledged` after an `ack`."""
         self._table = table
         self._changed = changed
+        self._acknowledged = acknowledged
         self.lines: dict[bytes, Line] = {}
 
     def by_worker(self) -> dict[Worker, list[bytes]]:
@@ -157,7 +160,9 @@ class Holds:
                 line.cursor = min(line.cursor, hold.position)
         if dead is not None and buried:
             self._changed(dead)  # first, so that a power cut between the two writes loses no job
-        if queue is not None and ended and outcome is not WorkOutcome.UNSEEN:
+        if queue is not None and ended and outcome is WorkOutcome.DONE:
+            self._acknowledged(queue)
+        elif queue is not None and ended and outcome is not WorkOutcome.UNSEEN:
             self._changed(queue)
         self._prune(worker.name)
         return len(jobs) - ended

@@ -73,7 +73,7 @@ class Replica:
         self._outbox = outbox
         self._transfer = transfer
         self._persistence = persistence
-        self.holds = Holds(table, self._changed)
+        self.holds = Holds(table, self._changed, partial(self._jobs_changed, is_awaited=False))
         self.delays = Delays(context, table, self._may_wake, self.submit)
         self._confirmations = Confirmations(persistence, partial(self.submit, safe=True))
         self.ring_seq = 0
@@ -330,10 +330,11 @@ class Replica:
             if put.delay:
                 for job in jobs:
                     self.delays.add(last, put.delay, queue, job)
+                self._changed(queue)
             else:
                 for job, size in zip(jobs, sizes, strict=True):
                     table.add(queue, last, PRIORITY, job, size)
-            self._changed(queue)
+                self._jobs_changed(queue, is_awaited=True)
             return CsError.OK
         for serial in range(first.serial, last.serial + 1):
             table.refuse(Key(first.nodeid, serial))
@@ -363,3 +364,7 @@ class Replica:
     def _changed(self, queue: Queue) -> None:
         if queue.durable and self._persistence is not None:
             self._persistence.changed(queue)
+
+    def _jobs_changed(self, queue: Queue, *, is_awaited: bool) -> None:
+        if queue.durable and self._persistence is not None:
+            self._persistence.area_changed(queue, PRIORITY, is_awaited=is_awaited)

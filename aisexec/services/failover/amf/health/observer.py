@@ -265,7 +265,7 @@ class Observer:
             return DurableHealth(Health.FAILED, "Durable state can block while delivery is stalled.")
         if not view.is_synchronised and view.quorate:
             return DurableHealth(Health.UNKNOWN, "The membership is changing.", advice=WAIT)
-        (awaited, lost) = durable.reported_wait
+        awaited, lost = durable.reporter.wait
         disk_error = keys.text(DISK_KEY)
         if durable.is_unavailable and self._context.quorate and not (awaited or lost or disk_error):
             reason = "The members have not yet agreed on durable state."

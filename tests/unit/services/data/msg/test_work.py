@@ -2,6 +2,7 @@
 
 import random
 import time
+from functools import partial
 from types import SimpleNamespace
 from unittest import mock
 
@@ -187,7 +188,8 @@ def test_journal_matches_the_queue_whatever_the_order_of_acks(seed):
     persistence = Persistence(SimpleNamespace(nodeid=1), table, service, lambda: None)
     queue = table.declare(b"q", Key(1, 1), MsgAttributes((0, 0, 10**6, 0), 0, 1 | 1 << 16), 1)
     queue.durable = True
-    holds, held, unfinished = Holds(table, persistence.changed), [], set()
+    acknowledged = partial(persistence.area_changed, priority=PRIORITY, is_awaited=False)
+    holds, held, unfinished = Holds(table, persistence.changed, acknowledged), [], set()
     for serial in range(10, 200):
         size = draw.randrange(9)
         (job,) = stored_jobs(Key(1, serial), 0, [size], work.pack_batch([bytes(size)]))
