@@ -451,8 +451,8 @@ class Executive(NodeState):
     def client_requests(self, client_id: int, messages: list[bytes], first: int, now: float) -> int:
         """Handle a client's requests from `messages[first]` on, and return how many were taken.
 
-        Plain multicasts are taken as a batch, and any other request alone. Zero means that the next request
-        has to wait.
+        Plain multicasts and requests with `Request.join` are taken as a batch, and any other request alone.
+        Zero means that the next request has to wait.
         """
         self.now = self.core.now = now
         known = self.clients.get(client_id)
@@ -461,6 +461,8 @@ class Executive(NodeState):
         engine = known[1]
         head = engine.heads.get(client_id)
         if head and (taken := self.take_multicasts(head, messages, first)):
+            return taken
+        if first + 1 < len(messages) and (taken := self.take_joined(*known, messages, first)):
             return taken
         if self.dispatch.request(known, messages[first]):
             return 1
@@ -474,6 +476,13 @@ class Executive(NodeState):
         if self.sync.running:
             return 0
         return self.admission.take(self.totem, head, messages, first)
+
+    def take_joined(self, client: Client, engine: Service, messages: list[bytes], first: int) -> int:
+        """Take the leading requests that their service can handle together."""
+        if len(messages[first]) < REQUEST_HEADER.size:
+            return 0
+        request = self._requests[engine.id].get(_ident(messages[first])[0])
+        return 0 if request is None or request.join is None else request.join(client, messages, first)
 
     def has_room_for(self, service: str, message: bytes) -> bool:
         """Return True if a request can be handled now. Otherwise it stays in the client's ring.
@@ -715,7 +724,7 @@ class Executive(NodeState):
 QUORUM_SOCKETS = frozenset({quorum.SERVICE_NAME, votequorum.SERVICE_NAME})
 
 _ident = struct.Struct("<i").unpack_from
-"""Reads the id with which an executive message begins."""
+"""Reads the id with which an executive message or a request begins."""
 
 READY = Log("MAIN", LOG_NOTICE, "Completed service synchronization, ready to provide service.")
 

@@ -136,7 +136,7 @@ def restrict(
     restricted = {
         number: request
         if allowed(number)
-        else request._replace(handler=refused if request.answered else silent, flow_control=False)
+        else request._replace(handler=refused if request.answered else silent, flow_control=False, join=None)
         for number, request in requests.items()
     }
     if service == "cmap" and all(table == STORE["cmap"] for table in tables):

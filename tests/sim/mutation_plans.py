@@ -659,6 +659,20 @@ heal 9.0
 8.0 kv.read 3 5002
 """
 
+KV_JOINED = """
+seed 1
+nodes 1 2 3
+quorum provider=1
+heal 4.0
+0.0 start 1
+0.0 start 2
+0.0 start 3
+1.0 use 1 5001 kv
+1.5 kv.series 1 5001 3
+3.0 use 3 5002 kv
+3.0 kv.read 3 5002
+"""
+
 SHOWS: dict[str, Plan] = {
     name: parse(HEAD + text)
     for name, text in (("evs", EVS), ("clm", CLM), ("ckpt", CKPT), ("evt", EVT), ("quorum", QUORUM))
@@ -694,6 +708,7 @@ SHOWS: dict[str, Plan] = {
     "amf-mount-forgotten": parse(AMF_UNMOUNT_FAILS),
     "amf-after-ignored": parse(AMF_ROLES),
     "kv-copy-misses-writes": parse(KV_SLOW_COPY),
+    "kv-joined-put-lost": parse(KV_JOINED),
     "kv-reader-forgotten": parse(KV_SLOW_READER),
     "kv-reader-cut-off": parse(KV_SLOW_READER),
     "lck": parse(LCK_CUT_OFF),

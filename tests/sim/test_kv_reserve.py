@@ -28,7 +28,7 @@ GROWTH = {
 def cluster(monkeypatch):
     monkeypatch.setitem(PROGRAMS, kv.SERVICE_NAME, StoreClient)
     for function, limits in WRITE_LIMITS.items():
-        factor = 2 if function is Function.RESERVE_WRITE else 1
+        factor = 2 if function in (Function.RESERVE_WRITE, Function.RESERVE_PUTS) else 1
         small = limits._replace(keys=6 * factor, size=5000 * factor, leases=3 * factor)
         monkeypatch.setitem(WRITE_LIMITS, function, small)
     return Servers(3, "", "")

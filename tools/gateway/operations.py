@@ -90,9 +90,8 @@ def range_response(request: Any, found: kv.Found) -> Fields:
 
 def put_request(request: Any) -> kv.Put:
     """Translate a PutRequest."""
-    return kv.Put(
-        request.key, request.value, request.lease, request.prev_kv, request.ignore_value, request.ignore_lease
-    )
+    options = request.prev_kv, request.ignore_value, request.ignore_lease
+    return tuple.__new__(kv.Put, (request.key, request.value, request.lease, *options))
 
 
 def put_response(request: Any, found: kv.Found) -> Fields:

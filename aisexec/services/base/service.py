@@ -292,6 +292,11 @@ class Request(NamedTuple):
     """If True, a refused request gets an error response."""
     needs_sync: bool = False
     """If True, the request waits during synchronisation, because its answer depends on the membership."""
+    join: Callable[[Client, list[bytes], int], int] | None = None
+    """Handles unchecked requests of this kind from an index on together, and returns their number.
+
+    It gets at least two messages. If it returns zero, the first goes to `handler`.
+    """
 
 
 class Message(NamedTuple):

@@ -10,6 +10,7 @@ from aisexec.config.types.options import Reconfiguration
 from aisexec.node.effects import Event
 from aisexec.node.executive import Executive, ExecutiveOptions
 from aisexec.services.base.links import Links
+from aisexec.services.base.service import Client, Service
 from aisexec.services.configuration.definitions.engine import Definitions
 from aisexec.services.configuration.reload import Reload
 from aisexec.services.corosync.quorum import Quorum
@@ -185,6 +186,12 @@ class WatchedExecutive(Executive):
                 if engine is self._failover and world.now % INVARIANTS_INTERVAL < SAMPLE_INTERVAL:
                     self.check_invariants()
         world.later(SAMPLE_INTERVAL, partial(self._sample, service, incarnation))
+
+    def take_joined(self, client: Client, engine: Service, messages: list[bytes], first: int) -> int:
+        taken = super().take_joined(client, engine, messages, first)
+        for message in messages[first : first + taken]:
+            self.node.clients.taken(message)
+        return taken
 
     def _watched_submit(
         self, group: bytes, parts: Sequence[Buffer], *, safe: bool = False, tentative: bool = False

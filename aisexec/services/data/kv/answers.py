@@ -55,10 +55,12 @@ def bytes_in(result: Found | Branch) -> int:
 
 def _is_short(result: Result) -> bool:
     """Return True for the usual result of a write or of a small transaction, which has a few dozen bytes."""
+    if isinstance(result, Found):
+        return not result.entries
     if isinstance(result, Branch):
         results = result.results
         return len(results) <= SHORT_RESULTS_MAX and Branch not in map(type, results) and not keys_in(result)
-    return isinstance(result, Found) and not result.entries
+    return False
 
 
 def _events(answer: Answer, size: int) -> Iterator[bytes]:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
+from aisexec.services.base.messages import LEVEL_1_11_0
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
+from aisexec.services.data.kv.joining import Joined
 from aisexec.services.data.kv.messages import Function
 from aisexec.services.data.kv.pipelines import Pipelines
 from aisexec.services.data.kv.watches import Caller
@@ -16,7 +18,7 @@ from aisexec_ipc.kv import CALL_BYTES_MAX, CALL_TIMEOUT, CALLS_MAX, Error, Refus
 
 @dataclass(slots=True)
 class Call:
-    """One request of a client."""
+    """One request of a client, or several that are joined."""
 
     serial: int
     caller: Caller
@@ -25,10 +27,22 @@ class Call:
     body: bytes
     deadline: float
     is_of_application: bool = False
+    joined: Joined | None = None
+    """All requests, if there are several. `caller` and `request` are then those of the first."""
     is_sent: bool = False
     """True if some node may have applied it."""
     is_applied: bool = False
     """True if this node has applied it, and waits until that is committed."""
+
+    def split(self) -> list[Call]:
+        """Return a call for each request."""
+        if self.joined is None:
+            return [self]
+        calls = []
+        for serial, (number, request, body) in enumerate(zip(*self.joined, strict=True), self.serial):
+            caller = Caller(self.caller.client, number)
+            calls.append(replace(self, serial=serial, caller=caller, request=request, body=body, joined=None))
+        return calls
 
 
 class Calls:
@@ -41,18 +55,28 @@ class Calls:
         self.unsent: OrderedDict[int, Call] = OrderedDict()
         self.pipelines = Pipelines()
         self._serial = self._bytes = 0
+        self._requests = 0
+        """The requests in `_calls`. Each has a serial number, even while it is joined."""
         self._alarm: Alarm | None = None
 
     def add(
-        self, caller: Caller, request: Request, function: Function, body: bytes, is_application: bool = False
+        self,
+        caller: Caller,
+        request: Request,
+        function: Function,
+        body: bytes,
+        is_application: bool = False,
+        joined: Joined | None = None,
     ) -> None:
         """Queue a call. Raises RefusedError if too many are waiting."""
-        if len(self._calls) >= CALLS_MAX or self._bytes + len(body) > CALL_BYTES_MAX:
+        requests = 1 if joined is None else len(joined.requests)
+        if self._requests + requests > CALLS_MAX or self._bytes + len(body) > CALL_BYTES_MAX:
             raise RefusedError(Error.TOO_MANY_REQUESTS)
-        self._serial += 1
-        self._bytes += len(body)
         deadline = self._context.now + CALL_TIMEOUT
-        call = Call(self._serial, caller, request, function, body, deadline, is_application)
+        call = Call(self._serial + 1, caller, request, function, body, deadline, is_application, joined)
+        self._serial += requests
+        self._requests += requests
+        self._bytes += len(body)
         self._calls[call.serial] = self.unsent[call.serial] = call
         self.pipelines.on_call(caller.client)
         if self._alarm is None:
@@ -67,6 +91,7 @@ class Calls:
         if self._calls.pop(call.serial, None) is None:
             return False
         self.unsent.pop(call.serial, None)
+        self._requests -= 1 if call.joined is None else len(call.joined.requests)
         self._bytes -= len(call.body)
         self.pipelines.on_ended(call.caller.client)
         return True
@@ -78,7 +103,18 @@ class Calls:
 
     def send_again(self) -> None:
         """Queue all calls that the store has not applied. No earlier message for them may take effect."""
+        if self._context.protocol_level < LEVEL_1_11_0:
+            self._split_joined()
         self.unsent = OrderedDict(pair for pair in self._calls.items() if not pair[1].is_applied)
+
+    def _split_joined(self) -> None:
+        """Let each request go alone, because a member of the new ring cannot apply joined ones."""
+        calls, self._calls = self._calls, OrderedDict()
+        for call in calls.values():
+            singles = [call] if call.is_applied else call.split()
+            self._calls.update((single.serial, single) for single in singles)
+            for _ in singles[1:]:
+                self.pipelines.on_call(call.caller.client)
 
     def on_store_replaced(self) -> None:
         """Give up the writes that the other store may or may not have, and have all reads repeated."""
@@ -100,7 +136,8 @@ class Calls:
     def end(self, call: Call, error: Error) -> None:
         """Answer a call with an error."""
         self.remove(call)
-        self._fail(call.caller, error)
+        for single in call.split():
+            self._fail(single.caller, error)
 
     def _expire(self) -> None:
         self._alarm = None

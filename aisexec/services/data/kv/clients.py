@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Sequence
 from typing import Final
 
 from aisexec.services.base.service import Client, Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.data.kv.answers import Answers, keys_in
 from aisexec.services.data.kv.calls import Call, Calls
+from aisexec.services.data.kv.joining import Results
 from aisexec.services.data.kv.replica import Outcome
 from aisexec.services.data.kv.store import Store
 from aisexec.services.data.kv.watches import Caller, Watches, batches
@@ -79,9 +81,15 @@ class Clients:
 
     def hold(self, position: int, header: Header, outcome: Outcome, call: Call | None, size: int) -> None:
         """Queue an applied call until `position` is committed. `call` is None for another node's."""
-        weight, keys = size + CALL_OVERHEAD + EVENT_OVERHEAD * len(outcome.events), 0
+        result = outcome.result
+        weight, keys = size + EVENT_OVERHEAD * len(outcome.events), 0
+        if isinstance(result, Results):
+            weight += CALL_OVERHEAD * len(result.each)
+        else:
+            weight += CALL_OVERHEAD
+            keys = 0 if call is None else keys_in(result)
         if call is not None:
-            call.is_applied, keys = True, keys_in(outcome.result)
+            call.is_applied = True
         self._uncommitted.append((position, header, outcome, call, size, weight, keys))
         self._uncommitted_bytes += weight
         self._uncommitted_keys += keys
@@ -93,7 +101,10 @@ class Clients:
             self._answers.written += size
             self._uncommitted_bytes -= weight
             self._uncommitted_keys -= keys
-            revision = self._header.revision
+            revision, result = self._header.revision, outcome.result
+            if isinstance(result, Results):
+                self._release_joined(call, result, outcome.events)
+                continue
             if call is not None and isinstance(call.request, kv.Watch):
                 if self.calls.remove(call):
                     self._begin_watch(call.caller, call.request, outcome)
@@ -103,7 +114,22 @@ class Clients:
             elif outcome.events:
                 self.watches.publish(outcome.events, revision)
             if call is not None and self.calls.remove(call):
-                self._answer(call.caller, outcome.result)
+                self._answer(call.caller, result)
+
+    def _release_joined(self, call: Call | None, results: Results, events: Sequence[kv.Event]) -> None:
+        """Send the events and the answers that the requests would have had singly."""
+        cluster, nodeid, _, term = last = self._header
+        for event in events if self.watches else ():
+            revision = event.entry.mod_revision
+            self._header = tuple.__new__(Header, (cluster, nodeid, revision, term))
+            self.watches.publish([event], revision)
+        self._header = last
+        if call is not None and self.calls.remove(call):
+            assert call.joined is not None
+            client, send = call.caller.client, self._answers.send
+            for number, (revision, result) in zip(call.joined.numbers, results.each, strict=True):
+                header = tuple.__new__(Header, (cluster, nodeid, revision, term))
+                send(client, tuple.__new__(Answer, (number, header, result)))
 
     def _begin_watch(self, caller: Caller, watch: kv.Watch, outcome: Outcome) -> None:
         if len(self.watches) >= kv.WATCHES_MAX:

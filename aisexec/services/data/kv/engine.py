@@ -7,6 +7,7 @@ store serves only while durable state may change, and has no rule of its own for
     store, entries, history         the data
     transactions, bulk_events       the operations on it
     long_requests, validation       joins the parts of a request, and checks it
+    joining                         makes one call of a client's puts or gets that arrive together
     replica, lease_timers           applies calls in order
     lease_origins                   the machine from which each lease was last renewed
     sender, work                    multicasts calls, within a budget
@@ -24,6 +25,7 @@ from functools import partial
 from typing import ClassVar, Final, cast
 
 from aisexec.journal.recovery import Value
+from aisexec.services.base.messages import LEVEL_1_11_0
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.part_sender import PartSender
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Pipeline, Request, Service
@@ -31,6 +33,7 @@ from aisexec.services.data.kv import messages, records
 from aisexec.services.data.kv.calls import Call
 from aisexec.services.data.kv.catch_up import CatchUp, Copy, Expiry, Resumed
 from aisexec.services.data.kv.clients import Clients
+from aisexec.services.data.kv.joining import join, unpack_puts
 from aisexec.services.data.kv.lease_origins import UNKNOWN
 from aisexec.services.data.kv.long_requests import LongRequests
 from aisexec.services.data.kv.messages import EXPIRE, HAVE, HEAD, REVISION, SERIAL, SERVICE, Function
@@ -55,12 +58,15 @@ from aisexec_ipc.layouts.calls import BadMessageError
 
 WRITE_LIMITS: Final = {
     Function.APPLICATION_WRITE: LIMITS,
+    Function.APPLICATION_PUTS: LIMITS,
     Function.RESERVE_WRITE: RESERVE_LIMITS,
+    Function.RESERVE_PUTS: RESERVE_LIMITS,
 }
 """The kind of a message alone selects the limits, so every replica decides alike whenever it applies it."""
 
 _WRITING: Final = frozenset({*WRITE_LIMITS, Function.EXPIRE})
 _WORK: Final = _WRITING | {Function.READ, Function.RENEW}
+_PUTS: Final = frozenset({Function.APPLICATION_PUTS, Function.RESERVE_PUTS})
 _WRITE, _READ, _EXPIRE = Function.WRITE, Function.READ, Function.EXPIRE  # faster than an enum's attributes
 _RENEW = Function.RENEW
 
@@ -103,9 +109,10 @@ class KeyValueSocket(Service):
         return service
 
     def requests(self) -> Mapping[int, Request]:
+        request = partial(Request, self._on_request, flow_control=False, answered=False)
         return {
-            number: Request(self._on_request, head.size + 1, flow_control=False, answered=False)
-            for number, head in ((CALL_ID, CALL), (CALL_PART_ID, CALL_PART))
+            CALL_ID: request(CALL.size + 1, join=self._join_calls),
+            CALL_PART_ID: request(CALL_PART.size + 1),
         }
 
     def messages(self) -> Mapping[int, Message]:
@@ -128,7 +135,7 @@ class KeyValueSocket(Service):
         kind, size, number = CALL.unpack_from(message)
         caller = tuple.__new__(Caller, (client.id, number))
         try:
-            body = bytes(message[CALL.size : size]) if kind == CALL_ID else self._join(caller, message)
+            body = bytes(message[CALL.size : size]) if kind == CALL_ID else self._add_part(caller, message)
             if body is None:
                 return
             request = Reader(body).request()
@@ -143,12 +150,15 @@ class KeyValueSocket(Service):
         except (BadMessageError, struct.error) as error:
             self.context.close(client.id, f"bad request: {error}")
 
-    def _join(self, caller: Caller, message: bytes) -> bytes | None:
+    def _add_part(self, caller: Caller, message: bytes) -> bytes | None:
         _, size, _, total, offset = CALL_PART.unpack_from(message)
         return self._long_requests.take(caller, total, offset, message[CALL_PART.size : size])
 
     def _submit(self, caller: Caller, request: kv.Request, body: bytes) -> None:
         raise RefusedError(Error.UNSUPPORTED)
+
+    def _join_calls(self, client: Client, messages: list[bytes], first: int) -> int:
+        return 0
 
 
 class KeyValue(KeyValueSocket):
@@ -248,6 +258,23 @@ class KeyValue(KeyValueSocket):
             self._durable.want()
         self._send_calls()
 
+    def _join_calls(self, client: Client, messages: list[bytes], first: int) -> int:
+        """Implements `Request.join`. Requests that are refused, or have to wait for a view, stay single."""
+        context = self.context
+        if not (context.quorate and self._durable.is_writable and context.protocol_level >= LEVEL_1_11_0):
+            return 0
+        joined = join(messages, first)
+        if joined is None:
+            return 0
+        caller, request = Caller(client.id, joined.numbers[0]), joined.requests[0]
+        function, body = _WRITE if kv.may_write(request) else _READ, b"".join(joined.bodies)
+        try:
+            self._clients.calls.add(caller, request, function, body, client.is_application, joined)
+        except RefusedError:
+            return 0
+        self._send_calls()
+        return len(joined.requests)
+
     @property
     def _may_send(self) -> bool:
         if not self._has_store or (self._copy is not None and self._copy.holds_calls):
@@ -341,6 +368,8 @@ class KeyValue(KeyValueSocket):
         assert durable.position == due
 
     def _on_work(self, function: Function, sender: int, reader: Reader) -> None:
+        if function not in _WRITING:
+            self._durable.hurry()  # the answer waits for the commit of all earlier changes
         if function is _EXPIRE:
             self._on_expire(*reader.fields(EXPIRE))
         else:
@@ -363,12 +392,21 @@ class KeyValue(KeyValueSocket):
         limits = WRITE_LIMITS.get(function, LIMITS)
         if not self._has_store:
             if self._catch_up is not None and function is not Function.READ:
-                self._catch_up.keep(reader.request(), self._durable.view_number, limits)
+                for one in unpack_puts(reader.rest()) if function in _PUTS else [reader.request()]:
+                    self._catch_up.keep(one, self._durable.view_number, limits)
             return
         self._prepare()
+        joined = None if call is None else call.joined
         if function is _READ:
-            if call is not None:
+            if joined is not None:
+                self._hold(self.replica.get_each(joined.requests), call, 0)
+            elif call is not None:
                 self._hold(self.replica.read(call.request), call, 0)
+            return
+        if function in _PUTS:
+            body = reader.rest()
+            puts = unpack_puts(body) if joined is None else joined.requests
+            self._hold(self.replica.put_each(puts, limits), call, len(body))
             return
         request = reader.request() if call is None else call.request
         if isinstance(request, kv.Renew):

@@ -32,6 +32,9 @@ class Function(IntEnum):
     APPLICATION_WRITE = 7
     """A WRITE that cannot use the reserve. This kind and the next replace WRITE on the wire."""
     RESERVE_WRITE = 8
+    APPLICATION_PUTS = 9
+    """SERIAL and several puts. Each has the effect of an APPLICATION_WRITE, but they share one position."""
+    RESERVE_PUTS = 10
 
 
 SERIAL: Final = struct.Struct("<Q")

@@ -75,14 +75,14 @@ class Store:
         """True if a watch could not begin at the newest revision, because a restart has lost the history."""
         return self.history.compacted > self.revision
 
-    def count_call(self, view: tuple[int, int]) -> None:
-        """Advance the stamp for a writing call."""
+    def count_call(self, view: tuple[int, int], count: int = 1) -> None:
+        """Advance the stamp for a writing call, or for several."""
         ring_seq, time, calls = self.stamp
         if (ring_seq, time) != view and calls:
             self._past[ring_seq, time] = calls
             if len(self._past) > PAST_VIEWS_MAX:
                 del self._past[next(iter(self._past))]
-        self.stamp = tuple.__new__(Stamp, (view[0], view[1], calls + 1))
+        self.stamp = tuple.__new__(Stamp, (view[0], view[1], calls + count))
 
     def follows_from(self, stamp: Stamp, revision: int) -> bool:
         """Return True if the history leads to this store from the one with that stamp and revision."""

@@ -9,6 +9,7 @@ from aisexec.services.data.kv import answers, engine
 from aisexec.services.data.kv.calls import Calls
 from aisexec.services.data.kv.catch_up import CatchUp, Input
 from aisexec.services.data.kv.clients import Clients
+from aisexec.services.data.kv.joining import unpack_puts
 from aisexec.services.data.kv.lease_origins import LeaseOrigins
 from aisexec.services.data.kv.lease_timers import LeaseTimers
 from aisexec.services.data.kv.persistence import Persistence
@@ -72,6 +73,17 @@ def _copy_misses_writes() -> Patches:
         keep(self, None if isinstance(item, kv.Put) else item, view, limits)
 
     return [(CatchUp, "keep", keep_others)]
+
+
+@MUTATIONS.add(
+    "kv-joined-put-lost",
+    "the other nodes skip the last of the puts that a node has joined",
+    "store linearizable",
+    "store durability",
+    "store numbers",
+)
+def _joined_put_lost() -> Patches:
+    return [(engine, "unpack_puts", lambda body: unpack_puts(body)[:-1])]
 
 
 @MUTATIONS.add("kv-refused-but-done", "a write in doubt is reported as refused", "store linearizable")

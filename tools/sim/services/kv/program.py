@@ -23,6 +23,7 @@ class KvProgram(Caller):
     service: ClassVar[str] = kv.SERVICE_NAME
     verbs: ClassVar[Mapping[str, str]] = {
         "work": "NODE PID COUNT DELAY: make COUNT random calls, one every DELAY",
+        "series": "NODE PID COUNT: send COUNT puts and then COUNT gets at once, which the daemon can join",
         "put": "NODE PID KEY SIZE: write a value of SIZE bytes",
         "delete": "NODE PID KEY END: delete the keys from KEY up to END",
         "read": "NODE PID: read all keys, the leases and the status",
@@ -67,6 +68,10 @@ class KvProgram(Caller):
             if len(self._under_way) < UNDER_WAY_MAX:
                 self._send(self._workload.request())
             self.recorder.later(float(delay), lambda: self.want_work(str(int(count) - 1), delay))
+
+    def want_series(self, count: str) -> None:
+        for request in self._workload.series(int(count)):
+            self._send(request)
 
     def want_put(self, key: str, size: str) -> None:
         self._send(kv.Put(key.encode(), self._workload.value(int(size))))

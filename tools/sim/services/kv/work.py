@@ -13,6 +13,8 @@ def draw_work(worker: Worker) -> list[Step]:
     if draw.random() < 0.3:
         steps.append(worker.step("kv.lease", draw.choice("abc"), 2, draw.randrange(3), at=at))
     chance = draw.random()
+    if chance > 0.5:  # the time varies, so that some series meet the faults and the ended leases
+        steps.append(worker.step("kv.series", 3, at=at + 2 * (chance - 0.5) * count * delay))
     if chance < 0.05:  # a transfer then has several parts
         steps.append(worker.step("kv.put", "large", 50_000, at=at))
     if chance < 0.004:  # so has this request; its key is soon overwritten, which keeps the reads short

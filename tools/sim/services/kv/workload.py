@@ -87,6 +87,13 @@ class Workload:
                 return self._watch()
         return self._for_lease(kind)
 
+    def series(self, count: int) -> list[kv.Request]:
+        """Draw puts without options, and then as many gets. A put's lease may have ended."""
+        draw = self._draw
+        leases = [0, 0, 0, *self._leases]
+        puts = [kv.Put(draw.choice(KEYS), self.value(), draw.choice(leases)) for _ in range(count)]
+        return [*puts, *(kv.Range(draw.choice(KEYS)) for _ in range(count))]
+
     def _recent(self) -> int:
         return max(1, self._revision - self._draw.choice((-1, 0, 1, 3, 10, 30)))
 

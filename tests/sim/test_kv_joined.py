@@ -1,0 +1,143 @@
+"""Joined puts and gets behave like single ones, also under faults and beside the previous release."""
+
+from unittest.mock import patch
+
+import pytest
+
+from aisexec.node.executive import Executive
+from aisexec.services.data.kv import engine
+from aisexec.services.data.kv.catch_up import CatchUp
+from aisexec.services.data.kv.messages import Function
+from aisexec.services.data.kv.replica import Replica
+from aisexec_ipc import kv
+from aisexec_ipc.kv_codec import pack_call
+from aisexec_tools.sim.cluster.clients import PROGRAMS
+from aisexec_tools.sim.programs.program import Pending
+from tests.conftest import variant
+from tests.harness.shared.sim.kv_plans import THREE, TWO, checked, client, each, simulate
+from tests.harness.shared.sim.kv_servers import Servers, StoreClient
+from tests.harness.shared.sim.nodes import store_of
+
+UNKNOWN_LEASE = 99
+
+
+@pytest.fixture
+def cluster(monkeypatch):
+    monkeypatch.setitem(PROGRAMS, kv.SERVICE_NAME, StoreClient)
+    return Servers(3, "", "")
+
+
+@pytest.fixture
+def put_each():
+    with patch.object(Replica, "put_each", autospec=True, side_effect=Replica.put_each) as spy:
+        yield spy
+
+
+def send_together(caller, requests):
+    for number, request in enumerate(requests):
+        caller.want(Pending("", pack_call(number, request), answered=False))
+    caller.node.carry_out()
+
+
+def answers_of(cluster, caller, count):
+    assert cluster.wait(lambda: len(caller.answers) >= count, 10)
+    return [caller.answers.popleft() for _ in range(count)]
+
+
+def start_as_previous_release(cluster, nodeid):
+    node = cluster.nodes[nodeid]
+    node.leave()
+    assert cluster.wait(lambda: not node.up, 30)
+    node.is_previous_release = True
+    node.start()
+
+
+@pytest.mark.tier("test")
+@pytest.mark.parametrize("has_older_member", [False, True])
+def test_each_call_has_its_own_revision_event_and_error(cluster, put_each, has_older_member):
+    if has_older_member:
+        start_as_previous_release(cluster, 3)
+        assert cluster.wait(lambda: cluster.nodes[3].is_synchronised((1, 2, 3)), 30)
+        cluster.write(1, b"first", b"2")
+    caller, watcher = cluster.clients[1], cluster.clients[2]
+    before = caller.ask(kv.Range(b"a")).revision
+    assert watcher.ask(kv.Watch(b"a", b"c")) == kv.Done()
+    puts = [kv.Put(b"a", b"1"), kv.Put(b"b", b"x", UNKNOWN_LEASE), kv.Put(b"a", b"2"), kv.Put(b"b", b"3")]
+    send_together(caller, [kv.Range(b"a"), kv.Range(b"b"), *puts, kv.Range(b"a"), kv.Range(b"b")])
+    answers = answers_of(cluster, caller, 8)
+    assert [answer.call for answer in answers] == list(range(8))
+    assert [answer.header.revision - before for answer in answers] == [0, 0, 1, 1, 2, 3, 3, 3]
+    assert answers[3].result == kv.Failure(kv.Error.LEASE_NOT_FOUND)
+    read = [[entry.value for entry in answers[index].result.entries] for index in (0, 1, 6, 7)]
+    assert read == [[], [], [b"2"], [b"3"]]
+    events = [(one.header.revision - before, *one.result.events) for one in answers_of(cluster, watcher, 3)]
+    assert [(revision, event.entry.value) for revision, event in events] == [(1, b"1"), (2, b"2"), (3, b"3")]
+    assert put_each.call_count == (0 if has_older_member else 3)
+    assert len({store_of(cluster, nodeid).replica.store.stamp for nodeid in cluster.nodes}) == 1
+
+
+@pytest.mark.parametrize(("is_application", "stored"), [(True, 2), (False, 4)])
+def test_joined_puts_have_the_rights_of_their_client(cluster, put_each, monkeypatch, is_application, stored):
+    for function, keys in (Function.APPLICATION_PUTS, 3), (Function.RESERVE_PUTS, 5):
+        monkeypatch.setitem(engine.WRITE_LIMITS, function, engine.WRITE_LIMITS[function]._replace(keys=keys))
+    with patch.object(Executive, "is_application", return_value=is_application):
+        caller = cluster.admit(cluster.nodes[1], 5000, kv.SERVICE_NAME, StoreClient)
+    send_together(caller, [*(kv.Put(b"%d" % number) for number in range(6)), kv.Put(b"first", b"2")])
+    is_refused = [one.result == kv.Failure(kv.Error.NO_SPACE) for one in answers_of(cluster, caller, 7)]
+    assert is_refused == [False] * stored + [True] * (6 - stored) + [False]
+    assert put_each.call_count == 3
+
+
+def test_puts_that_were_joined_before_an_older_member_came_go_singly_and_once(cluster, put_each):
+    caller = cluster.clients[1]
+    with patch.object(engine.KeyValue, "_may_send", False):
+        send_together(caller, [kv.Put(b"a", b"%d" % number) for number in range(3)])
+        cluster.pass_time(0.1)
+        (call,) = store_of(cluster, 1)._clients.calls.unsent.values()
+        assert call.joined
+        start_as_previous_release(cluster, 3)
+        assert cluster.wait(lambda: all(store_of(cluster, one).is_complete for one in (1, 3)), 5)
+    store_of(cluster, 1)._send_calls()
+    cluster.nodes[1].carry_out()
+    assert [answer.call for answer in answers_of(cluster, caller, 3)] == [0, 1, 2]
+    (entry,) = cluster.clients[2].ask(kv.Range(b"a")).entries
+    assert (entry.value, entry.version, put_each.call_count) == (b"2", 3, 0)
+
+
+def series(nodes, begin, count, interval):
+    """Return clients that each send a series at every interval."""
+    plan = "".join(client(begin - 0.5, node, "watch") for node in nodes)
+    for node in nodes:
+        program = f"{node} {round((begin - 0.5) * 100)}"
+        plan += "".join(f"{begin + step * interval:.4f} kv.series {program} 2\n" for step in range(count))
+    return plan
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        "2.0105 crash 2\n6 start 2\n",
+        "2.0105 partition 1/2,3 3\n",
+        each(2.0105, "unplug") + each(3, "start"),
+        variant("2.0105 pause 1 3\n"),
+        variant("2.0105 leave 1\n2.5 start 1\n"),
+    ],
+    ids=["crash", "partition", "power cut", "pause", "restart"],
+)
+def test_joined_calls_pass_the_checkers_under_a_fault(fault, put_each):
+    plan = THREE + "heal 9\n" + series((1, 2, 3), 2, 6, 0.003) + fault
+    checked(simulate(plan + "".join(client(13, node, "read") for node in (1, 2, 3))))
+    assert put_each.called
+
+
+def test_two_servers_keep_joined_puts_through_a_power_cut(put_each):
+    plan = TWO + "heal 6\n" + series((1, 2), 2, 6, 0.003) + each(2.0125, "unplug", (1, 2))
+    checked(simulate(plan + each(3, "start", (1, 2)) + client(9, 2, "read")))
+    assert put_each.called
+
+
+def test_node_that_copies_the_store_repeats_joined_puts():
+    plan = THREE + "heal 9\n0 slow-data 1 0.05\n" + client(1, 1, "put y 20000") + "2 lose 3\n2.1 start 3\n"
+    with patch.object(CatchUp, "keep", autospec=True, side_effect=CatchUp.keep) as keep:
+        checked(simulate(plan + series((1,), 3, 10, 0.1) + client(8, 3, "read")))
+    assert sum(isinstance(call.args[1], kv.Put) for call in keep.call_args_list) >= 2
