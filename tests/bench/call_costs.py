@@ -37,7 +37,7 @@ CALLS = (
     Call("`queue.put`", "queue_put", REDIS, Goal(1.0, at_least=False)),
     Call("a job's `get` and `ack`", "job", REDIS, Goal(1.0, at_least=False)),
     Call("an asyncio lock", "lock", REDIS, Goal(1.0, at_least=False)),
-    Call("`kv.aput` with 100 tasks", "store_rate", REDIS, Goal(0.75)),
+    Call("`kv.aput` with 100 tasks", "store_rate", REDIS, Goal(1.0)),
     Call("`queue.aput` with 100 tasks", "queue_rate", REDIS, Goal(0.75)),
     Call("a job while 100 tasks wait", "awaited_job", PREVIOUS, PREVIOUS_GOAL),
 )

@@ -20,12 +20,14 @@ KEY, VALUE = b"h2load", bytes(256)
 CALLS = {"put": ("Put", {"key": KEY, "value": VALUE}), "get": ("Range", {"key": KEY})}
 """The gRPC method and the request of each call. The get is linearizable."""
 IN_FLIGHT = (1, 16, 256)
+CONNECTIONS = 200
+"""The connections of the run with one put in flight on each."""
 PREFIX = struct.Struct("!xI")
 WARMUP_CALLS = 20
 
 
-def measure(call: str, in_flight: int, system: System, seconds: float) -> Figures:
-    """Return the rate of calls on one connection, and the counts for each call.
+def measure(call: str, in_flight: int, connections: int, system: System, seconds: float) -> Figures:
+    """Return the rate of calls with `in_flight` on each connection, and the counts for each call.
 
     Each node serves for an equal time, because etcd's leader is faster than its followers.
     """
@@ -34,7 +36,8 @@ def measure(call: str, in_flight: int, system: System, seconds: float) -> Figure
         for node in hosts:
             h2load(served, node, "put", f"--requests={WARMUP_CALLS}")
         groups = {DAEMONS: served.daemons, GATEWAYS: served.gateways}
-        options = f"--duration={1000 * seconds / NODES:.0f}ms", f"--max-concurrent-streams={in_flight}"
+        options = [f"--duration={1000 * seconds / NODES:.0f}ms", f"--max-concurrent-streams={in_flight}"]
+        options.append(f"--clients={connections}")
         meter = Meter(groups, hosts[1] if system.kind == OURS else None)
         calls = sum(h2load(served, node, call, *options) for node in hosts)
         counts = per_operation(meter.stop(), calls)

@@ -22,9 +22,11 @@ IDLE_TIME = 0.5
 Client = Callable[..., object]
 
 
-def of_aisexec(role: str, name: str, batch: int, _: str, stack: contextlib.ExitStack) -> Client:
+def of_aisexec(
+    role: str, name: str, batch: int, _: str, stack: contextlib.ExitStack, *, durable: bool = False
+) -> Client:
     handle = stack.enter_context(msg.Handle())
-    queue = handle.work_queue(name, durable=False, prefetch=batch)
+    queue = handle.work_queue(name, durable=durable, prefetch=batch)
     handle.purge(name)
     if role == "put":
         return queue.put_many
@@ -41,7 +43,9 @@ def of_aisexec(role: str, name: str, batch: int, _: str, stack: contextlib.ExitS
     return work
 
 
-def of_redis(role: str, name: str, batch: int, address: str, stack: contextlib.ExitStack) -> Client:
+def of_redis(
+    role: str, name: str, batch: int, address: str, stack: contextlib.ExitStack, *, durable: bool = False
+) -> Client:
     import redis
 
     client = stack.enter_context(redis.Redis(address, REDIS_PORT, protocol=2))
@@ -49,10 +53,12 @@ def of_redis(role: str, name: str, batch: int, address: str, stack: contextlib.E
         client.xgroup_create(name, "workers", mkstream=True)
 
     def put(jobs: Sequence[bytes]) -> None:
-        target = client.pipeline(transaction=False) if batch > 1 else client
+        target = client.pipeline(transaction=False) if batch > 1 or durable else client
         for job in jobs:
             target.xadd(name, {"data": job})
-        if batch > 1:
+        if durable:
+            target.wait(1, int(1000 * ANSWER_TIME))
+        if target is not client:
             target.execute()
 
     consumer = str(client.client_id())

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from aisexec_tools.bench.figures import Spread
 from tests.bench import call_costs, idle_patroni, library
+from tests.bench.durable_jobs import FSYNC_GOAL, RATE_GOAL
 from tests.bench.plan import (
     GRPC_CPU_GOAL,
     GRPC_SPREAD_GOAL,
@@ -13,13 +14,14 @@ from tests.bench.plan import (
     NODES,
     OURS,
     PREVIOUS,
+    REDIS,
     STOCK,
     Part,
     points,
 )
 from tests.bench.rounds import Measured
 from tests.bench.rows import Row
-from tests.bench.workloads import GRPC_WORKLOADS
+from tests.bench.workloads import DURABLE_JOBS, GRPC_WORKLOADS
 
 
 def asyncio_rows(measured: Measured) -> Iterator[Row]:
@@ -65,6 +67,18 @@ def call_rows(measured: Measured) -> Iterator[Row]:
         base, ours, previous = (measured.spread(kind, *run) for kind in (call.peer, OURS, PREVIOUS))
         if base is not None and ours is not None:
             yield Row(f"{call.name}, against {call.peer}", call.unit, base, ours, call.goal, previous)
+
+
+def durable_job_rows(measured: Measured) -> Iterator[Row]:
+    """Yield the rate of single durable jobs against Redis, and their fsyncs against the previous release."""
+    run = NODES, DURABLE_JOBS.part, DURABLE_JOBS.name
+    base, ours, previous = (measured.spread(kind, *run, "rate") for kind in (REDIS, OURS, PREVIOUS))
+    if base is not None and ours is not None:
+        yield Row(f"{DURABLE_JOBS.name}, against {REDIS}", "per second", base, ours, RATE_GOAL, previous)
+    base, ours = (measured.spread(kind, *run, "fsyncs") for kind in (PREVIOUS, OURS))
+    if base is not None and ours is not None:
+        name = f"fsyncs of a node, against the {PREVIOUS} (goal: fsyncs)"
+        yield Row(name, "per job", base, ours, FSYNC_GOAL, fixed_ratio=ours.median)
 
 
 def fixed_cost_rows(measured: Measured) -> Iterator[Row]:

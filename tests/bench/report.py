@@ -18,6 +18,7 @@ from tests.bench.counts import GROUPS
 from tests.bench.library_rows import (
     asyncio_rows,
     call_rows,
+    durable_job_rows,
     fixed_cost_rows,
     slowest_cluster_rows,
     stream_rows,
@@ -127,6 +128,8 @@ def _details(measured: Measured, machine: Mapping[str, object]) -> list[str]:
         lines += ["## Virtual IPs compared with keepalived", "", *table(KEEPALIVED, OURS, found), ""]
     if found := list(durable_rows(measured)):
         lines += ["## Durable state compared with etcd", "", *table(ETCD, OURS, found), ""]
+    if found := list(durable_job_rows(measured)):
+        lines += ["## Durable jobs", "", *table("peer", OURS, found), ""]
     if found := list(line_rows(measured)):
         lines += ["## Lines with delay or loss", "", *table("peer", OURS, found), ""]
     if found := list(fixed_cost_rows(measured)):
@@ -312,6 +315,7 @@ def write(directory: Path, measured: Measured, effort: Effort, described: Mappin
         "table": [stored(STOCK, OURS, row) for row in rows(measured)],
         "secauth": [stored("off", "on", row) for row in sealed_rows(measured)],
         "durable": [stored(ETCD, OURS, row) for row in durable_rows(measured)],
+        "durable_jobs": [stored("peer", OURS, row) for row in durable_job_rows(measured)],
         "lines": [stored("peer", OURS, row) for row in line_rows(measured)],
         "session_waits": [stored("few", "many", row) for row in session_wait_rows(measured)],
         "session_rates": [stored(PREVIOUS, OURS, row) for row in session_rate_rows(measured)],

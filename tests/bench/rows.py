@@ -20,6 +20,7 @@ from tests.bench.plan import (
     FAILOVER,
     FLOOR,
     GRPC_GOAL,
+    GRPC_GOALS,
     IDLE,
     IDLE_GOAL,
     KEEPALIVED,
@@ -219,7 +220,7 @@ def durable_rows(measured: Measured) -> Iterator[Row]:
             measured.spread(kind, NODES, part, name, "rate") for kind in (ETCD, OURS, BEFORE)
         )
         if base is not None and ours is not None:
-            yield Row(name, "calls/s", base, ours, GRPC_GOAL, before)
+            yield Row(name, "calls/s", base, ours, GRPC_GOALS.get(name, GRPC_GOAL), before)
     for part, name, *_ in (workload for workload in WORKLOADS if workload not in GRPC_WORKLOADS):
         for figure, detail, unit, goal in (
             ("rate", "", "writes/s", DURABLE_RATE_GOAL),

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
-from tests.bench import call_costs, check_perf, durable, grpc_calls, library, others, pause
+from tests.bench import call_costs, check_perf, durable, durable_jobs, grpc_calls, library, others, pause
 from tests.bench.counts import Figures
 from tests.bench.plan import CHECKS, ETCD, NATS, PAUSE, PREVIOUS, REDIS, Effort, Part
 from tests.bench.systems import System
@@ -41,9 +41,10 @@ def _jobs(workers: int, batch: int) -> Workload:
     return Workload(Part.OTHERS, name, (REDIS, NATS), partial(others.measure_jobs, workers, batch))
 
 
-def _grpc(call: str, in_flight: int) -> Workload:
-    name = f"gRPC {call}, {_many(in_flight, 'call')} in flight"
-    return Workload(Part.STORE, name, (ETCD,), partial(grpc_calls.measure, call, in_flight))
+def _grpc(call: str, in_flight: int, connections: int = 1) -> Workload:
+    load = f"{connections} connections" if connections > 1 else f"{_many(in_flight, 'call')} in flight"
+    measure = partial(grpc_calls.measure, call, in_flight, connections)
+    return Workload(Part.STORE, f"gRPC {call}, {load}", (ETCD,), measure)
 
 
 def _call_cost(call: call_costs.Call) -> Workload:
@@ -51,7 +52,11 @@ def _call_cost(call: call_costs.Call) -> Workload:
     return Workload(Part.CALLS, call.name, peers, partial(call_costs.measure, call))
 
 
-GRPC_WORKLOADS = tuple(_grpc(call, count) for call in grpc_calls.CALLS for count in grpc_calls.IN_FLIGHT)
+GRPC_WORKLOADS = (
+    *(_grpc(call, count) for call in grpc_calls.CALLS for count in grpc_calls.IN_FLIGHT),
+    _grpc("put", 1, grpc_calls.CONNECTIONS),
+)
+DURABLE_JOBS = Workload(Part.OTHERS, "durable jobs, one at a time", (REDIS,), durable_jobs.measure)
 WORKLOADS = (
     *(Workload(Part.CHECK, name, (ETCD,), partial(check_perf.measure, one)) for one, name in CHECKS.items()),
     *(
@@ -70,6 +75,7 @@ WORKLOADS = (
     *map(_queue, others.SENDERS),
     *(_jobs(workers, batch) for workers, batch in others.JOBS),
     *map(_locks, others.LOCKERS),
+    DURABLE_JOBS,  # this is the last of its part, because it makes Redis write to disk
     Workload(Part.PAUSE, PAUSE, (ETCD,), pause.measure),
 )
 
@@ -80,8 +86,8 @@ def selected(effort: Effort, part: Part) -> dict[str, list[Workload]]:
     found: dict[str, list[Workload]] = {}
     for workload in WORKLOADS:
         if workload.part is part and effort.selects(part, workload.name):
-            is_grpc = any(workload.name == one.name for one in GRPC_WORKLOADS)
-            previous = (PREVIOUS,) if is_grpc and not effort.alone else ()
+            has_previous = any(workload.name == one.name for one in (*GRPC_WORKLOADS, DURABLE_JOBS))
+            previous = (PREVIOUS,) if has_previous and not effort.alone else ()
             for kind in (*workload.peers[:most], *previous, *effort.versions):
                 found.setdefault(kind, []).append(workload)
     return found
