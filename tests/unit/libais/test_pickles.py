@@ -28,3 +28,24 @@ def test_class_is_pickled_by_a_public_name_and_found_by_its_old_one(kind: type) 
     assert pickle.loads(pickle.dumps(kind)) is kind
     assert pickle.loads(f"clibais.{MODULES_IN_1_4_0[kind]}\n{kind.__name__}\n.".encode()) is kind
     typing.get_type_hints(kind)  # this looks the names up in __module__
+
+
+class ReducedHandle(cpg.Handle):
+    def __reduce__(self):
+        return str, ("connects again",)
+
+
+class HandleWithState(cpg.Handle):
+    def __getstate__(self):
+        return {"retry_for": 3.0}
+
+
+@pytest.mark.parametrize("protocol", range(pickle.HIGHEST_PROTOCOL + 1))
+def test_handle_is_pickled_only_if_a_subclass_says_how(protocol: int) -> None:
+    def copy_of(kind):
+        return pickle.loads(pickle.dumps(object.__new__(kind), protocol))
+
+    assert copy_of(ReducedHandle) == "connects again"
+    assert copy_of(HandleWithState).retry_for == 3.0
+    with pytest.raises(TypeError, match="cannot pickle a libais connection"):
+        copy_of(cpg.Handle)
