@@ -63,16 +63,37 @@ class HalfClosed:
             self.sock.close()
 
 
-_half_closed: Final[ContextVar[list[HalfClosed] | None]] = ContextVar("half closed", default=None)
-"""The sockets that the outermost `close` of this thread or task is going to wait for."""
+class Finalization:
+    """The sockets that one call of `close` waits for, and the time at which it gives up."""
+
+    def __init__(self, timeout: float) -> None:
+        self.sockets: list[HalfClosed] = []
+        self.end = time.monotonic() + timeout
+
+    def wait(self) -> None:
+        """Wait until the daemon has closed the sockets so far.  `libais.timeout` shortens the wait."""
+        if is_in_gevent_hub():
+            return  # a signal handler can run there, and must not block
+        with contextlib.suppress(deadline.Expired):  # `close` never fails
+            for socket in self.sockets:
+                while not socket.has_ended() and (left := self.end - time.monotonic()) > 0:
+                    deadline.poll(socket.waiter, socket.sock.fileno(), select.POLLIN, left)
+
+    def close(self) -> None:
+        for socket in self.sockets:
+            socket.close()
+
+
+_current: Final[ContextVar[Finalization | None]] = ContextVar("finalization", default=None)
+"""The finalization of the outermost `close` in this thread or task."""
 
 
 def disconnect(connection: Connection) -> None:
     """Close a connection, and leave the wait for the daemon to the enclosing `finalizing` method."""
-    sockets = _half_closed.get()
-    if sockets is not None and connection.service in RELEASING_SERVICES and not connection.is_broken:
+    finalization = _current.get()
+    if finalization is not None and connection.service in RELEASING_SERVICES and not connection.is_broken:
         try:
-            sockets.append(HalfClosed(connection))
+            finalization.sockets.append(HalfClosed(connection))
             connection.close(only_sending=True)
         except OSError as error:
             if error.errno not in CANNOT_COPY:  # a signal handler's TimeoutError is an OSError, too
@@ -85,16 +106,30 @@ def finalizing(close: Callable[[T], None]) -> Callable[[T], None]:
 
     @functools.wraps(close)
     def close_and_wait(self: T) -> None:
-        if _half_closed.get() is not None:
+        if _current.get() is not None:
             close(self)
             return
-        sockets: list[HalfClosed] = []
-        with Finally(_close_all, sockets):
-            with Override(_half_closed, sockets):
+        finalization = Finalization(FINALIZE_TIMEOUT)
+        with Finally(finalization.close):
+            with Override(_current, finalization):
                 close(self)
-            _wait(sockets)
+            finalization.wait()
 
     return close_and_wait
+
+
+def wait_for_disconnects() -> None:
+    """Wait for the connections that the enclosing `finalizing` method has closed, within its timeout."""
+    finalization = _current.get()
+    assert finalization is not None
+    finalization.wait()
+
+
+def close_without_waiting(close: Callable[[], None]) -> None:
+    """Call a `close` method for which the program has not asked, and which so must not delay it."""
+    finalization = Finalization(0.0)
+    with Finally(finalization.close), Override(_current, finalization):
+        close()
 
 
 async def afinalize(close: Callable[[], None]) -> None:
@@ -103,13 +138,13 @@ async def afinalize(close: Callable[[], None]) -> None:
 
     from libais._common.waking import until_ready
 
-    sockets: list[HalfClosed] = []
-    with Finally(_close_all, sockets):
-        with Override(_half_closed, sockets):
+    finalization = Finalization(FINALIZE_TIMEOUT)
+    with Finally(finalization.close):
+        with Override(_current, finalization):
             close()
-        loop, end = asyncio.get_running_loop(), time.monotonic() + FINALIZE_TIMEOUT
-        for socket in sockets:
-            while not socket.has_ended() and (left := end - time.monotonic()) > 0:
+        loop = asyncio.get_running_loop()
+        for socket in finalization.sockets:
+            while not socket.has_ended() and (left := finalization.end - time.monotonic()) > 0:
                 ready: asyncio.Future[None] = loop.create_future()
                 with Finally(loop.remove_reader, socket.sock.fileno()):
                     loop.add_reader(socket.sock.fileno(), _set_ready, ready)
@@ -119,18 +154,3 @@ async def afinalize(close: Callable[[], None]) -> None:
 def _set_ready(ready: asyncio.Future[None]) -> None:
     if not ready.done():
         ready.set_result(None)
-
-
-def _wait(sockets: list[HalfClosed]) -> None:
-    if is_in_gevent_hub():
-        return  # a signal handler can run there, and must not block
-    end = time.monotonic() + FINALIZE_TIMEOUT
-    with contextlib.suppress(deadline.Expired):  # `libais.timeout` shortens the wait, but `close` never fails
-        for socket in sockets:
-            while not socket.has_ended() and (left := end - time.monotonic()) > 0:
-                deadline.poll(socket.waiter, socket.sock.fileno(), select.POLLIN, left)
-
-
-def _close_all(sockets: list[HalfClosed]) -> None:
-    for socket in sockets:
-        socket.close()

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import Any, Final, Generic, Literal, NoReturn, TypeVar
 
 from aisexec_ipc import deadline
-from aisexec_ipc._cleanup import Override
+from aisexec_ipc._cleanup import Finally, Override
 from aisexec_ipc._forks import after_fork, notice_fork
 from aisexec_ipc.addresses import socket_directory, using_directory
 from aisexec_ipc.waiting import Waiter, default_waiter
@@ -23,7 +23,7 @@ from libais import lck, quorum
 from libais._common import send_check
 from libais._common.background import is_thread_harmful, start_thread, stop_copied_greenlet
 from libais._common.call_thread import Assignment, CallThread, CallTimedOutError
-from libais._common.finalizing import finalizing
+from libais._common.finalizing import close_without_waiting, finalizing, wait_for_disconnects
 from libais._common.handle import ServiceHandle
 from libais._common.node_probe import NodeState, node_probe
 from libais._common.sa_types import decode
@@ -455,7 +455,7 @@ class Session:
         """
         for link in self.links.copy():
             if link.is_unused:
-                link.close()
+                close_without_waiting(link.close)
 
     @property
     def is_unused(self) -> bool:
@@ -526,8 +526,10 @@ class Session:
         """Close all handles.  The locks are released last, because they may protect the rest."""
         self.closed = True
         held_locks.remove_session(self)
-        for link in [*(self.links - {self.locks}), self.locks]:
+        for link in self.links - {self.locks}:
             link.close()
+        with Finally(self.locks.close):
+            wait_for_disconnects()  # the release of a lock would overtake a backlog of messages
 
 
 _sessions: set[weakref.ref[Session]] = set()
@@ -543,7 +545,7 @@ def close_unused_sessions() -> None:
     """Close the connections that the program has dropped.  Their threads keep them from being collected."""
     for session in all_sessions():
         if not session.closed and session.is_unused:
-            session.close()
+            close_without_waiting(session.close)
 
 
 def _on_fork() -> None:

@@ -9,6 +9,7 @@ import signal
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -19,6 +20,8 @@ from aisexec_ipc.addresses import DIRECTORY_VARIABLE, socket_directory
 from aisexec_ipc.limits import FINALIZE_TIMEOUT
 from aisexec_tools.testing import dev_node
 from libais import ckpt, cpg, errors, evs, evt, lck, linking, msg
+from libais._common import finalizing
+from libais.connection.session import close_unused_sessions
 from tests.cluster.ending_client import payloads
 from tests.harness.inside import inside
 from tests.harness.programs import compiled
@@ -294,3 +297,48 @@ def test_finalize_waits_one_second_in_all_for_a_hung_daemon(alone):
         cluster.close()
         seconds.append(time.monotonic() - start)
     assert all(0.9 * FINALIZE_TIMEOUT < each < bound(1.5 * FINALIZE_TIMEOUT) for each in seconds), seconds
+
+
+@pytest.mark.tier("ci")
+def test_closing_a_connection_sends_its_messages_before_it_releases_its_locks(alone, monkeypatch):
+    monkeypatch.setattr(finalizing, "FINALIZE_TIMEOUT", TIMEOUT)
+    name = next(NAMES)
+    with lck.Handle() as locks, cpg.Handle() as groups, ThreadPoolExecutor() as threads:
+
+        def members_at_takeover():
+            with locks.exclusive(name, TIMEOUT):
+                return groups.membership_get(name)
+
+        cluster = libais.connect(timeout=TIMEOUT)
+        lock, group = cluster.lock(name), cluster.group(name)
+        members = threads.submit(members_at_takeover)
+        wait_until(lambda: any(taken.waits for taken in locks.taken()), TIMEOUT, "the next holder waits")
+        with resumed_afterwards(locks.executive_pid):
+            os.kill(locks.executive_pid, signal.SIGSTOP)
+            for message in payloads(150, 4000):
+                group.send(message)
+            closed = threads.submit(cluster.close)
+            wait_until(lambda: group._link.current() is None, TIMEOUT, "the group is closed")
+        closed.result(TIMEOUT)
+        assert not members.result(TIMEOUT)  # the leave follows the messages
+        assert lock.lost
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize("dropped", ["objects", "connection"])
+def test_closing_what_the_program_has_dropped_does_not_wait_for_a_hung_daemon(alone, monkeypatch, dropped):
+    monkeypatch.setattr(finalizing, "FINALIZE_TIMEOUT", TIMEOUT)
+    cluster = libais.connect(timeout=TIMEOUT)
+    session, channels = cluster._session, [cluster.events(name) for name in itertools.islice(NAMES, 3)]
+    links, pid = [channel._link for channel in channels], session.locks.current().executive_pid
+    del channels
+    if dropped == "connection":
+        del cluster
+    with resumed_afterwards(pid):
+        os.kill(pid, signal.SIGSTOP)
+        start = time.monotonic()
+        close_unused_sessions() if dropped == "connection" else session.close_unused()
+        seconds = time.monotonic() - start
+    assert all(link.closed for link in links)
+    session.close()
+    assert seconds < TIMEOUT
