@@ -6,7 +6,8 @@ from aisexec.config.types.cluster import META
 from aisexec.services.base.messages import LEVEL_1_10_0
 from aisexec.services.failover.amf.cluster.replica_lag import LAG_MAX
 from aisexec.services.failover.amf.drivers.own_view import OwnView
-from aisexec.services.failover.amf.limits import MOVE_WAIT_MAX
+from aisexec.services.failover.amf.limits import FOLLOW_TIME, MOVE_WAIT_MAX
+from aisexec.services.failover.amf.runner.follower import Follower
 from aisexec.services.failover.amf.table import events as table_events
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec_ipc.layouts.amf import Operation
@@ -262,20 +263,50 @@ def test_replica_stays_current_if_the_rule_does_not_apply(told, monkeypatch, kin
     assert all(map(told.is_current, (told.old, told.new, told.third)))
 
 
-def test_upgrade_restarts_nothing_and_makes_no_replica_stale(told, monkeypatch):
-    """Release 1.10.0 publishes no views. The replicas are told once more, which even fails here."""
+def start_without_views(told, monkeypatch):
+    """Release 1.10.0 publishes no views."""
     with monkeypatch.context() as previous:
         previous.setattr(OwnView, "_report", lambda view: None)
-        cluster = told.start()
-        begin = len(cluster.history.records)
-        told.statuses = dict.fromkeys(NAMES, 1)
-        for name in (told.new, told.old, told.third):
-            cluster.node(name).restart(0.3)
-            cluster.pass_time(2)
-    cluster.pass_time(LAG_MAX + 1)
-    assert told.times[told.third]
+        return told.start()
+
+
+@pytest.mark.parametrize("in_maintenance", [False, True])
+def test_upgrade_restarts_notifies_and_degrades_nothing(told, monkeypatch, in_maintenance):
+    """The `mysql` agent would reset a replica that follows to the position of the promotion."""
+    cluster = start_without_views(told, monkeypatch)
+    begin = len(cluster.history.records)
+    if in_maintenance:
+        assert cluster.order(Operation.MAINTENANCE_ON, "db") == "OK"
+    for name in (told.new, told.old, told.third):
+        cluster.node(name).restart(0.3)
+        cluster.pass_time(2)
+    cluster.pass_time(FOLLOW_TIME)
+    assert not cluster.engine(told.new).table.troubles
+    if in_maintenance:
+        assert cluster.order(Operation.MAINTENANCE_OFF, "db") == "OK"
+    cluster.pass_time(2)
+    assert not any(told.times.values())
     assert all(map(told.is_current, (told.old, told.new, told.third)))
+    assert told.status.state is Health.HEALTHY
     assert events(cluster, begin) == []
+
+
+@pytest.mark.parametrize("kind", ["usual", "missed", "in maintenance"])
+def test_first_promotion_after_an_upgrade_is_repeated_until_it_succeeds(told, monkeypatch, kind):
+    cluster = start_without_views(told, monkeypatch)
+    if kind == "in maintenance":
+        assert cluster.order(Operation.MAINTENANCE_ON, told.third) == "OK"
+    cluster.node(told.third).restart(0.3)
+    cluster.pass_time(2)
+    if kind == "missed":
+        monkeypatch.setattr(Follower, "on_announced", lambda follower, message: True)
+    told.move_without(told.third)
+    if kind == "in maintenance":
+        assert cluster.order(Operation.MAINTENANCE_OFF, told.third) == "OK"
+    cluster.pass_time(LAG_MAX + 1)
+    assert not told.is_current(told.third)
+    told.statuses.clear()
+    assert cluster.wait(lambda: told.is_current(told.third), 10.0)
 
 
 def test_what_was_told_before_a_reboot_makes_no_replica_current(told, monkeypatch):

@@ -40,6 +40,10 @@ class Follower:
         self._on_change = on_change
         self._announced: Promotion | None = None
         """The latest promotion that is known only from its `NotifyAgents` message."""
+        self._has_seen_announcement = False
+        """True once this daemon has got the message that follows a promote action, in whatever state."""
+        self._is_view_assumed = False
+        """True from `_create_view` until the next such message, if the view names a promotion."""
         self._was_standby = False
         """True if the previous comparison found a standby replica."""
         self._target: Promotion | None = None
@@ -64,8 +68,12 @@ class Follower:
 
     def on_announced(self, message: NotifyAgents) -> bool:
         """Handle the message that follows a promote action. Return False if the replica is no standby."""
+        self._has_seen_announcement = True
+        was_assumed, self._is_view_assumed = self._is_view_assumed, False
         if not self._is_standby:
             return False
+        if was_assumed:  # the table shows a promotion before this message, so it may have been this one
+            self._unit.agent.view.clear(is_notified=True)
         table = self._unit.env.host.table
         primary = table.cluster.units[message.unit]
         if may_hide_promotion(table, primary):
@@ -142,11 +150,27 @@ class Follower:
             else:
                 self._announced = None
         latest.pop(unit.config.nodeid, None)
-        untold = set(latest.values()) - unit.agent.view.told
+        view = unit.agent.view
+        if view.current is None:
+            self._create_view(set(latest.values()))
+        untold = set() if view.current is None else set(latest.values()) - view.told
         if self._target not in untold:
             self._set_target(min(untold, default=None))
             self._is_late = not self._was_standby
         self._was_standby = True
+
+    def _create_view(self, latest: set[Promotion]) -> None:
+        """Give a replica that release 1.10.0 has started its first view.
+
+        The replica counts as told of a promotion that is older than this daemon. It may have followed for
+        months, and a notification would make the `mysql` agent discard its position in the primary's log.
+        """
+        view = self._unit.agent.view
+        if self._has_seen_announcement:
+            view.clear(is_notified=True)
+        elif latest and self._may_repeat:
+            self._is_view_assumed = True
+            view.on_told(latest)
 
     def _set_target(self, target: Promotion | None) -> None:
         host = self._unit.env.host
