@@ -12,6 +12,7 @@ from tests.harness.failover import Failover
 from tests.harness.shared.sim.alerts import PAGER, sent
 from tests.harness.shared.sim.amf_promotion import scores
 from tests.harness.shared.sim.event_history import DB, commands, started
+from tests.harness.shared.sim.nodes import software
 
 __all__ = ["commands"]
 
@@ -94,6 +95,18 @@ def test_planned_move_alerts_no_failure(commands, seconds):
     cluster.pass_time(seconds + 4)
     assert (cluster.running("db"), len(cluster.running("cdn"))) == (["beta"], 1)
     assert sent(cluster, "a") == []
+
+
+def test_move_for_a_failed_node_check_is_alerted_like_a_takeover(commands):
+    check = "node_check disk {\n space = /srv 10%\n}\n"
+    cluster = started(PAGER + check + (SLOW % 60).replace("}", " node_checks = disk\n}"), 2)
+    commands["/bin/mend"] = 50, 0, ""
+    software(cluster, "alpha").failing_checks.add("disk")
+    assert cluster.wait(lambda: not cluster.running("db"), 20)
+    cluster.pass_time(TRANSITION_TIME - 2)
+    assert "service_failed" not in [one[1] for one in sent(cluster, "a")]
+    cluster.pass_time(4)
+    assert "service_failed" in [one[1] for one in sent(cluster, "a")]
 
 
 def test_move_that_fails_is_alerted(commands):
