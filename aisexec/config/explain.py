@@ -83,6 +83,8 @@ def takeover_report(loaded: Loaded, config: Effective) -> str:
 
 def protection_report(loaded: Loaded, config: Effective, harmless: Set[str] = frozenset()) -> str:
     """Return the lines about the services that no fence device or watchdog protects, if there are any."""
+    if len(config.nodes) == 1:
+        return ""
     lines = [
         f"Unprotected: {description}"
         for description in unprotected_services(loaded.values, config.amf, harmless)

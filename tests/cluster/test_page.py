@@ -149,10 +149,15 @@ def test_a_thousand_services_and_stale_data(tmp_path: Path) -> None:
     stopped = "".join(
         f"service idle{number:03} {{\n run = /bin/sleep 1000\n enabled = no\n}}\n" for number in range(999)
     )
-    with running("a", stopped + "service web {\n run = /bin/sleep 1000\n}\n", tmp_path) as cluster:
+    fault = tmp_path / "fault"
+    web = f'service web {{\n run = /bin/sleep 1000\n check = /usr/bin/test ! -e "{fault}"\n'
+    web += " every = 5s\n fall = 100\n}\n"
+    with running("a", stopped + web, tmp_path) as cluster:
         node = cluster[1]
         exporter = start_exporter(node)
         with Browser(node, URL) as page:
+            wait_entry(page, "services", "web", "healthy", "active on node1")
+            fault.touch()
             wait_entry(page, "services", "web", "degraded", "active on node1")
             page.wait_for("1 degraded, 999 stopped")
             assert page.run("document.querySelector('#services li b').textContent") == "web"

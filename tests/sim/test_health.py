@@ -17,6 +17,8 @@ from aisexec_tools.amf import command
 from aisexec_tools.common.health import takeover_delay
 from aisexec_tools.sim.cluster import programs
 from aisexec_tools.sim.cluster.arbiter import Arbiter
+from aisexec_tools.sim.cluster.run import run as run_plan
+from aisexec_tools.sim.plans.faults import make_plan
 from tests.harness.failover import NAMES, Failover
 from tests.harness.shared.sim.configurations import FENCE, TWO
 
@@ -63,6 +65,36 @@ def test_healthy_cluster_looks_the_same_from_every_node(status):
     code, output = status(cluster, as_json=True)
     assert (code, json.loads(output)["state"]) == (0, "fine")
     assert json.loads(output).keys() == {"cluster", "state", "nodes", "services", "warnings", "health"}
+
+
+@pytest.mark.parametrize("rest", ["", "mount = /dev/sdb /srv\n"], ids=["program", "disk"])
+def test_cluster_of_one_node_is_healthy(status, rest):
+    cluster = started(WEB.replace("}", rest + "}"), 1)
+    health = cluster.health("alpha")
+    assert (health.summary, health.warnings, health.services[0].next_step) == ("healthy", (), "")
+    assert status(cluster)[0] == 0
+    assert [row.note for row in cluster.what_if("alpha")] == ["nobody: the cluster has only one node"]
+
+
+def test_cluster_of_one_node_still_reports_faults():
+    cluster = started(DB.replace("OPTION", "fall = 30"), 1)
+    cluster.node("alpha").guard.inject("ill", "db", 15)
+    cluster.pass_time(2)
+    assert service(cluster).state is Health.DEGRADED
+
+
+@pytest.mark.parametrize("conf", [WEB, WEB.replace("}", " nodes = alpha\n}")], ids=["both", "only alpha"])
+def test_last_node_of_two_is_degraded(conf):
+    cluster = started(conf, 2, quorum=QuorumOptions(two_node=True))
+    cluster.node("beta").leave()
+    cluster.pass_time(5)
+    assert [node.name for node in cluster.health("alpha").nodes if node.is_member] == ["alpha"]
+    assert service(cluster).state is Health.DEGRADED
+    assert "no failover target" in service(cluster).reason
+
+
+def test_checkers_accept_a_healthy_cluster_of_one_node():
+    assert not run_plan(make_plan(7, nodes=1, profile="amf")).failed
 
 
 @pytest.mark.tier("test")

@@ -94,6 +94,7 @@ def test_disk_and_its_dependents_get_no_time_unless_the_risk_is_accepted(tmp_pat
         (2, "two_node: 1", TAKEOVER, "", "No automatic failover without fencing: set self_fence"),
         (3, "last_man_standing: 1", WATCHDOG, "", "No automatic failover: files"),
         (3, "", "", "unfenced_takeover = yes\n", "may be mounted twice"),
+        (1, "", "", "", ""),
         (3, "", WATCHDOG, "", ""),
         (2, "two_node: 1", FENCE, "", ""),
     ],

@@ -185,7 +185,8 @@ def _contradictions(history: History, record: Snapshot, service: ServiceHealth) 
         )
     if service.name == USED and record.content.follows_fitness and active & unfit:
         yield "its virtual IP has no link"
-    if service.name in ON_ONE and not set(history.alive) - history.corosync - active:
+    is_single_node = len(history.weights) == 1 and not history.votes.unlisted
+    if service.name in ON_ONE and not is_single_node and not set(history.alive) - history.corosync - active:
         yield "no other node is left to take over"
 
 

@@ -47,7 +47,7 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
     then = plan_without(table, groups, lost if may_act else table.present)
     moves = list(_moves(table, groups, then))
     if not may_act:
-        note = "nobody: there is no quorum"
+        note = "nobody: " + ("the cluster has only one node" if view.is_single_node else "there is no quorum")
         # The term that follows the return of quorum needs new proof about the nodes that are absent now.
         later = {
             nodeid: _in_effect(view, nodeid, absence.later_release)

@@ -130,6 +130,7 @@ class Observer:
             context.nodeid,
             names,
             {nodeid: self._absence(nodeid) for nodeid in sorted(nodes - members)},
+            is_single_node=len(nodes) == 1 and not context.options.learns_nodes,
             quorate=has_term or not ledger.has_provider,
             is_synchronised=is_synchronised,
             stall=stall,

@@ -60,7 +60,7 @@ def _judge(service: ServiceFacts, problems: dict[int, str]) -> Verdict:
         or role_checks.blocked_election(view, service.group)
         or degraded.under_old_guard(service)
         or degraded.unprotected(service, problems)
-        or degraded.unfenceable(service)
+        or degraded.needs_its_node(service)
         or role_checks.doubted_successor(view, service.group, service.spares)
         or degraded.impaired(service)
         or first_finding(service)

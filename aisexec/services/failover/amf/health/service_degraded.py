@@ -42,14 +42,24 @@ def under_old_guard(service: ServiceFacts) -> Verdict | None:
 
 
 def unprotected(service: ServiceFacts, problems: dict[int, str]) -> Verdict | None:
-    """Return a verdict if an active unit is at risk, or if no other unit could replace it.
+    """Return a verdict if an active unit is at risk, or if no spare unit could replace it.
 
     `problems` says what would keep each spare unit from taking over.
     """
     for unit in service.active:
         if verdict := _at_risk(service, unit):
             return verdict
-    return _lacks_redundancy(service, problems) or _would_lose_quorum(service)
+    return _lacks_redundancy(service, problems)
+
+
+def needs_its_node(service: ServiceFacts) -> Verdict | None:
+    """Return a verdict if the service would not survive the loss of an active unit's node.
+
+    That is no fault in a cluster of one node, which has nothing to fail over to.
+    """
+    if service.view.is_single_node:
+        return None
+    return _has_no_spare(service) or _would_lose_quorum(service) or _unfenceable(service)
 
 
 def _at_risk(service: ServiceFacts, unit: Unit) -> Verdict | None:
@@ -77,15 +87,12 @@ def _advice_for_trouble(service: ServiceFacts, cause: TroubleCause) -> Advice:
 
 
 def _lacks_redundancy(service: ServiceFacts, problems: dict[int, str]) -> Verdict | None:
-    """Return a verdict if too few units are active, or if the only active one has no failover target."""
+    """Return a verdict if too few units are active, or if no spare could replace the only active one."""
     count = len(service.active)
     wanted = _wanted_copies(service)
     if count < wanted:
         reason = f"It runs on {count} of {wanted} nodes."
-    elif count == 1 and not service.spares:
-        reason = "It has no failover target: amf.conf gives it only one node."
-        return Verdict(Health.DEGRADED, reason, configure("add another node to its 'nodes' in amf.conf"))
-    elif count == 1 and all(problems.values()):
+    elif count == 1 and service.spares and all(problems.values()):
         # Some agents score a replica only when the primary is gone.
         is_uncertain = UNSCORED in problems.values()
         what = "It is unknown whether it can fail over" if is_uncertain else "It has no failover target"
@@ -114,6 +121,13 @@ def _is_allowed(service: ServiceFacts, unit: Unit) -> bool:
     return all(table.occupies(table.cluster.groups[number], unit.nodeid) for number in service.group.beside)
 
 
+def _has_no_spare(service: ServiceFacts) -> Verdict | None:
+    if len(service.active) != 1 or service.spares:
+        return None
+    reason = "It has no failover target: amf.conf gives it only one node."
+    return Verdict(Health.DEGRADED, reason, configure("add another node to its 'nodes' in amf.conf"))
+
+
 def _would_lose_quorum(service: ServiceFacts) -> Verdict | None:
     """Return a verdict if the loss of an active unit's node would leave the others without quorum."""
     view = service.view
@@ -129,7 +143,7 @@ def _would_lose_quorum(service: ServiceFacts) -> Verdict | None:
     return None
 
 
-def unfenceable(service: ServiceFacts) -> Verdict | None:
+def _unfenceable(service: ServiceFacts) -> Verdict | None:
     """Return a verdict if a takeover from an active unit's node needs fencing, which would not work."""
     view = service.view
     for unit in service.active:

@@ -71,6 +71,8 @@ class View:
     names: Mapping[int, str]
     """The names of all configured nodes, all members and all nodes that the ledger waits for."""
     absences: Mapping[int, Absence]
+    is_single_node: bool
+    """True if the nodelist has only this node, and no other is known. Such a cluster never fails over."""
     quorate: bool
     is_synchronised: bool
     """False while a ring is being formed. The table might be stale during that time."""
