@@ -19,7 +19,7 @@ from aisexec.config.machine import Machine
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
 from aisexec_tools.importing.accounting import Outcome, Result, Verdict
-from aisexec_tools.importing.keepalived import import_keepalived, lines, scripts
+from aisexec_tools.importing.keepalived import import_keepalived, keywords, lines, scripts
 from aisexec_tools.importing.reading import UnreadableError
 
 pytestmark = pytest.mark.tier("test")
@@ -412,6 +412,18 @@ def test_loss_in_one_instance_leaves_the_other_and_mail_stops_neither():
     result = imported(instance("smtp_alert", "global_defs { notification_email { a@example.com } }") + other)
     assert (list(blocks(result)), result.left_out) == ([*LINK, "service web"], ("other",))
     assert "not converted: smtp_alert" in report(result)
+
+
+@pytest.mark.parametrize("keyword", sorted(keywords.LISTS))
+def test_empty_list_is_ignored(keyword):
+    def with_list(entries: str) -> Result:
+        block = f"{keyword} {{\n{entries}\n}}"
+        if keyword in keywords.INSTANCE:
+            return imported(instance(block))
+        return imported(instance(before=block if keyword in keywords.TOP else f"global_defs {{\n{block}\n}}"))
+
+    assert (with_list("# none").exit_status, with_list("# none").left_out) == (0, ())
+    assert with_list("entry").exit_status == 3
 
 
 def test_parameters_are_substituted():

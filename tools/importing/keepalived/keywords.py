@@ -165,6 +165,12 @@ INSTANCE: Final[Rules] = {
     **_rules(Loss.SAFETY, "write a node_check that looks for the address", "track_src_ip/0"),
 }  # fmt: skip
 
+LISTS: Final = frozenset({
+    "notification_email", "static_ipaddress", "static_routes", "static_rules", "virtual_routes",
+    "virtual_rules", "track_bfd", "linkbeat_interfaces", "interface_up_down_delays",
+})  # fmt: skip
+"""The keywords whose block is a list. Templates often leave one empty, and nothing is lost then."""
+
 _AUTHENTICATION: Final = _rules(Loss.NOTHING, _PROTOCOL, "auth_type auth_pass")
 
 
@@ -175,6 +181,8 @@ def apply(rules: Rules, block: Statement) -> None:
         statement.limit(arguments)
         if loss is Loss.NOTHING:
             statement.ignore(reason)
+        elif statement.tag in LISTS and not statement.children:
+            statement.ignore("the list is empty")
         elif loss is Loss.DIFFERENCE:
             statement.differ(reason)
         else:
