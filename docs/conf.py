@@ -18,7 +18,7 @@ project = "aisexec"
 release = VERSION
 
 sys.path.append(str(Path(__file__).with_name("extensions")))
-extensions = ["myst_parser", "sphinx.ext.autodoc", "diagrams", "search_sections"]
+extensions = ["myst_parser", "sphinx.ext.autodoc", "diagrams", "docstring_lists", "search_sections"]
 source_suffix = {".md": "markdown", ".5": "man", ".8": "man"}
 
 # Headings get the anchors that GitHub gives them, so that the same links work in both places.
