@@ -2,6 +2,6 @@
 
 import sys
 
-from aisexec_tools.aisctl.main import main
+from aisexec_tools.aisctl.start import main
 
 sys.exit(main())

@@ -1,4 +1,4 @@
-"""The entry point of aisctl, and the table of its commands.
+"""The main function of aisctl, and the table of its commands.
 
 A command's module is imported only when the command runs, so that `aisctl status` starts quickly.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 import io
 import os
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from importlib import import_module
 from itertools import takewhile
 from typing import TYPE_CHECKING, Final
@@ -115,13 +115,16 @@ SETTINGS: Final = {"help_option_names": ["-h", "--help"], "max_content_width": 1
 
 
 class LazyGroup(click.Group):
-    """The commands of COMMANDS that begin with the same words."""
+    """The commands of COMMANDS that begin with the same words. `on_imported` follows a command's import."""
 
-    def __init__(self, words: str, text: str, epilog: str | None = None) -> None:
+    def __init__(
+        self, words: str, text: str, on_imported: Callable[[], None] | None, epilog: str | None = None
+    ) -> None:
         name = words.rpartition(" ")[2] or "aisctl"
         super().__init__(name, help=text, epilog=epilog, context_settings=dict(SETTINGS))
         self._prefix = f"{words} " if words else ""
         self._default = DEFAULTS.get(words, "--help")
+        self._on_imported = on_imported
         output.json_option(self)
 
     def list_commands(self, ctx: click.Context) -> list[str]:
@@ -133,10 +136,12 @@ class LazyGroup(click.Group):
             return None
         place, text = COMMANDS[self._prefix + cmd_name]
         if not place:
-            return LazyGroup(self._prefix + cmd_name, text)
+            return LazyGroup(self._prefix + cmd_name, text, self._on_imported)
         module, _, name = place.partition(":")
         command: click.Command = getattr(import_module(f".{module}", __package__), name)
         command.name, command.short_help = cmd_name, text
+        if self._on_imported:
+            self._on_imported()
         return command
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
@@ -157,21 +162,22 @@ class LazyGroup(click.Group):
         return items + click.Command.shell_complete(self, ctx, incomplete)
 
 
-def root() -> click.Group:
+def root(on_imported: Callable[[], None] | None = None) -> click.Group:
     """Return the top-level command."""
     statuses = "\n".join(f"  {status:<4}{text}" for status, text in output.EXIT_STATUSES.items())
-    group = LazyGroup("", DESCRIPTION, f"\b\nExit status, unless a command's help says more:\n{statuses}")
+    epilog = f"\b\nExit status, unless a command's help says more:\n{statuses}"
+    group = LazyGroup("", DESCRIPTION, on_imported, epilog)
     click.version_option(VERSION, message="aisctl %(version)s")(group)
     return group
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
-    """Run aisctl and return its exit status."""
+def main(arguments: Sequence[str] | None = None, on_imported: Callable[[], None] | None = None) -> int:
+    """Run aisctl and return its exit status. `on_imported` is called before the command itself runs."""
     words = list(sys.argv[1:] if arguments is None else arguments)
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")
     try:
-        status = root().main(words, "aisctl", output.COMPLETE_VARIABLE, standalone_mode=False)
+        status = root(on_imported).main(words, "aisctl", output.COMPLETE_VARIABLE, standalone_mode=False)
     except click.Abort:
         return output.INTERRUPTED
     except Exception as error:

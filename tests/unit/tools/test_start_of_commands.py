@@ -68,6 +68,39 @@ def test_command_imports_only_the_expected_modules(name: str) -> None:
     assert {module for module in others if not module.startswith("_")} <= PYTHONS
 
 
+WATCH_GC = """\
+import gc, sys
+from aisexec_tools.aisctl.start import main
+
+def on_call(frame, event, argument):
+    if frame.f_globals["__name__"] == "aisexec_tools.aisctl.{module}" and frame.f_code.co_name == "{name}":
+        print(gc.isenabled(), gc.get_freeze_count() > 0, len(collections))
+        sys.exit(0)
+
+collections = []
+gc.collect()
+gc.callbacks.append(lambda phase, details: gc.get_freeze_count() or collections.append(phase))
+sys.settrace(on_call)
+main()
+"""
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize(
+    ("module", "name", "words"),
+    [
+        ("status", "status", "status --watch"),
+        ("lock", "run", "lock run report -- true"),
+        ("kv", "watch", "kv watch key"),
+    ],
+)
+def test_aisctl_collects_garbage_only_after_its_imports(module: str, name: str, words: str) -> None:
+    """The program exits as the command begins, and so needs no daemon."""
+    command = [sys.executable, "-c", WATCH_GC.format(module=module, name=name), *words.split()]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
+    assert ended.stdout.split() == ["True", "True", "0"]
+
+
 @pytest.mark.tier("all")
 def test_command_starts_within_four_times_an_empty_interpreter(tmp_path: Path) -> None:
     """The fastest of several runs is used, because other load affects it least."""
