@@ -6,7 +6,7 @@ import pytest
 
 from aisexec.node.executive import Executive
 from aisexec.services.data.kv import engine
-from aisexec.services.data.kv.catch_up import CatchUp
+from aisexec.services.data.kv.catch_up import CatchUp, Copy
 from aisexec.services.data.kv.messages import Function
 from aisexec.services.data.kv.replica import Replica
 from aisexec_ipc import kv
@@ -138,6 +138,14 @@ def test_two_servers_keep_joined_puts_through_a_power_cut(put_each):
 
 def test_node_that_copies_the_store_repeats_joined_puts():
     plan = THREE + "heal 9\n0 slow-data 1 0.05\n" + client(1, 1, "put y 20000") + "2 lose 3\n2.1 start 3\n"
-    with patch.object(CatchUp, "keep", autospec=True, side_effect=CatchUp.keep) as keep:
-        checked(simulate(plan + series((1,), 3, 10, 0.1) + client(8, 3, "read")))
+    simulation, stamps = simulate(plan + series((1,), 3, 10, 0.1) + client(8, 3, "read")), []
+    network = simulation.network
+    network.later(8, lambda: stamps.extend(store_of(network, one).replica.store.stamp for one in (1, 3)))
+    with (
+        patch.object(CatchUp, "keep", autospec=True, side_effect=CatchUp.keep) as keep,
+        patch.object(Copy, "on_calls", autospec=True, side_effect=Copy.on_calls) as on_calls,
+    ):
+        checked(simulation)
+    assert stamps[0] == stamps[1]
     assert sum(isinstance(call.args[1], kv.Put) for call in keep.call_args_list) >= 2
+    assert {call.kwargs["count"] for call in on_calls.call_args_list} >= {2}, "each put takes memory"

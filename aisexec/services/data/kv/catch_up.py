@@ -54,9 +54,9 @@ class Copy:
         """Count a delivered part."""
         self._allowance += size // COPIED_PER_KEPT_BYTE
 
-    def on_call(self, size: int) -> None:
-        """Count a delivered call."""
-        self._allowance -= size + KEPT_OVERHEAD
+    def on_calls(self, size: int, *, count: int) -> None:
+        """Count a delivered message with this many calls."""
+        self._allowance -= size + KEPT_OVERHEAD * count
 
     @property
     def holds_calls(self) -> bool:

@@ -324,7 +324,7 @@ class KeyValue(KeyValueSocket):
             if is_void:
                 return
             if function in _WORK and self._has_followers and self._is_serving:
-                self._on_followed_work(function, sender, reader, size)
+                self._on_followed_work(function, sender, reader, bytes(data[:size]))
             elif function in _WORK:
                 self._on_work(function, sender, reader)
             elif function is Function.HAVE:
@@ -347,16 +347,17 @@ class KeyValue(KeyValueSocket):
         """Return the node on whose machine a client runs, or UNKNOWN. `reader` is behind its request."""
         return sender if reader.rest() == LOCAL_CLIENT else UNKNOWN
 
-    def _on_followed_work(self, function: Function, sender: int, reader: Reader, size: int) -> None:
+    def _on_followed_work(self, function: Function, sender: int, reader: Reader, data: bytes) -> None:
         """Handle work whose positions follow from the messages, which nodes without the store also get.
 
         The first message takes one position for `Replica.prepare`, and each that may write takes another.
         """
         durable, is_first, self._is_unprepared = self._durable, self._is_unprepared, False
         due = durable.position + is_first + (function in _WRITING)
-        if self._copy is not None and function is not Function.READ:
-            self._copy.on_call(size)
         try:
+            if self._copy is not None and function is not Function.READ:
+                count = len(unpack_puts(data[HEAD.size + SERIAL.size :])) if function in _PUTS else 1
+                self._copy.on_calls(len(data), count=count)
             if is_first and self._has_store:
                 self._prepare()
             elif is_first and self._catch_up is not None:

@@ -9,7 +9,7 @@ from aisexec.services.data.kv import answers, engine
 from aisexec.services.data.kv.calls import Calls
 from aisexec.services.data.kv.catch_up import CatchUp, Input
 from aisexec.services.data.kv.clients import Clients
-from aisexec.services.data.kv.joining import unpack_puts
+from aisexec.services.data.kv.joining import Results, unpack_puts
 from aisexec.services.data.kv.lease_origins import LeaseOrigins
 from aisexec.services.data.kv.lease_timers import LeaseTimers
 from aisexec.services.data.kv.persistence import Persistence
@@ -32,7 +32,9 @@ def _local_reads() -> Patches:
 
     def read_here(self: engine.KeyValue, caller: Caller, request: kv.Request, body: bytes) -> None:
         if isinstance(request, kv.Range) and self._clients._header.revision == self.replica.store.revision:
-            self._clients._answer(caller, self.replica.read(request).result)
+            result = self.replica.read(request).result
+            assert not isinstance(result, Results)
+            self._clients._answer(caller, result)
         else:
             submit(self, caller, request, body)
 
