@@ -58,6 +58,7 @@ class Leaving:
         self._waits = self._must_wait(now)
         if self._waits:
             self._flush_until, self._catch_up_until = now + LEAVE_FLUSH_TIMEOUT, inf
+            self._write_until = inf
         elif not self._is_announced:
             self._is_announced, self._sends = True, self._executive.prepare_leave(now)
             self._programs_until = now + self._programs_end_timeout
@@ -81,7 +82,7 @@ class Leaving:
             return False
         self._write_until = min(self._write_until, now + WRITE_TIMEOUT)
         durable = cast("Durable | None", self._executive.services.get(Durable.id))
-        if durable is not None and durable.write_before_exit() and now < self._write_until:
+        if durable is not None and durable.is_writing_unawaited and now < self._write_until:
             return False
         self._catch_up_until = min(self._catch_up_until, now + CATCH_UP_TIMEOUT)
         is_behind = self._executive.machine.is_restarting and not self._executive.totem.is_up_to_date

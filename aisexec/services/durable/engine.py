@@ -97,7 +97,6 @@ class Durable(Service):
         self._writable_until = 0.0
         self._synchronised = False
         self._is_leaving = False
-        self._last_before_exit: int | None = None
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service | None:
@@ -230,15 +229,10 @@ class Durable(Service):
         """Begin to commit all changes, because a client now waits for `position`."""
         self._writer.hurry()
 
-    def write_before_exit(self) -> bool:
-        """Write the changes that no client has awaited. Return True until this node's disk has them.
-
-        Only the changes before the first call count, because other nodes may make more for ever.
-        """
-        if self._last_before_exit is None:
-            self._last_before_exit = self._writer.unawaited
-        self._writer.hurry()
-        return not self._hang and self._writer.will_write(self._last_before_exit)
+    @property
+    def is_writing_unawaited(self) -> bool:
+        """True while this node's disk works, and lacks a change that no client has awaited."""
+        return not self._hang and self._writer.is_writing_unawaited
 
     @property
     def journal(self) -> Writer | None:
@@ -375,6 +369,7 @@ class Durable(Service):
     def on_leaving(self) -> bool:
         """Multicast LEAVE, so that the other nodes need not wait for this one."""
         self._is_leaving = True
+        self._writer.stop_deferring()
         return self.context.multicast([codec.LEAVE])
 
     def _on_leave(self, nodeid: int, message: bytes) -> None:

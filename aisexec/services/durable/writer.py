@@ -103,6 +103,7 @@ class Writer:
         """Runs while a change that no client awaits is left for the next commit."""
         self.unawaited = 0
         """The position of the last such change in this ring."""
+        self._may_defer = True
         self._steps_ended = 0
         self._only_drops = False
         """True if the step in flight only deletes files. That also works on a full disk."""
@@ -242,15 +243,16 @@ class Writer:
             self.position = position
         if self.writes:
             self._unfinished = True
+            can_wait = not is_awaited and self.position == position
+            if can_wait:
+                self.unawaited = position
             if self._journal is not None and self._journal.batch_is_full:
                 self._finish_batch()
                 self._journal.end_batch()
-                is_awaited = True
-            if is_awaited or self.position != position:
+                can_wait = False
+            if not (can_wait and self._may_defer):
                 self._pump()
-                return
-            self.unawaited = position
-            if self._deferral is None:
+            elif self._deferral is None:
                 self._deferral = self._context.call_later(DEFERRAL_MAX, self._pump)
 
     def hurry(self) -> None:
@@ -258,9 +260,15 @@ class Writer:
         if self._deferral is not None:
             self._pump()
 
-    def will_write(self, position: int) -> bool:
-        """Return True if the change at `position` is not on the disk yet, but on its way there."""
-        return self.writes and not self.failure and self._on_disk.position < position
+    def stop_deferring(self) -> None:
+        """Commit every change at once from now on."""
+        self._may_defer = False
+        self.hurry()
+
+    @property
+    def is_writing_unawaited(self) -> bool:
+        """True if a change that no client awaits is not on the disk yet, but on its way there."""
+        return self.writes and not self.failure and self._on_disk.position < self.unawaited
 
     def _finish_batch(self) -> None:
         """Write the entries that every change would rewrite, such as the position, once per commit."""

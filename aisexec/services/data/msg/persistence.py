@@ -117,6 +117,10 @@ class Persistence(BasePersistence):
         written.areas[priority].write_changes(journal, queue.areas[priority])
         self._service.changed(is_awaited)
 
+    def hurry(self) -> None:
+        """Begin to commit now. Every node calls this for an operation that will `wait` without a change."""
+        self._service.hurry()
+
     def wait(self, serial: int, answer: Answer) -> None:
         """Call `answer` as soon as all changes made so far are committed."""
         decided = self._service.is_writable and self._table.synchronised

@@ -23,6 +23,9 @@ class Service:
     def changed(self, is_awaited=True):
         self.position += 1
 
+    def hurry(self):
+        pass
+
     def put(self, key, value):
         self.entries[key] = bytes(value)
         self.writes += 1

@@ -359,6 +359,8 @@ class Replica:
             if durable and not queue.durable:
                 queue.durable = table.has_durable = True
                 self._changed(queue)
+        if durable and persistence is not None:
+            persistence.hurry()
         return CsError.OK
 
     def _changed(self, queue: Queue) -> None:
