@@ -1,7 +1,7 @@
 # make             build the commands in .venv/bin, the C library and the examples; installs no system package
 # make demo        run three nodes on this machine: the ring forms, splits and heals, and a session outlives its server
 # make quick       the fast tests; needs no root
-# make test        tests of every feature, as far as this machine allows; installs no server
+# make test        tests of every service, as far as this machine allows; installs no server
 # make test-all    every test that needs no virtual machine, also with Pacemaker and the packages (root)
 # make test-vm     DRBD, GFS2, watchdogs, RDMA and power cuts in virtual machines (root; many minutes)
 # make release-check  the tests that gate a release (root; one to two hours)

@@ -8,7 +8,6 @@ import gc
 import itertools
 import os
 import signal
-from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -23,6 +22,7 @@ from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.needs import missing
 from tests.harness.process_group import never_orphaned
+from tests.harness.progress import Progress, describe_skips
 from tests.harness.rings import Rings
 from tests.harness.scheduling import Scheduling, WorkerLock, arrange
 from tests.harness.tiers import TIERS, rank_of_file, ranks, seed_of
@@ -68,6 +68,8 @@ def pytest_configure(config):
         stack = ExitStack()
         config.add_cleanup(stack.close)
         stack.enter_context(never_orphaned())
+        if config.getoption("dist") == "loadgroup" and config.getoption("verbose") <= 0:
+            config.pluginmanager.register(Progress(config))
 
 
 def pytest_xdist_make_scheduler(config, log):
@@ -150,12 +152,9 @@ def pytest_runtest_setup(item):
 
 @pytest.hookimpl(trylast=True)
 def pytest_terminal_summary(terminalreporter):
-    """Count the skipped tests by reason, in one line."""
     reports = terminalreporter.stats.get("skipped", ())
-    reasons = Counter(report.longrepr[2].removeprefix("Skipped: ") for report in reports)
-    if reasons:
-        counts = "; ".join(f"{reason} ({count})" for reason, count in reasons.most_common())
-        terminalreporter.write_line(f"Skipped: {counts}")
+    for line in describe_skips(report.longrepr[2].removeprefix("Skipped: ") for report in reports):
+        terminalreporter.write_line(line)
 
 
 def variant(*values: object, tier: str = "all") -> pytest.ParameterSet:

@@ -15,6 +15,8 @@ from tests.harness.forking import AISCTL
 from tests.harness.shared.cluster.aisctl import TIMEOUT, aisctl, ask
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 AMF = """
 service web {
     run = /bin/sleep 600
@@ -80,7 +82,6 @@ def test_an_operators_day(tmp_path: Path) -> None:
         assert not [name for name, data in files.items() if b"Zq-secret" in data]
 
 
-@pytest.mark.tier("ci")
 def test_lock_that_waits_for_an_absent_node_names_it_and_the_advised_command_ends_the_wait(
     tmp_path: Path,
 ) -> None:

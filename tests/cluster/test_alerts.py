@@ -14,6 +14,8 @@ from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 AGENT = Path("/usr/share/pacemaker/alerts/alert_smtp.sh.sample")
 
 

@@ -20,6 +20,8 @@ from tests.harness.config_file import Settings
 from tests.harness.node import ROOT, TIMEOUT
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 UNIT = """
     unit {{
         name = {0}
@@ -150,7 +152,6 @@ def test_standby_unit_takes_over_when_the_active_node_dies(amf: AmfCluster, plac
         one.expect("ACTIVE")
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize("places", [[1, 1]], ids=["one node"])
 @pytest.mark.alone  # The components of a group must answer a heartbeat within 2 s.
 def test_components_query_and_track_protection_groups(amf: AmfCluster) -> None:
@@ -206,19 +207,16 @@ class TestPrograms:
     def text(self) -> str:
         return WORK
 
-    @pytest.mark.tier("ci")
     @pytest.mark.parametrize("way", ["compiled", "linked"])
     def test_openais_program_gets_a_pointer_to_its_csi_descriptor(self, amf: AmfCluster, way: str) -> None:
         component = "safComp=server,safSu=one,safSg=db,safApp=shop"
         program = amf.program(1, "amf_openais", component, way)
         program.expect("1 safCsi=server,safSi=orders,safApp=shop port=5432")
 
-    @pytest.mark.tier("ci")
     def test_no_notification_arrives_after_tracking_stops(self, amf: AmfCluster) -> None:
         program = amf.program(1, "amf_tracking", "safCsi=server,safSi=orders,safApp=shop")
         program.expect("stopped: 0", "again: 1")
 
-    @pytest.mark.tier("ci")
     def test_opensaf_program_finds_the_calls_of_later_versions(self, amf: AmfCluster) -> None:
         component = "safComp=server,safSu=one,safSg=db,safApp=shop"
         work = "safCsi=server,safSi=orders,safApp=shop"
@@ -248,7 +246,6 @@ class TestTheManual:
         service = re.findall(r"^    service .*?^    }\n", page, re.M | re.S)[0]
         return textwrap.dedent(re.sub(r"run = .*\n.*address = .*", f"run = {program}", service))
 
-    @pytest.mark.tier("ci")
     def test_c_example_is_active_on_one_node_and_standby_on_the_other(self, amf: AmfCluster) -> None:
         outputs = []
 

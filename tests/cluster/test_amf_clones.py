@@ -17,6 +17,7 @@ from tests.harness.wait import wait_until
 AGENTS = Path("/usr/lib/ocf/resource.d/heartbeat")
 
 pytestmark = [
+    pytest.mark.tier("ci"),
     pytest.mark.sandboxed,
     pytest.mark.needs("loop devices"),
     pytest.mark.skipif(not (AGENTS / "Filesystem").exists(), reason="needs the package resource-agents"),

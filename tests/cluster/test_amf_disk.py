@@ -19,6 +19,7 @@ from tests.harness.service_cluster import ServiceCluster
 from tests.harness.wait import wait_until
 
 pytestmark = [
+    pytest.mark.tier("ci"),
     pytest.mark.sandboxed,
     pytest.mark.needs("loop devices"),
 ]
@@ -109,7 +110,6 @@ def test_mount_follows_the_service(env: DiskCluster) -> None:
     wait_until(lambda: len(env.writers()) == 4, TIMEOUT, env.logs)
 
 
-@pytest.mark.tier("ci")
 def test_disk_of_a_lost_node_is_mounted_only_after_confirm_off(env: DiskCluster) -> None:
     assert "self_fence" in env.aisctl(3, "service", "why", "db")
     assert "No automatic failover: db mounts a disk" in env.aisctl(3, "config", "check", "--local")

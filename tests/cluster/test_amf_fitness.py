@@ -12,6 +12,8 @@ from tests.harness.shared.cluster.two_networks import Pair
 from tests.harness.shared.cluster.two_networks import pair as pair
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 
 def test_address_follows_carrier_and_returns_to_a_recreated_device(pair: Pair) -> None:
     pair.configure("service web {\n run = /bin/sleep 1000\n address = VIRTUAL/24 eth1\n}\n")
@@ -32,7 +34,6 @@ def test_address_follows_carrier_and_returns_to_a_recreated_device(pair: Pair) -
     pair.wait_for_address(1)
 
 
-@pytest.mark.tier("ci")
 def test_node_checks_move_a_service_and_changing_checks_restarts_nothing(pair: Pair, tmp_path: Path) -> None:
     text = f"""
         node_check drain {{
@@ -109,7 +110,6 @@ def test_service_starts_when_its_device_appears(pair: Pair) -> None:
     assert "failures={}" in status_of(pair)
 
 
-@pytest.mark.tier("ci")
 def test_check_that_starts_a_server_is_reported(pair: Pair) -> None:
     pair.configure("""
         node_check revive {
@@ -134,7 +134,6 @@ def test_check_that_starts_a_server_is_reported(pair: Pair) -> None:
     assert not pair.logged("node check plain")
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.skipif(not os.path.exists("/usr/lib/ocf/resource.d/heartbeat"), reason="needs resource-agents")
 def test_directory_for_the_state_of_agents_is_created(pair: Pair) -> None:
     for node in pair.nodes.values():

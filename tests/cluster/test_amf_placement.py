@@ -15,6 +15,8 @@ from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 TIMEOUT = 60.0
 
 PROGRAM = """#!/bin/sh

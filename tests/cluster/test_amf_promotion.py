@@ -18,9 +18,12 @@ from tests.harness.wait import wait_until
 
 TIMEOUT = 40.0
 
-pytestmark = pytest.mark.skipif(
-    not STATEFUL_AGENT.exists(), reason="needs the package pacemaker-resource-agents"
-)
+pytestmark = [
+    pytest.mark.tier("ci"),
+    pytest.mark.skipif(
+        not STATEFUL_AGENT.exists(), reason="needs the package pacemaker-resource-agents"
+    ),
+]
 
 
 class ReplicaCluster(ServiceCluster):

@@ -18,6 +18,8 @@ from tests.harness.ocf import installed_agent
 from tests.harness.power import lose_power
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 TIMEOUT = 40.0
 
 AGENT = """#!/bin/sh
@@ -72,7 +74,6 @@ def test_node_whose_stop_hangs_is_fenced_while_it_is_a_member(tmp_path: Path) ->
         cluster[2].log.wait_for("db on node2: active", TIMEOUT)
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize("fault", ["cut", variant("crash")])
 def test_node_that_returns_with_a_failed_stop_blocks_no_other_failover(tmp_path: Path, fault: str) -> None:
     # `failback` brings web to node3 even if that node starts late.

@@ -16,6 +16,8 @@ from aisexec_tools.testing import dev_node
 from libais import ckpt, cpg
 from libais.errors import InvalidParamError, TryAgainError
 
+pytestmark = pytest.mark.tier("ci")
+
 TIMEOUT = 60.0
 CALLS = 1000
 

@@ -23,7 +23,7 @@ from tests.harness.rings import Rings
 from tests.harness.stalls import STALL
 from tests.harness.wait import wait_until
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.alone]
 
 SECONDS = 0.3 + STALL
 """The length of a run, of which a stall leaves enough to measure."""
@@ -41,7 +41,6 @@ def member(node: Node, group: str, *, preferred: bool = False) -> Member:
     return started
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize("mode", list(Mode))
 def test_all_members_report_the_same_run(mode: Mode, rings: Rings) -> None:
     need("aaa")
@@ -61,7 +60,6 @@ def test_all_members_report_the_same_run(mode: Mode, rings: Rings) -> None:
         each.quit()
 
 
-@pytest.mark.tier("ci")
 def test_run_fails_when_a_member_leaves(rings: Rings) -> None:
     need("aaa")
     cluster = rings.get("aaa", "udpu")
@@ -82,7 +80,6 @@ def tokens(node: Node) -> int:
     return int(node.run(command).rpartition(" = ")[2])
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize("transport", ["udpu", variant("udp")])
 def test_token_is_held_for_a_client_that_sends_back_to_back(transport: str, rings: Rings) -> None:
     need("aaa")
@@ -116,7 +113,6 @@ def test_cpg_benchmark_and_profile_print_results(rings: Rings, tmp_path: Path) -
     assert "gevent.hub:Hub.run;" in folded.read_text()
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize("service", ["ckpt", "evt", "evs", "msg"])
 def test_calls_of_ais_services(service: str, rings: Rings) -> None:
     need("aaa")
@@ -133,7 +129,6 @@ def test_calls_of_ais_services(service: str, rings: Rings) -> None:
         assert 0 < result["p50"] <= result["p99"] <= result["longest"]
 
 
-@pytest.mark.tier("ci")
 def test_lock_handover_is_measured_with_a_listening_peer(rings: Rings) -> None:
     need("aaa")
     cluster = rings.get("aaa", "udpu")

@@ -16,7 +16,7 @@ from tests.harness.node import TIMEOUT, Node
 from tests.harness.uptime import machine_up_for
 from tests.harness.wait import wait_until
 
-pytestmark = pytest.mark.executed
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.executed]
 
 JUST_STARTED = 20
 """The faked uptime, in seconds."""
@@ -55,7 +55,6 @@ def test_daemon_waits_for_its_address_after_boot(
     cluster.wait_formed()
 
 
-@pytest.mark.tier("ci")
 def test_missing_address_fails_at_once_long_after_boot(
     new_cluster: NewCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

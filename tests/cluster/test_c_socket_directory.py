@@ -18,7 +18,7 @@ SERVICES = 8
 NO_DAEMON = [CsError.TRY_AGAIN] * (SERVICES - 1) + [CsError.LIBRARY]
 """CPG, which is the last, returns what corosync's library does."""
 
-pytestmark = pytest.mark.usefixtures("aisexec_node")
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.usefixtures("aisexec_node")]
 
 
 def numbers(*command):
@@ -35,7 +35,6 @@ def test_only_the_daemon_in_the_directory_is_reached(monkeypatch, tmp_path_facto
     assert numbers(program)[1:] == [CsError.LIBRARY] * SERVICES
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.needs("namespaces", "other users")
 @pytest.mark.skipif(os.path.exists(FORCE_FILE), reason=f"needs a machine without {FORCE_FILE}")
 def test_setgid_program_ignores_the_directory(tmp_path):

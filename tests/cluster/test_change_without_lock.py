@@ -26,7 +26,7 @@ from tests.harness.config_file import Settings
 from tests.harness.inside import inside
 from tests.harness.wait import wait_until
 
-pytestmark = pytest.mark.filterwarnings("ignore:.*is lost:libais.MisuseWarning")
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.filterwarnings("ignore:.*is lost:libais.MisuseWarning")]
 
 TIMEOUT = 60.0
 
@@ -278,7 +278,6 @@ def test_release_of_a_lost_lock_does_not_let_a_running_change_through(opened):
             opened.settings["key"] = b"stale"
 
 
-@pytest.mark.tier("ci")
 def test_changes_do_not_wait_for_a_daemon_that_has_taken_the_lock_with_it(new_cluster):
     async def main():
         async with libais.aconnect(timeout=TIMEOUT) as cluster:

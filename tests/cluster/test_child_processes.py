@@ -18,6 +18,8 @@ from aisexec_tools.testing import dev_node
 from libais import amf_admin, cfg, ckpt, clm, cmap, cpg, evs, evt, kv, lck, msg, quorum, votequorum
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 TIMEOUT = 60.0
 
 

@@ -20,6 +20,8 @@ from tests.harness.reader import Page
 from tests.harness.released import BUILD_TIMEOUT, released
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 NOTHING = ckpt.Changes(False, [])
 RESET = ckpt.Changes(True, [])
 
@@ -72,7 +74,6 @@ def test_follower_learns_every_kind_of_change(cluster):
     assert cluster[1].run([compiled("ckpt_client"), "changes"], timeout=60) == "== end\n"
 
 
-@pytest.mark.tier("ci")
 def test_settings_report_a_reset_after_a_restart_of_the_daemon(cluster):
     with inside(cluster[2]), libais.connect(timeout=3 * TIMEOUT) as connection:
         state = connection.settings("state")
@@ -103,7 +104,6 @@ def test_many_keys_are_stored_and_read_in_batches(cluster):
             two.mapping("state", max_keys=16_000)
 
 
-@pytest.mark.tier("ci")
 def test_errors_name_the_limits(cluster):
     with inside(cluster[1]), libais.connect() as connection, connect(cluster[1]) as handle:
         state = connection.settings("state", max_keys=2)
@@ -126,7 +126,6 @@ def test_errors_name_the_limits(cluster):
             handle.mapping("single")["a"] = b""
 
 
-@pytest.mark.tier("ci")
 def test_durable_checkpoint_without_retention_is_logged(cluster):
     with connect(cluster[1]) as handle:
         handle.mapping("kept", ckpt.Attributes(max_sections=4), durable=True).close()
@@ -139,7 +138,6 @@ def test_durable_checkpoint_without_retention_is_logged(cluster):
     assert log.read_text().count("has retention 0") == 1
 
 
-@pytest.mark.tier("ci")
 def test_command_of_the_manual_repairs_the_retention(cluster):
     _, *arguments = shlex.split(Page("reference/older-releases", site=None).command("python3 -c"))
     as_in_1_7_0 = ckpt.Attributes(max_sections=4, retention_duration=0)
@@ -153,7 +151,6 @@ def test_command_of_the_manual_repairs_the_retention(cluster):
             assert sessions.read("a") == b"1"
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 def test_mappings_work_beside_the_previous_release(new_cluster):
     cluster = new_cluster("aa", Settings(quorum={"provider": "corosync_votequorum"}, checkout=released()))

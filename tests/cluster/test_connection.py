@@ -285,6 +285,7 @@ def test_connection_survives_a_restart_and_says_what_was_lost():
     assert losses.empty()
 
 
+@pytest.mark.tier("ci")
 def test_calls_time_out_while_the_daemon_hangs(node):
     with connect(node) as cluster, lck.Handle(retry_for=TIMEOUT) as locks:
         settings, held = cluster.settings("hang"), cluster.lock("held")

@@ -19,6 +19,8 @@ from libais import clm
 from tests.harness import process
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 TIMEOUT = 60.0
 
 

@@ -6,11 +6,15 @@ import select
 import subprocess
 import sys
 
+import pytest
+
 from aisexec_ipc.addresses import CONTAINER_DIRECTORY, DIRECTORY_VARIABLE
 from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
 from tests.harness.node import ROOT, START_TIMEOUT, Node
 from tests.harness.shared.cluster.users import AS_USER, USER
+
+pytestmark = pytest.mark.tier("ci")
 
 MOUNTS = f"""
 set -e

@@ -6,6 +6,8 @@ import random
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import pytest
+
 from aisexec_ipc.layouts.cpg import ATOMIC_MESSAGE_MAX, DELIVER_MAX
 from aisexec_ipc.limits import LONG_PAYLOAD
 from libais import ckpt, msg
@@ -15,6 +17,8 @@ from tests.harness.cluster import Cluster
 from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT
 from tests.harness.programs import compiled
+
+pytestmark = pytest.mark.tier("ci")
 
 MEBIBYTE = 1024 * 1024
 OPERATIONS = 10

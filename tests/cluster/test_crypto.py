@@ -16,6 +16,8 @@ from tests.harness.node import Node
 from tests.harness.scenarios import Group, wait_traffic
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 LINE = 15
 """The timeout for a log line that the next JOIN message triggers, in seconds."""
 
@@ -180,7 +182,6 @@ def test_sober128_carries_a_ring_and_keeps_out_other_keys(
     cluster[4].log.wait_for("invalid digest", LINE)
 
 
-@pytest.mark.tier("ci")
 def test_encryption_mismatch_is_logged_on_both_sides(new_cluster: NewCluster, keys: list[Path]) -> None:
     """Nodes 1 and 2 encrypt, while node 3 and a corosync node do not. They form two rings."""
     cluster = new_cluster("aaas", secured("udpu", keyfile=keys[0]))

@@ -13,6 +13,8 @@ from tests.conftest import need
 from tests.harness.shared.cluster.web_cluster import TIMEOUT, WebCluster
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 RELOAD = f"{shlex.quote(sys.executable)} -m aisexec_tools.corosync.cfgtool -R 2>&1; echo status $?"
 
 

@@ -7,6 +7,8 @@ import shutil
 import sys
 import time
 
+import pytest
+
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
@@ -14,6 +16,8 @@ from tests.harness.power import lose_power
 from tests.harness.shared.cluster.web_cluster import TIMEOUT
 from tests.harness.shared.unit.dlm_controld import CONTROLD, STATUS
 from tests.harness.wait import wait_until
+
+pytestmark = pytest.mark.tier("ci")
 
 SERVICE = "service locking {\ncopies = all\nagent = ocf:aisexec:dlm\n}\n"
 

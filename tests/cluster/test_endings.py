@@ -28,6 +28,8 @@ from tests.harness.programs import compiled
 from tests.harness.stalls import bound
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 TIMEOUT = 60.0
 NAMES = (f"ending{number}" for number in itertools.count())
 SECTIONS = ckpt.Attributes(max_sections=200, max_section_size=3_000_000)
@@ -167,7 +169,6 @@ def run(node, language, call, name, count, size, ending):
     assert program.returncode == ENDINGS[ending], output
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     ("call", "language", "count", "size", "ending"),
     [
@@ -182,7 +183,6 @@ def test_what_a_call_has_reported_outlasts_its_program(ring, call, language, cou
         run(ring[1], language, call, name, count, size, ending)
 
 
-@pytest.mark.tier("ci")
 def test_short_lived_publishers_lose_none_of_10000_events(ring):
     name = next(NAMES)
     with inside(ring[3]), evt.Handle(retry_for=TIMEOUT) as handle, handle.open(name) as channel:
@@ -226,7 +226,6 @@ CLOSES = {
 }
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("close", CLOSES.values(), ids=CLOSES)
 def test_lock_and_queue_are_free_after_close(ring, close):
     name = next(NAMES)
@@ -281,7 +280,6 @@ def resumed_afterwards(pid):
         os.kill(pid, signal.SIGCONT)
 
 
-@pytest.mark.tier("ci")
 def test_finalize_waits_one_second_in_all_for_a_hung_daemon(alone):
     with lck.Handle() as observer:
         pid = observer.executive_pid

@@ -16,6 +16,8 @@ from tests.harness.shared.cluster.fence_devices import AGENT, pair_with_one_devi
 from tests.harness.shared.cluster.web_cluster import TIMEOUT, WebCluster
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 DEVICES = {
     "crash": "fence_kdump",
     "board": "fence_board",

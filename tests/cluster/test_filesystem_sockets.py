@@ -13,6 +13,8 @@ from aisexec_ipc.addresses import DIRECTORIES, FORCE_FILE
 from tests.conftest import NewCluster, need
 from tests.harness.node import ROOT, Node
 
+pytestmark = pytest.mark.tier("ci")
+
 PRIVATE = """
 set -e
 mkdir -p /run/etc

@@ -13,6 +13,8 @@ import pytest
 from tests.conftest import NewCluster
 from tests.harness.node import TIMEOUT
 
+pytestmark = pytest.mark.tier("ci")
+
 
 @pytest.mark.parametrize("how", ["forked", pytest.param("executed", marks=pytest.mark.executed)])
 def test_process_namespaces_signals_and_exit_status(new_cluster: NewCluster, how: str) -> None:

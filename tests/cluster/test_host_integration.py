@@ -16,7 +16,7 @@ from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.wait import wait_until
 
-pytestmark = pytest.mark.executed
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.executed]
 
 OPEN = """
 from libais import cpg
@@ -52,7 +52,6 @@ def hello(size: int) -> list[str | Path]:
     return [sys.executable, "-c", HELLO, str(size)]
 
 
-@pytest.mark.tier("ci")
 def test_system_v_semaphores_serve_our_own_clients(tmp_path: Path) -> None:
     """`system { ipc_semaphores: sysv }`, for platforms without process-shared POSIX semaphores."""
     with Cluster("a", tmp_path, Settings(system={"ipc_semaphores": "sysv"})) as cluster:
@@ -98,7 +97,6 @@ def test_ring_id_increases_across_a_full_restart(tmp_path: Path) -> None:
         assert int(second.ring_id.split(".")[1], 16) > int(first.ring_id.split(".")[1], 16)
 
 
-@pytest.mark.tier("ci")
 def test_log_is_reopened_after_rotation(tmp_path: Path) -> None:
     with Cluster("a", tmp_path) as cluster:
         cluster.start()

@@ -16,7 +16,7 @@ from tests.harness.programs import HistoryProgram
 from tests.harness.rings import Rings
 from tests.harness.wait import wait_until
 
-pytestmark = pytest.mark.executed
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.executed]
 
 MIX = "a"
 TIMEOUT = 60.0
@@ -81,7 +81,6 @@ def test_only_the_offender_is_closed(name: str, rings: Rings, tmp_path: Path) ->
     bystander.quit()
 
 
-@pytest.mark.tier("ci")
 def test_client_that_never_reads_is_disconnected(rings: Rings, tmp_path: Path) -> None:
     """Other clients continue, and the memory of the full queue is reused."""
     need(MIX)

@@ -21,6 +21,8 @@ from libais import msg
 from libais.errors import BadOperationError, InvalidParamError, NotExistError, QueueFullError
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 TIMEOUT = 60.0
 PAGE = Path(__file__).parents[2] / "docs/programming/work-queues.md"
 

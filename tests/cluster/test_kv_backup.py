@@ -16,6 +16,8 @@ from aisexec_tools.testing import Cluster, dev_node, why_no_cluster
 from libais import kv
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 TIMEOUT = 60.0
 
 

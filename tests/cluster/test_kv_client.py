@@ -272,6 +272,7 @@ def test_closing_ends_waiting_calls(node):
             cluster.kv.put("k", "")
 
 
+@pytest.mark.tier("ci")
 def test_a_crash_of_the_daemon_under_a_watch_a_lease_and_calls(node, store):
     lease = store.lease(10 * TIMEOUT)
     doomed = store.lease(2)

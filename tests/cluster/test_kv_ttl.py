@@ -12,6 +12,8 @@ from aisexec_tools.testing import dev_node
 from libais import kv
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 TIMEOUT = 60.0
 LONG = 3600
 

@@ -19,6 +19,8 @@ from tests.harness.config_file import Settings
 from tests.harness.inside import inside
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 TIMEOUT = 60.0
 SNAPSHOT = bytes(range(256)) * (60_000_000 // 256)
 

@@ -30,6 +30,8 @@ from tests.harness.released import released
 from tests.harness.shared.cluster.lck import LEASE, PROVIDER, connect, wait_for, waits
 from tests.harness.wait import POLL
 
+pytestmark = pytest.mark.tier("ci")
+
 MANUAL = Path(__file__).parents[2] / "docs/programming/locks.md"
 
 
@@ -94,7 +96,6 @@ with libais.connect() as cluster:
 """
 
 
-@pytest.mark.tier("ci")
 def test_paused_program_loses_its_lock_only_if_the_daemon_hangs(new_cluster):
     cluster = started(new_cluster)
     with inside(cluster[1]):
@@ -126,7 +127,6 @@ def test_paused_program_loses_its_lock_only_if_the_daemon_hangs(new_cluster):
             holder.kill()
 
 
-@pytest.mark.tier("ci")
 def test_lock_outlasts_a_membership_change(new_cluster):
     cluster = started(new_cluster, totem=TOTEM | {"lease": 4500})
     with inside(cluster[1]), libais.connect() as one, one.lock("disk", TIMEOUT) as lock:
@@ -151,7 +151,6 @@ def test_timeout_of_a_greenlet_leaves_its_handle_usable_while_the_token_is_lost(
             held.release()
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize(("kinds", "quorum"), [("a", {}), ("aa", {"two_node": 1})], ids=["one", "two_node"])
 def test_lock_without_a_lease_outlasts_a_hung_daemon(new_cluster, kinds, quorum):
     node = started(new_cluster, kinds, **quorum)[1]

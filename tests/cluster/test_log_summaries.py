@@ -13,6 +13,8 @@ from tests.harness.node import Node
 from tests.harness.programs import HistoryProgram
 from tests.harness.stalls import bound
 
+pytestmark = pytest.mark.tier("ci")
+
 FAST = Settings(totem={"token": 1000, "token_coefficient": 0})
 
 
@@ -76,7 +78,6 @@ def test_every_membership_change_is_explained_in_one_line(new_cluster: NewCluste
     assert "all at once: this node may be isolated" in line
 
 
-@pytest.mark.tier("ci")
 def test_a_storm_of_retransmits_is_one_line(new_cluster: NewCluster, tmp_path: Path) -> None:
     cluster = new_cluster("aaa", Settings())
     cluster.start()

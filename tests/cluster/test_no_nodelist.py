@@ -14,6 +14,8 @@ from tests.harness.config_file import encryption, section
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 BIN = Path(sys.executable).parent
 
 

@@ -7,6 +7,8 @@ import pytest
 from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
 
+pytestmark = pytest.mark.tier("ci")
+
 TOTEM: dict[str, object] = {"token": 400, "consensus": 500}
 
 LOG_TIMEOUT = 60

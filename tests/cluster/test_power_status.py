@@ -6,8 +6,12 @@ import re
 from contextlib import closing
 from pathlib import Path
 
+import pytest
+
 from tests.conftest import need
 from tests.harness.shared.cluster.web_cluster import TIMEOUT, WebCluster
+
+pytestmark = pytest.mark.tier("ci")
 
 AGENT = """\
 #!/bin/sh

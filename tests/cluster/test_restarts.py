@@ -17,6 +17,8 @@ from tests.harness.shared.cluster.web_cluster import TIMEOUT, WebCluster
 from tests.harness.stalls import bound
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 PAST_THE_LEASE = lease_length(RESTART_TOKEN / 1000, 1.2 * RESTART_TOKEN / 1000) + STOPPING + 1
 """After this many seconds, an expired lease would have stopped the service."""
 

@@ -16,7 +16,10 @@ from tests.harness.wait import wait_until
 
 DUMMY = Path("/usr/lib/ocf/resource.d/heartbeat/Dummy")
 
-pytestmark = pytest.mark.skipif(not DUMMY.exists(), reason="needs the package resource-agents")
+pytestmark = [
+    pytest.mark.tier("ci"),
+    pytest.mark.skipif(not DUMMY.exists(), reason="needs the package resource-agents"),
+]
 
 AMF = """
 service db {

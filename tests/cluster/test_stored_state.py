@@ -15,6 +15,8 @@ from tests.harness.outage import CONFIGURATION, NAME, Writer, check, connect
 from tests.harness.shared.cluster.state_command import run
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 
 @pytest.mark.timeout(300)
 def test_backup_is_restored_to_empty_nodes(new_cluster: NewCluster, tmp_path: Path) -> None:

@@ -5,8 +5,12 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+import pytest
+
 from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
+
+pytestmark = pytest.mark.tier("ci")
 
 
 def written(reader: int) -> bytes:

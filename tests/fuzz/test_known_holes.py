@@ -85,6 +85,7 @@ def test_cve_2026_35091_commit_token_shorter_than_its_fixed_part(size: int) -> N
         wire.read_commit_token(commit_token(3)[:size])
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("frame", "kind"),
@@ -100,6 +101,7 @@ def test_cve_2026_35091_in_a_ring(frame: bytes, kind: str) -> None:
     refused(frame, kind)
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("proc", "failed"),
@@ -126,18 +128,21 @@ def token(entries: int) -> bytes:
     return wire.OrfToken(head, 1, 1, 0, 0, RingId(1, 8), 0, 0, 0, (item,) * entries).pack()
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("entries", [RETRANSMIT_ENTRIES_MAX + 1, 91, 4000])
 def test_corosync_778_token_with_too_many_retransmit_entries(entries: int) -> None:
     """corosync overflowed a 1,500-byte stack buffer when it byte-swapped such a token."""
     refused(token(entries), "limit")
 
 
+@pytest.mark.tier("ci")
 def test_corosync_778_in_the_other_byte_order() -> None:
     swapped = bytearray(token(91))
     swapped[:2] = swapped[1::-1]
     refused(bytes(swapped), "byte_order")
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("entries", [0x10000000, 0xFFFFFFFF, 0x0FFFFFFF])
 def test_corosync_778_entries_that_are_not_there(entries: int) -> None:
     frame = bytearray(token(1))
@@ -333,6 +338,7 @@ def first_ring_recovering():
     return ring.first_in(net, State.RECOVERY)
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("flag", [1, 2, 0xFFFFFFFF])
 @pytest.mark.parametrize("receiver", [1, 2, 3])
 def test_ring_recovers_from_a_token_that_claims_nonexistent_old_messages(flag: int, receiver: int) -> None:
@@ -362,6 +368,7 @@ def test_recovered_messages_from_non_members_are_dropped() -> None:
         assert net.totem(n).stats.dropped["nodeid"] == 500
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("receiver", [1, 2, 3])
 def test_ring_recovers_from_a_token_whose_aru_is_held_by_a_non_member(receiver: int) -> None:
     frame = forged_token(aru=0xFFFFFFFF, aru_addr=NON_MEMBER, retrans_flg=0)

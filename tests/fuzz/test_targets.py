@@ -10,6 +10,8 @@ from hypothesis import HealthCheck, Phase, given, settings
 from tests.conftest import need_nghttp2, variant
 from tests.fuzz.target import load, names, regressions
 
+pytestmark = pytest.mark.tier("ci")
+
 EXAMPLES = {
     "config_files": 8,
     "executive_ring": 10,

@@ -16,6 +16,8 @@ from tests.gateway.clients import GrpcClient, JsonClient
 from tests.gateway.servers import TIMEOUT, gateway
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 KEY = {"key": "YQ=="}
 WATCH = {"create_request": KEY}
 
@@ -56,7 +58,6 @@ def test_gateway_is_absent_while_its_daemon_is_stopped(node, url):
     assert int(answer["header"]["raft_term"]) >= int(written["raft_term"])
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("setting", ["POLL_INTERVAL = 3600", "_track = lambda keys: False"])
 def test_gateway_is_absent_while_its_daemon_catches_up(node, tmp_path, monkeypatch, setting):
     """Clients cannot write the daemon's own key, so the gateway tracks or polls another."""
@@ -78,7 +79,6 @@ def test_gateway_is_absent_while_its_daemon_catches_up(node, tmp_path, monkeypat
         wait_healthy(url)
 
 
-@pytest.mark.tier("ci")
 def test_watch_gets_no_error_when_the_daemon_stops(node, url, monkeypatch):
     """An error could reach the client before its connection is closed, and Go's would then not resume."""
     store, answers = Store(), Queue()

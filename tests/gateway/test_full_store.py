@@ -9,6 +9,8 @@ from tests.gateway.clients import JsonClient
 from tests.gateway.servers import gateway, need_program
 from tests.harness.shared.gateway.etcdctl import Etcdctl
 
+pytestmark = pytest.mark.tier("ci")
+
 ONE_ITEM_FILLS = {
     "keys": f"kv.KEYS_MAX = {kv.ITEMS_MAX}",
     "bytes": f"kv.STORE_BYTES_MAX = {kv.REQUEST_BYTES_MAX}",

@@ -142,6 +142,7 @@ def test_answers_that_the_socket_has_not_taken_count_in_the_budget(monkeypatch):
     assert (len(sizes), held, pair.budget.used) == (3, sum(sizes[1:]), 0)
 
 
+@pytest.mark.tier("ci")
 def test_burst_of_calls_is_executed_once_and_in_order(url):
     with closing(GrpcClient(url)) as client:
         streams = [client.open("kv/put") for _ in range(600)]

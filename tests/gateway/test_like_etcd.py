@@ -14,6 +14,8 @@ from tests.gateway.clients import GrpcClient, JsonClient
 from tests.gateway.random_calls import KEYS, RandomCalls, b64
 from tests.gateway.servers import etcd
 
+pytestmark = pytest.mark.tier("ci")
+
 SEEDS = int(os.environ.get("AISEXEC_ETCD_SEEDS", "2"))
 CALLS = 250
 WATCHES = 6
@@ -118,7 +120,6 @@ def compare_watches(watched, last):
         assert outcome == expected, requests
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("kind", [JsonClient, GrpcClient])
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_random_calls_get_the_answers_of_etcd(url, etcd_url, kind, seed):
@@ -142,7 +143,6 @@ def test_random_calls_get_the_answers_of_etcd(url, etcd_url, kind, seed):
                 pair.call(*calls.call())
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize("kind", [JsonClient, GrpcClient])
 def test_watch_of_a_compacted_revision_is_cancelled_as_in_etcd(url, etcd_url, kind):
     with ExitStack() as cleanup:
@@ -175,7 +175,6 @@ def test_watch_ids_cancellation_and_progress_are_as_in_etcd(url, etcd_url):
     assert seen[1] == sorted(seen[0], key=lambda answer: answer.keys() == {"header", "watch_id"})
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize("kind", [JsonClient, GrpcClient])
 @pytest.mark.parametrize(("short_by", "error"), [(64, None), (0, "etcdserver: request is too large")])
 def test_requests_have_the_size_limit_of_etcd(url, etcd_url, kind, short_by, error):

@@ -71,6 +71,7 @@ HTTP_CASES = {
 }
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("case", HTTP_CASES)
 def test_http_request_is_answered(url, case):
     request, expected = HTTP_CASES[case]
@@ -202,6 +203,7 @@ def test_connections_and_buffers_are_limited_and_given_back(node, tmp_path):
         wait_until(is_admitted, TIMEOUT, "a free place")
 
 
+@pytest.mark.tier("ci")
 def test_slow_clients_are_closed(node, tmp_path):
     with gateway(node, tmp_path, REQUEST_TIMEOUT=1.0, IDLE_TIMEOUT=1.0) as url, ExitStack() as cleanup:
         silent, unfinished = (cleanup.enter_context(connect(url)) for _ in range(2))
@@ -209,6 +211,7 @@ def test_slow_clients_are_closed(node, tmp_path):
         assert until_closed(silent) == until_closed(unfinished) == b""
 
 
+@pytest.mark.tier("ci")
 def test_grpc_call_whose_window_stays_closed_is_ended(node, tmp_path):
     with gateway(node, tmp_path, SEND_TIMEOUT=1.0) as url, closing(GrpcClient(url)) as client:
         client.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 0})

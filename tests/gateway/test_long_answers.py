@@ -13,6 +13,8 @@ from tests.gateway.clients import GrpcClient, JsonClient
 from tests.gateway.random_calls import b64
 from tests.gateway.servers import gateway, gateway_process
 
+pytestmark = pytest.mark.tier("ci")
+
 BOTH = pytest.mark.parametrize("kind", [JsonClient, GrpcClient])
 ALL = {"key": b64(b"long/"), "range_end": b64(b"long0")}
 READS = [
@@ -71,7 +73,6 @@ def peak(process):
     return int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{process.pid}/status").read_text())[1]) * 1024
 
 
-@pytest.mark.tier("ci")
 def test_gateway_holds_a_long_answer_only_once(node, url, tmp_path):
     keys, size = 2000, 9000
     fill(url, keys, size)

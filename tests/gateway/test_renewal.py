@@ -21,6 +21,8 @@ from tests.harness.shared.unit.config_gateway import ALPHA, loaded_with
 from tests.harness.wait import wait_until
 from tests.unit.config.support import all_messages
 
+pytestmark = pytest.mark.tier("ci")
+
 
 def section(directory):
     return f"kv {{\nlisten: https://127.0.0.1:0\n{TLS_FILES.format(directory)}}}\n"

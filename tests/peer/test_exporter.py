@@ -12,6 +12,8 @@ from tests.conftest import need, variant
 from tests.harness.node import Node
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 PORT = "9674"
 READ = "import sys, urllib.request as web; print(web.urlopen(sys.argv[1], timeout=10).read().decode())"
 

@@ -28,7 +28,7 @@ from tests.harness.scenarios import Group, wait_traffic
 from tests.harness.stalls import bound
 from tests.harness.wait import wait_until
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.alone]
 
 PING_BACKOFF = 10.0
 """For this many seconds after a link comes up, corosync applies up to ten times the ping timeout."""
@@ -109,7 +109,6 @@ def wait_link(cluster: Cluster, link: int, state: str) -> None:
             wait_until(agrees, PING_BACKOFF, f"node {nodeid}: node {other}, link {link} {state}")
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize("mix", ["sa", variant("aa")])
 def test_long_messages_arrive_when_the_path_drops_long_packets(
     mix: str, new_cluster: NewCluster, tmp_path: Path
@@ -193,7 +192,6 @@ MOVING = re.compile(r"(\((?:u32|u64)\) = )\d+")
 NODES = re.compile(r"(node|nodeid: +|node ID |10\.77\.\d\.)(\d)")
 
 
-@pytest.mark.tier("ci")
 def test_stock_tools_show_the_same_links_on_both_kinds_of_nodes(
     new_cluster: NewCluster, tmp_path: Path
 ) -> None:
@@ -257,7 +255,6 @@ def test_pycryptodome_shares_a_ring_with_corosync_and_libcrypto(
     assert "pycryptodome" not in cluster[3].log.text()
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     "model", ["zlib", *map(variant, ("lz4", "lz4hc", "lzo2", "zstd", "lzma", "bzip2"))]
 )
@@ -426,7 +423,6 @@ def reload_by_our_tool(cluster: Cluster, nodeid: int) -> tuple[int, str]:
     return program.returncode, output
 
 
-@pytest.mark.tier("ci")
 def test_reload_reports_a_link_that_cannot_be_opened(
     new_cluster: NewCluster, tmp_path: Path
 ) -> None:

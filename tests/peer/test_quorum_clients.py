@@ -17,6 +17,8 @@ from tests.harness.node import ROOT, TIMEOUT, Node
 from tests.harness.pair import Pair, two_rings
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 TOOL = "corosync-quorumtool"
 PYTHON = [sys.executable, "-m"]
 

@@ -18,7 +18,10 @@ from tests.harness.wait import wait_until
 INVALID_PARAM = 7
 RESTART = "takes effect when the daemon is restarted"
 
-pytestmark = pytest.mark.skipif(shutil.which("corosync-cfgtool") is None, reason="needs packages: corosync")
+pytestmark = [
+    pytest.mark.tier("ci"),
+    pytest.mark.skipif(shutil.which("corosync-cfgtool") is None, reason="needs packages: corosync"),
+]
 
 
 def reload(node: Node) -> tuple[int, str]:
@@ -61,7 +64,6 @@ def wait_log(node: Node, text: str) -> None:
 TOKEN = "runtime.config.totem.token"
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(("mix", "asked"), [("aa", 1), variant("as", 1), ("as", 2)])
 def test_timeouts_change_on_all_nodes(mix: str, asked: int, new_cluster: NewCluster) -> None:
     cluster = new_cluster(mix)
@@ -80,7 +82,6 @@ def test_timeouts_change_on_all_nodes(mix: str, asked: int, new_cluster: NewClus
     wait_log(cluster[1], "token timed out (1100ms), waiting 1320ms for consensus")
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     ("mix", "broken"), [("aaa", 1), variant("aaa", 3), variant("saa", 2), variant("saa", 3)]
 )
@@ -110,7 +111,6 @@ def test_one_invalid_file_prevents_the_reload_on_all_nodes(
         wait_value(node, TOKEN, "1750")
 
 
-@pytest.mark.tier("ci")
 def test_invalid_file_affects_only_its_node_when_corosync_initiates(new_cluster: NewCluster) -> None:
     cluster = new_cluster("sa")
     cluster.start()
@@ -131,7 +131,6 @@ def wait_expected_votes(node: Node, votes: int) -> None:
 NODE_3 = 'node {{\n    nodeid: 3\n    name: node3\n    ring0_addr: {}\n}}\n'
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     ("mix", "transport"),
     [variant("aaa", "udpu"), variant("asa", "udpu"), variant("aas", "udpu"), ("aas", "udp")],
@@ -140,7 +139,6 @@ def test_node_is_added_and_removed(mix: str, transport: str, new_cluster: NewClu
     add_and_take_away(new_cluster(mix, Settings(transport=transport)))
 
 
-@pytest.mark.tier("ci")
 def test_a_node_is_added_to_an_encrypted_ring(new_cluster: NewCluster, tmp_path: Path) -> None:
     key = tmp_path / "authkey"
     key.touch(0o400)
@@ -175,7 +173,6 @@ def add_and_take_away(cluster: Cluster) -> None:
     assert "nodeid: 3" not in cluster[1].run(["corosync-cfgtool", "-s"])
 
 
-@pytest.mark.tier("ci")
 def test_an_address_that_changes_is_an_error(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aa")
     cluster.start()
@@ -187,7 +184,6 @@ def test_an_address_that_changes_is_an_error(new_cluster: NewCluster) -> None:
     wait_log(cluster[1], "node 2 has another address, 10.77.0.99")
 
 
-@pytest.mark.tier("ci")
 def test_reload_changes_logging_and_uidgid(new_cluster: NewCluster) -> None:
     cluster = new_cluster("a")
     node = cluster[1]
@@ -212,7 +208,6 @@ def test_reload_changes_logging_and_uidgid(new_cluster: NewCluster) -> None:
     assert "error" in program.communicate(timeout=TIMEOUT)[0]
 
 
-@pytest.mark.tier("ci")
 def test_a_program_changes_a_timeout_in_cmap(new_cluster: NewCluster) -> None:
     transcripts = []
     for mix in "sa":
@@ -234,7 +229,6 @@ def test_a_program_changes_a_timeout_in_cmap(new_cluster: NewCluster) -> None:
     assert transcripts[0] == transcripts[1]
 
 
-@pytest.mark.tier("ci")
 def test_unwritable_log_file_fails_the_reload(new_cluster: NewCluster) -> None:
     cluster = new_cluster("a")
     cluster.start()

@@ -12,7 +12,7 @@ from tests.drop_in.pacemaker import Pacemaker
 from tests.drop_in.qdevice import QuorumDevice, configuration
 from tests.harness.config_file import Settings
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.alone]
 
 MIX = "as"
 

@@ -28,7 +28,10 @@ CPG = "corosync-cpgtool"
 LONG = "k" * 255
 NOBODY = 65534
 
-pytestmark = pytest.mark.skipif(shutil.which("corosync-cfgtool") is None, reason="needs packages: corosync")
+pytestmark = [
+    pytest.mark.tier("ci"),
+    pytest.mark.skipif(shutil.which("corosync-cfgtool") is None, reason="needs packages: corosync"),
+]
 
 
 class Result(NamedTuple):
@@ -256,7 +259,6 @@ def test_links_and_nodes(node: Node) -> None:
     same(node, commands)
 
 
-@pytest.mark.tier("ci")
 def test_reload(node: Node) -> None:
     """Reload a valid file and an invalid one."""
     reloads = [[CFG, "-R"], [CFG, "--reload"]]
@@ -395,7 +397,6 @@ def test_json(node: Node) -> None:
     assert (failed.status, failed.err) == (1, "Could not kill node (error = CS_ERR_NOT_EXIST)\n")
 
 
-@pytest.mark.tier("ci")
 def test_links_of_knet(new_cluster: NewCluster) -> None:
     """Both tools query corosync nodes here."""
     cluster = new_cluster("ss", Settings(transport="knet"))
@@ -425,7 +426,6 @@ NO_EXECUTIVE = [
 ]
 
 
-@pytest.mark.tier("ci")
 def test_tools_fail_alike_without_a_daemon(new_cluster: NewCluster) -> None:
     stock, ours = (run(new_cluster("s")[1], side, NO_EXECUTIVE) for side in (False, True))
     assert ours == stock
@@ -439,7 +439,6 @@ def test_unauthorised_user_is_refused_alike(node: Node) -> None:
     assert node.running
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize("kind", [variant("s"), "a"])
 def test_shutdown(kind: str, new_cluster: NewCluster) -> None:
     cluster = new_cluster(kind * 3)

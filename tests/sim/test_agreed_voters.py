@@ -37,7 +37,6 @@ def test_lowered_quorum_counts_only_once_the_disks_that_have_it_cover():
     assert nodes_that_ran(plan, expect_three_votes) == [1, 3]
 
 
-@pytest.mark.tier("test")
 @pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("is_stored", [True, False])
 def test_lowered_quorum_is_used_once_it_is_set_in_the_ring_that_needs_it(is_stored):
@@ -68,8 +67,6 @@ def with_three_votes_for_node_1(options, nodeid):
     return replace(options, keys=keys, quorum=replace(options.quorum, expected_votes=5, votes=votes))
 
 
-@pytest.mark.tier("test")
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("restarts_ring", [True, False])
 def test_voters_that_only_other_nodes_have_seen_confirmed_stay_in_force(restarts_ring):
     """Node 1 gives up its three votes, misses the confirmation, and takes them back when it is alone."""
@@ -96,7 +93,6 @@ def test_voters_that_only_other_nodes_have_seen_confirmed_stay_in_force(restarts
     assert nodes_that_ran(plan, prepare) == [1, 2]
 
 
-@pytest.mark.tier("test")
 def test_halves_that_restart_with_different_tie_breakers_do_not_both_act():
     """Node 2 has seen node 1 choose node 2. Then each restarts alone, and chooses itself."""
 

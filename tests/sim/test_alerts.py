@@ -27,7 +27,6 @@ def hooks(cluster, name):
     return [" ".join(one.content[1:]) for one in found if NAMES[one.incarnation[0] - 1] == name]
 
 
-@pytest.mark.tier("test")
 def test_crash_and_return_are_each_reported_once():
     cluster = started()
     cluster.node("alpha").power_off()
@@ -211,7 +210,6 @@ def test_returning_node_leaves_an_alert_in_flight_to_its_sender():
     assert sent(cluster, "a") == [("beta", "node_left", "alpha")]
 
 
-@pytest.mark.tier("test")
 def test_hanging_alerts_and_hooks_delay_nothing_and_their_queue_is_bounded(monkeypatch):
     def failover_time(cluster):
         assert cluster.order(Operation.SI_SWAP, "web", "beta") == "OK"
@@ -246,7 +244,6 @@ def test_reload_adds_alerts_and_hooks_without_a_restart_or_an_event():
     assert (hooks(cluster, "beta")[1:], len(sent(cluster))) == (["/bin/stopped"], 1)
 
 
-@pytest.mark.tier("test")
 def test_hooks_run_in_order_for_each_state():
     cluster = started(WEB_WITH % (HOOKS + "on_change = /bin/any x\n"))
     alpha = cluster.node("alpha")

@@ -44,7 +44,6 @@ A = NEEDED | Callbacks.READINESS_SET | Callbacks.HEALTHCHECK
 PLACES = ("alpha alpha alpha alpha", "alpha beta gamma alpha", "beta beta gamma gamma")
 
 
-@pytest.mark.tier("test")
 @pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("places", PLACES)
 def test_openais_walkthrough_gives_the_documented_callbacks(places):
@@ -283,7 +282,6 @@ def test_node_with_too_many_unit_failures_gets_no_work_until_repaired():
     assert "one (first choice): standby" in cluster.why("first")
 
 
-@pytest.mark.tier("test")
 def test_components_started_by_amf_register_get_roles_and_fail_over():
     cluster = Failover(RAID).start()
     cluster.pass_time(1)

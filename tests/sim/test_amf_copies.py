@@ -81,7 +81,6 @@ def answer(cluster, name, monkeypatch, **statuses):
 # The first start.
 
 
-@pytest.mark.tier("test")
 @KINDS
 def test_copies_are_stopped_before_an_added_service_starts(conf):
     cluster = started(WEB)
@@ -202,7 +201,6 @@ def test_corrected_parameter_ends_the_failure_of_probe_and_stop(is_added, monkey
 # The periodic probes.
 
 
-@pytest.mark.tier("test", after=1)
 @KINDS
 def test_second_copy_is_reported_and_left_running(conf):
     cluster = started("alert = /bin/page\n" + conf)

@@ -36,7 +36,6 @@ def without_alpha(conf=FILES + WEB):
     return cluster
 
 
-@pytest.mark.tier("test")
 def test_takeover_waits_for_the_operator_and_other_services_do_not():
     cluster = without_alpha()
     assert cluster.running("web") == ["beta"]

@@ -71,7 +71,6 @@ class Site(Failover):
         self.settle(self.nodes)
 
 
-@pytest.mark.tier("test")
 def test_only_standby_is_reported_everywhere_and_still_tried():
     site = Site(PAIR).fail_move()
     service = site.await_status(Health.DEGRADED)

@@ -45,7 +45,6 @@ def failures(cluster, at="gamma"):
     return cluster.health(at).services[0].failures
 
 
-@pytest.mark.tier("test")
 def test_server_that_hangs_after_each_start_moves_within_five_minutes():
     cluster = started(web("check = /bin/check", "fall = 3"))
     begin, alpha = cluster.now, cluster.node("alpha")

@@ -156,7 +156,6 @@ def test_nothing_moves_to_or_from_a_node_in_maintenance():
     assert cluster.runs("web", "gamma", within=3)
 
 
-@pytest.mark.tier("test")
 def test_changed_checks_apply_without_a_restart():
     text = "service web {\n mount = /dev/sda1 /srv\n run = /bin/web\n OPTIONS\n}\n"
     cluster = started(text.replace("OPTIONS", "check = /bin/check\n every = 1h"))

@@ -69,7 +69,6 @@ def test_name_that_the_kernel_assigns_is_given_as_a_possible_cause(device):
 # A starting daemon and an added step.
 
 
-@pytest.mark.tier("test")
 def test_rebooted_standby_unmounts_the_disk_of_its_fstab():
     cluster = started()
     own = kernel(cluster, "alpha").mounts.at("/srv")

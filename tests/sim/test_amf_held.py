@@ -28,7 +28,6 @@ def pair(conf=WEB, keys=LENIENT_FENCE):
     return cluster
 
 
-@pytest.mark.tier("test")
 def test_survivor_without_quorum_restarts_a_service_that_crashes():
     cluster = without_quorum(pair())
     since = len(cluster.history.records)

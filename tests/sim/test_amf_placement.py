@@ -126,7 +126,6 @@ def test_leaders_start_where_their_follower_can_run():
 # Separation.
 
 
-@pytest.mark.tier("test")
 def test_services_that_must_stay_apart_never_share_a_node():
     cluster = Failover(conf(dns2="apart = dns1", dns1="")).start()
     assert cluster.runs("dns2", "beta")
@@ -179,7 +178,6 @@ def test_reload_separates_services_that_share_a_node():
 # Failback.
 
 
-@pytest.mark.tier("test")
 def test_failback_waits_for_an_uninterrupted_delay_and_yields_to_an_operator():
     cluster = Failover(conf(web="failback = 6s", now="failback = yes")).start()
     assert cluster.runs("web", "alpha")

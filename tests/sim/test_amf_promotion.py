@@ -28,7 +28,6 @@ def best(cluster, *names):
     return max(names, key=found.__getitem__)
 
 
-@pytest.mark.tier("test")
 def test_best_replica_is_promoted_before_it_gets_the_address(cluster):
     first = best(cluster, "alpha", "beta", "gamma")
     assert promoted(cluster) == cluster.running("db", "address") == [first]
@@ -167,8 +166,6 @@ def test_primary_that_no_table_remembers_stays_the_only_primary(cluster, first):
     assert sorted(cluster.running("db", "pgsql")) == list(NAMES[:3])
 
 
-@pytest.mark.tier("test")
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(("score", "expected"), [("1000", True), ("-INFINITY", False)])
 def test_score_set_while_the_primary_is_being_fenced_takes_effect(score, expected):
     cluster = Failover(DB, 2, FENCE, quorum=TWO).start()

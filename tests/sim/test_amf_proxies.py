@@ -91,7 +91,6 @@ def test_failover_waits_for_the_cleanup(pair):
     assert beta.take_callbacks() == ["ACTIVE"]
 
 
-@pytest.mark.tier("test")
 def test_instantiation_lock_stops_a_proxied_component_and_unlock_starts_it(pair):
     cluster, alpha, beta = pair
     for operation in (Operation.LOCK, Operation.LOCK_INSTANTIATION):

@@ -50,7 +50,6 @@ class Script:
         return bool(self.waiting)
 
 
-@pytest.mark.tier("test")
 @pytest.mark.parametrize("act", ["restart", "change"])
 def test_primary_that_restarts_in_place_does_not_wait_for_itself(monkeypatch, act):
     database = Script(monkeypatch).database
@@ -125,7 +124,6 @@ def restored_after_failover(restore, lost=()):
     return database, new
 
 
-@pytest.mark.tier("test")
 def test_restore_keeps_what_the_nodes_know_of_their_replicas():
     database, new = restored_after_failover(restored_attributes)
     database.recover()

@@ -53,7 +53,6 @@ class Watched(Failover):
             assert last.get(f"{name} runs", -1) > max(last["db runs"], last.get(f"{name} ended", 0)), changes
 
 
-@pytest.mark.tier("test")
 def test_crash_restarts_only_the_named_dependents_and_is_not_their_failure():
     cluster = Watched(DB + NEAR + FAR + PLAIN)
     cluster.crash()

@@ -172,7 +172,6 @@ def test_service_in_maintenance_survives_two_daemon_restarts_in_a_partition():
     assert_undisturbed(cluster, since)
 
 
-@pytest.mark.tier("test")
 @pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("returns", [True, False])
 @pytest.mark.parametrize("where", ["cluster", "alpha"])
@@ -233,8 +232,6 @@ safAmfCluster = demo {
 """
 
 
-@pytest.mark.tier("test")
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("in_time", [True, False], ids=["in time", "too late"])
 def test_node_keeps_its_services_when_it_merges_with_a_restarted_peer(in_time, monkeypatch):
     """Any table may win a merge. Here the empty table of the restarted alpha does."""

@@ -73,7 +73,6 @@ def test_mount_is_kept_if_a_takeover_would_need_fencing():
     assert pause(cluster, "alpha", "beta", "gamma") == [(1, "frozen"), (1, "thawed")]
 
 
-@pytest.mark.tier("test")
 def test_checker_detects_a_thaw_that_does_not_wait_for_the_ledger(monkeypatch):
     def thaw(self):
         self.cancel()

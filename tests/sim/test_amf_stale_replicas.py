@@ -34,7 +34,6 @@ def orders():
                 yield pytest.param(kind, order, waits, id=name, marks=marks)
 
 
-@pytest.mark.tier("test")
 @pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("kind", "order", "waits"), list(orders()))
 def test_no_row_is_lost_in_any_order_of_two_power_losses(kind, order, waits):
@@ -94,7 +93,6 @@ def test_checker_demands_a_primary_when_one_of_two_nodes_with_a_device_is_lost(f
     assert Replicas(result.history, "db").must_have_primary()
 
 
-@pytest.mark.tier("test")
 def test_checker_finds_a_survivor_that_distrusts_its_record():
     plan = parse(NODE_LOST.format(fault="unplug 2", survivor=1))
     violation = run(plan, mutation="amf-never-certain").violation
@@ -183,7 +181,6 @@ def test_gone_does_not_promote_a_replica_whose_unfenced_primary_may_have_continu
     database.recover()
 
 
-@pytest.mark.tier("test")
 def test_only_the_explicit_command_promotes_a_stale_replica():
     database = Database("two", DB.replace("standby = all", "standby = all\n prepare = /bin/follow"))
     cluster, first, (other,) = database.cluster, database.first, database.others

@@ -113,7 +113,6 @@ def test_failover_waits_for_an_agents_stop():
     assert cluster.log.read() == on("alpha", "-", agents[::-1]) + on("beta", "+", agents)
 
 
-@pytest.mark.tier("test")
 def test_all_nodes_show_the_step_that_a_service_is_waiting_for():
     cluster = Failover("service db {\nrun = x\nmount = /dev/drbd0 /srv\n}").start()
     assert cluster.runs("db", "alpha")

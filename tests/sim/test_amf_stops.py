@@ -266,7 +266,6 @@ def test_world_recovers_from_failed_stops_at_its_last_fault(seed):
     assert run(plan).what == ""
 
 
-@pytest.mark.tier("test")
 @pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("protection", ["none", "fence", "watchdog"])
 def test_rehearsed_failed_stop_runs_a_service_twice_only_without_protection(protection):

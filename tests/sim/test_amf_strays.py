@@ -37,7 +37,6 @@ def test_stray_that_cannot_be_stopped_becomes_the_active_unit():
     assert cluster.running("db", "unit") == ["beta"]
 
 
-@pytest.mark.tier("test")
 def test_of_two_stuck_strays_one_is_adopted_when_the_other_stops():
     cluster = Failover(DB)
     systemds = {name: cluster.node(name).guard.kernel.systemd for name in ("beta", "gamma")}

@@ -104,7 +104,6 @@ def request_lock(cluster, name, flags):
     return lck.LckStatus(lck.LCK_LOCK_RESPONSE.unpack(program.call(lck.LCK_LOCK_REQUEST.pack(wanted))).status)
 
 
-@pytest.mark.tier("test")
 def test_orphan_lock_survives_a_restart_of_its_node():
     cluster = on_beta()
     assert request_lock(cluster, "beta", lck.LckFlag.ORPHAN) is lck.LckStatus.GRANTED

@@ -40,7 +40,6 @@ def test_systemd_unit_that_died_during_a_daemon_restart_is_restarted(cluster):
     assert cluster.wait(lambda: events(cluster) == ["ended", "runs"], 5)
 
 
-@pytest.mark.tier("test")
 @pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("by_hand", [True, False])
 def test_systemd_unit_stopped_in_maintenance_is_restarted_unless_started_by_hand(cluster, by_hand):

@@ -56,7 +56,6 @@ class Run:
         return bool(call.answers) and not call.error and call.answers[0].at < at + 1
 
 
-@pytest.mark.tier("test")
 def test_restart_beside_a_slow_disk_waits_for_no_detection():
     assert Run(HUNG + put(10, 1), 12).has_served(10)
 

@@ -198,7 +198,6 @@ def set_master_wins(device):
     device.want(Pending("master", request))
 
 
-@pytest.mark.tier("test")
 @pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("master_wins", "steps"), [(False, "28.6 leave 1\n"), (True, "")])
 def test_break_in_the_votes_counts_on_a_member_that_is_not_the_coordinator(monkeypatch, master_wins, steps):

@@ -284,8 +284,6 @@ def configure(node, keys, **options):
     node.options = replace(node.options, quorum=quorum, keys={**node.options.keys, **keys})
 
 
-@pytest.mark.tier("test")
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("rates", [(1.0, 1.0), (0.95, 1.05)])
 def test_node_may_count_the_vote_of_a_killed_device_until_its_timeout(monkeypatch, rates):
     clocks = cycle(rates)

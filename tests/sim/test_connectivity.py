@@ -50,7 +50,6 @@ def check(net):
         promise.check(net.history)
 
 
-@pytest.mark.tier("test")
 def test_one_way_link_excludes_one_of_three_nodes():
     """corosync#750: 3 hears 1, and 1 does not hear 3."""
     net = broken(3, [(3, 1)])
@@ -139,7 +138,6 @@ def test_ring_recovers_soon_after_forged_joins():
 
 
 @pytest.mark.tier("all", from_seed=3)
-@pytest.mark.tier("test")
 @pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("seed", range(16))
 def test_probing_changes_no_frame_on_fully_connected_networks(seed, monkeypatch):

@@ -81,7 +81,6 @@ def test_shared_request_waits_for_the_lease_if_no_member_holds_the_lock(cut):
     assert 4.0 <= second.since - cut <= 4.4
 
 
-@pytest.mark.tier("test")
 def test_no_wait_request_gets_try_again(cut):
     result = run(plan(cut, "6.8 lck.try 1 11 exclusive\n"))
     assert len(granted(result)) == 1

@@ -103,7 +103,6 @@ def test_reload_is_refused_if_the_quorum_sections_differ():
     assert "quorum.last_man_standing differs: 0 on node 1 and 1 on node 3." in message
 
 
-@pytest.mark.tier("test")
 def test_new_definitions_take_effect_at_one_position_and_before_the_answer(monkeypatch):
     cluster, positions = started(), []
     use = Definitions._use
@@ -173,7 +172,6 @@ def test_planted_fault_of_using_the_own_file_at_once_is_caught(monkeypatch):
     assert "one active" in run(plan).what
 
 
-@pytest.mark.tier("test")
 def test_node_that_starts_with_another_file_follows_the_cluster_warns_and_takes_over():
     cluster = pair()
     cluster.conf(PG, "beta")

@@ -36,7 +36,6 @@ def files(cluster):
     return [node.config_files.texts.get(AMF_CONF) for node in cluster.nodes.values()]
 
 
-@pytest.mark.tier("test")
 def test_change_is_previewed_installed_everywhere_and_can_be_rolled_back():
     cluster = started()
     checked = apply(cluster, PG, is_check=True)
@@ -54,7 +53,6 @@ def test_change_is_previewed_installed_everywhere_and_can_be_rolled_back():
     assert cluster.runs("pg")
 
 
-@pytest.mark.tier("test")
 def test_one_node_that_objects_or_cannot_write_stops_the_change_everywhere():
     cluster = started()
     outcome = apply(cluster, PG + "# invalid on 3\n")
@@ -121,7 +119,6 @@ def test_change_is_refused_while_a_member_cannot_receive_files():
     assert files(cluster) == [DB] * 3
 
 
-@pytest.mark.tier("test")
 def test_daemons_take_files_only_from_root_and_only_with_encryption(monkeypatch):
     cluster = make()
     gamma = cluster.node("gamma")
@@ -225,7 +222,6 @@ def commit_whatever_the_verdicts(self, new, decide=Round._decide):
     decide(self, new)
 
 
-@pytest.mark.tier("test")
 @pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("owner", "member", "fault", "steps", "promise"),

@@ -55,7 +55,6 @@ def test_agent_waits_for_the_clusters_fence_and_adds_none(at):
     assert "on request" not in str(cluster.log(2) + cluster.log(3))
 
 
-@pytest.mark.tier("test")
 def test_proof_outlasts_the_nodes_return_but_does_not_cover_a_later_failure():
     cluster = started()
     lose(cluster, "alpha")
@@ -185,7 +184,6 @@ def test_file_system_is_unmounted_before_dlm_stops_and_nothing_is_fenced(how):
     assert cluster.fence_devices.switched == []
 
 
-@pytest.mark.tier("test")
 def test_check_of_a_cluster_file_system_does_not_touch_it():
     cluster = started(nodes=2)
     unit = next(one for one in cluster.engine().local.neighbours.units.values() if one.group.label == "files")

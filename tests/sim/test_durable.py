@@ -94,7 +94,6 @@ heal 10
 """
 
 
-@pytest.mark.tier("test")
 @pytest.mark.parametrize(
     "plan",
     [parse(PARTIAL_WRITES), *(variant(make_plan(seed, profile="power")) for seed in range(500, 510))],
@@ -183,7 +182,6 @@ def calls_for_durable_state(messages: int) -> int:
     return sum(counts[0] for (path, _, name), counts in stats.items() if is_for_durable_state(path, name))
 
 
-@pytest.mark.tier("test")
 def test_unused_durable_state_adds_no_cost_per_message() -> None:
     assert calls_for_durable_state(1000) == calls_for_durable_state(10)
 

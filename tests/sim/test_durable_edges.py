@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from aisexec.services.data.ckpt import persistence
 from aisexec.services.data.ckpt.records import load_checkpoints
 from aisexec.services.durable.engine import Durable
@@ -63,7 +61,6 @@ def test_node_whose_journal_lacks_a_section_fetches_the_state(monkeypatch):
     assert engine(simulation, 2)._writer.complete
 
 
-@pytest.mark.tier("test")
 def test_full_disk_on_one_node_does_not_block_a_returning_node():
     plan = "3 crash 3\n3 crash 2\n4 full 2 16\n4 start 2\n6 start 3\n9 ckpt.overwrite 1 11 a 1 20\n"
     simulation = Simulation(parse(THREE + plan), trace=False)

@@ -162,7 +162,6 @@ def set_metadata(cluster, answer):
         node.guard.software.fence_metadata[PORT] = answer
 
 
-@pytest.mark.tier("test")
 def test_agent_that_asks_for_unfencing_gets_it_before_any_start_and_after_a_fence(monkeypatch):
     cluster = with_port(monkeypatch)
     assert 1 in cluster.fence_devices.registered

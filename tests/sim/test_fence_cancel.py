@@ -34,7 +34,6 @@ def cut_off_alpha(keys, delay=3.0):
     return cluster
 
 
-@pytest.mark.tier("test")
 @pytest.mark.parametrize(("agent", "expected"), [("fence_apc", []), ("fence_apc action=reboot", ["on"])])
 def test_node_that_returns_before_the_device_acts_stays_on(agent, expected):
     cluster = cut_off_alpha(device_keys({"pdu": agent}, "pdu"))

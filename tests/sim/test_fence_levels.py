@@ -74,8 +74,6 @@ def test_slow_device_needs_a_longer_timeout():
     assert cluster.fence_devices.switched == [("alpha", "reboot")]
 
 
-@pytest.mark.tier("test")
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     ("written", "is_off"), [("board", True), ("pdu_a + pdu_b", False), ("sbd, disk", None)]
 )
@@ -125,7 +123,6 @@ def test_loser_of_two_nodes_stays_fenced_while_it_is_cut_off():
     assert cluster.running("web") == ["alpha"]
 
 
-@pytest.mark.tier("test")
 def test_checker_finds_a_node_that_undoes_its_fence(monkeypatch):
     monkeypatch.setattr(Fences, "_unfencing_obstacle", lambda self: "")
     with pytest.raises(Violation, match="undid its fence"):
@@ -155,7 +152,6 @@ def test_node_that_loses_its_access_stops_its_services_before_it_unfences_itself
     assert len(cluster.running("web")) == 1
 
 
-@pytest.mark.tier("test")
 def test_operator_fences_a_member():
     cluster = two(levels("board"))
     state = cluster.node("beta").executive.map.text

@@ -49,7 +49,6 @@ def writes(at, node, section):
     return "".join(f"{at} {step}\n" for step in steps)
 
 
-@pytest.mark.tier("test")
 def test_returning_node_does_not_override_the_forced_view():
     """The returning node has a higher ring number than the node that was forced to resume."""
     plan = writes(2, 1, "a") + "4 leave 1\n" + writes(6, 2, "b")

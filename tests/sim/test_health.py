@@ -167,7 +167,6 @@ def test_service_that_runs_twice_is_a_failure(status):
     assert status(cluster)[0] == 2
 
 
-@pytest.mark.tier("test")
 def test_cut_off_node_claims_nothing_about_the_others(status):
     cluster = started()
     cluster.pass_time(5)

@@ -25,7 +25,6 @@ def failures(cluster, at="alpha"):
     return [one for one in cluster.events(at=at) if one.failed]
 
 
-@pytest.mark.tier("test")
 def test_each_start_that_times_out_is_recorded_on_all_nodes(commands):
     commands["/bin/follow"] = 100, 0, ""
     cluster = started(DB, 2)

@@ -77,7 +77,6 @@ def test_pause_is_as_long_as_predicted(setup, token, lost, monkeypatch):
     assert cluster.predicted.seconds - 2.5 < pause <= cluster.predicted.seconds
 
 
-@pytest.mark.tier("test")
 def test_call_times_out_while_synchronisation_waits_for_the_quorum_device():
     cluster = Servers(*SETUPS["slow-quorum-device"])
     cluster.pause(1)

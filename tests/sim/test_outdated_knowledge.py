@@ -102,7 +102,6 @@ def outcome(monkeypatch):
     return perform
 
 
-@pytest.mark.tier("test")
 @pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("steps", "edited_at", "nodes"),
@@ -163,7 +162,6 @@ def test_only_node_is_awaited_when_it_restarts_with_more_nodes(outcome):
     assert not outcome(GROWN_AND_CRASHED, alone, [(4, grow)])
 
 
-@pytest.mark.tier("test")
 def test_hello_announces_a_client_for_one_second_after_it_has_lost_its_lock(outcome, monkeypatch):
     announced, on_message = [], Ledger._on_message
 

@@ -112,7 +112,6 @@ def test_consensus_timeout_applies_without_a_report(case):
     assert cluster.wait(lambda: members(cluster) == [2, 3], 1)
 
 
-@pytest.mark.tier("test")
 def test_rehearsal_tells_a_crash_from_a_reported_power_loss():
     fence = "amf {\n    fence: fence_virsh ip=192.0.2.9\n}\n"
     files = rehearsed("alpha beta", quorum="two_node: 1", totem="token: 3000", rest=fence)

@@ -24,7 +24,6 @@ def health(cluster, name="db", at="beta"):
     return next(one for one in cluster.health(at).services if one.name == name)
 
 
-@pytest.mark.tier("test")
 def test_status_names_the_running_action_and_the_last_failure_and_keeps_its_since(commands):
     commands["/bin/mend"] = 100, 0, ""
     cluster = Failover(SLOW % 4, 2).start()

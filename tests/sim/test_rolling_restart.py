@@ -100,6 +100,7 @@ def roll(simulation, nodeids, pause):
         )
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("pause", [0.0, *(variant(step / 50, tier="all") for step in range(1, 26))])
 @pytest.mark.parametrize("kind", ["two idle", "two busy", "three idle", variant("three busy", tier="all")])
 def test_restart_right_after_the_previous_node_is_ready(kind, pause):
@@ -114,6 +115,7 @@ def test_restart_right_after_the_previous_node_is_ready(kind, pause):
     assert (found, fenced(simulation)) == ([[ALL_DATA]] * len(nodeids), set())
 
 
+@pytest.mark.tier("ci")
 def test_volatile_data_alone_delays_a_restart():
     simulation = simulate(TWO + VOLATILE + "heal 8\n")
     simulation.network.later(5, lambda: roll(simulation, (1, 2), 0.0))
@@ -145,6 +147,7 @@ def test_waiting_node_feeds_its_watchdog():
     assert exits(simulation)[2] > 24
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(("cluster", "stopping"), [("two", (2,)), ("three", (2, 3))])
 def test_plain_stop_of_all_holders_leaves_the_data_behind(cluster, stopping):
     stops = "".join(f"6 leave {nodeid}\n15 start {nodeid}\n" for nodeid in stopping)
@@ -172,6 +175,7 @@ def test_stop_waits_for_no_transfer_that_does_not_need_it(plan, by):
     assert exits(simulation)[2] < by
 
 
+@pytest.mark.tier("ci")
 def test_slow_stop_waits_for_a_node_that_has_restarted_meanwhile():
     steps = "2 slow-data 1 0.3\n14 start 2\nheal 15\n"
     simulation = simulate(TWO + STORE + VOLATILE + steps)
@@ -184,6 +188,7 @@ def test_slow_stop_waits_for_a_node_that_has_restarted_meanwhile():
     assert found == [ALL_DATA]
 
 
+@pytest.mark.tier("ci")
 def test_slow_stop_waits_for_each_synchronisation_afresh(monkeypatch):
     monkeypatch.setattr(last_copy, "SYNC_TIMEOUT", 1.0)
     simulation = simulate(TWO + VOLATILE + "5 leave 1\n6.5 slow 1 0.01 2\n7 start 1\n10 start 2\nheal 11\n")
@@ -213,6 +218,7 @@ def test_retained_events_alone_delay_a_restart(log):
     assert (found, set(exits(simulation))) == ([10, 10], {1, 2})
 
 
+@pytest.mark.tier("ci")
 def test_kill_by_another_node_ends_the_wait_and_keeps_the_store(log):
     steps = "2 slow-data 1 0.5\n5 restart 1 0.1\n6 restart 2 0.1\n8 start 2\nheal 25\n"
     simulation = simulate(TWO + STORE + steps)
@@ -247,6 +253,7 @@ def test_stop_does_not_wait_for_a_failing_disk():
     assert found[0][1:] == ALL_DATA[1:]
 
 
+@pytest.mark.tier("ci")
 def test_wait_ends_at_its_bound_and_logs_the_consequence(monkeypatch, log):
     for module in (last_copy, rolling_restart):
         monkeypatch.setattr(module, "TRANSFER_TIMEOUT", 3.0)
@@ -311,6 +318,7 @@ def test_halves_never_choose_the_same_delay_during_a_catch_up(behind):
     assert set(seen) == {(0, 5), (10, 5)}
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("wait_for_all", [1, variant(0, tier="all")])
 @pytest.mark.parametrize("ms", [ms if ms in (7, 12) else variant(ms, tier="all") for ms in range(14)])
 def test_link_failure_during_a_rejoin_fences_at_most_one_node_and_keeps_the_store(ms, wait_for_all):

@@ -65,7 +65,6 @@ def start_by_hand(cluster):
 STOPPED, STARTED = ("ended", "web", 1), ("runs", "web", 1)
 
 
-@pytest.mark.tier("test")
 def test_owner_stops_and_starts_the_unit_undisturbed():
     cluster = maintained()
     stop_by_hand(cluster)

@@ -53,8 +53,6 @@ def test_half_with_the_tie_breaker_of_the_nodelist_takes_over():
     assert cluster.running("web") == ["alpha"]
 
 
-@pytest.mark.tier("test")
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(("restarted", "other"), [("alpha", "beta"), ("beta", "alpha")])
 def test_half_with_a_restarted_node_waits_until_the_expected_votes_are_lowered(restarted, other):
     cluster = running()

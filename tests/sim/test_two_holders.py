@@ -338,7 +338,6 @@ def test_fenced_node_retries_its_services_only_after_their_delay():
     assert not result.failed, result.what
 
 
-@pytest.mark.tier("test")
 def test_node_that_is_still_stopping_is_awaited_after_a_merge(monkeypatch):
     """The service `db` is made a plain agent here, which has no record of its replicas to protect it."""
     monkeypatch.setattr(workload, "REPLICA", replace(workload.REPLICA, standby=False, promotes=False))

@@ -43,8 +43,6 @@ def recorded_stop(cluster):
     return times.stop_ms / 1000, times.digest
 
 
-@pytest.mark.tier("test")
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     ("new", "restarts"),
     [

@@ -56,7 +56,6 @@ def test_work_queue_needs_no_third_aisexec_node(third: str) -> None:
     assert [one.settled_at < 12 for one in deliveries(result.history)] == [True]
 
 
-@pytest.mark.tier("test")
 def test_durable_queue_expires_only_when_it_is_empty() -> None:
     result = run(parse(UNREAD))
     assert not result.failed, result.what

@@ -32,7 +32,7 @@ def test_container_has_dockers_capabilities_and_no_user_namespaces():
 def test_skips_are_counted_by_reason():
     done = run_tests()
     assert done.returncode == 0, done.stdout
-    assert "\nSkipped: needs real-time priority (2); needs the right to lock memory (1)\n" in done.stdout
+    assert "\nSkipped 2: needs real-time priority\nSkipped 1: needs the right to lock memory\n" in done.stdout
 
 
 def test_missing_abilities_fail_the_run_that_must_have_all():

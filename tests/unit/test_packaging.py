@@ -48,6 +48,7 @@ def test_tools_find_each_other_when_installed() -> None:
     assert absolute == []
 
 
+@pytest.mark.tier("ci")
 def test_sources_are_installed_as_they_stand(tmp_path: Path) -> None:
     command = [sys.executable, "setup.py", "-q", "build_py", "--build-lib", tmp_path]
     subprocess.run(command, cwd=ROOT, capture_output=True, timeout=110, check=True)
@@ -86,6 +87,7 @@ def test_commands_exist(setup: configparser.ConfigParser) -> None:
         assert (ROOT / script).read_text().startswith("#!/usr/bin/env python3\n")
 
 
+@pytest.mark.tier("ci")
 def test_source_distribution_has_all_compiled_sources(tmp_path: Path) -> None:
     command = [sys.executable, "setup.py", "-q", "egg_info", "--egg-base", tmp_path]
     subprocess.run(command, cwd=ROOT, capture_output=True, timeout=110, check=True)
@@ -111,6 +113,7 @@ def test_compiled_modules_are_typed_and_built(path: Path) -> None:
     assert module.__file__.endswith(".so")
 
 
+@pytest.mark.tier("ci")
 def test_a_missing_compiler_is_named_by_its_package(tmp_path: Path) -> None:
     pytest.importorskip("Cython")
     place = str(tmp_path)

@@ -39,6 +39,7 @@ print(*set(sys.modules) - before, file=sys.stderr)
 """
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     ("what", "own_modules", "allowed"),
     [
@@ -94,6 +95,7 @@ print(*{{line.split("/")[-1].split(".so")[0] for line in open("/proc/self/maps")
 """
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("transport", ["udp", "udpu", "knet"])
 def test_unused_libraries_are_not_loaded(transport: str, tmp_path: Path) -> None:

@@ -104,7 +104,7 @@ def test_neighbours_learn_a_moved_address_at_once(network, guards, family):
     assert answers(network, family)
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("ci")
 def test_address_in_use_on_another_host_is_refused(network, guards, family):
     first, second = guards
     assert add(first, family) == ""
@@ -122,7 +122,7 @@ def both_add(guards, family):
     return [guard.expect(Addressed).problem == "" for guard in guards]
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("ci")
 def test_exactly_one_of_two_simultaneous_requests_gets_the_address(guards, family):
     for _ in range(5):
         assert sorted(both_add(guards, family)) == [False, True]
@@ -130,7 +130,7 @@ def test_exactly_one_of_two_simultaneous_requests_gets_the_address(guards, famil
             remove(guard, family)
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("ci")
 def test_duplicate_added_during_a_partition_is_detected_and_resolved(network, guards, family):
     network.unplug(2)
     assert both_add(guards, family) == [True, True]
@@ -144,7 +144,7 @@ def test_duplicate_added_during_a_partition_is_detected_and_resolved(network, gu
     assert answers(network, family)
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("ci")
 def test_second_check_finds_a_duplicate_on_a_host_that_has_probed(network, guards, family):
     keeps, loses = sorted((0, 1), key=lambda number: link_address(network.hosts[number + 1]))
     other, address = network.hosts[keeps + 1], f"{VIRTUAL[family]}/{LENGTH[family]}"
@@ -202,7 +202,7 @@ def test_kernel_removes_the_address_after_the_guard_is_killed(network, guards, f
     wait_until(lambda: not has(network.hosts[1], family), TIMEOUT, "the kernel has removed it")
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("ci")
 def test_address_is_removed_when_the_executive_exits(network, guards, family):
     assert add(guards[0], family) == ""
     guards[0].close()
@@ -226,6 +226,7 @@ def test_invalid_address_or_device_is_reported(guards, address, device, why):
     assert why in error
 
 
+@pytest.mark.tier("ci")
 def test_address_on_a_named_device_gets_a_subnet_route(network, guards):
     assert guards[0].call(AddAddress, "web", "192.0.2.1/24", "eth0", answer=Addressed).problem == ""
     assert "192.0.2.0/24" in network.hosts[1].ip("route", "show"), "others there can be reached"
@@ -247,6 +248,7 @@ def test_own_reply_from_a_second_interface_is_no_conflict(network, guards):
         network.switch.ip("link", "delete", "second")
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("is_host_prefix", [False, True])
 def test_nodes_own_dynamic_address_is_neither_taken_nor_removed(network, guards, family, is_host_prefix):
     """DHCP and SLAAC give an address a lifetime, as the guard does."""

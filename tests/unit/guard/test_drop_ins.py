@@ -151,6 +151,7 @@ def test_nothing_is_written_outside_a_unit(tmp_path, monkeypatch):
     assert (units.files(), units.reloads) == ({}, [])
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.needs("mounts")
 def test_slow_reload_needs_no_lease(tmp_path, monkeypatch):
     """A new guard reloads systemd before its node has any work, and so before it has a lease."""

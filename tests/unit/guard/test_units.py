@@ -197,6 +197,7 @@ def flush(guard):
     assert guard.call(Run, "other", ["true"], {}, [], 30.0, False, False, answer=Ran).status == 0
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("verb", ["start", "stop"])
 def test_more_jobs_than_the_bus_allows_all_succeed(guard, systemd, bus, called, verb):
     with backlog(guard, systemd, bus, verb):
@@ -205,6 +206,7 @@ def test_more_jobs_than_the_bus_allows_all_succeed(guard, systemd, bus, called, 
     assert not called.read_text()
 
 
+@pytest.mark.tier("ci")
 def test_stop_overtakes_queued_starts_and_cancels_that_of_its_unit(guard, systemd, bus):
     with backlog(guard, systemd, bus, "start"):
         guard.request(Run, MANY[-1], ["systemctl", "stop", MANY[-1]], {}, [], 30.0)

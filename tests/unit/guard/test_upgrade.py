@@ -56,6 +56,7 @@ def arguments(pid):
     return Path(f"/proc/{pid}/cmdline").read_text().split("\0")
 
 
+@pytest.mark.tier("ci")
 def test_guard_and_parent_run_the_new_program_and_keep_everything(guard, tmp_path):
     shutil.copytree(Path(aisexec_guard.__file__).parent, tmp_path / "new" / "aisexec_guard")
     new = [word.replace("sys.path[:0] = [", f"sys.path[:0] = ['{tmp_path}/new', ") for word in launch("main")]

@@ -101,6 +101,7 @@ def test_quit_policy_exits_with_the_childs_status() -> None:
     assert run(program) == (5, ["once"])
 
 
+@pytest.mark.tier("ci")
 def test_stopped_monitoring_detects_no_failure() -> None:
     program = """
         handle = sam.Handle(1, sam.RecoveryPolicy.RESTART)

@@ -162,7 +162,7 @@ def test_throttled_clients_resume_when_queue_has_room(
     assert tokens - before < 10
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("ci")
 def test_idle_client_is_not_polled_every_turn(
     ring: Ring, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -288,6 +288,7 @@ def drop(lab: Lab, rule: str) -> None:
     )
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.tier("all", after=1)
 @pytest.mark.skipif(shutil.which("nft") is None, reason="needs the nft command (package nftables)")
 @pytest.mark.parametrize(

@@ -65,6 +65,7 @@ def deliver(one, recipient, kind, text="the text", path=os.defpath):
     assert alert._deliver(Destination(one, recipient), event, Origin("shop", "alpha", {"PATH": path})) == ""
 
 
+@pytest.mark.tier("ci")
 def test_webhook_gets_the_event_and_is_asked_again_after_a_server_error(send):
     with serving() as hook:
         url = hook.url.replace("//", "//me:SECRET%21@")
@@ -105,6 +106,7 @@ def test_endless_answer_ends_with_the_timeout(send):
     assert error.endswith("timed out")
 
 
+@pytest.mark.tier("ci")
 def test_failures_name_their_cause_and_no_secret(send, tmp_path):
     talker = script(tmp_path / "talker", 'echo "no $CRM_alert_recipient $token $1"; exit 3')
     with serving() as hook, socket.socket() as closed:

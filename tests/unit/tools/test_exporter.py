@@ -283,6 +283,7 @@ ILL: dict[str, str] = {
 """Metric series, sampled every 15 seconds, that trigger every alert."""
 
 
+@pytest.mark.tier("ci")
 def test_each_alert_fires(tmp_path: Path) -> None:
     if shutil.which("promtool") is None:
         pytest.skip("needs package: prometheus")
@@ -327,6 +328,7 @@ def test_generated_tables_in_the_manual_are_current(table: str) -> None:
     assert document.page_with(text, table, make()) == text, f"run: python -m {document.__name__}"
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     ("arguments", "words"),
     [
@@ -481,6 +483,7 @@ def test_host_name_is_checked_on_public_addresses_except_for_metrics(serving) ->
         connection.close()
 
 
+@pytest.mark.tier("ci")
 def test_tls_server_refuses_plain_http(serving, tmp_path: Path) -> None:
     if shutil.which("openssl") is None:
         pytest.skip("needs package: openssl")

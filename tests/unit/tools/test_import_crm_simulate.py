@@ -136,6 +136,7 @@ def test_new_name_of_a_property_overrides_the_old_one(tmp_path):
     assert convert(str(tmp_path / "cib.xml")).verdict is Verdict.EXACT
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     "seeds",
     [range(12), *(variant(range(n, n + 25)) for n in range(100, 600, 25))],

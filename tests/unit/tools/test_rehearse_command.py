@@ -46,6 +46,7 @@ def file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return path
 
 
+@pytest.mark.tier("ci")
 def test_amf_conf_is_read_from_the_same_directory(file: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (file.parent / "amf.conf").write_text("service db {\n    run = /usr/bin/db\n}\n")
     assert main(["-c", str(file), *QUICK, "--json"]) == FOUND

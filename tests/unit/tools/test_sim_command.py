@@ -136,6 +136,7 @@ def test_a_plan_repeats_the_run_of_its_seed(capsys: pytest.CaptureFixture[str]) 
     assert Path("a.svg").read_bytes() == Path("b.svg").read_bytes()
 
 
+@pytest.mark.tier("ci")
 def test_trace_on_stdout_moves_other_output_to_stderr(capsysbinary: pytest.CaptureFixture[bytes]) -> None:
     assert main(["--seed", "4", "--trace", "-", "--picture", "x.html"]) == OK
     captured = capsysbinary.readouterr()

@@ -83,6 +83,7 @@ def test_random_streams(seed: int) -> None:
 SIZES = st.lists(st.lists(st.integers(0, 450), max_size=4), max_size=12)
 
 
+@pytest.mark.tier("ci")
 @given(SIZES)
 @example([[190], [3], [2], [1], [1]])
 @example([[199], [198], [197], [196], [195], [194], [193], [192], [191], [190], [189]])
@@ -94,6 +95,7 @@ def test_sizes(sizes: list[list[int]]) -> None:
     pair.flush()
 
 
+@pytest.mark.tier("ci")
 def test_every_message_size_after_every_fill_level() -> None:
     """Cover every position of the packet boundary in a small packet."""
     for first in range(60):

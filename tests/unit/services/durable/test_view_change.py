@@ -34,7 +34,7 @@ CONFIGURATIONS = {
 }
 
 
-@pytest.mark.tier("test")
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("name", CONFIGURATIONS)
 def test_no_ring_resumes_without_an_acknowledged_change(name: str) -> None:
     acknowledged = resumed = 0

@@ -150,6 +150,7 @@ def test_full_store_still_takes_smaller_values_and_deletions():
     assert call(store, Delete(b"a"), limits).total == 1
 
 
+@pytest.mark.tier("ci")
 def test_call_deletes_any_number_of_keys_of_a_lease():
     store, count = Store(), 20_000
     store.leases[7] = Lease(5)

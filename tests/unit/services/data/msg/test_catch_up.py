@@ -133,6 +133,7 @@ def filled(size, jobs=JOBS, **options):
     return nodes, worker
 
 
+@pytest.mark.tier("ci")
 def test_restarted_node_fetches_nothing_and_keeps_all_jobs_if_its_source_dies():
     (source, node), _ = filled(2)
     finish(merge({1}, source))
@@ -143,6 +144,7 @@ def test_restarted_node_fetches_nothing_and_keeps_all_jobs_if_its_source_dies():
     assert (node.durable.owner.count, node.durable.writes) == (JOBS, 0)
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("restarts", [False, True])
 def test_returning_node_fetches_and_writes_only_what_has_changed(restarts):
     (source, node), worker = filled(2, prefetch=250)
@@ -173,6 +175,7 @@ def test_returning_node_learns_of_failed_deliveries():
     assert [job[2] for job in Worker(node).take()] == [2]
 
 
+@pytest.mark.tier("ci")
 def test_transfer_pauses_only_its_own_queue_and_keeps_the_holds():
     (source, lost), worker = filled(2)
     held, other = worker.take(), Worker(source, name=b"other")
@@ -222,6 +225,7 @@ def lines_run(action):
         sys.settrace(before)
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("has_journal", [False, True])
 def test_synchronisation_runs_no_python_for_each_job(has_journal):
     (source, node), _ = filled(2, 3 * JOBS)
@@ -230,6 +234,7 @@ def test_synchronisation_runs_no_python_for_each_job(has_journal):
     assert lines_run(lambda: merge({1}, source, node))[1] < 3 * JOBS
 
 
+@pytest.mark.tier("ci")
 def test_steps_of_a_load_do_not_grow_with_the_queue():
     def longest_step(jobs):
         (node,), _ = filled(1, jobs)

@@ -16,6 +16,7 @@ STEPS = 300
 CHOICES = list(product(("agreed", "safe"), ("later", "first"), ("go", "wait")))
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("guarantee", "removal", "partition"), CHOICES)
 @pytest.mark.parametrize("crashes", [0, 2])
@@ -43,6 +44,7 @@ def test_returning_node_tells_read_messages_from_new_ones(seed: int, crashes: in
     world.check()
 
 
+@pytest.mark.tier("ci")
 def test_regaining_quorum_in_the_same_ring_does_not_redeliver() -> None:
     for seed in (2, 8, 15):
         world = World(seed, 3 + seed % 3, guarantee="agreed", removal="later", partition="wait")

@@ -6,6 +6,8 @@ from aisexec.services.failover.amf.table import events, reload, scheduler, updat
 from aisexec.services.failover.amf.table.scheduler import candidates
 from tests.released.table_replay import differences
 
+pytestmark = pytest.mark.tier("ci")
+
 
 def test_recorded_inputs_lead_to_the_recorded_assignments():
     assert list(differences()) == []

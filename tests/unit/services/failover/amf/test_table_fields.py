@@ -79,6 +79,7 @@ def test_every_field_is_declared():
     assert DECLARED.keys() == {field.name for field in fields(Table)}
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(("column", "transition"), list(enumerate([restored, merged, reloaded])))
 def test_transition_has_the_declared_effect(samples, column, transition):
     for name, table in samples.items():

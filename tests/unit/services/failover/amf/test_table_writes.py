@@ -55,6 +55,7 @@ def writes(source):
                     yield f"{node.lineno}: {ast.unparse(node)}"
 
 
+@pytest.mark.tier("ci")
 def test_no_other_package_writes_the_table():
     assert [f"{path}:{write}" for path in OUTSIDE for write in writes(path.read_text())] == []
 
