@@ -44,6 +44,9 @@ C_SOURCES = {"aisexec_ipc._ring": RING}
 # Cython generates many unused parameters, and omits the fields that a newer Python has added to its types.
 FLAGS = ["-Wall", "-Wextra", "-Wno-unused-parameter", "-Wno-missing-field-initializers"]
 
+# Each module would otherwise get its own copy of Cython's function type, and pickling code for each class.
+# A module that needs one of these says so in its first line.
+DIRECTIVES = {"binding": False, "auto_pickle": False}
 
 SONAME = "libais.so.1"
 # Programs link the library by the names of its headers. OpenAIS spelt them with a capital S.
@@ -151,7 +154,9 @@ class BuildExtensions(build_ext):
         if new := sum(not Path(each.sources[0]).with_suffix(".c").exists() for each in modules):
             print(f"translating {new} Cython modules to C", flush=True)
         gc.set_threshold(100_000)  # Cython keeps its syntax trees, so frequent collections free little.
-        made = cythonize(modules, include_path=["."], nthreads=self.parallel, quiet=True)
+        made = cythonize(
+            modules, include_path=["."], nthreads=self.parallel, quiet=True, compiler_directives=DIRECTIVES
+        )
         by_name = {each.name: each for each in made}
         for each in modules:
             each.sources = by_name[each.name].sources

@@ -1,4 +1,4 @@
-# cython: language_level=3, auto_pickle=False
+# cython: language_level=3
 """Clean-up that an asynchronous exception cannot skip.  See _cleanup.pyi."""
 
 import contextlib

@@ -1,4 +1,4 @@
-# cython: language_level=3, boundscheck=False, wraparound=False, auto_pickle=False
+# cython: language_level=3, boundscheck=False, wraparound=False
 """Decodes the short messages of a process group for a client.  See _cpg_reader.pyi."""
 
 from cpython.object cimport PyObject_GenericSetAttr

@@ -10,7 +10,6 @@ from aisexec.services._multicasts cimport Multicasts
 from aisexec.totem._assembly cimport Sink
 from aisexec.totem._state cimport CoreState
 
-import copy
 import struct
 
 from aisexec.services.base.messages import EXEC_HEADER, GROUP_SERVICES
@@ -50,16 +49,6 @@ cdef class Dispatch(Sink):
             for service, entries in messages.items()
             for function, entry in entries.items()
         }
-
-    def __deepcopy__(self, memo):
-        cdef Dispatch copied = Dispatch.__new__(Dispatch)
-        memo[id(self)] = copied
-        copied.executive, copied.totem, copied.multicasts, copied.requests, copied.messages, copied.received = (
-            copy.deepcopy((self.executive, self.totem, self.multicasts, self.requests, self.messages,
-                           self.received), memo))
-        copied.admission = copy.deepcopy(self.admission, memo)
-        copied.watch, copied.asked = copy.deepcopy((self.watch, self.asked), memo)
-        return copied
 
     def request(self, known, message):
         return self.hand_in(known, message)

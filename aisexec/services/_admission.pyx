@@ -10,8 +10,6 @@ from aisexec.totem._packing cimport Packer, iovec
 from aisexec.totem._state cimport CoreState
 from aisexec.totem._visit cimport take_up
 
-import copy
-
 from aisexec.limits import ADMISSION_VISITS
 from aisexec.services.base.messages import exec_id
 from aisexec.services.corosync.cpg import joinlist as cpg_joinlist
@@ -73,11 +71,6 @@ cdef class MulticastAdmission:
         self.group = group
         self.waiting_max = waiting_max
         self.overhead = overhead
-
-    def __deepcopy__(self, memo):
-        copied = MulticastAdmission(self.group, self.waiting_max, self.overhead)
-        copied.watch = copy.deepcopy(self.watch, memo)
-        return copied
 
     cpdef bint has_room(self, CoreState core, Py_ssize_t size) except -1:
         return len(core.send_queue) < self.waiting_max + _visits * core.grown and core.has_room(size + self.overhead)

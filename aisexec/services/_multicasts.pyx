@@ -8,8 +8,6 @@ from libc.string cimport memcmp, memcpy
 from aisexec.totem._assembly cimport Sink
 from aisexec_ipc._event_batch cimport Batches, EventBatch
 
-import copy
-
 from aisexec.services.base.messages import CPG_MCAST, EXEC_HEADER, GROUP_NAME, GROUP_SERVICES, exec_id
 from aisexec.services.base.service import AnomalyError
 from aisexec.services.corosync.cpg.joinlist import MCAST, SERVICE, exec_name
@@ -79,15 +77,6 @@ cdef class Multicasts(Sink):
         self.batches = batches
         self.receivers = receivers
         self.targets = {}
-
-    def __deepcopy__(self, memo):
-        cdef Multicasts copied = Multicasts.__new__(Multicasts)
-        memo[id(self)] = copied
-        copied.__init__(*copy.deepcopy((self.batches, self.receivers), memo))
-        copied.watch = copy.deepcopy(self.watch, memo)
-        copied.evs_receivers = copy.deepcopy(self.evs_receivers, memo)
-        copied.send_parts = copy.deepcopy(self.send_parts, memo)
-        return copied
 
     def forget(self):
         if self.last is not None:

@@ -10,8 +10,6 @@ from libc.string cimport memcpy
 
 from aisexec.totem._wire cimport McastHead, PacketHead
 
-import copy
-
 from aisexec.totem.limits import ASSEMBLY_SIZE_MAX, UNJOINED_SIZE_MIN, VIEW_SIZE_MIN
 
 cdef size_t SIZE_MAX = ASSEMBLY_SIZE_MAX
@@ -90,16 +88,6 @@ cdef class Assembly:
         self.opened = {}
         self.spare = None
         self.stop = False
-
-    def __deepcopy__(self, memo):
-        cdef Assembly copied = Assembly.__new__(Assembly)
-        memo[id(self)] = copied
-        copied.__init__(*copy.deepcopy((self.upper, self.on_malformed, self.sink), memo))
-        for nodeid, message in self.opened.items():
-            (<OpenMessage>message).gather()
-            copied.begin(nodeid, (<OpenMessage>message).data, (<OpenMessage>message).size,
-                         (<OpenMessage>message).fragment, None)
-        return copied
 
     @property
     def open_sizes(self):

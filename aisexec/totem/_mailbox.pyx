@@ -7,7 +7,6 @@ from aisexec.totem._packing cimport Packer
 from aisexec.totem._state cimport CoreState
 from aisexec.totem._visit cimport take_up
 
-import copy
 import struct
 
 from aisexec.totem.core import State
@@ -28,12 +27,6 @@ cdef class Mailbox:
         self.core = core
         self.packer = packer
         self.wake = wake
-
-    def __deepcopy__(self, memo):
-        cdef Mailbox copied = Mailbox.__new__(Mailbox)
-        memo[id(self)] = copied
-        copied.core, copied.packer, copied.wake = copy.deepcopy((self.core, self.packer, self.wake), memo)
-        return copied
 
     def submit(self, bytes group not None, parts, *, bint safe=False, bint tentative=False):
         cdef CoreState core = self.core
