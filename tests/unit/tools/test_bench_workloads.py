@@ -75,8 +75,8 @@ def test_the_summary_selects_exactly_the_runs_of_its_targets():
         (["--named", "store, 1 client"], [ETCD, OURS], 2),
         (["--named", "a lock each, 16", "a queue, 1 sender"], [REDIS, OURS], 4),
         (["--named", "gateway", "--alone"], [OURS], 2),
-        (["--named", "gRPC"], [ETCD, PREVIOUS, OURS], 18),
-        (["--only", "others"], [REDIS, NATS, OURS, ETCD], 24),
+        (["--named", "gRPC"], [ETCD, PREVIOUS, OURS], 21),
+        (["--only", "others"], [REDIS, NATS, OURS, ETCD, PREVIOUS], 27),
     ],
 )
 def test_only_the_clusters_of_the_selected_runs_start(started, words, kinds, records):
