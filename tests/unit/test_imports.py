@@ -498,9 +498,10 @@ def test_every_offender_is_reported() -> None:
 
 def test_imports_of_compiled_modules_are_seen() -> None:
     seen = set(imported("aisexec.services._multicasts"))
-    assert {"aisexec.totem._assembly", "aisexec_ipc._event_batch", "copy"} <= seen
+    assert {"aisexec.totem._assembly", "aisexec_ipc._event_batch"} <= seen
     assert "aisexec.services.corosync.cpg.joinlist" in seen
     assert "aisexec.totem._wire" in set(imported("aisexec.totem._visit"))
+    assert "struct" in set(imported("aisexec.node._dispatch"))
 
 
 COMMANDS_OF_SIM = (
