@@ -187,7 +187,6 @@ def test_locks_and_maintenance_survive_a_cluster_restart(cluster):
     assert cluster.runs("web", "beta", within=1.0)
 
 
-@pytest.mark.tier("test")
 def test_status_history_and_what_if_describe_the_service(cluster):
     assert cluster.runs("web", "alpha")
     cluster.pass_time(1)

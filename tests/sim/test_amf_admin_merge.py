@@ -81,7 +81,6 @@ def test_command_that_knew_of_another_wins_although_its_clock_is_behind():
     assert locked(table) == []
 
 
-@pytest.mark.tier("test")
 def test_file_of_release_1_3_4_counts_as_one_command():
     old = json.dumps({"time": 50, "states": [["safSi=web,safApp=web", "LOCKED"]], "maintenance": ["2"]})
     for time, expected in ((40, ["web"]), (60, ["db", "web"])):
@@ -104,7 +103,6 @@ def test_command_does_not_overwrite_stored_settings_that_the_table_lacks():
     assert locked(table_after(content=content)) == ["db", "web"]
 
 
-@pytest.mark.tier("test")
 def test_stamps_survive_a_snapshot_and_a_reload():
     table = table_after((Operation.LOCK, "web", 7), (Operation.MAINTENANCE_ON, "beta", 9))
     copy = table_after()
@@ -114,7 +112,6 @@ def test_stamps_survive_a_snapshot_and_a_reload():
     assert new.admin_stamps.of(Setting(False, *find_entity(new.cluster, "web"))) == 7
 
 
-@pytest.mark.tier("test")
 def test_oldest_stamps_raise_the_floor():
     many = {Setting(False, Entity.UNIT, number): number for number in range(1, STAMPS_MAX + 11)}
     stamps = Stamps().join(Stamps(0, many))

@@ -177,7 +177,6 @@ def test_daemon_that_restarts_before_it_has_inserted_a_step_restarts_those_below
     assert events(cluster) == "-web +address +web"
 
 
-@pytest.mark.tier("test")
 @pytest.mark.parametrize(
     ("old", "new", "expected"),
     [

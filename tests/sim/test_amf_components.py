@@ -240,7 +240,6 @@ X, Y = (f"safComp=a,safSu={unit},safSg=raid,safApp=testamf" for unit in "xy")
 CSI = "safCsi=a,safSi=raid,safApp=testamf"
 
 
-@pytest.mark.tier("test")
 def test_node_with_too_many_unit_failures_gets_no_work_until_repaired():
     text = """
     safAmfCluster = demo {
@@ -416,7 +415,6 @@ def test_startup_waits_for_external_components_only_until_its_timeout():
     assert cluster.component(Y, "alpha").error is CsError.BAD_OPERATION, "it belongs to beta"
 
 
-@pytest.mark.tier("test")
 def test_protection_group_tracking_reports_changes(pair):
     cluster, _, y = pair
     assert y.track(CSI, TrackFlag.CURRENT | TrackFlag.CHANGES_ONLY, room=1) == (CsError.NO_SPACE, [])
@@ -510,7 +508,6 @@ safAmfCluster = c {
 """
 
 
-@pytest.mark.tier("test")
 def test_n_way_units_are_active_for_one_instance_and_standby_for_the_other():
     cluster = Failover(N_WAY).start()
     x = cluster.component("safComp=a,safSu=one,safSg=db,safApp=shop", "alpha")

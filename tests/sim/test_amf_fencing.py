@@ -84,7 +84,6 @@ def test_expired_lease_suffices_if_fencing_is_not_required():
     assert cluster.runs("web", "beta", within=7.0)
 
 
-@pytest.mark.tier("test")
 def test_fencing_fails_if_the_device_still_reports_on():
     cluster = three(AGENT)
     cluster.fence_devices.lies = True

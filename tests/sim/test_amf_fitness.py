@@ -84,7 +84,6 @@ def test_dead_link_is_remembered_across_a_merge_and_a_daemon_restart():
     assert starts(cluster) == ["alpha", "gamma"]
 
 
-@pytest.mark.tier("test")
 def test_failed_node_check_moves_the_service_after_fall_without_a_restart():
     cluster = started(GATEWAY)
     software(cluster, "alpha").failing_checks.add("gateway")

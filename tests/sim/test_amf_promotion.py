@@ -241,7 +241,6 @@ def test_guard_knows_of_a_promotion_before_the_agent_runs(cluster, monkeypatch):
     assert keys[0].endswith("+")
 
 
-@pytest.mark.tier("test")
 def test_primary_whose_configuration_has_changed_is_not_reported_as_a_standby(cluster):
     first = promoted(cluster)[0]
     runner = next(iter(cluster.engine(first).local.runners.values()))

@@ -310,7 +310,6 @@ def roles(cluster):
     }
 
 
-@pytest.mark.tier("test")
 def test_service_that_stops_while_its_claim_is_in_flight_is_restarted(monkeypatch):
     """The guard stops it after `NodeRunning` is sent and before that is delivered."""
     cluster = make(2, BOTH, quorum=TWO)

@@ -266,7 +266,6 @@ def test_guard_is_told_to_stop_a_backing_device_after_its_file_system():
     assert asked == {"safComp=drbd-promote@r0": True, "safComp=mount": False, "safComp=postgresql": False}
 
 
-@pytest.mark.tier("test")
 def test_unit_whose_steps_never_wait_does_not_hang_the_daemon(monkeypatch):
     cluster = Failover(DB, 2).start()
     assert cluster.wait(lambda: cluster.running("db", "exporter") == ["alpha"], 10.0)

@@ -121,7 +121,6 @@ def test_member_that_breaks_the_tie_is_not_fenced(breaker, is_fenced):
     assert where(cluster, "web") == ["beta" if is_fenced else "alpha"]
 
 
-@pytest.mark.tier("test")
 def test_member_is_not_dispensable_on_votes_that_may_be_missing():
     def is_dispensable(voters, voted_since=inf):
         memory = Memory(Charters((Charter(voters, 3200),)), has_had_state=True)
@@ -315,7 +314,6 @@ def test_step_that_moves_into_a_new_service_stops_before_it_starts_there(is_cut_
     assert held.index(("ended", moved)) < next(at for at, one in enumerate(held) if "Sg=cache" in one[1])
 
 
-@pytest.mark.tier("test")
 def test_agent_that_another_service_runs_after_is_awaited_for_both_stop_timeouts():
     volume = "service lv {\n agent = ocf:sim:Volume\n stop = 2s\n}\n"
     cluster = Failover(volume + "service fs {\n after = lv\n agent = ocf:sim:Files\n stop = 3s\n}\n").start()

@@ -321,7 +321,6 @@ def test_restarted_nodes_remember_that_an_absent_node_has_more_votes():
     assert claims == [Claim.EVERYTHING, Claim.NOTHING]
 
 
-@pytest.mark.tier("test")
 def test_votes_that_are_set_at_run_time_reach_the_charter():
     seen = []
 
@@ -403,7 +402,6 @@ def listing(options, count):
     return replace(options, addresses=addresses, quorum=quorum, keys=keys)
 
 
-@pytest.mark.tier("test")
 @pytest.mark.parametrize(("before", "after"), [(1, 2), (2, 3), (3, 2), (2, 1)])
 def test_adding_or_removing_one_node_is_confirmed_without_a_new_ring(before, after):
     confirmed = []

@@ -386,7 +386,6 @@ def test_half_needs_proof_while_the_nodes_have_different_tie_breakers():
     assert not has_two_holders(ROLLING_RESTART, prepare)
 
 
-@pytest.mark.tier("test")
 def test_node_that_gets_a_term_while_it_synchronises_is_a_witness_of_none():
     simulation = Simulation(parse(ODD_TOTAL.partition("3 partition")[0]), trace=False)
     simulation.run()

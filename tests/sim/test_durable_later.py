@@ -81,7 +81,6 @@ def test_durable_checkpoint_wins_even_if_a_power_cut_lost_its_quorum_record():
     assert seen(plan, on_disk, durable_at=5.0) == [{b"one": [b"a"]}] * 3
 
 
-@pytest.mark.tier("test")
 def test_unlink_in_a_minority_does_not_delete_a_checkpoint_made_durable():
     plan = "2 use 1 11 ckpt\n2 ckpt.open 1 11 one end\n2 ckpt.create 1 11 a 20 end\n2 ckpt.close 1 11\n"
     plan += "3 partition 1,2/3 8\n7 ckpt.open 1 11 one end\n7 ckpt.close 1 11\n"

@@ -21,7 +21,6 @@ from tests.harness.shared.sim.nodes import ledger
 from tests.harness.shared.sim.records import events
 
 
-@pytest.mark.tier("test")
 def test_level_that_only_pings_does_not_count_as_a_fence():
     cluster = three(device_keys({"ping": "fence_heuristics_ping ping_targets=gateway"}, "ping"))
     cluster.partition([1], [2, 3])
@@ -129,7 +128,6 @@ def test_checker_finds_a_node_that_undoes_its_fence(monkeypatch):
         unfenced.check(split_two_nodes().history)
 
 
-@pytest.mark.tier("test")
 def test_services_avoid_a_node_that_cannot_unfence_itself():
     own = {"amf.fence_device.5.node.0": text("alpha ip=broken")}
     own |= {f"amf.fence_device.5.node.{place}": text(name) for place, name in ((1, "beta"), (2, "gamma"))}

@@ -261,7 +261,6 @@ def test_node_that_has_never_joined_is_named_as_such_until_it_is_confirmed_off()
     )
 
 
-@pytest.mark.tier("test")
 def test_history_keeps_the_newest_actions_whatever_their_order():
     context = SimpleNamespace(machine=NoMachine())
     actions, kept = [Action(time, 1, "alpha", "fenced") for time in range(150)], FenceHistory(context)
@@ -274,7 +273,6 @@ def test_history_keeps_the_newest_actions_whatever_their_order():
     assert restarted.actions == kept.actions
 
 
-@pytest.mark.tier("test")
 @pytest.mark.parametrize(
     "report",
     [

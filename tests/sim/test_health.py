@@ -54,7 +54,6 @@ def status(capsys, monkeypatch):
     return run
 
 
-@pytest.mark.tier("test")
 def test_healthy_cluster_looks_the_same_from_every_node(status):
     cluster = started()
     for name in NAMES[:3]:
@@ -97,7 +96,6 @@ def test_checkers_accept_a_healthy_cluster_of_one_node():
     assert not run_plan(make_plan(7, nodes=1, profile="amf")).failed
 
 
-@pytest.mark.tier("test")
 def test_unreachable_virtual_ip_is_a_failure(status):
     cluster = started()
     for name in NAMES[:3]:
@@ -254,7 +252,6 @@ def tie_breaker(which):
     return QuorumOptions(tie_breaker=which, configured_tie_breaker=which)
 
 
-@pytest.mark.tier("test")
 @pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("nodes", "keys", "quorum", "note", "release"),

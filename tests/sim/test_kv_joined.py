@@ -52,7 +52,6 @@ def start_as_previous_release(cluster, nodeid):
     node.start()
 
 
-@pytest.mark.tier("test")
 @pytest.mark.parametrize("has_older_member", [False, True])
 def test_each_call_has_its_own_revision_event_and_error(cluster, put_each, has_older_member):
     if has_older_member:

@@ -145,7 +145,6 @@ def test_two_servers_without_a_fence_wait():
     assert all(isinstance(one.ask(kv.Range(LEADER)), kv.Failure) for one in cluster.clients.values())
 
 
-@pytest.mark.tier("test")
 def test_check_names_the_pause_only_if_the_store_is_configured():
     report = Servers(token=3000).report
     assert "pauses for up to 17.6 s" in report

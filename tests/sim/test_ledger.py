@@ -29,7 +29,6 @@ from tests.unit.services.ledger.support import IN_MAINTENANCE
 NO_QUORUM = "this node has no quorum; run the command on a node that has"
 
 
-@pytest.mark.tier("test")
 def test_two_survivors_of_three_keep_their_locks_and_grant_others_once_the_third_is_released():
     cluster = running()
     beta = ledger(cluster, "beta")

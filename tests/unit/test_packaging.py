@@ -18,7 +18,7 @@ from packaging.requirements import Requirement
 
 from libais import linking
 
-pytestmark = pytest.mark.tier("test")
+pytestmark = pytest.mark.tier("ci")
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -48,7 +48,6 @@ def test_tools_find_each_other_when_installed() -> None:
     assert absolute == []
 
 
-@pytest.mark.tier("ci")
 def test_sources_are_installed_as_they_stand(tmp_path: Path) -> None:
     command = [sys.executable, "setup.py", "-q", "build_py", "--build-lib", tmp_path]
     subprocess.run(command, cwd=ROOT, capture_output=True, timeout=110, check=True)
@@ -87,7 +86,6 @@ def test_commands_exist(setup: configparser.ConfigParser) -> None:
         assert (ROOT / script).read_text().startswith("#!/usr/bin/env python3\n")
 
 
-@pytest.mark.tier("ci")
 def test_source_distribution_has_all_compiled_sources(tmp_path: Path) -> None:
     command = [sys.executable, "setup.py", "-q", "egg_info", "--egg-base", tmp_path]
     subprocess.run(command, cwd=ROOT, capture_output=True, timeout=110, check=True)
@@ -113,7 +111,6 @@ def test_compiled_modules_are_typed_and_built(path: Path) -> None:
     assert module.__file__.endswith(".so")
 
 
-@pytest.mark.tier("ci")
 def test_a_missing_compiler_is_named_by_its_package(tmp_path: Path) -> None:
     pytest.importorskip("Cython")
     place = str(tmp_path)
@@ -128,7 +125,6 @@ def test_a_missing_compiler_is_named_by_its_package(tmp_path: Path) -> None:
     assert not any(tmp_path.rglob("*.so"))
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     ("machine", "described"),
     [
@@ -151,7 +147,6 @@ runpy.run_path("setup.py", run_name="__main__")
     assert not any(tmp_path.iterdir())
 
 
-@pytest.mark.tier("ci")
 def test_demo_build_stays_apart_and_is_repeated_only_after_a_change(tmp_path: Path) -> None:
     pytest.importorskip("Cython")
     shutil.copy(ROOT / "setup.py", tmp_path)
@@ -251,7 +246,6 @@ def c_programs() -> Iterator[object]:
                 yield pytest.param(text, id=page.stem)
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("text", list(c_programs()))
 def test_programs_in_the_manual_compile(text: str, tmp_path: Path) -> None:
     (tmp_path / "program.c").write_text(text)

@@ -32,7 +32,7 @@ from tests.unit.guard.client import TIMEOUT, alive, soon
 from tests.unit.guard.machine import Machine
 
 pytestmark = [
-    pytest.mark.tier("test"),
+    pytest.mark.tier("ci"),
     pytest.mark.needs("loop devices"),
 ]
 
@@ -74,7 +74,6 @@ def test_mount_errors_give_the_reason(machine):
     assert machine.mount(directory=other).startswith(f"{machine.disk} is already mounted on {machine.place}")
 
 
-@pytest.mark.tier("ci")
 def test_disk_mounted_in_a_container_is_not_mounted_twice(machine):
     script = f"mount {machine.disk} {machine.place} && exec sleep 1000"
     container = machine.sleeper("unshare", "--mount", "sh", "-c", script)
@@ -103,7 +102,6 @@ USES = {
 }
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("how", ["timeout", "expiry", "crash"])
 @pytest.mark.parametrize("use", USES)
 def test_users_of_a_disk_are_killed_in_the_end(machine, use, how):
@@ -124,7 +122,6 @@ def test_users_of_a_disk_are_killed_in_the_end(machine, use, how):
     os.close(os.open(machine.disk, os.O_RDONLY | os.O_EXCL))
 
 
-@pytest.mark.tier("ci")
 def test_disk_is_not_released_while_a_bind_mount_of_it_exists(machine):
     assert machine.mount(stop_timeout=2.0) == ""
     export = machine.place.with_name("export")
@@ -144,7 +141,6 @@ def test_disk_is_not_released_while_a_bind_mount_of_it_exists(machine):
     os.close(os.open(machine.disk, os.O_RDONLY | os.O_EXCL))
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize("kind", ["", "tmpfs"])
 @pytest.mark.parametrize("where", ["on top", "above", "inside"])
 def test_foreign_mount_and_its_users_are_left_alone(machine, where, kind):
@@ -245,7 +241,6 @@ def test_commands_and_the_unmount_keep_the_order_of_their_service(machine):
     assert (first.read_text(), last.read_text()) == ("0\n", "32\n")
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize("who", ["executive", "guard"])
 def test_file_system_is_unmounted_after_executive_or_guard_dies(machine, who):
     assert machine.mount() == ""
@@ -259,7 +254,6 @@ def test_file_system_is_unmounted_after_executive_or_guard_dies(machine, who):
     assert not machine.mounted()
 
 
-@pytest.mark.tier("ci")
 def test_parent_unmounts_when_guard_and_executive_are_both_killed(machine):
     """The OOM killer can kill both, and then no new guard is started."""
     machine.guard.close()
@@ -276,7 +270,6 @@ def test_parent_unmounts_when_guard_and_executive_are_both_killed(machine):
     assert last.read_text() == "32\n"
 
 
-@pytest.mark.tier("ci")
 def test_record_of_release_1_5_0_is_released(machine):
     machine.guard.close()
     machine.call("mount", machine.disk, machine.place)
@@ -316,7 +309,6 @@ def test_no_process_writes_to_a_fuse_mount_after_the_lease(machine, fuse):
         Path(f"/proc/{outsider.pid}/cwd/new").touch()
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("how", ["expiry", "request"])
 def test_hung_fuse_server_does_not_block_the_stop(machine, fuse, how):
     """The writer cannot even be killed, because closing its file waits for the server."""
@@ -333,7 +325,6 @@ def test_hung_fuse_server_does_not_block_the_stop(machine, fuse, how):
     assert (machine.mounted(), alive(fuse)) == ([], False)
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize("again", ["same disk", "another file system", "nothing"])
 def test_disk_that_an_operator_has_mounted_again_is_adopted_on_request(machine, again):
     assert machine.mount() == ""

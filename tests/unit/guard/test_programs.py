@@ -40,7 +40,7 @@ from tests.harness import abilities
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, GuardClient, alive, processes_with, soon
 
-pytestmark = pytest.mark.tier("test")
+pytestmark = pytest.mark.tier("ci")
 
 
 @pytest.fixture(params=["cgroups", "sessions"])
@@ -90,7 +90,6 @@ def background(guard, script):
     return int(run(guard, f"{script} >&- & echo $!", keeps=True).output)
 
 
-@pytest.mark.tier("ci", after=1)
 def test_run_reports_exit_status_and_output(guard):
     assert run(guard, "echo one; echo two >&2; exit 3")[1:] == (3, False, "one\ntwo")
     assert run(guard, "kill -USR1 $$").status == -signal.SIGUSR1
@@ -123,7 +122,6 @@ def test_missing_interpreter_is_distinguished_from_a_missing_script(guard, tmp_p
     assert "the interpreter in its #! line does not exist" in problem
 
 
-@pytest.mark.tier("ci", after=1)
 def test_command_that_times_out_is_killed_with_its_descendants(guard):
     word = str(uuid.uuid4())
     began = time.monotonic()
@@ -161,7 +159,6 @@ def test_program_gets_time_to_handle_sigterm(guard, tmp_path):
     assert bye.exists()
 
 
-@pytest.mark.tier("ci", after=1)
 def test_cleanup_commands_run_while_systemd_removes_empty_cgroups(guard, tmp_path):
     """systemd removes the empty cgroups of the executive's unit after the executive has died."""
     files = [tmp_path / str(number) for number in range(20)]
@@ -177,7 +174,6 @@ def test_cleanup_commands_run_while_systemd_removes_empty_cgroups(guard, tmp_pat
     assert not any(file.exists() for file in files)
 
 
-@pytest.mark.tier("ci", after=1)
 def test_output_flood_does_not_delay_other_requests(guard, tmp_path):
     go = tmp_path / "go"
     number = start(guard, shell(f"yes all work & sleep 0.5; {awaits(go)}; kill $!; exit 1"), "noisy")
@@ -223,7 +219,6 @@ def test_all_programs_are_killed_when_the_executive_exits(guard):
     assert not any(map(alive, pids))
 
 
-@pytest.mark.tier("ci", after=1)
 def test_all_programs_are_killed_when_the_lease_expires(guard):
     guard.send(Lease(soon(60)))
     _, pid = start_and_wait(guard, "trap '' TERM; sleep 1000 & wait")
@@ -303,7 +298,6 @@ def test_process_moved_to_a_login_cgroup_still_belongs_to_its_component(guard, t
     cgroups.remove(str(session))
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("dies", ["guard", "parent", "executive"])
 def test_no_process_survives_the_death_of_guard_parent_or_executive(guard, tmp_path, dies):
     pids = [daemonise(guard, tmp_path), start_and_wait(guard, "sleep 1000 & wait")[1]]
@@ -334,7 +328,6 @@ def test_mass_start_does_not_delay_lease_replies_and_stops_within_seconds(guard)
     assert time.monotonic() - began < TIMEOUT / 4
 
 
-@pytest.mark.tier("ci", after=1)
 def test_processes_end_when_guard_and_parent_are_killed_together(guard):
     pids = background(guard, "setsid sleep 1000"), start_and_wait(guard, "sleep 1000 & wait")[1]
     guard.kill()
@@ -354,7 +347,6 @@ def shim_of(pid):
     return wait_until(search, TIMEOUT, "the shim runs")
 
 
-@pytest.mark.tier("ci", after=1)
 def test_next_guard_is_clean_only_when_the_earlier_guards_processes_are_gone(guard, tmp_path):
     pid = daemonise(guard, tmp_path)
     shim = shim_of(pid)
@@ -368,7 +360,6 @@ def test_next_guard_is_clean_only_when_the_earlier_guards_processes_are_gone(gua
     following.close()
 
 
-@pytest.mark.tier("ci", after=1)
 def test_killed_shim_takes_only_its_own_processes_with_it(guard, tmp_path):
     other = daemonise(guard, tmp_path)
     number, pid = start_and_wait(guard, "setsid sleep 1000 & wait")
@@ -379,7 +370,6 @@ def test_killed_shim_takes_only_its_own_processes_with_it(guard, tmp_path):
     assert alive(other)
 
 
-@pytest.mark.tier("ci", after=1)
 def test_process_that_has_copied_a_services_environment_survives_the_next_guard(guard):
     """tmux and at(1) start such processes."""
     env = dict(line.split("=", 1) for line in run(guard, "env").output.splitlines())
@@ -449,7 +439,6 @@ def executable(path, content):
     return str(path)
 
 
-@pytest.mark.tier("ci")
 def test_script_without_interpreter_line_runs_in_the_shell(guard, tmp_path):
     script = executable(tmp_path / "check", b'echo "$1"; exit 3\n')
     for program in (script, "check"):
@@ -457,7 +446,6 @@ def test_script_without_interpreter_line_runs_in_the_shell(guard, tmp_path):
         assert (ran.status, ran.output) == (3, "a  b")
 
 
-@pytest.mark.tier("ci")
 def test_damaged_file_or_agent_without_interpreter_line_does_not_succeed(guard, tmp_path):
     for component, env, content in [
         ("web", {}, b""),
@@ -470,7 +458,6 @@ def test_damaged_file_or_agent_without_interpreter_line_does_not_succeed(guard, 
         assert ran.output == f"{program} cannot be started: Exec format error"
 
 
-@pytest.mark.tier("ci")
 def test_hook_without_interpreter_line_runs_in_the_shell(tmp_path):
     hook = executable(tmp_path / "hook", b'echo "$1"\n')
     request = json.dumps(Notification([hook, "MASTER"], env={}, user="", timeout=TIMEOUT)._asdict())

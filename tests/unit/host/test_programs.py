@@ -27,7 +27,7 @@ from tests.harness.shared.unit.host_programs import TIMEOUT, Service, shell
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import alive, processes_with
 
-pytestmark = pytest.mark.tier("test")
+pytestmark = pytest.mark.tier("ci")
 
 
 @pytest.fixture

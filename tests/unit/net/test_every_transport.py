@@ -16,7 +16,7 @@ from aisexec.net.settings import NetworkSettings, Security
 from tests.unit.net.rdma.fake import three_nodes, use_any_network
 from tests.unit.net.support import Node, frame, free_port
 
-pytestmark = pytest.mark.tier("test")
+pytestmark = pytest.mark.tier("ci")
 
 TOKEN, MCAST, JOIN = 0, 1, 3
 KEY = bytes(range(200))
@@ -139,7 +139,6 @@ def test_frames_to_self_are_looped_back(nodes: Nodes) -> None:
     nodes[2].wait(lambda: new_frames(nodes[2]) == [frame(MCAST)])
 
 
-@pytest.mark.tier("ci", after=1)
 def test_node_can_be_removed_and_added_again(nodes: Nodes) -> None:
     transport = nodes[1].transport
     before = nodes[1].settings

@@ -23,7 +23,7 @@ TOKEN, MCAST = 0, 1
 PORT = 5405
 
 pytestmark = [
-    pytest.mark.tier("test"),
+    pytest.mark.tier("ci"),
     pytest.mark.needs("namespaces"),
     pytest.mark.skipif(shutil.which("ip") is None, reason="needs packages: iproute2"),
 ]
@@ -288,7 +288,6 @@ def drop(lab: Lab, rule: str) -> None:
     )
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.tier("all", after=1)
 @pytest.mark.skipif(shutil.which("nft") is None, reason="needs the nft command (package nftables)")
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from aisexec.config.machine import this_machine
 from aisexec_tools.amf.command import main
 from aisexec_tools.importing.reading import SIZE_MAX
 
-pytestmark = pytest.mark.tier("test")
+pytestmark = pytest.mark.tier("ci")
 
 NODE = """\
     node {{
@@ -305,7 +305,6 @@ def test_all_pacemaker_formats_give_the_same_services(run, source):
     assert "s3cret" not in text
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     "change",
     [

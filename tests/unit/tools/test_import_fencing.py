@@ -13,7 +13,7 @@ from aisexec_tools.importing.reading import UnreadableError
 from aisexec_tools.importing.translation import glue
 from tests.harness.shared.unit.pacemaker_import import NODES, VIP, blocks, checked, crm
 
-pytestmark = pytest.mark.tier("test")
+pytestmark = pytest.mark.tier("ci")
 
 POWER = "primitive f stonith:fence_dummy\n"
 SBD = "primitive f stonith:external/sbd params pcmk_delay_max=30s"
@@ -101,7 +101,6 @@ def test_disks_of_sbd_come_from_its_configuration_or_are_asked_for(device, sbd_f
     assert (sbd.program, sbd.options["devices"], result.exit_status) == ("fence_sbd", "/dev/a,/dev/b", 0)
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.skipif(
     not os.path.exists("/usr/lib/stonith/plugins/external/libvirt"), reason="cluster-glue is not installed"
 )

@@ -21,7 +21,7 @@ from aisexec_tools.importing.reading import UnreadableError
 from aisexec_tools.importing.translation import translate_cib
 from tests.harness.shared.unit.pacemaker_import import NAMES, NODES, UNFENCED, VIP, blocks, checked, crm
 
-pytestmark = pytest.mark.tier("test")
+pytestmark = pytest.mark.tier("ci")
 
 CASES = Path(__file__).parent / "pacemaker_cases"
 UNITS = "primitive a systemd:a\nprimitive b systemd:b\nprimitive c systemd:c\n"
@@ -314,7 +314,6 @@ def test_templates_defaults_and_alerts_are_converted():
     assert result.exit_status == 0
 
 
-@pytest.mark.tier("ci")
 def test_an_unknown_element_or_attribute_is_named_wherever_it_stands():
     elements = len(list(pacemaker_forms.read(everything(), "FILE").walk()))
     for place in range(elements):
@@ -343,7 +342,6 @@ def test_an_unknown_element_or_attribute_is_named_wherever_it_stands():
                 assert "g" in result.left_out, (element.tag, kind)
 
 
-@pytest.mark.tier("ci")
 def test_values_read_back_unchanged_or_are_refused():
     pieces = [
         "\n",
@@ -387,7 +385,6 @@ def test_names_cannot_add_lines(old):
     assert not re.search(r"^[^#\n]*(/bin/false|service evil)", result.amf + result.corosync, re.M)
 
 
-@pytest.mark.tier("ci")
 def test_constraints_that_expand_without_bound_are_refused():
     names = " ".join(f"r{n}" for n in range(500))
     text = "".join(f"primitive {name} systemd:x\n" for name in names.split())

@@ -22,7 +22,7 @@ from tests.harness.process import state
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, processes_with
 
-pytestmark = pytest.mark.tier("test")
+pytestmark = pytest.mark.tier("ci")
 
 ROOT = Path(__file__).parents[3]
 NOBODY = 65534
@@ -107,14 +107,12 @@ def ended(job):
 AS_NOBODY = pytest.mark.parametrize("user", ["nobody"], indirect=True)
 
 
-@pytest.mark.tier("ci")
 def test_killing_the_wrapper_stops_all_processes(job):
     job.process.kill()
     wait_until(job.lock_is_free, TIMEOUT, "the lock is free")
     assert not processes_with(job.word), "they had ended before"
 
 
-@pytest.mark.tier("ci")
 @AS_NOBODY
 def test_killing_an_unprivileged_wrapper_stops_all_processes(job):
     test_killing_the_wrapper_stops_all_processes(job)
@@ -127,7 +125,6 @@ def test_killing_the_guard_stops_all_processes(job):
     assert not processes_with(job.word)
 
 
-@pytest.mark.tier("ci")
 def test_lock_loss_stops_all_processes(job):
     began = time.monotonic()
     job.executive.send(b"x")
@@ -136,13 +133,11 @@ def test_lock_loss_stops_all_processes(job):
     assert not processes_with(job.word)
 
 
-@pytest.mark.tier("ci")
 @AS_NOBODY
 def test_lock_loss_stops_all_processes_without_root(job):
     test_lock_loss_stops_all_processes(job)
 
 
-@pytest.mark.tier("ci")
 def test_lock_loss_while_the_wrapper_is_paused(job):
     pause(job.process.pid)
     job.executive.send(b"x")
@@ -151,7 +146,6 @@ def test_lock_loss_while_the_wrapper_is_paused(job):
     assert "LostError" in job.process.communicate(timeout=TIMEOUT)[1]
 
 
-@pytest.mark.tier("ci")
 def test_lock_loss_while_the_guard_is_paused(job):
     os.kill(job.guard(), signal.SIGSTOP)
     job.executive.send(b"x")
@@ -159,7 +153,6 @@ def test_lock_loss_while_the_guard_is_paused(job):
     assert not processes_with(job.word)
 
 
-@pytest.mark.tier("ci")
 def test_signal_stops_the_command_and_its_children(job):
     job.process.terminate()
     assert job.process.wait(TIMEOUT) == 128 + signal.SIGTERM
@@ -172,7 +165,6 @@ def run(*argv, **options):
     return job.process.returncode, output
 
 
-@pytest.mark.tier("ci")
 def test_background_processes_may_finish():
     assert run(*shell("(sleep 0.3; echo late) & echo here; exit 3")) == (3, "here\nlate\n")
 

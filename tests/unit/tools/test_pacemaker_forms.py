@@ -22,7 +22,7 @@ from aisexec_tools.importing.pacemaker_forms.tree import (
 )
 from aisexec_tools.importing.reading import UnreadableError
 
-pytestmark = pytest.mark.tier("test")
+pytestmark = pytest.mark.tier("ci")
 
 FOLDER = Path(__file__).with_name("pacemaker_forms")
 SAMPLES = {path.name: path.read_text() for path in sorted(FOLDER.iterdir()) if path.suffix != ".md"}
@@ -313,7 +313,6 @@ def test_xml_that_is_cut_anywhere_is_called_truncated():
         assert "truncated" in refusal(text[:end])
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("name", ["database.0.10.8.pcs", "database.0.11.9.pcs"])
 def test_pcs_output_that_is_cut_before_its_properties_is_refused(name):
     text = SAMPLES[name]
@@ -321,7 +320,6 @@ def test_pcs_output_that_is_cut_before_its_properties_is_refused(name):
         assert re.search("truncated|does not name its", refusal(text[:end]))
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize("name", ["rare.crm", "hidden.crm"])
 def test_crmsh_output_that_is_cut_anywhere_is_read_or_refused(name):
     text, refused = SAMPLES[name], set()

@@ -28,7 +28,7 @@ from aisexec_tools.sim.plans.mutations import MUTATIONS
 from aisexec_tools.sim.plans.plan import SERVICE_VERBS, VERBS, NetworkProfile, Plan, parse
 from tests.sim.runs import hand_made
 
-pytestmark = pytest.mark.tier("test")
+pytestmark = pytest.mark.tier("ci")
 
 
 @pytest.fixture(autouse=True)
@@ -124,7 +124,6 @@ def test_invalid_plan_is_refused(text: str, capsys: pytest.CaptureFixture[str]) 
     assert "bad.plan: " in capsys.readouterr().err
 
 
-@pytest.mark.tier("ci")
 def test_a_plan_repeats_the_run_of_its_seed(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["--seed", "6", "--print-plan"]) == OK
     text = capsys.readouterr().out
@@ -136,7 +135,6 @@ def test_a_plan_repeats_the_run_of_its_seed(capsys: pytest.CaptureFixture[str]) 
     assert Path("a.svg").read_bytes() == Path("b.svg").read_bytes()
 
 
-@pytest.mark.tier("ci")
 def test_trace_on_stdout_moves_other_output_to_stderr(capsysbinary: pytest.CaptureFixture[bytes]) -> None:
     assert main(["--seed", "4", "--trace", "-", "--picture", "x.html"]) == OK
     captured = capsysbinary.readouterr()

@@ -22,7 +22,7 @@ from tests.unit.services.data.ckpt.support import (
     overwrite_request,
 )
 
-pytestmark = pytest.mark.tier("test")
+pytestmark = pytest.mark.tier("ci")
 
 SECOND = 10**9
 
