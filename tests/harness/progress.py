@@ -20,6 +20,9 @@ WEIGHTS = {
 }
 """The usual time of a test in each folder, in units of another unit test."""
 
+COLLECTION_WEIGHT = 0.5
+"""The time that collecting a test takes, in the same units. All tests are collected before the first runs."""
+
 STEPS = 20
 """The lines of progress in a run."""
 
@@ -41,7 +44,9 @@ class Progress:
         self._tests_done = self._done = self._steps_shown = 0
 
     def pytest_xdist_node_collection_finished(self, ids):
-        self._tests, self._total = len(ids), sum(map(weight_of, ids))
+        self._tests = len(ids)
+        self._done = int(COLLECTION_WEIGHT * len(ids))
+        self._total = self._done + sum(map(weight_of, ids))
 
     @pytest.hookimpl(wrapper=True)
     def pytest_report_teststatus(self):

@@ -101,7 +101,6 @@ def test_replicated_leader_is_promoted_where_its_follower_can_run():
     assert len(cluster.running("db", "redis")) == 3
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(("minutes", "remembered"), [(19, True), (21, False)])
 def test_failure_after_a_long_run_gives_the_other_nodes_another_try(minutes, remembered):
     table = Table(described(conf(db="", app="with = db"), 2))

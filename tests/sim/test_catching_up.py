@@ -15,8 +15,6 @@ from tests.harness.shared.sim.catching_up import FILLED, THREE, TWO, sample, sta
 from tests.harness.shared.sim.kv_plans import checked, client, reads, simulate
 from tests.harness.shared.sim.nodes import executive
 
-pytestmark = pytest.mark.tier("test")
-
 
 def store_of(simulation, nodeid):
     return executive(simulation, nodeid).services[KeyValue.id]
@@ -37,7 +35,6 @@ def slowest(calls, node, since):
     return max(call.answers[0].at - call.began for call in own)
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize(("cluster", "last"), [(THREE, 3), (TWO, 2)], ids=["three", "two"])
 def test_loading_node_is_a_member_and_the_others_serve(cluster, last):
     steps = f"2 slow-data {last} 0.2\n3 leave {last}\n4 start {last}\n" + client(3.5, 1, "work 120 0.05")
@@ -49,7 +46,6 @@ def test_loading_node_is_a_member_and_the_others_serve(cluster, last):
     assert {b"y", b"z"} <= set(reads(calls, 19)[0])
 
 
-@pytest.mark.tier("ci")
 def test_others_serve_while_a_new_disk_is_filled_and_it_counts_only_afterwards():
     steps = "2 slow-data 1 0.05\n2 slow-data 3 0.05\n3 lose 3\n3.1 start 3\n"
     work = client(3.5, 2, "lease l 2 8", "work 150 0.05") + client(4, 3, "watch")
@@ -68,7 +64,6 @@ def test_others_serve_while_a_new_disk_is_filled_and_it_counts_only_afterwards()
     assert list(late.history) == list(first.history)
 
 
-@pytest.mark.tier("ci")
 def test_copy_slows_down_the_calls_that_a_receiver_would_have_to_keep(monkeypatch):
     monkeypatch.setattr(catch_up, "KEPT_BYTES_FREE", 1000)
     steps = "2 slow-data 1 0.02\n3 lose 3\n3.1 start 3\n"
@@ -80,7 +75,6 @@ def test_copy_slows_down_the_calls_that_a_receiver_would_have_to_keep(monkeypatc
     assert not [call for call in calls if call.error]
 
 
-@pytest.mark.tier("ci")
 def test_after_a_power_cut_the_only_newest_copy_does_not_serve_alone():
     ahead = "2 stall 2 9\n2 stall 3 9\n" + client(2.1, 1, "put a 0")
     outage = "".join(f"2.5 unplug {n}\n2.6 slow-data {n} 0.02\n12 start {n}\n" for n in (1, 2, 3))
@@ -99,7 +93,6 @@ def test_after_a_power_cut_the_only_newest_copy_does_not_serve_alone():
     assert set(seen) == {0, 3}
 
 
-@pytest.mark.tier("ci")
 def test_loading_node_is_not_taken_for_an_empty_one():
     others = "3 lose 1\n3 lose 2\n3 crash 3\n3 slow-data 3 0.3\n4 start 1\n4 start 2\n4 start 3\n"
     simulation = simulate(THREE + FILLED + others + client(4.5, 1, "put a 0") + "heal 20\n")
@@ -133,7 +126,6 @@ def test_volatile_queues_and_checkpoints_wait_only_while_the_journal_is_loading(
     assert seen == [[[errno.EAGAIN, errno.EAGAIN, 0, 0]], [[0, 0, 0, 0]]]
 
 
-@pytest.mark.tier("ci")
 def test_newer_epoch_of_a_loading_node_wins_over_the_node_that_was_given_up():
     alone = "2 leave 1\n" + client(3, 2, "put a 0") + "4 unplug 2\n5 start 1\n" + client(11, 1, "put g 0")
     both = "12 crash 1\n12 slow-data 1 0.3\n13 start 2\n22 start 1\n" + client(31, 1, "read")
@@ -143,7 +135,6 @@ def test_newer_epoch_of_a_loading_node_wins_over_the_node_that_was_given_up():
     assert reads(observed(simulation.run().history).calls, 31) == [[b"g", b"y", b"z"]]
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize("content", [b"", b"0\n", b"99999\n"])
 def test_node_loads_in_the_background_whatever_the_epoch_file_says(content):
     steps = "2 slow-data 3 0.2\n3 leave 3\n4 start 3\n" + client(4.5, 2, "put a 0")
@@ -157,7 +148,6 @@ def test_node_loads_in_the_background_whatever_the_epoch_file_says(content):
     assert not [call for call in calls if call.error]
 
 
-@pytest.mark.tier("ci")
 def test_both_halves_rank_a_loading_leader_last_in_a_fence_race():
     steps = "keys kv.leader_key=y\n2 slow-data 2 0.3\n3 leave 2\n4 start 2\n5 partition 1/2 9\nheal 20\n"
     simulation = simulate(TWO + FILLED + steps)
@@ -171,7 +161,6 @@ def test_both_halves_rank_a_loading_leader_last_in_a_fence_race():
     assert seen == [[[[0, -1], [0, -1]]]] * 2 + [[[[0, 0], [0, 0]]]]
 
 
-@pytest.mark.tier("ci")
 def test_no_lease_expires_while_renewals_wait_for_a_second_disk():
     steps = "2 slow-data 2 0.05\n3 lose 3\n3.1 start 3\n5 leave 1\n2 slow-data 1 0.05\n"
     simulation = simulate(THREE + FILLED + steps + client(4.5, 2, "lease l 2 0") + "heal 25\n")

@@ -182,7 +182,6 @@ SLOW = replace(FAST, token=3.05, token_retransmit=0.7262, consensus=3.66)
 """Timeouts with which a commit token is retransmitted only after the wait for its sender's JOIN."""
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(("settings", "seed"), [(FAST, 0), (SLOW, 0), (SLOW, 1), (SLOW, 2), (SLOW, 3)])
 def test_ring_forms_with_a_node_that_does_not_probe(settings, seed):
     """Node 1 behaves like corosync. All links work, but the other nodes suspect them for a while."""

@@ -65,7 +65,6 @@ def test_service_that_is_added_again_waits_for_a_lost_node_in_maintenance(betwee
     assert events(cluster.history, "db", "pg") == RENAMED
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("between", ["other service", "empty"])
 def test_new_service_starts_when_the_lost_node_is_confirmed_off(between):
     cluster = started()
@@ -82,7 +81,6 @@ def on(nodes, service=PG):
     return service.replace("}", f" nodes = {nodes}\n}}")
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("at", NAMES[:3])
 @pytest.mark.parametrize("nodes", ["alpha beta gamma", "beta gamma alpha", "gamma alpha beta"])
 def test_first_service_of_a_cluster_starts_on_its_first_node(nodes, at):

@@ -155,7 +155,6 @@ def test_failing_links_remove_no_node_with_an_early_token():
     assert {members for some in found.values() for _, members in some} <= {(1, 2, 3)}
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(("is_offered", "within"), [(False, LATE), (True, EARLY)])
 def test_reload_withdraws_or_makes_the_offer_of_one_node(is_offered, within):
     plan = plan_of((0, "crash 1"), nodes=3)

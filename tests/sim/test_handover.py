@@ -102,7 +102,6 @@ heal 20
 """Nodes 1 and 2 each hold a lock. After losing its peer, a node passes its own lock to another client."""
 
 
-@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("trouble", ["crash 2", "partition 1/2 15"])
 @pytest.mark.parametrize("name", ["two", "three"])
 def test_two_node_halves_grant_only_what_they_held(trouble: str, name: str) -> None:

@@ -12,7 +12,8 @@ def test_one_test_with_real_nodes_counts_as_many_unit_tests():
     progress = Progress(config)
     progress.pytest_xdist_node_collection_finished(ids)
     progress.pytest_runtest_logfinish(ids[0])
-    assert lines.call_args.args[0].startswith(" 50 %")
+    # The collection counts 20, this test 40, and the unit tests 40.
+    assert lines.call_args.args[0].startswith(" 60 %")
     for nodeid in ids[1:]:
         progress.pytest_runtest_logfinish(nodeid)
     assert lines.call_args.args[0].startswith("100 %")

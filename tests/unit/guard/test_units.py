@@ -23,7 +23,7 @@ exit {status}
 """
 
 pytestmark = [
-    pytest.mark.tier("test"),
+    pytest.mark.tier("ci"),
     pytest.mark.skipif(shutil.which("dbus-daemon") is None, reason="needs package dbus"),
 ]
 
@@ -197,7 +197,6 @@ def flush(guard):
     assert guard.call(Run, "other", ["true"], {}, [], 30.0, False, False, answer=Ran).status == 0
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize("verb", ["start", "stop"])
 def test_more_jobs_than_the_bus_allows_all_succeed(guard, systemd, bus, called, verb):
     with backlog(guard, systemd, bus, verb):
@@ -206,7 +205,6 @@ def test_more_jobs_than_the_bus_allows_all_succeed(guard, systemd, bus, called, 
     assert not called.read_text()
 
 
-@pytest.mark.tier("ci")
 def test_stop_overtakes_queued_starts_and_cancels_that_of_its_unit(guard, systemd, bus):
     with backlog(guard, systemd, bus, "start"):
         guard.request(Run, MANY[-1], ["systemctl", "stop", MANY[-1]], {}, [], 30.0)
@@ -234,7 +232,6 @@ def test_replies_that_arrive_with_the_end_of_the_lease_release_no_queued_start(g
     assert len(systemd.calls) == OPEN_CALLS_MAX
 
 
-@pytest.mark.tier("ci")
 def test_guard_falls_back_to_systemctl_without_a_bus(guard, systemd, bus, called):
     systemd.units[WEB].state = "active"
     watch(guard)

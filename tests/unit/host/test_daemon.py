@@ -21,7 +21,7 @@ from aisexec.host.realtime import OPEN_FILES_WANTED, parse_priority
 from aisexec.host.systemd import Notifier
 from tests.harness import abilities
 
-pytestmark = pytest.mark.tier("test")
+pytestmark = pytest.mark.tier("ci")
 
 ROOT = Path(__file__).parents[3]
 TIMEOUT = 20.0
