@@ -12,7 +12,9 @@ import sys
 
 PACKAGES = ("libais", "aisexec_ipc", "contextlib")
 CALLS = {"CALL", "CALL_KW", "CALL_FUNCTION_EX"}
-UNINTERRUPTIBLE = {"NOP", "PUSH_EXC_INFO", "POP_EXCEPT", "RERAISE", "RETURN_VALUE", "YIELD_VALUE"}
+UNINTERRUPTIBLE = {
+    "NOP", "PUSH_EXC_INFO", "CLEANUP_THROW", "POP_EXCEPT", "RERAISE", "RETURN_VALUE", "YIELD_VALUE",
+}
 
 
 @functools.cache
@@ -86,5 +88,7 @@ class Interrupter:
                     raise self.raised
             return frame.f_trace
 
+        # Python 3.13 enables the events of instructions only for a frame that already has a trace function.
+        frame.f_trace = on_instruction
         frame.f_trace_lines, frame.f_trace_opcodes = False, True
         return on_instruction
