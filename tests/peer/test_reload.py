@@ -13,9 +13,9 @@ from tests.conftest import NewCluster, variant
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.node import TIMEOUT, Node
+from tests.harness.stock_reload import INVALID_PARAM, refusal_status
 from tests.harness.wait import wait_until
 
-INVALID_PARAM = 7
 RESTART = "takes effect when the daemon is restarted"
 
 pytestmark = [
@@ -96,7 +96,7 @@ def test_one_invalid_file_prevents_the_reload_on_all_nodes(
     path.write_text(path.read_text().replace("token: 1100", "token: 7oo\n    window_size: 3x"))
     asked = cluster[2]
     status, output = reload(asked)
-    assert status == INVALID_PARAM
+    assert status == refusal_status()
     assert "CS_ERR_INVALID_PARAM" in output
     wait_log(asked, f"{path}:5: totem.token: '7oo'")
     wait_log(asked, f"{path}:6: totem.window_size: '3x'")
@@ -180,7 +180,7 @@ def test_an_address_that_changes_is_an_error(new_cluster: NewCluster) -> None:
     cluster[2].configuration.write_text(
         cluster[2].configuration.read_text().replace("10.77.0.99", cluster[2].host.address)
     )
-    assert reload(cluster[1])[0] == INVALID_PARAM
+    assert reload(cluster[1])[0] == refusal_status()
     wait_log(cluster[1], "node 2 has another address, 10.77.0.99")
 
 
@@ -235,5 +235,5 @@ def test_unwritable_log_file_fails_the_reload(new_cluster: NewCluster) -> None:
     node = cluster[1]
     edit(cluster, replace(f"logfile: {node.log.path}", "logfile: /no/such/directory/log"))
     line = node.configuration.read_text().splitlines().index("    logfile: /no/such/directory/log") + 1
-    assert reload(node)[0] == INVALID_PARAM
+    assert reload(node)[0] == refusal_status()
     wait_log(node, f"{node.configuration}:{line}: can't open logfile '/no/such/directory/log'")

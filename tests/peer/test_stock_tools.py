@@ -21,6 +21,7 @@ from aisexec.services.registry import SERVICES
 from tests.conftest import need
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.pair import Pair, two_rings
+from tests.harness.stock_reload import prints_reload_error
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.tier("ci")
@@ -245,8 +246,13 @@ def test_a_reload_of_a_broken_file(pair: Pair, used: set[str]) -> None:
         keys = ("config.reload_status", "config.totemconfig_reload_in_progress")
         commands = [[CFG, "-R"], [QUORUM, "-s"], *([CMAP, "-qg", key] for key in keys)]
         stock, ours = (run(cluster[1], commands) for cluster in pair)
-        for expected, result in zip(stock[:2], ours[:2], strict=True):
-            compare(expected, result, used)
+        if prints_reload_error():  # Only aisexec's daemon stores the position of the error for the tool.
+            assert ours[0].out.startswith(f"{stock[0].out}ERROR from reload: ")
+            assert "unexpected closing brace" in ours[0].out
+            assert ours[0].err.startswith(stock[0].err)
+        else:
+            compare(stock[0], ours[0], used)
+        compare(stock[1], ours[1], used)
         assert ours[0].status != 0
         # After such an early failure, corosync's keys still report success and a reload in progress.
         assert [result.out for result in stock[2:]] == ["1\n", "1\n"]

@@ -20,6 +20,7 @@ from tests.conftest import NewCluster, variant
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT, Node
+from tests.harness.stock_reload import INVALID_PARAM, prints_reload_error
 from tests.harness.wait import wait_until
 
 CMAP = "corosync-cmapctl"
@@ -272,10 +273,15 @@ def test_reload(node: Node) -> None:
         node.configuration.write_text(text + "}\n")
         stock, ours = (run(node, side, [[CFG, "-R"]])[0] for side in (False, True))
         json_too = run_one(node, CFG, "-R", "--json")
-        assert ours[:3] == stock[:3]
-        assert ours.status > 1
         first, *reasons = ours.err.splitlines()
-        assert first == stock.err.strip()
+        if node.kind == "aisexec" and prints_reload_error():
+            assert (ours.status, stock.status) == (INVALID_PARAM, 1)
+            assert stock.out.startswith(f"{ours.out}ERROR from reload: {reasons[0]}")
+            assert first == stock.err.splitlines()[0]
+        else:
+            assert ours[:3] == stock[:3]
+            assert first == stock.err.strip()
+        assert ours.status > 1
         # corosync's daemon does not report the position of the error.
         assert len(reasons) == (1 if node.kind == "aisexec" else 0)
         for reason in reasons:
