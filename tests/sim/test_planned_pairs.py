@@ -27,6 +27,8 @@ SAMPLE = (
     "database-start-reboot-during-34",
     "dependent-cluster_restart-stop-during-4",
     "unit-reboot-stop-during-4",
+    "unit-stop-cluster_restart-during-5",
+    "unit-reboot-cluster_restart-during-5",
     "unit-move-apply-during-4",
     "unit-start-daemon_restart-during-4",
     "unit-maintenance-cluster_restart-during-4",

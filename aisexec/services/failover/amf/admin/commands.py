@@ -324,10 +324,19 @@ class Commands:
             return Verdict(CsError.BAD_OPERATION, danger)
         if verdict.error == CsError.OK:
             self.pending.submit(client.id, command, verdict)
-        elif self._context.options.addresses.keys() - table.present and confirms_setting(table, command):
+        elif self._may_lack_stored_settings() and confirms_setting(table, command):
             self.pending.submit(client.id, command, verdict)
             return Verdict(CsError.OK)
         return verdict
+
+    def _may_lack_stored_settings(self) -> bool:
+        """Return True if a node may have stored a setting that the table does not show yet.
+
+        That node is absent, or it is a member whose state file can still be on its way.
+        """
+        table = self._status.table
+        has_absent_nodes = bool(self._context.options.addresses.keys() - table.present)
+        return has_absent_nodes or not table.may_assign or bool(self._status.awaited)
 
     def _fence(self, client: Client, name: str) -> Verdict:
         """Start fencing a node. That can take minutes, so the client reads the result from cmap."""
