@@ -47,6 +47,8 @@ SAMPLE = (
     "database-restart-restart-during-4",
     "database-daemon_restart-reboot-during-4",
     "dependent-apply-standby-during-4",
+    "database-reboot-standby-during-5",
+    "dependent-start-standby-during-5",
     "dependent-move-restart-during-4",
     "dependent-start-daemon_restart-during-4",
     "dependent-reboot-stop-during-4",

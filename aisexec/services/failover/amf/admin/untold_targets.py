@@ -1,4 +1,4 @@
-"""Holds back a planned move to a replica that has yet to be told of its primary."""
+"""Holds back a planned move to a replica that has yet to start, or to be told of its primary."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from aisexec.services.failover.amf.messages import AdminCommand
 from aisexec.services.failover.amf.names import units_of
 from aisexec.services.failover.amf.table.commands import units_to_swap
 from aisexec.services.failover.amf.table.promotions import is_joining, is_untold
+from aisexec.services.failover.amf.table.records import NONE
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Entity, Operation
 from aisexec_ipc.status.advice import Advice, aisctl
@@ -17,6 +18,8 @@ from aisexec_ipc.status.advice import Advice, aisctl
 
 def awaits_replica(table: Table, command: AdminCommand) -> bool:
     """Return True if a command moves a primary, and its successor may be ready in a moment."""
+    if any(_is_only_copy_in_transition(table, unit) for unit in _locked_primaries(table, command)):
+        return True
     return any(
         all(is_untold(table, unit) or is_joining(table, unit) for unit in targets)
         for targets in _targets(table, command)
@@ -42,13 +45,27 @@ def _targets(table: Table, command: AdminCommand) -> Iterator[list[Unit]]:
         source, destination = units_to_swap(table, command)
         if source is not None and destination is not None:
             yield [cluster.units[destination]]
+    for primary in _locked_primaries(table, command):
+        group = cluster.groups[primary.group]
+        others = (cluster.units[other] for other, _ in table.assignments_of(group) if other != primary.number)
+        if usable := [unit for unit in others if not any(table.own_obstacles(unit))]:
+            yield usable
+
+
+def _locked_primaries(table: Table, command: AdminCommand) -> Iterator[Unit]:
+    """Yield the units that may be primaries, and that a command would lock alone or with their node."""
     is_lock = command.operation in (Operation.LOCK, Operation.SHUTDOWN)
     if not is_lock or command.target.entity not in (Entity.NODE, Entity.UNIT):
         return
-    for number in units_of(cluster, command.target):
-        group = cluster.groups[cluster.units[number].group]
-        if not table.guards_replicas(group) or not table.may_be_active(number):
-            continue
-        others = (cluster.units[other] for other, _ in table.assignments_of(group) if other != number)
-        if usable := [unit for unit in others if not any(table.own_obstacles(unit))]:
-            yield usable
+    for number in units_of(table.cluster, command.target):
+        unit = table.cluster.units[number]
+        if table.guards_replicas(table.cluster.groups[unit.group]) and table.may_be_active(number):
+            yield unit
+
+
+def _is_only_copy_in_transition(table: Table, primary: Unit) -> bool:
+    """Return True if no other replica is current, and the primary or a replica is still taking its role."""
+    group = table.cluster.groups[primary.group]
+    if primary.nodeid not in table.present or table.replica_record(group).current != {primary.nodeid}:
+        return False
+    return any(has.role is not NONE and not has.done for _, has in table.assignments_of(group))
