@@ -75,6 +75,8 @@ class PendingCommands:
                 error, reason = validate(self._status.table, command)
                 if applied and error not in (CsError.OK, NO_OP):  # the table has changed since it was sent
                     self._answer(client, error, reason)
+                elif applied and error is CsError.OK:  # a stored setting may have arrived since it was sent
+                    pending.answer = Verdict(error)
                 return
 
     def on_reload(self) -> None:
