@@ -101,7 +101,7 @@ FOLLOW_TIME: Final = 10.0
 """Seconds after which a replica that has not been told of a promotion reports a trouble."""
 
 MOVE_WAIT_MAX: Final = 8.0
-"""The most seconds for which a planned move waits until its target has been told of the primary."""
+"""The most seconds for which a planned move waits for replicas to take their roles, or to be told."""
 
 ROLE_CHECK_INTERVAL: Final = 2.0
 """Seconds between two tests of a replica's role while its service is in maintenance."""

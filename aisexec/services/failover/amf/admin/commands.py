@@ -11,12 +11,18 @@ from aisexec.services.base.service import Client, Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.admin.dlm_fencing import DlmFencing
 from aisexec.services.failover.amf.admin.history import Listing, record_command
-from aisexec.services.failover.amf.admin.operations import Verdict, confirms_setting, validate_request
+from aisexec.services.failover.amf.admin.operations import (
+    Verdict,
+    confirms_setting,
+    validate_plan,
+    validate_request,
+    waits_of_request,
+)
 from aisexec.services.failover.amf.admin.pending import NO_QUORUM, PendingCommands
 from aisexec.services.failover.amf.admin.restart_plan import WithDefaults, restart_plan
 from aisexec.services.failover.amf.admin.standby_plan import standby_plan
 from aisexec.services.failover.amf.admin.status import status_rows
-from aisexec.services.failover.amf.admin.untold_targets import awaits_replica
+from aisexec.services.failover.amf.admin.untold_targets import ReplicaWait
 from aisexec.services.failover.amf.admin.what_if import what_if
 from aisexec.services.failover.amf.admin.why import why
 from aisexec.services.failover.amf.cluster.status import NodeStatus
@@ -236,42 +242,42 @@ class Commands:
         self._context.respond(client.id, pack_document(AmfRequest.PLAN, pack_plan(plan)))
 
     def _refusal(self, command: AdminCommand) -> str:
-        """Return why `_submit` would refuse a standby or a restart, or "" if it would not."""
+        """Return why `_submit` would refuse a standby or a restart even after waiting for replicas, or ""."""
         if self._context.nodeid in self._status.table.mismatched:
             return MISMATCHED
         if self._ledger.has_provider and not self._context.quorate:
             return NO_QUORUM
-        if awaits_replica(self._status.table, command):
-            return ""  # the command itself waits, and is refused if that does not help
-        error, reason = validate_request(self._status.table, command)
+        error, reason = validate_plan(self._status.table, command)
         return reason if error is CsError.BAD_OPERATION else ""
 
     def _admin_when_ready(self, client: Client, message: bytes) -> None:
-        """Handle a command. A planned move first waits up to MOVE_WAIT_MAX for its target's replica."""
-        deadline = self._context.now + MOVE_WAIT_MAX
+        """Handle a command. A planned move first waits up to MOVE_WAIT_MAX for each `ReplicaWait`."""
+        deadlines: dict[ReplicaWait, float] = {}
         request = bytes(message)
 
         def attempt() -> None:
             if (timer := self._deferred.pop(client.id, None)) is not None:
                 timer.cancel()
-            if self._context.now < deadline and self._awaits_replica(request):
+            now = self._context.now
+            ends = [deadlines.setdefault(wait, now + MOVE_WAIT_MAX) for wait in self._waits(request)]
+            if any(now < end for end in ends):
                 self._deferred[client.id] = self._context.call_later(REPLICA_POLL_INTERVAL, attempt)
             else:
                 self._admin(client, request)
 
         attempt()
 
-    def _awaits_replica(self, message: bytes) -> bool:
+    def _waits(self, message: bytes) -> set[ReplicaWait]:
         request = AMF_ENTITY_REQUEST.unpack(message)
         table = self._status.table
         if not table.ties.replicas or request.operation not in tuple(Operation):
-            return False
+            return set()
         target = find_entity(table.cluster, decode_name(request.entity))
         destination = decode_name(request.node)
         node = find_entity(table.cluster, destination) if destination else EntityRef(Entity.NODE, 0)
         if target is None or node is None or node.entity is not Entity.NODE:
-            return False
-        return awaits_replica(table, AdminCommand(Operation(request.operation), target, node.number))
+            return set()
+        return waits_of_request(table, AdminCommand(Operation(request.operation), target, node.number))
 
     def _admin(self, client: Client, message: bytes) -> None:
         request = AMF_ENTITY_REQUEST.unpack(message)

@@ -14,7 +14,7 @@ from aisexec.services.failover.amf.admin.service_maintenance import (
     disturbed_maintenance,
     obstacle_to_maintenance,
 )
-from aisexec.services.failover.amf.admin.untold_targets import untold_target
+from aisexec.services.failover.amf.admin.untold_targets import ReplicaWait, replica_waits, untold_target
 from aisexec.services.failover.amf.health.replicas import has_trouble, repair_replica, switchover_by_hand
 from aisexec.services.failover.amf.messages import AdminCommand, TroubleCause
 from aisexec.services.failover.amf.names import EntityRef, in_words, units_of
@@ -52,12 +52,30 @@ def validate_request(table: Table, command: AdminCommand) -> Verdict:
     Unlike `validate`, also refuse to move a service off a lost node or to a program that is restarting, and
     what could lose a replica's data.
     """
+    verdict = validate_plan(table, command)
+    if verdict.error in (CsError.OK, CsError.BAD_OPERATION) and waits_of_request(table, command):
+        reason = untold_target(table, command)
+        return Verdict(CsError.BAD_OPERATION, reason) if reason else verdict
+    return verdict
+
+
+def waits_of_request(table: Table, command: AdminCommand) -> set[ReplicaWait]:
+    """Return what a command waits for before `validate_request` decides on it.
+
+    A replica that becomes ready can make a move valid. It cannot help a lock that is invalid or a repetition.
+    """
+    waits = set(replica_waits(table, command))
+    if waits and command.operation is not Operation.SI_SWAP and validate(table, command).error != CsError.OK:
+        return set()
+    return waits
+
+
+def validate_plan(table: Table, command: AdminCommand) -> Verdict:
+    """Validate a command that will be sent later, when the replicas may have been told of their primary."""
     verdict = validate(table, command)
-    reason = untold_target(table, command) if verdict.error in (CsError.OK, CsError.BAD_OPERATION) else ""
-    if reason:
-        return Verdict(CsError.BAD_OPERATION, reason)
     if verdict.error is not CsError.OK:
         return verdict
+    reason = ""
     if command.operation is Operation.SI_SWAP:
         reason = _danger_of_move(table, command)
     elif command.operation in (Operation.LOCK, Operation.SHUTDOWN):

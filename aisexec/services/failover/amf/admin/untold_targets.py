@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from enum import Enum, auto
 
 from aisexec.config.types.cluster import Unit
 from aisexec.services.failover.amf.health.replicas import UNTOLD, repair_replica
@@ -16,14 +17,22 @@ from aisexec_ipc.layouts.amf import Entity, Operation
 from aisexec_ipc.status.advice import Advice, aisctl
 
 
-def awaits_replica(table: Table, command: AdminCommand) -> bool:
-    """Return True if a command moves a primary, and its successor may be ready in a moment."""
+class ReplicaWait(Enum):
+    """What a planned move waits for. Each wait has its own timeout, because one can follow the other."""
+
+    ROLES = auto()
+    """The only current copy is being promoted, or its replicas are starting."""
+    NOTIFICATION = auto()
+    """No successor has been told of the primary and recorded as current yet."""
+
+
+def replica_waits(table: Table, command: AdminCommand) -> Iterator[ReplicaWait]:
+    """Yield the reasons for which the successor of a primary that a command moves may be ready shortly."""
     if any(_is_only_copy_in_transition(table, unit) for unit in _locked_primaries(table, command)):
-        return True
-    return any(
-        all(is_untold(table, unit) or is_joining(table, unit) for unit in targets)
-        for targets in _targets(table, command)
-    )
+        yield ReplicaWait.ROLES
+    for targets in _targets(table, command):
+        if all(is_untold(table, unit) or is_joining(table, unit) for unit in targets):
+            yield ReplicaWait.NOTIFICATION
 
 
 def untold_target(table: Table, command: AdminCommand) -> str:
