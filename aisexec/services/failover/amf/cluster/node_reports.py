@@ -135,7 +135,9 @@ class NodeReports:
         has_to_leave = status.is_leaving and not self._handover.is_running
         # The table gives a node no work before its first report.
         is_awaited = status.has_units and not status.is_ready
-        return self.owes_idle or has_to_leave or is_awaited or self._readoption.has_unreported
+        # A merge can bring back a failed stop whose end this node has reported in another partition.
+        is_outdated = status.table.is_stuck(status.nodeid) and self._local.host.guard_stop_failure is None
+        return self.owes_idle or has_to_leave or is_awaited or is_outdated or self._readoption.has_unreported
 
     def _report_as_mismatched(self) -> None:
         """Report that everything has stopped. A node with another amf.conf cannot keep any unit."""
