@@ -82,8 +82,6 @@ class Connection(Channel):
         super().__init__(sock.fileno(), rings.request, rings.response, rings.event, waiter)
         self.service = service
         self.max_msg_size = max_msg_size
-        self.has_small_response_ring = rings.response.max_msg_size < max_msg_size
-        """False with a daemon of release 1.4.0, which ignores the requested ring sizes."""
         self.keeps_backlog = keeps_backlog
         """False with corosync and up to release 1.10.0, which drop unread multicasts at a disconnect."""
         self.waiter = waiter

@@ -77,7 +77,7 @@ class Error(IntEnum):
     UNSUPPORTED = 17
     """The cluster has no quorum provider."""
     TOO_LARGE_FOR_MEMBER = 18
-    """A write exceeds MESSAGE_BYTES_MAX while the daemon or a member still runs release 1.4.0."""
+    """No supported daemon sends this. The value remains for programs that name it."""
 
 
 class RefusedError(Exception):

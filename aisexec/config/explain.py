@@ -227,7 +227,7 @@ def _consequences(config: Effective) -> list[str]:
     ]
     if totem.early_consensus and config.quorum.provider and not loss.early_token:
         lines.append(
-            f"  early:     with only aisexec 1.4.0 or later, recovery takes {drop_time(totem.token):.3f} s,"
+            f"  early:     with only aisexec nodes, recovery takes {drop_time(totem.token):.3f} s,"
             " and a longer pause removes a node; set consensus to prevent that"
         )
     knet = config.network.knet

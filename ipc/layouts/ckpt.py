@@ -386,8 +386,8 @@ class CkptOverwriteRequest(NamedTuple):
 class CkptUploadRequest(NamedTuple):
     """The UPLOAD request, followed by the bytes from `offset` on of a request of `total_size` bytes.
 
-    Offset 0 replaces the connection's previous upload.  NOT_SUPPORTED means that a member is too old,
-    or that the request is a WRITE which the daemon could not apply quickly enough.
+    Offset 0 replaces the connection's previous upload.  NOT_SUPPORTED means that the request is a WRITE
+    which the daemon could not apply quickly enough.
     """
 
     id: WideI32

@@ -57,10 +57,6 @@ _ERRORS: Final[dict[Error, tuple[type[CsException], str]]] = {
         f"a request may have {kv.REQUEST_BYTES_MAX} bytes of keys and values, and a key {kv.KEY_BYTES_MAX}"
         " bytes, and a transaction must not read more than the store's capacity",
     ),
-    Error.TOO_LARGE_FOR_MEMBER: (
-        TooBigError,
-        f"a write may have {kv.MESSAGE_BYTES_MAX} bytes while a node runs release 1.4.0: upgrade all nodes",
-    ),
     Error.LEASE_NOT_FOUND: (LeaseLostError, LeaseLostError.advice),
     Error.LEASE_EXISTS: (ExistError, "a lease with this id exists"),
     Error.TTL_TOO_LARGE: (InvalidParamError, f"a lease may last {kv.TTL_MAX} seconds at most"),

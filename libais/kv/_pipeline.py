@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from aisexec_ipc import deadline, kv
 from aisexec_ipc._cleanup import Finally, LockGuard
 from aisexec_ipc.connection import IpcError
-from aisexec_ipc.kv import Answer, Error, Failure, Request
+from aisexec_ipc.kv import Answer, Failure, Request
 from aisexec_ipc.kv_codec import PART, Assembler, join_answer, pack_call, split_call
 from aisexec_ipc.limits import MESSAGE_SIZE, MESSAGE_SIZE_MIN
 from aisexec_ipc.ring_sizes import RingSizes
@@ -97,8 +97,6 @@ class Pipeline(ServiceHandle[Answer]):
         try:
             parts = split_call(pack_call(number, request, is_local=True), self._connection.max_msg_size)
             if len(parts) > 1:
-                if not self._connection.has_small_response_ring:  # release 1.4.0 takes no parts
-                    raise kv.RefusedError(Error.TOO_LARGE_FOR_MEMBER)
                 pause = RING_FULL_PAUSE
                 while not turn.acquire(False):
                     if end is None or time.monotonic() >= end:

@@ -17,7 +17,6 @@ from aisexec_ipc.kv_codec import Assembler, pack_call
 from aisexec_ipc.limits import MESSAGE_SIZE_MIN
 from aisexec_tools.testing import dev_node
 from libais import kv
-from libais.errors import TooBigError
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -73,23 +72,10 @@ def test_task_that_is_cancelled_halfway_lets_the_next_one_send(store):
     assert store.get("l").value == SECOND
 
 
-def test_daemon_that_ignores_ring_sizes_gets_no_parts(node, monkeypatch):
-    """Without the mark, this daemon answers the handshake as release 1.4.0 does."""
-    monkeypatch.setattr("aisexec_ipc.ring_sizes.MARK", 24)
-    with node.selected(), libais.connect(timeout=TIMEOUT) as cluster:
-        cluster.kv.put("k", FIRST[:999_000])
-        with pytest.raises(TooBigError, match="while a node runs release"):
-            cluster.kv.put("k", FIRST)
-
-
-@pytest.mark.parametrize("is_old", [False, True])
-def test_gateway_sends_parts_only_to_a_daemon_that_takes_them(node, monkeypatch, is_old):
+def test_gateway_sends_a_long_request_in_parts(node):
     gevent = pytest.importorskip("gevent")
-    from aisexec_tools.gateway.errors import CallError
     from aisexec_tools.gateway.store import Store
 
-    if is_old:
-        monkeypatch.setattr("aisexec_ipc.ring_sizes.MARK", 24)
     store, answer = Store(), gevent.event.AsyncResult()
 
     def serve():
@@ -99,12 +85,8 @@ def test_gateway_sends_parts_only_to_a_daemon_that_takes_them(node, monkeypatch,
     running = gevent.spawn(serve)
     try:
         assert store.serves.wait(TIMEOUT)
-        if is_old:
-            with pytest.raises(CallError):
-                store.call(wire.Put(b"k", FIRST), answer.set)
-        else:
-            store.call(wire.Put(b"k", FIRST), answer.set)
-            assert not isinstance(answer.get(timeout=TIMEOUT).result, wire.Failure)
+        store.call(wire.Put(b"k", FIRST), answer.set)
+        assert not isinstance(answer.get(timeout=TIMEOUT).result, wire.Failure)
     finally:
         running.kill()
 

@@ -259,7 +259,7 @@ def test_rolling_upgrade_keeps_services_locks_and_durable_state(
         workers[nodeid] = Worker(cluster[nodeid], jobs, incarnation)
         assert not jobs.wrong
         assert serves_work_queue(cluster[nodeid])
-        assert protocol_level(cluster[nodeid]) == (8 if nodeid == 3 else 7)
+        assert protocol_level(cluster[nodeid]) == (9 if nodeid == 3 else 8)
     check_total_order(cluster)
     check_checkpoint(cluster, b"end")
     for worker in workers.values():
@@ -389,7 +389,7 @@ def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster, commi
     cluster[3].launch()
     assert cluster[3].wait() != 0
     assert "this node is too old to join aisexec" in cluster[3].log.text()
-    cluster[1].log.wait_for(r"Node 3 runs an aisexec older than 1\.10\.0", TIMEOUT)
+    cluster[1].log.wait_for(r"Node 3 runs an aisexec older than 1\.11\.0", TIMEOUT)
     cluster.wait_formed((1, 2))
     check_old_program(cluster[1], old)
 
@@ -400,7 +400,7 @@ def test_new_node_exits_and_leaves_an_outdated_cluster_running(new_cluster: NewC
     cluster = mixed_cluster(new_cluster, released(commit), [1, 2])
     cluster[3].launch()
     assert cluster[3].wait() == ExitCode.INIT_SERVICES
-    assert "upgrade through 1.10.0, or with all nodes stopped" in cluster[3].log.text()
+    assert "upgrade through 1.11.0, or with all nodes stopped" in cluster[3].log.text()
     cluster.wait_formed((1, 2))
     with inside(cluster[1]), lck.Handle(retry_for=TIMEOUT) as locks, locks.exclusive("l", TIMEOUT) as lock:
         assert lock.number > 0

@@ -1,4 +1,4 @@
-"""Records the inputs and assignments of AMF's table under release 1.10.0, for `table_replay.py`.
+"""Records the inputs and assignments of AMF's table under release 1.11.0, for `table_replay.py`.
 
     python -m tests.released.table_inputs scenarios     the release's own scenario tests, and simulator seeds
     python -m tests.released.table_inputs placement     random placement rules, reloads and failures
@@ -17,7 +17,7 @@ from random import Random
 import pytest
 
 from aisexec.config.types.canonical import as_json
-from aisexec.services.base.messages import LEVEL_1_10_0
+from aisexec.services.base.messages import LEVEL_1_11_0
 from aisexec.services.failover.amf import codec, engine
 from aisexec.services.failover.amf.messages import RenewLease
 from aisexec_ipc.layouts.amf import Operation
@@ -25,7 +25,8 @@ from aisexec_ipc.layouts.amf import Operation
 SCENARIOS = [
     "amf", "amf_admin_merge", "amf_changes", "amf_components", "amf_failures", "amf_fitness",
     "amf_maintenance", "amf_placement", "amf_promotion", "amf_renaming", "amf_restarts", "amf_stop_order",
-    "amf_failed_starts", "amf_replica_order", "amf_shutdowns", "service_maintenance",
+    "amf_failed_starts", "amf_replica_order", "amf_shutdowns", "amf_stop_causes", "amf_told_replicas",
+    "service_maintenance",
 ]  # fmt: skip
 SEEDS = range(1, 13)
 STEPS_MAX = 1500
@@ -74,8 +75,8 @@ class Recorder:
             except Exception:
                 self._ended.add(amf)
                 raise
-            # Beside a member of 1.9.0, the release follows rules that no later release needs.
-            if amf.table.protocol_level < LEVEL_1_10_0 or len(trace) == STEPS_MAX:
+            # Beside a member of 1.10.0, the release follows rules that no later release needs.
+            if amf.table.protocol_level < LEVEL_1_11_0 or len(trace) == STEPS_MAX:
                 self._ended.add(amf)
             if step and amf not in self._ended:
                 before, self._assignments[amf] = self._assignments.get(amf, {}), assignments_of(amf.table)
@@ -194,7 +195,7 @@ PARTS = {"scenarios": run_scenarios, "placement": run_placement}
 
 
 def path_of(part):
-    return Path(__file__).resolve().with_name(f"table-1.10.0-{part}.json.xz")
+    return Path(__file__).resolve().with_name(f"table-1.11.0-{part}.json.xz")
 
 
 def record(part):

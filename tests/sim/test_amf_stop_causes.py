@@ -7,14 +7,11 @@ from math import inf
 
 import pytest
 
-from aisexec.services.base.messages import LEVEL_1_10_0, LEVEL_1_11_0
-from aisexec.services.failover.amf.messages import Fitness, FitnessReport, Shortfall
-from aisexec.services.failover.amf.table import events
+from aisexec.services.base.messages import LEVEL_1_11_0, LEVEL_1_12_0
 from aisexec.services.failover.amf.table.records import StopCause
-from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Operation
 from tests.conftest import variant
-from tests.harness.failover import Failover, described
+from tests.harness.failover import Failover
 from tests.harness.shared.sim.nodes import software
 from tests.harness.simulated import FAST
 
@@ -82,7 +79,7 @@ def restart_as(cluster, name, *, is_previous):
     assert cluster.wait(lambda: not node.up, 10)
     node.is_previous_release = is_previous
     node.start()
-    level = LEVEL_1_10_0 if is_previous else LEVEL_1_11_0
+    level = LEVEL_1_11_0 if is_previous else LEVEL_1_12_0
     assert cluster.wait(lambda: node.up and cluster.engine(name).table.may_assign, 15)
     assert cluster.engine().table.protocol_level == level
 
@@ -278,25 +275,7 @@ def test_status_names_the_limit_of_a_slow_stop_and_how_to_end_it(operation):
     assert (health.slow_stops, health.in_transition) == ((), False)
 
 
-# Release 1.10.0.
-
-
-def test_nothing_is_recorded_beside_the_previous_release():
-    cluster, unit = start(checked(), previous="beta")
-    fail_check(cluster, "drain", "alpha")
-    assert cluster.wait(lambda: unit.state == "deactivating", 10)
-    assert causes(cluster) == {StopCause.NONE}
-    assert all(fitness.without_drain is None for fitness in cluster.engine().table.fitness.values())
-    assert is_killed(cluster, unit)
-
-
-@pytest.mark.parametrize(("level", "is_applied"), [(LEVEL_1_10_0, False), (LEVEL_1_11_0, True)])
-def test_drain_report_in_flight_is_ignored_as_the_previous_release_does(level, is_applied):
-    table = Table(described(checked(), 2))
-    events.on_protocol_level(table, level)
-    report = FitnessReport(0, Fitness(Shortfall.CHECK, 1, "drained", without_drain=(Shortfall.NONE, 0)))
-    events.on_message(table, events.Ring(1, all_report=True), 1, report, 0)
-    assert bool(table.fitness) is is_applied
+# The previous release.
 
 
 @pytest.mark.parametrize("falls", [True, False], ids=["falls", "rises"])
@@ -316,5 +295,5 @@ def test_urgent_stop_stays_urgent_when_the_level_falls():
     cluster.node("beta").guard.kill("base")
     cluster.pass_time(2)
     restart_as(cluster, "gamma", is_previous=True)
-    assert causes(cluster) == {StopCause.NONE}
+    assert StopCause.URGENT in causes(cluster)
     assert is_killed(cluster, unit)

@@ -3,12 +3,10 @@
 import pytest
 
 from aisexec.config.types.cluster import META
-from aisexec.services.base.messages import LEVEL_1_10_0
 from aisexec.services.failover.amf.cluster.replica_lag import LAG_MAX
 from aisexec.services.failover.amf.drivers.own_view import OwnView
 from aisexec.services.failover.amf.limits import FOLLOW_TIME, MOVE_WAIT_MAX
 from aisexec.services.failover.amf.runner.follower import Follower
-from aisexec.services.failover.amf.table import events as table_events
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health
@@ -249,13 +247,10 @@ def test_planned_demotion_makes_an_untold_replica_stale_at_once(told):
     assert told.is_current(told.old)
 
 
-@pytest.mark.parametrize("kind", ["no action", "unimplemented", "beside 1.10.0"])
+@pytest.mark.parametrize("kind", ["no action", "unimplemented"])
 def test_replica_stays_current_if_the_rule_does_not_apply(told, monkeypatch, kind):
     if kind == "no action":
         monkeypatch.setattr(agents, "METADATA", agents.METADATA.replace('name="notify"', 'name="other"'))
-    if kind == "beside 1.10.0":
-        usual = table_events.on_protocol_level
-        monkeypatch.setattr(table_events, "on_protocol_level", lambda table, _: usual(table, LEVEL_1_10_0))
     cluster = told.start()
     told.statuses = dict.fromkeys(NAMES, 3 if kind == "unimplemented" else 1)
     assert cluster.order(Operation.SI_SWAP, "db", told.new) == "OK"
@@ -264,7 +259,7 @@ def test_replica_stays_current_if_the_rule_does_not_apply(told, monkeypatch, kin
 
 
 def start_without_views(told, monkeypatch):
-    """Release 1.10.0 publishes no views."""
+    """A replica that has been running since release 1.10.0 may have no view."""
     with monkeypatch.context() as previous:
         previous.setattr(OwnView, "_report", lambda view: None)
         return told.start()
@@ -324,22 +319,6 @@ def test_what_was_told_before_a_reboot_makes_no_replica_current(told, monkeypatc
     cluster.node(told.third).power_on()
     assert cluster.wait(lambda: delayed, 20.0)
     assert not cluster.wait(lambda: told.is_current(told.third), 2.0)
-
-
-def test_promotion_on_a_downgraded_node_is_passed_on(told, monkeypatch):
-    """Release 1.10.0 leaves the node's last view as it is."""
-    cluster = told.start()
-    set_level, report = table_events.on_protocol_level, OwnView._report
-    downgraded = NAMES.index(told.old) + 1
-    monkeypatch.setattr(table_events, "on_protocol_level", lambda table, _: set_level(table, LEVEL_1_10_0))
-    monkeypatch.setattr(OwnView, "_report", lambda v: None if v._env.unit.nodeid == downgraded else report(v))
-    cluster.node(told.old).restart(0.3)
-    cluster.pass_time(3)
-    told.move_without()
-    told.times[told.third].clear()
-    assert cluster.order(Operation.SI_SWAP, "db", told.old) == "OK"
-    assert cluster.wait(lambda: promoted(cluster) == [told.old], 5.0)
-    assert cluster.wait(lambda: told.times[told.third], 2.0)
 
 
 def test_hung_repetition_after_a_daemon_restart_holds_up_no_stop(told):

@@ -71,7 +71,7 @@ def test_each_call_has_its_own_revision_event_and_error(cluster, put_each, has_o
     assert read == [[], [], [b"2"], [b"3"]]
     events = [(one.header.revision - before, *one.result.events) for one in answers_of(cluster, watcher, 3)]
     assert [(revision, event.entry.value) for revision, event in events] == [(1, b"1"), (2, b"2"), (3, b"3")]
-    assert put_each.call_count == (0 if has_older_member else 3)
+    assert put_each.call_count == 3
     assert len({store_of(cluster, nodeid).replica.store.stamp for nodeid in cluster.nodes}) == 1
 
 
@@ -87,7 +87,7 @@ def test_joined_puts_have_the_rights_of_their_client(cluster, put_each, monkeypa
     assert put_each.call_count == 3
 
 
-def test_puts_that_were_joined_before_an_older_member_came_go_singly_and_once(cluster, put_each):
+def test_puts_that_were_joined_before_an_older_member_came_go_once(cluster, put_each):
     caller = cluster.clients[1]
     with patch.object(engine.KeyValue, "_may_send", False):
         send_together(caller, [kv.Put(b"a", b"%d" % number) for number in range(3)])
@@ -100,7 +100,7 @@ def test_puts_that_were_joined_before_an_older_member_came_go_singly_and_once(cl
     cluster.nodes[1].carry_out()
     assert [answer.call for answer in answers_of(cluster, caller, 3)] == [0, 1, 2]
     (entry,) = cluster.clients[2].ask(kv.Range(b"a")).entries
-    assert (entry.value, entry.version, put_each.call_count) == (b"2", 3, 0)
+    assert (entry.value, entry.version, put_each.call_count) == (b"2", 3, 3)
 
 
 def series(nodes, begin, count, interval):

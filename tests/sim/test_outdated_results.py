@@ -5,7 +5,6 @@ import re
 import pytest
 
 from aisexec.services.base.programs import Watched
-from aisexec.services.failover.amf.table import fitness
 from aisexec_guard.core.events import Observed
 from aisexec_guard.protocol import WatchUnit
 from aisexec_ipc.layouts.amf import Operation
@@ -47,11 +46,6 @@ def test_old_failure_stops_nothing_for_a_node_that_joins(lines):
     assert survives_the_return(cluster)
     assert health(cluster).state is Health.HEALTHY
     assert not cluster.engine().table.rechecking
-
-
-def test_old_failure_counts_beside_the_previous_release(monkeypatch):
-    monkeypatch.setattr(fitness, "LEVEL_1_11_0", fitness.LEVEL_1_11_0 + 1)
-    assert not survives_the_return(without_standby())
 
 
 def test_failure_that_lasts_moves_the_service_to_a_node_that_joins():

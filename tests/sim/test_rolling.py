@@ -11,10 +11,9 @@ from unittest.mock import patch
 import pytest
 
 from aisexec.services.failover.amf.admin import standby_plan
-from aisexec.services.failover.amf.admin.commands import Commands
 from aisexec.services.failover.amf.runner import start_checks
 from aisexec.services.failover.amf.runner.local_units import START_CHECKS
-from aisexec_ipc.layouts.amf import AmfRequest, Operation
+from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.rolling import RestartPlan, pack_plan
 from aisexec_tools.aisctl import output
 from aisexec_tools.sim.cluster.history import Notified
@@ -231,16 +230,11 @@ def test_refused_restart_stops_nothing(text, earlier, reason):
     assert not cluster.changes()
 
 
-def test_usage_errors_and_a_daemon_without_the_request(monkeypatch):
-    handlers = Commands.handlers
-    monkeypatch.setattr(
-        Commands, "handlers", lambda self: {k: v for k, v in handlers(self).items() if k != AmfRequest.PLAN}
-    )
+def test_usage_errors():
     cluster = Operated(SHOPS["aware"])
     cluster.aisctl("service restart shop/beta --rolling", output.USAGE)
     for words in (RESTART, STANDBY):
         cluster.aisctl(f"{words} --no-wait", output.USAGE)
-        assert "1.8.0" in cluster.aisctl(words, 1).errors
 
 
 def test_both_commands_work_beside_a_member_of_the_previous_release():

@@ -24,8 +24,8 @@ SCRIPTS = {"deb": ((ROOT / "debian" / "aisexec.preinst").read_text(), "upgrade")
     [
         (WARNING, OLDEST_PEER, WARNING),
         ("healthy", "1.3.4", ADVICE),
-        (WARNING, "1.9.0", ADVICE),
-        ("healthy", "1.11.0", ""),
+        (WARNING, "1.10.0", ADVICE),
+        ("healthy", "1.12.0", ""),
         ("healthy", OLDEST_PEER, ""),
         ("", "", ""),
     ],

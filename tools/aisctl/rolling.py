@@ -13,19 +13,15 @@ import click
 
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.output import CommandError
-from libais.errors import InvalidParamError
 
 
 @contextmanager
 def rolling_command(subject: str, no_wait: bool) -> Iterator[None]:
-    """Refuse --no-wait, and explain an interruption or a daemon that is too old."""
+    """Refuse --no-wait, and explain an interruption."""
     if no_wait:
         raise click.UsageError("--rolling cannot be used with --no-wait.", click.get_current_context())
     try:
         yield
-    except InvalidParamError:
-        text = "--rolling needs release 1.8.0 of the daemon on this node; run the command on an upgraded node"
-        raise CommandError(text) from None
     except KeyboardInterrupt:
         text = f"{subject}: interrupted. The cluster completes the current step; repeat the command to finish"
         raise CommandError(text, output.INTERRUPTED) from None

@@ -13,7 +13,7 @@ from libais import cmap
 from libais.errors import AccessError, CsException, NoResourcesError, NotExistError, TryAgainError
 
 POLL_INTERVAL: Final = 0.25
-"""A daemon that does not report changes is asked this often. Release 1.9.0 allows `store` no tracking."""
+"""The daemon is asked this often while it reports no changes, as when it has too many trackers."""
 
 
 class CatchingUp:
@@ -64,9 +64,9 @@ class CatchingUp:
 
 
 def _track(keys: cmap.Handle) -> bool:
-    """Subscribe to the key. Return False if the daemon refuses that."""
+    """Subscribe to the key. Return False if the daemon has no room for another tracker."""
     try:
         keys.track_add(CATCHING_UP_KEY)
-    except (AccessError, NoResourcesError):
+    except NoResourcesError:
         return False
     return True

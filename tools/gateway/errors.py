@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Final, NamedTuple
 
-from aisexec_ipc.kv import MESSAGE_BYTES_MAX, Error
+from aisexec_ipc.kv import Error
 
 
 class Code(IntEnum):
@@ -52,11 +52,6 @@ OF_STORE: Final = {
     Error.DUPLICATE_KEY: _etcd(Code.INVALID_ARGUMENT, "duplicate key given in txn request"),
     Error.TOO_MANY_OPERATIONS: _etcd(Code.INVALID_ARGUMENT, "too many operations in txn request"),
     Error.TOO_LARGE: _etcd(Code.INVALID_ARGUMENT, "request is too large"),
-    Error.TOO_LARGE_FOR_MEMBER: Status(
-        Code.INVALID_ARGUMENT,
-        f"aisexec: request is too large: the limit is {MESSAGE_BYTES_MAX} bytes while a node runs release"
-        " 1.4.0; upgrade all nodes",
-    ),
     Error.LEASE_NOT_FOUND: _etcd(Code.NOT_FOUND, "requested lease not found"),
     Error.LEASE_EXISTS: _etcd(Code.FAILED_PRECONDITION, "lease already exists"),
     Error.TTL_TOO_LARGE: _etcd(Code.OUT_OF_RANGE, "too large lease TTL"),

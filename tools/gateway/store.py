@@ -37,7 +37,7 @@ PROBE_INTERVAL: Final = 2.0
 BYTES_PER_TURN: Final = 256 * 1024
 """After reading this much from the daemon, the gateway lets its clients' connections send."""
 RING_SIZES: Final = RingSizes(MESSAGE_SIZE, MESSAGE_SIZE_MIN, MESSAGE_SIZE)
-"""The store sends no responses. A daemon that ignores these sizes runs release 1.4.0, and takes no parts."""
+"""The store sends no responses."""
 NOT_ADMITTED: Final = "add this user to rights.store in corosync.conf"
 
 Callback: TypeAlias = Callable[[Answer], None]
@@ -57,7 +57,7 @@ class Store:
     """Sends calls and passes on their answers. A call is never sent twice."""
 
     def __init__(self) -> None:
-        self._is_connected = self._takes_parts = False
+        self._is_connected = False
         self.serves, self.is_lost = Event(), Event()
         """The first is set once a daemon has served a call. The second replaces it when that one is gone."""
         self._last_number = 0
@@ -91,8 +91,6 @@ class Store:
             message = pack_call(number, request, is_local=is_local)
         except kv.RefusedError as refusal:
             raise CallError(OF_STORE[refusal.error]) from None
-        if len(message) > MESSAGE_SIZE and not self._takes_parts:
-            raise CallError(OF_STORE[Error.TOO_LARGE_FOR_MEMBER])
         fields = callback, time.monotonic(), len(message), type(request) is kv.Watch
         self._pending[number] = tuple.__new__(Pending, fields)
         self._pending_bytes += len(message)
@@ -125,7 +123,7 @@ class Store:
 
     def _serve(self, connection: Connection, catching_up: CatchingUp) -> str:
         """Use a connection until it fails, and return the reason."""
-        self._is_connected, self._takes_parts = True, connection.has_small_response_ring
+        self._is_connected = True
         work = self._send, self._read, self._probe, partial(_fail_when_catching_up, catching_up)
         jobs = [gevent.spawn(_until_lost, job, connection) for job in work]
         self._check_service(is_first=True)

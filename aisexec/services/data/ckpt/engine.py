@@ -28,7 +28,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import ClassVar, cast
 
 from aisexec.config.types.options import ExecutiveOptions
-from aisexec.services.base.messages import LEVEL_1_11_0
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Request, Service
 from aisexec.services.data.ckpt import codec
@@ -561,7 +560,7 @@ class Ckpt(Service):
             else:
                 self._expiry.watch_all(checkpoint)
         self._outbox.epoch = epoch_of(mark)
-        self._uploads.reset(is_supported=self.context.protocol_level >= LEVEL_1_11_0)
+        self._uploads.reset()
         incomplete = [checkpoint for checkpoint in table if checkpoint.incoming is not None]
         self._receiver.restart(incomplete, self._outbox.epoch)
 

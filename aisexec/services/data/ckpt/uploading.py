@@ -66,7 +66,7 @@ class Uploading:
         if self._scheduler.opened(user, message, request.checkpoint, CkptOpenFlag.WRITE) is None:
             return
         is_write = request.offset == 0 and data[: len(_WRITE_ID)] == _WRITE_ID
-        if not self.uploads.is_supported or (is_write and request.total_size > CKPT_ATOMIC_WRITE_BYTES_MAX):
+        if is_write and request.total_size > CKPT_ATOMIC_WRITE_BYTES_MAX:
             self._scheduler.refuse(user, message, CsError.NOT_SUPPORTED)
             return
         user.busy = True

@@ -45,14 +45,11 @@ class Uploads:
     """The unfinished uploads of all nodes' clients. They depend only on the delivered messages."""
 
     def __init__(self) -> None:
-        self.is_supported = False
-        """True if all members of the last synchronised ring understand uploads."""
         self.by_node: dict[int, dict[int, Upload]] = {}
         """The upload of each connection, by node id and client id."""
 
-    def reset(self, *, is_supported: bool) -> None:
+    def reset(self) -> None:
         """Drop all uploads at a sync."""
-        self.is_supported = is_supported
         self.by_node = {}
 
     def has(self, nodeid: int, client: int) -> bool:
@@ -60,8 +57,6 @@ class Uploads:
 
     def add(self, nodeid: int, piece: UploadPiece, time: int) -> CsError:
         """Add a delivered piece, and return the answer for its client."""
-        if not self.is_supported:
-            return CsError.NOT_SUPPORTED
         uploads = self.by_node.setdefault(nodeid, {})
         if piece.offset == 0:
             uploads.pop(piece.client, None)

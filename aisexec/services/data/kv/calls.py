@@ -6,7 +6,6 @@ from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
-from aisexec.services.base.messages import LEVEL_1_11_0
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.data.kv.joining import Joined
@@ -103,18 +102,7 @@ class Calls:
 
     def send_again(self) -> None:
         """Queue all calls that the store has not applied. No earlier message for them may take effect."""
-        if self._context.protocol_level < LEVEL_1_11_0:
-            self._split_joined()
         self.unsent = OrderedDict(pair for pair in self._calls.items() if not pair[1].is_applied)
-
-    def _split_joined(self) -> None:
-        """Let each request go alone, because a member of the new ring cannot apply joined ones."""
-        calls, self._calls = self._calls, OrderedDict()
-        for call in calls.values():
-            singles = [call] if call.is_applied else call.split()
-            self._calls.update((single.serial, single) for single in singles)
-            for _ in singles[1:]:
-                self.pipelines.on_call(call.caller.client)
 
     def on_store_replaced(self) -> None:
         """Give up the writes that the other store may or may not have, and have all reads repeated."""

@@ -25,7 +25,6 @@ from functools import partial
 from typing import ClassVar, Final, cast
 
 from aisexec.journal.recovery import Value
-from aisexec.services.base.messages import LEVEL_1_11_0
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.part_sender import PartSender
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Pipeline, Request, Service
@@ -260,8 +259,7 @@ class KeyValue(KeyValueSocket):
 
     def _join_calls(self, client: Client, messages: list[bytes], first: int) -> int:
         """Implements `Request.join`. Requests that are refused, or have to wait for a view, stay single."""
-        context = self.context
-        if not (context.quorate and self._durable.is_writable and context.protocol_level >= LEVEL_1_11_0):
+        if not (self.context.quorate and self._durable.is_writable):
             return 0
         joined = join(messages, first)
         if joined is None:

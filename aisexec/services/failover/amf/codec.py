@@ -179,8 +179,7 @@ _LEFTOVER = struct.Struct(f"<{KEY_SIZE}s??HH")
 _WAIT = struct.Struct("<IBIHH")
 # Flags of a `Hello` message, which are carried in the header field `unit`.
 _UNSURE = 2
-_NEEDS_LEASE = 4
-_DOUBTS = 8
+# Release 1.11.0 may also set 4, which no supported release reads.
 # Capability flags that all supported releases set. They are part of the wire format.
 _HELLO_CAPABILITIES = 1 | 16 | 32
 _TRACKS_CONFLICTS = 1
@@ -253,7 +252,6 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
     UnitPresence: lambda m: _Fields(Function.PRESENCE, 0, m.presence, m.unit, 0, _pack_text(m.note)),
     ComponentPresence: lambda m: _Fields(
         Function.PRESENCE,
-        number=m.serial,
         detail=Presence.INSTANTIATED if m.registered else Presence.UNINSTANTIATED,
         unit=m.unit,
         instance=m.component + 1,
@@ -323,8 +321,7 @@ def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
 
 
 def _decode_hello(op: AmfOp, payload: bytes) -> AmfMessage:
-    flags = (bool(op.unit & flag) for flag in (_UNSURE, _NEEDS_LEASE, _DOUBTS))
-    return Hello(op.instance, *flags)
+    return Hello(op.instance, bool(op.unit & _UNSURE))
 
 
 def _decode_fitness(op: AmfOp, payload: bytes) -> FitnessReport:
@@ -361,7 +358,7 @@ def _decode_done(op: AmfOp, payload: bytes) -> AmfMessage:
 def _decode_presence(op: AmfOp, payload: bytes) -> AmfMessage:
     presence = Presence(op.detail)
     if op.instance:
-        return ComponentPresence(op.unit, op.instance - 1, presence is Presence.INSTANTIATED, op.number)
+        return ComponentPresence(op.unit, op.instance - 1, presence is Presence.INSTANTIATED)
     note = _unpack_text(payload)
     return UnitPresence(op.unit, presence, note, is_planned_restart(note))
 
@@ -415,8 +412,7 @@ _DECODERS: Final[Mapping[Function, Callable[[AmfOp, bytes], AmfMessage]]] = {
 
 
 def _hello_flags(hello: Hello) -> int:
-    flags = _UNSURE * hello.unsure | _NEEDS_LEASE * hello.needs_lease | _DOUBTS * hello.doubts
-    return _HELLO_CAPABILITIES | flags
+    return _HELLO_CAPABILITIES | _UNSURE * hello.unsure
 
 
 def _fitness_fields(unit: int, fitness: Fitness) -> _Fields:

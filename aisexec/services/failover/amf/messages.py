@@ -93,10 +93,6 @@ class Hello(NamedTuple):
 
     The sender follows up with a second hello once the table shows them or they have stopped.
     """
-    needs_lease: bool = False
-    """True if services run on the sender, and would be stopped if the lease were not renewed soon."""
-    doubts: bool = False
-    """True if the sender suspects that absent nodes run services that the table does not show."""
 
 
 class NodeIdle(NamedTuple):
@@ -368,8 +364,6 @@ class ComponentPresence(NamedTuple):
     unit: int
     component: int
     registered: bool
-    serial: int = 0
-    """Only keeps its place in the wire format. The table ignores it."""
 
 
 class UnitFailed(NamedTuple):
@@ -529,10 +523,7 @@ class Fitness(NamedTuple):
     not_ready: str = ""
     """Why no planned move may go to the node, such as a failing `takeover_check`, or ""."""
     without_drain: tuple[Shortfall, int] | None = None
-    """If a `drain` check fails, the shortfall and the weight of the other checks.
-
-    It is None beside a member of release 1.10.0.
-    """
+    """If a `drain` check fails, the shortfall and the weight of the other checks."""
 
     @property
     def undrained(self) -> Fitness:
@@ -657,8 +648,7 @@ class EntryKind(IntEnum):
     MAINTENANCE = 7
     AWAITED_LEFTOVER = 8
     REGISTRATION = 9
-    EVENT = 10
-    """An event of the history. Only snapshots from before release 1.6.0 have these, and they are ignored."""
+    # Earlier releases have used 10 and 11.
     ATTRIBUTE = 12
 
 

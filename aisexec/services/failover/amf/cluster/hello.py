@@ -71,10 +71,10 @@ class Handshake:
         self._ring = status.ring_seq & LOW_32_BITS
         self.sent_unsure = False
 
-    def make_hello(self, *, unsure: bool, busy: bool) -> Hello:
-        """Return the hello that this node is about to send. `busy` means that something runs here."""
+    def make_hello(self, *, unsure: bool) -> Hello:
+        """Return the hello that this node is about to send."""
         self.sent_unsure = unsure
-        return Hello(self._ring, unsure, needs_lease=busy and not unsure)
+        return Hello(self._ring, unsure)
 
     def on_hello(self, nodeid: int, hello: Hello) -> None:
         """Record a member's hello, unless it was sent for an earlier ring."""

@@ -337,7 +337,7 @@ class Supervisor:
         """Send the reports that must precede this node's hello, if they are due, and then the hello."""
         self._report_holdings()
         self._leftover_reports.report(at_once=True)
-        hello = self._handshake.make_hello(unsure=self.node_reports.is_unsure, busy=self._local.is_busy)
+        hello = self._handshake.make_hello(unsure=self.node_reports.is_unsure)
         self._reports.send(Hello, hello, again=True)
 
     def _report_holdings(self) -> None:

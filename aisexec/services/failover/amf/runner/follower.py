@@ -10,7 +10,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from aisexec.services.base.messages import LEVEL_1_11_0
 from aisexec.services.base.programs import Ran
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.drivers import ocf
@@ -80,11 +79,6 @@ class Follower:
             self._announced = Promotion(primary.nodeid, NO_STAMP)
             self._unit.agent.view.forget(self._announced)
             self._set_target(None)
-        if table.protocol_level < LEVEL_1_11_0:
-            # A node that was downgraded still shows the stamp of an earlier promotion.
-            for promotion in promotions(table, self._unit.group):
-                if promotion.nodeid == primary.nodeid:
-                    self._unit.agent.view.forget(promotion)
         self._aim()
         # Like every other notification, the first is also passed on in mode HOLD and in maintenance.
         if self._target is not None and not self._attempts:
@@ -160,7 +154,7 @@ class Follower:
         self._was_standby = True
 
     def _create_view(self, latest: set[Promotion]) -> None:
-        """Give a replica that release 1.10.0 has started its first view.
+        """Give its first view to a replica that has been running since release 1.10.0 or earlier.
 
         The replica counts as told of a promotion that is older than this daemon. It may have followed for
         months, and a notification would make the `mysql` agent discard its position in the primary's log.

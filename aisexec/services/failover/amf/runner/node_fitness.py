@@ -229,7 +229,7 @@ class NodeFitness:
         )
         checks = [check for check, _ in failed]
         faults = [check for check in checks if check.argv[: len(DRAIN)] != DRAIN]
-        is_drained = faults != checks and self._host.table.records_stop_causes
+        is_drained = faults != checks
         without_drain = _severity(faults) if is_drained else None
         return Fitness(*_severity(checks), "; ".join(reasons), without_drain=without_drain)
 

@@ -10,7 +10,6 @@ from typing import Final
 
 from aisexec.config.types.cluster import Component
 from aisexec.services.failover.amf.drivers.dispatcher import Task
-from aisexec.services.failover.amf.runner import derived_stop_causes
 from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
 from aisexec.services.failover.amf.table.records import StopCause
@@ -29,13 +28,11 @@ def is_stop_planned(unit: LocalUnit) -> bool:
         return False
     if unit.records.is_removed:  # its table is out of date
         return True
-    if derived_stop_causes.applies_to(unit):
-        return derived_stop_causes.is_planned(unit)
     return not _delays_local_recovery(unit)
 
 
 def remember_urgency(unit: LocalUnit) -> None:
-    """Keep a running stop urgent, even if the table loses its cause in a merge or to an older member."""
+    """Keep a running stop urgent, even if the table loses its cause in a merge."""
     if unit.activity is Activity.STOPPING and _is_recorded_as_urgent(unit):
         unit.env.is_stop_urgent = True
 
@@ -52,7 +49,7 @@ def _delays_local_recovery(unit: LocalUnit) -> bool:
 
 def has_doubtful_check(unit: LocalUnit, step: Component) -> bool:
     """Return True if a step's last check has failed, and the planned stop has to repeat it first."""
-    return step.name in unit.checks.problems and unit.env.host.table.records_stop_causes
+    return step.name in unit.checks.problems
 
 
 def repeat_check(unit: LocalUnit, step: Component) -> Task:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any, Final
 
-from aisexec.config.types.canonical import hash_of, key_of
+from aisexec.config.types.canonical import key_of
 from aisexec.config.types.cluster import Component, Kind, Recovery, Unit
 from aisexec.services.base.programs import Busy, Ended, Held, Watched, describe_exit
 from aisexec.services.failover.amf.cause_codec import encode_planned_restart
@@ -301,8 +301,7 @@ class UnitRunner:
                 lacks_any |= unit.config.in_order and not component.instance
                 continue
             _, key, number = held[component.name]
-            keys = key_of(component), hash_of(component).hex()  # the second is that of release 1.3.4
-            is_known = key.removesuffix(PROMOTED_SUFFIX) in keys
+            is_known = key.removesuffix(PROMOTED_SUFFIX) == key_of(component)
             if is_known and not lacks_earlier:
                 unit.note(component, Input.FOUND)
                 if key.endswith(PROMOTED_SUFFIX):

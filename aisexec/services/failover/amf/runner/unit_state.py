@@ -147,8 +147,6 @@ class LocalUnit:
         """Why a restart has been requested, until the unit begins to stop."""
         self.is_recovering = False
         """True while the unit stops components because of a fault or a failed start."""
-        self.has_failed_over = False
-        """True from the unit's failure until it runs in the active role again."""
         self.auto_repair = False
         """True if the latest failure leaves the unit eligible for assignments."""
         self.start_delay = 0.0

@@ -71,8 +71,6 @@ class UnitTasks:
         self._reporter.send_steady_state()
         if self._unit.mode is not Mode.HOLD:
             self._unit.failed_starts.clear()
-        if self._unit.running and self._unit.is_assigned_active:
-            self._unit.has_failed_over = False
         if self._unit.running and not self._unit.is_available:
             self._unit.is_available = True
             self._on_availability()
@@ -238,7 +236,7 @@ class UnitTasks:
         """Resume monitoring a component that kept running during a daemon restart."""
         if component.name in self._unit.running:
             yield from self._unit.drivers[component.kind].readopt(component)
-            # Send the key again, because a daemon of release 1.3.4 has left the hash of all settings instead.
+            # Send the key again, because it names a replica's role, which the probe may have corrected.
             self.keep_across_restart(component)
             self._unit.checks.start(component)
 
@@ -402,7 +400,6 @@ class UnitTasks:
         finally:
             unit.stopping_for = ""
         unit.give_up()
-        unit.has_failed_over = True
         unit.auto_repair = not (moves or unit.lacks_device) and unit.escalation.allows_auto_repair(self._now)
         if moves:
             unit.retry_delay = RETRY_DELAY_MIN

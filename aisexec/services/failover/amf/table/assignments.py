@@ -119,7 +119,7 @@ def release(
             text = f"no longer active: {reason}"
             table.record(HistoryEvent(time, Entity.INSTANCE, instance, unit.number, text))
         if has_failed and assignment.role is ACTIVE:
-            table.note_recovery(unit.number)
+            table.recovering.add(unit.number)
         _remove(table, unit.number, instance)
         table.plan[instance].pop(unit.number, None)
 
@@ -136,6 +136,6 @@ def _mark_inactive(table: Table, unit: int, instance: int, assignment: Assignmen
     if assignment.may_be_active:
         assignment.may_be_active = False
         if assignment.stop_cause is StopCause.URGENT:
-            table.note_recovery(unit)
+            table.recovering.add(unit)
         others = table.assignments[instance].items()
         table.dirty_units.update(other for other, competing in others if competing.may_be_active)

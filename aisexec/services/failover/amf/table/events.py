@@ -42,7 +42,6 @@ from aisexec.services.failover.amf.table.preferences import forget_preferences
 from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.failover.amf.table.stamps import Stamps
 from aisexec.services.failover.amf.table.state import Table, has_one_primary
-from aisexec.services.failover.amf.table.stop_causes import forget_causes
 from aisexec.services.ledger.decision import Claim
 
 RESTARTED: Final = "node restarted"
@@ -85,8 +84,7 @@ def on_message(table: Table, ring: Ring, sender: int, message: AmfMessage, time:
             table.leftover_nodes.discard(sender)
         case LeftoversStopped():
             updates.clear_awaited_leftovers(table, message.instance, sender)
-        case FitnessReport() if table.records_stop_causes or message.fitness.without_drain is None:
-            # Release 1.10.0 ignores a report with `without_drain`. Its sender then repeats it without.
+        case FitnessReport():
             apply_fitness(table, message, sender, time)
         case SetAttribute() | RestoreAttribute():
             key = AttributeKey(message.nodeid, message.name, message.persistent)
@@ -178,8 +176,6 @@ def on_merge(table: Table) -> None:
 def on_protocol_level(table: Table, level: int) -> None:
     """Record which release's placement rules apply in the new ring."""
     table.protocol_level = level
-    if not table.records_stop_causes:
-        forget_causes(table)
 
 
 def on_new_ring(table: Table, *, all_report: bool) -> None:

@@ -14,7 +14,6 @@ from itertools import takewhile
 from typing import NamedTuple
 
 from aisexec.config.types.cluster import Group, Redundancy, Unit
-from aisexec.services.base.messages import LEVEL_1_11_0
 from aisexec.services.failover.amf.messages import FIT, Fitness, FitnessReport, Shortfall
 from aisexec.services.failover.amf.table.dependencies import planned_units, with_dependencies
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, HistoryEvent, Plan
@@ -41,7 +40,7 @@ def apply_fitness(table: Table, report: FitnessReport, sender: int, time: int) -
     fitness = report.fitness
     table.fitness[unit.number] = fitness
     table.rechecking.discard(unit.number)
-    if is_first and table.protocol_level >= LEVEL_1_11_0:
+    if is_first:
         # This includes the sender's own failure, which may date from before the merge.
         units = table.cluster.groups[unit.group].units
         table.rechecking.update(one for one in units if table.fitness.get(one, FIT).rank > FIT.rank)

@@ -11,7 +11,6 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.base.messages import LEVEL_1_11_0
 from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec.services.failover.amf.table.records import ACTIVE, NONE, STOP_ANNOUNCED
 from aisexec.services.failover.amf.table.replica_record import DataState
@@ -24,7 +23,7 @@ VIEW_CACHE_SIZE: Final = 1024
 """The number of parsed views that are cached, because views are read after each delivered message."""
 
 NO_STAMP: Final = 0
-"""The stamp of a promotion that its node has not published, as under release 1.10.0."""
+"""The stamp of a promotion that its node has not published, such as one from before release 1.11.0."""
 
 
 class Promotion(NamedTuple):
@@ -71,9 +70,7 @@ def _parse(value: str) -> ReplicaView | None:
 
 def may_hide_promotion(table: Table, unit: Unit) -> bool:
     """Return True if a unit may be promoted although its node has not published that."""
-    view = stored_view(table, unit)
-    # A node that was downgraded leaves an outdated view behind.
-    return view is None or (not view.promoted and table.protocol_level < LEVEL_1_11_0)
+    return stored_view(table, unit) is None
 
 
 def promotions(table: Table, group: Group) -> set[Promotion]:
@@ -93,7 +90,7 @@ def promotions(table: Table, group: Group) -> set[Promotion]:
 
 def _binding_view(table: Table, unit: Unit) -> ReplicaView | None:
     """Return a member's view if the cluster may base decisions on it."""
-    if table.protocol_level < LEVEL_1_11_0 or unit.replica is None or unit.nodeid not in table.present:
+    if unit.replica is None or unit.nodeid not in table.present:
         return None
     return stored_view(table, unit)
 

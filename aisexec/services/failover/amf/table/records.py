@@ -39,7 +39,7 @@ class StopCause(IntEnum):
     """Why an assignment ends. stop_causes.py records it."""
 
     NONE = 0
-    """No stop is due, or the role was withdrawn beside a member of release 1.10.0."""
+    """No stop is due, or its cause is unknown. Such a stop is treated as planned."""
     PLANNED = 1
     URGENT = 2
     """A failure has caused the stop, or the recovery from one waits for it."""

@@ -33,7 +33,6 @@ _FAILBACK_MASK, _HAS_FAILED, _IS_CHOSEN = 3, 4, 8
 # Values of `flags` in the extra CLUSTER entries, which carry `Table.admin_stamps` and `Table.leftover_nodes`.
 _STATE_STAMP, _MAINTENANCE_STAMP, _FLOOR, _LEFTOVER = 1, 2, 3, 4
 # Flags of the snapshot entry UNIT: its group is in `Table.maintained`, and it is in `Table.recovering`.
-# Release 1.10.0 ignores the second, as it does an assignment's stop cause.
 _MAINTAINED, _RECOVERING = 1, 2
 
 

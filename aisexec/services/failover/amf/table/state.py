@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from aisexec.config.types.cluster import Cluster, Group, Redundancy, Unit
-from aisexec.services.base.messages import LEVEL_1_11_0, PROTOCOL_LEVEL
+from aisexec.services.base.messages import PROTOCOL_LEVEL
 from aisexec.services.failover.amf.messages import FIT, Fitness, RecordStatus, ReplicaReport, TroubleReport
 from aisexec.services.failover.amf.names import in_words, resource_name
 from aisexec.services.failover.amf.table.attributes import AttributeKey, Attributes
@@ -229,16 +229,6 @@ class Table:
 
     # The causes of stops (see stop_causes.py).
 
-    @property
-    def records_stop_causes(self) -> bool:
-        """False beside a member of release 1.10.0, whose table has neither causes nor `recovering`."""
-        return self.protocol_level >= LEVEL_1_11_0
-
-    def note_recovery(self, unit: int) -> None:
-        """Add a unit to `recovering`."""
-        if self.records_stop_causes:
-            self.recovering.add(unit)
-
     def stops_urgently(self, unit: int) -> bool:
         """Return True if a unit may still be active, and has to stop because of a failure."""
         assignments = self.unit_assignments[unit].values()
@@ -422,12 +412,7 @@ class Table:
     def _ends_chain(self, group: Group) -> bool:
         """Return True if maintenance keeps a group from stopping, or if its stop is urgent."""
         for number in filter(self.may_be_active, group.units):
-            if self.records_stop_causes:
-                is_urgent = self.stops_urgently(number)
-            else:
-                fitness = self.fitness.get(number, FIT)
-                is_urgent = bool(fitness.shortfall or fitness.not_leading)
-            if is_urgent or self.is_in_maintenance(self.cluster.units[number].nodeid):
+            if self.stops_urgently(number) or self.is_in_maintenance(self.cluster.units[number].nodeid):
                 return True
         return False
 

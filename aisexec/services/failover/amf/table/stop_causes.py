@@ -2,7 +2,7 @@
 
 The scheduler records the cause when a role is no longer due. That can be long before it withdraws the role,
 because the dependents stop first. A later failure makes a planned stop urgent, and nothing makes an urgent
-one planned. Nothing is recorded beside a member of release 1.10.0.
+one planned.
 """
 
 from __future__ import annotations
@@ -26,8 +26,6 @@ from aisexec_ipc.layouts.amf import HaState, Presence
 
 def record_causes(table: Table, instance: int, due: Mapping[int, HaState], move: Move | None) -> None:
     """Record the cause of each stop that an instance's `due` roles call for, and drop cancelled ones."""
-    if not table.records_stop_causes:
-        return
     group = table.cluster.groups[table.cluster.instances[instance].group]
     if table.recovering and not wanted_instances(table, group):
         table.recovering.difference_update(group.units)  # an operator has stopped it, so nothing waits
@@ -41,13 +39,13 @@ def record_causes(table: Table, instance: int, due: Mapping[int, HaState], move:
                 record(table, unit, assignment, StopCause.NONE)
         elif is_urgent or _follows_failure(table, unit, instance, move):
             record(table, unit, assignment, StopCause.URGENT)
-        elif has_role:  # a role that was withdrawn beside release 1.10.0 is not known to be planned
+        elif has_role:
             record(table, unit, assignment, StopCause.PLANNED)
 
 
 def record(table: Table, unit: Unit, assignment: Assignment, cause: StopCause) -> None:
     """Set an assignment's cause. If its urgency changes, wake the runner and the tied services."""
-    if cause is assignment.stop_cause or not table.records_stop_causes:
+    if cause is assignment.stop_cause:
         return
     if StopCause.URGENT in (cause, assignment.stop_cause):
         table.dirty_units.add(unit.number)
@@ -60,16 +58,7 @@ def on_presence(table: Table, unit: Unit, presence: Presence, *, has_failed: boo
     if presence is Presence.INSTANTIATED:
         table.recovering.discard(unit.number)
     elif presence is Presence.RESTARTING and has_failed and table.may_be_active(unit.number):
-        table.note_recovery(unit.number)
-
-
-def forget_causes(table: Table) -> None:
-    """Drop all that release 1.10.0 does not record, because a table that has passed through it lacks that."""
-    table.recovering.clear()
-    for assignments in table.assignments:
-        for assignment in assignments.values():
-            assignment.stop_cause = StopCause.NONE
-    table.fitness = {unit: fitness._replace(without_drain=None) for unit, fitness in table.fitness.items()}
+        table.recovering.add(unit.number)
 
 
 def is_recovering(table: Table, group: Group) -> bool:

@@ -6,7 +6,6 @@ import random
 
 import pytest
 
-from aisexec.services.base.messages import LEVEL_1_10_0
 from aisexec.services.data.ckpt import long_version, ops, pins, state, uploading, uploads
 from aisexec.services.data.ckpt.limits import CKPT_IDLE_CALL_SECONDS, Limits
 from aisexec_ipc.errors import CsError
@@ -148,20 +147,6 @@ def test_join_interrupts_the_upload_which_can_then_be_repeated(ring):
     assert upload(program, request)[0] == CsError.OK
     larger.pass_time(1)
     assert larger.nodes[2].content()[b"c"][b"a"] == NEW
-
-
-def test_upload_is_not_supported_beside_an_older_member(ring):
-    program, request = opened(ring, 0), overwrite_request(HANDLE, b"a", NEW)
-    program.send(CkptRequest.UPLOAD, piece_request(request, 0))
-    for node in ring.nodes:
-        node.context.protocol_level = LEVEL_1_10_0
-    program.ring = Ring(*ring.nodes, seq=8)
-    program.ring.run()
-    assert RESPONSE_HEADER.unpack(program.answers()[-1]).error == CsError.NOT_SUPPORTED
-    delivered = program.ring.delivered
-    assert send_piece(program, request, 0) == CsError.NOT_SUPPORTED
-    assert program.ring.delivered == delivered
-    assert unfinished(ring) == [0, 0]
 
 
 def test_only_a_write_is_too_long_to_be_uploaded(ring, monkeypatch):

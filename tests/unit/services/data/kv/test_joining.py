@@ -4,7 +4,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from aisexec.services.base.messages import LEVEL_1_10_0, LEVEL_1_11_0
 from aisexec.services.base.service import Client
 from aisexec.services.data.kv.calls import Calls
 from aisexec.services.data.kv.joining import JOINED_BYTES_MAX, JOINED_CALLS_MAX, join, unpack_puts
@@ -64,7 +63,7 @@ def test_malformed_message_is_refused_before_any_put_is_applied(body):
 
 def queued():
     """Return a queue with the joined puts 1 to 3 and the single get 4."""
-    context, fail = Mock(now=0.0, protocol_level=LEVEL_1_11_0), Mock()
+    context, fail = Mock(now=0.0), Mock()
     calls = Calls(context, fail)
     calls.pipelines.add(Client(1, 1, 0, 0))
     joined = join([pack_call(number, kv.Put(b"%d" % number)) for number in (1, 2, 3)], 0)
@@ -73,13 +72,11 @@ def queued():
     return context, calls, fail
 
 
-@pytest.mark.parametrize("is_split", [False, True])
-def test_each_sent_put_stays_in_doubt(is_split):
-    context, calls, fail = queued()
+def test_each_sent_put_stays_in_doubt():
+    _, calls, fail = queued()
     calls.unsent.pop(1).is_sent = True
-    context.protocol_level = LEVEL_1_10_0 if is_split else LEVEL_1_11_0
     calls.send_again()
-    assert [call.caller.number for call in calls.unsent.values()] == ([1, 2, 3, 4] if is_split else [1, 4])
+    assert [call.caller.number for call in calls.unsent.values()] == [1, 4]
     calls.on_quorum_lost()
     errors = [(one.args[0].number, one.args[1]) for one in fail.call_args_list]
     assert errors == [*((number, kv.Error.TIMEOUT) for number in (1, 2, 3)), (4, kv.Error.NO_QUORUM)]

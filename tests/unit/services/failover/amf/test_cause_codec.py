@@ -1,4 +1,4 @@
-"""Causes travel as the sentences that release 1.10.0 sends and recognises."""
+"""Causes travel as the sentences that release 1.11.0 sends and recognises."""
 
 import pytest
 
@@ -25,7 +25,7 @@ from tests.harness.failover import described
 
 # Each cause has a subject, details and the resulting text.
 TROUBLES = {
-    # These texts are those of release 1.10.0, which looks for them in the reports of other nodes.
+    # These texts are those of release 1.11.0, which looks for them in the reports of other nodes.
     TroubleCause.STOP_HELD_UP: ("mount", "used by vi", "mount is still busy: used by vi"),
     TroubleCause.HELD_BY_FAILED_STOP: ("", "", "a failed stop holds all of the node's services"),
     TroubleCause.NOT_FOLLOWING: (
@@ -37,7 +37,7 @@ TROUBLES = {
         "db.service", "a.service",
         "db.service only groups units that the cluster does not supervise: a.service",
     ),
-    # Release 1.10.0 sends this text, and only displays it.
+    # Release 1.11.0 sends this text, and only displays it.
     TroubleCause.RESTART_LOOP: ("", " (last: web exited)", "it has failed repeatedly (last: web exited)"),
     TroubleCause.SLOW_STOP: ("", "15 min", "its planned stop may take up to 15 min"),
     TroubleCause.UNRESTORED_BIND: (
@@ -93,7 +93,7 @@ def test_quoted_output_does_not_replace_the_cause(reason, cause):
 
 def test_planned_restart_is_told_from_a_failure():
     note = encode_planned_restart("at an operator's request")
-    assert note == "restarting at an operator's request"  # the text of release 1.10.0
+    assert note == "restarting at an operator's request"  # the text of release 1.11.0
     assert received(Function.PRESENCE, UnitPresence(3, Presence.RESTARTING, note)).is_planned_restart
     failure = UnitPresence(3, Presence.RESTARTING, "web exited; restarting it")
     assert not received(Function.PRESENCE, failure).is_planned_restart

@@ -100,8 +100,6 @@ MESSAGES = [
      "08001700000000003800000000000000 0100000000000000 01000000 31000000 08000000 00000000"),
     (Hello(8, unsure=True),
      "08001700000000003800000000000000 0100000000000000 01000000 33000000 08000000 00000000"),
-    (Hello(8, needs_lease=True, doubts=True),
-     "08001700000000003800000000000000 0100000000000000 01000000 3d000000 08000000 00000000"),
     (LeaseConfirmed(8, 5, 9),
      "08001700000000003800000000000000 0800000000000000 02000000 05000000 09000000 00000000"),
     (MismatchIdle(8),
@@ -146,8 +144,6 @@ MESSAGES = [
      "06001700000000003b00000000000000 0000000000000000 05000000 03000000 00000000 00000000 776879"),
     (ComponentPresence(3, 1, registered=True),
      "06001700000000003800000000000000 0000000000000000 03000000 03000000 02000000 00000000"),
-    (ComponentPresence(3, 1, registered=True, serial=7),
-     "06001700000000003800000000000000 0700000000000000 03000000 03000000 02000000 00000000"),
     (ComponentPresence(3, 0, registered=False),
      "06001700000000003800000000000000 0000000000000000 01000000 03000000 01000000 00000000"),
     (UnitFailed(3, 7, "why", auto_repair=True),
@@ -185,7 +181,6 @@ SNAPSHOT = bytes.fromhex(
     "0000000000000000000000000000000002000000020000000000050200000000"
     "0000000000000000000000000000000002000000000000000000070000000000"
     "0000000000000000000000000000000002000000000000000000080000000000"
-    "00000000000000000600000000000000000000000000000006000a0601000000616374697665"
     "0000000000000000000000000000000000000000000000000300060000000000776173"
     "00000000000000000700000000000000010000000000000003000c0100000000610062"
 )
@@ -227,6 +222,11 @@ def test_truncated_entry_is_an_anomaly(message):
 NEW_MESSAGES += [TableChecksum(8, 2**40, 2**32 - 1), ReloadPosition(8, 2**32 - 1)]
 
 
+def test_unused_flag_in_a_hello_of_the_previous_release_is_ignored():
+    data = released("08001700000000003800000000000000 0100000000000000 01000000 35000000 08000000 00000000")
+    assert decode(Function.CONTINUE, data) == Hello(8)
+
+
 def test_every_message_type_has_a_released_encoding():
     assert {type(one) for one, _ in MESSAGES} == set(get_args(AmfMessage)) - set(map(type, NEW_MESSAGES))
 
@@ -248,9 +248,8 @@ def test_unknown_enum_value_is_an_anomaly(function):
 def test_snapshot_round_trips_through_the_released_encoding():
     table = Table(described("service web {\n run = x\n}\n", 2))
     restore(table, unpack_entries(SNAPSHOT))
-    assert {entry.kind for entry in snapshot(table)} == set(EntryKind) - {EntryKind.EVENT}
-    (event,) = (one for one in unpack_entries(SNAPSHOT) if one.kind is EntryKind.EVENT)
-    assert b"".join(map(pack_entry, snapshot(table))) == SNAPSHOT.replace(pack_entry(event), b"")
+    assert {entry.kind for entry in snapshot(table)} == set(EntryKind)
+    assert b"".join(map(pack_entry, snapshot(table))) == SNAPSHOT
     assert (table.actives(0), table.unleased, table.maintenance, table.admin_time) == ([0], {2}, {2}, 9)
 
 
