@@ -13,6 +13,7 @@ from pathlib import Path
 
 from tests.golden.coverage import Coverage
 from tests.golden.environment import ScriptError
+from tests.golden.failover import script as failover
 from tests.golden.script import play_into, scripts
 
 
@@ -23,11 +24,14 @@ def main() -> int:
     parser.add_argument("files", nargs="*", type=Path, help="scripts to run (default: all)")
     arguments = parser.parse_args()
     status = 0
-    for path in arguments.files or scripts():
+    for path in arguments.files or [*scripts(), *failover.scripts()]:
         before = path.read_text()
         parts: list[str] = []
         try:
-            play_into(parts, path, Coverage())
+            if path.resolve().parent == failover.HERE:
+                failover.play_into(parts, path)
+            else:
+                play_into(parts, path, Coverage())
         except ScriptError as error:
             print(*parts, error, sep="\n\n", file=sys.stderr)
             status = 1

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from tests.golden.coverage import Coverage, impossible_timers
@@ -59,11 +61,15 @@ def play(path: Path, coverage: Coverage) -> str:
 
 def play_into(parts: list[str], path: Path, coverage: Coverage) -> None:
     """Like play(), but append to `parts`, so that completed blocks are available after an error."""
-    world = World(coverage)
     with coverage.recording():
-        for block in parse(path.read_text()):
-            output = ["----", *_run(world, path, block)] if block.commands else []
-            parts.append("\n".join([*block.lines, *output]))
+        play_blocks(parts, path.read_text(), partial(_run, World(coverage), path))
+
+
+def play_blocks(parts: list[str], text: str, run: Callable[[Block], list[str]]) -> None:
+    """Append each block of a script to `parts`, with the output that `run` returns for it."""
+    for block in parse(text):
+        output = ["----", *(run(block) or [NOTHING])] if block.commands else []
+        parts.append("\n".join([*block.lines, *output]))
 
 
 def _run(world: World, path: Path, block: Block) -> list[str]:
@@ -80,4 +86,4 @@ def _run(world: World, path: Path, block: Block) -> list[str]:
         except (ScriptError, ValueError, KeyError, IndexError) as error:
             output = "".join(f"\n  | {line}" for line in world.lines[-12:])
             raise ScriptError(f"{path.name}:{number}: {text}: {error}{output}") from error
-    return world.lines or [NOTHING]
+    return world.lines

@@ -1,0 +1,1 @@
+"""Golden scripts of service failover. See README.md."""

@@ -1,0 +1,29 @@
+"""Runs the failover scripts, and compares their output."""
+
+import difflib
+
+import pytest
+
+from tests.golden.failover.script import HERE, play_into, scripts
+from tests.golden.failover.verbs import VERBS
+
+pytestmark = pytest.mark.tier("ci")
+
+
+@pytest.mark.parametrize("path", scripts(), ids=lambda path: path.stem)
+def test_script(path):
+    parts = []
+    play_into(parts, path)
+    names = f"{path.name} (reviewed)", f"{path.name} (now)"
+    diff = difflib.unified_diff(
+        path.read_text().splitlines(), "\n\n".join(parts).splitlines(), *names, lineterm=""
+    )
+    changes = "\n".join(diff)
+    assert not changes, f"{changes}\n\nIf that is right: python -m tests.golden --rewrite {path}"
+
+
+def test_every_verb_is_used_and_described():
+    readme = (HERE / "README.md").read_text()
+    used = {line.split()[0] for path in scripts() for line in path.read_text().splitlines() if line.strip()}
+    assert VERBS.keys() <= used
+    assert [name for name in VERBS if f"`{name}" not in readme] == []
