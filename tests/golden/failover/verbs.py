@@ -42,6 +42,9 @@ def aisctl(world, *words):
     if command.status:
         world.note(Phase.ANSWER, f"aisctl exits with {command.status}: {' '.join(command.errors.split())}")
     elif "--no-wait" not in words:
+        for line in command.errors.splitlines():
+            if line.startswith("Warning"):
+                world.note(Phase.ANSWER, line)
         world.note(Phase.ANSWER, "aisctl exits with 0")
 
 
@@ -55,6 +58,10 @@ def slow(world, name, action, seconds):
         world.apply_stop_times()
     else:
         world.agents[world.node(name)].seconds[action] = float(seconds)
+
+
+def needs(world, name, unit):
+    world.needed_units[name] = unit
 
 
 def fail(world, name, action, status="1"):
@@ -96,7 +103,7 @@ def _happen(world, text, action):
 VERBS = {
     verb.__name__.replace("_", "-"): verb
     for verb in (
-        service, nodes, ready, settle, run, until, aisctl, score, slow, fail, crash, power_off, power_on,
-        shut_down, restart_daemon,
+        service, nodes, ready, settle, run, until, aisctl, score, slow, needs, fail, crash, power_off,
+        power_on, shut_down, restart_daemon,
     )
 }  # fmt: skip

@@ -22,6 +22,9 @@ IDLE_TIME = 12.0
 
 WAIT_MAX = 600.0
 
+USE_INTERVAL = 1.7
+"""The seconds after which a program uses the unit that it needs. No action takes a multiple of these."""
+
 UNIT_TIMEOUT = "90s"
 """The default timeouts of systemd."""
 
@@ -35,6 +38,8 @@ class World:
         self.agents = {}
         self.stop_times = {}
         """The seconds for which the programs and units of a service stop, if they are slow."""
+        self.needed_units = {}
+        """The systemd unit without which the program of a service exits, if there is one."""
         self._decisions = set()
         """Every member makes each decision, but it is printed once."""
         self._things = set()
@@ -119,6 +124,17 @@ class World:
             self._things.add(thing)
             self.note(Phase.ACTION, f"{service} {step} starts", node.name)
             self.apply_stop_times()
+            if service in self.needed_units:
+                self._exit_without(thing, node.guard.kernel.systemd.unit(self.needed_units[service]))
+
+    def _exit_without(self, process, unit):
+        def use_unit():
+            if unit.state == "active":
+                self._exit_without(process, unit)
+            else:
+                process.exit(1)
+
+        process.after(USE_INTERVAL, use_unit)
 
     def apply_stop_times(self):
         for thing in self._things:
