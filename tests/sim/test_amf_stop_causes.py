@@ -208,6 +208,107 @@ def test_making_way_is_urgent_only_for_a_failed_service(has_failed):
     assert is_killed(cluster, unit) is has_failed
 
 
+# Followers that fail without their leader.
+
+FOLLOWERS = {
+    "exits": (["run = /bin/web"], "fail"),
+    "fails its check": (["run = /bin/web", "check = /bin/check", "every = 1s", "start = 1s"], "ill"),
+}
+OPERATIONS = {
+    "restart": (Operation.RESTART, "db"),
+    "move": (Operation.SI_SWAP, "db", "beta"),
+    "standby": (Operation.LOCK, "alpha"),
+}
+
+
+def follower(*lines, leader="db"):
+    return service("web", *lines, f"with = {leader}", "migration_threshold = 1")
+
+
+def inject_everywhere(cluster, fault, seconds):
+    for node in cluster.nodes.values():
+        node.guard.inject(fault, "web", seconds)
+        if fault == "fail":
+            node.guard.kill("web")
+
+
+def health_of(cluster, name):
+    return next(health for health in cluster.health().services if health.name == name)
+
+
+@pytest.mark.parametrize("kind", ["fails its check", variant("exits")])
+@pytest.mark.parametrize("work", ["restart", *map(variant, ("move", "standby", "edit"))])
+def test_failures_of_a_follower_neither_shorten_planned_work_nor_move_the_service(work, kind):
+    lines, fault = FOLLOWERS[kind]
+    cluster, unit = start(db() + follower(*lines), nodes=3)
+    start_time = 8.0
+    for name in ("alpha", "beta"):
+        unit_on(cluster, name).start_time = start_time
+    if work == "edit":
+        cluster.reload(service("db", "run = /bin/first", "unit = db.service") + follower(*lines))
+    else:
+        assert cluster.order(*OPERATIONS[work]) == "OK"
+    assert cluster.wait(lambda: unit.state == "deactivating", 5)
+    inject_everywhere(cluster, fault, SAVE_TIME + start_time - 1)
+    cluster.pass_time(5)
+    assert "It waits for db." in health_of(cluster, "web").reason
+    assert not is_killed(cluster, unit)
+    cluster.pass_time(start_time + MARGIN)
+    expected = ["alpha" if work in ("restart", "edit") else "beta"]
+    assert cluster.running("db", "unit") == cluster.running("web") == expected
+    assert not cluster.engine().table.failures
+
+
+def test_follower_of_a_follower_waits_too():
+    middle = service("middle", "run = /bin/middle", "with = db")
+    cluster, _ = start(db() + middle + follower("run = /bin/web", leader="middle"), needs=5.0)
+    assert cluster.order(Operation.RESTART, "db") == "OK"
+    inject_everywhere(cluster, "fail", 4)
+    cluster.pass_time(5 + MARGIN)
+    assert cluster.running("db", "unit") == cluster.running("web") == ["alpha"]
+
+
+def test_follower_that_still_fails_after_the_restart_moves_its_leader():
+    cluster, _ = start(db() + follower("run = /bin/web"), needs=3.0)
+    assert cluster.order(Operation.RESTART, "db") == "OK"
+    cluster.node("alpha").guard.inject("fail", "web", 1000)
+    cluster.node("alpha").guard.kill("web")
+    assert cluster.wait(lambda: unit_on(cluster, "beta").state == "active", 10)
+    assert cluster.runs("web", "beta", within=MARGIN)
+
+
+def test_follower_that_gives_up_just_before_a_restart_does_not_move_its_leader():
+    web = follower("unit = web.service", "check = /bin/check", "every = 1s")
+    cluster, _ = start(db() + web, needs=6.0)
+    slow = cluster.node("alpha").guard.kernel.systemd.unit("web.service")
+    slow.main.stop_time = 3.0
+    cluster.node("alpha").guard.inject("ill", "web", 3)
+    assert cluster.wait(lambda: slow.state == "deactivating", 3)
+    assert cluster.order(Operation.RESTART, "db") == "OK"
+    assert not cluster.wait(lambda: StopCause.URGENT in causes(cluster), 6 + MARGIN)
+    assert cluster.running("db", "unit") == cluster.running("web", "unit") == ["alpha"]
+
+
+def test_follower_waits_for_no_leader_that_starts_after_it():
+    cluster, _ = start(db("after = web") + follower("run = /bin/web"), needs=0.0)
+    assert cluster.order(Operation.LOCK, "db") == "OK"
+    assert cluster.wait(lambda: not cluster.running("web"), MARGIN)
+    cluster.node("alpha").guard.inject("fail", "web", 1000)
+    assert cluster.order(Operation.UNLOCK, "db") == "OK"
+    assert cluster.wait(lambda: unit_on(cluster, "beta").state == "active", 10)
+
+
+@pytest.mark.parametrize(("previous", "waits"), [("", True), ("beta", False)])
+def test_move_for_a_follower_waits_for_the_end_of_a_restart(previous, waits):
+    cluster, _ = start(db() + follower("run = /bin/web"), needs=6.0, previous=previous)
+    assert cluster.order(Operation.RESTART, "db") == "OK"
+    cluster.pass_time(1)
+    assert cluster.order(Operation.LOCK, "web/alpha") == "OK"
+    cluster.pass_time(1)
+    assert (cluster.engine().table.actives(0) == [0]) is waits
+    assert cluster.wait(lambda: unit_on(cluster, "beta").state == "active", 20)
+
+
 # Node checks.
 
 

@@ -34,8 +34,8 @@ from aisexec.services.failover.amf.runner.unit_tasks import (
 )
 from aisexec_ipc.layouts.amf import Presence
 
-_POLLED: Final = (WaitReason.APART, WaitReason.DEPENDENT)
-"""The waits for other local units, whose stops wake no runner."""
+_POLLED: Final = (WaitReason.APART, WaitReason.DEPENDENT, WaitReason.DEPENDENCY)
+"""The waits for other local units, whose stops and starts wake only their dependents."""
 
 
 class UnitRunner:

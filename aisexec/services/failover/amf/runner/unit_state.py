@@ -147,6 +147,8 @@ class LocalUnit:
         """Why a restart has been requested, until the unit begins to stop."""
         self.is_recovering = False
         """True while the unit stops components because of a fault or a failed start."""
+        self.has_failed_without_leader = False
+        """True from a failure that `waits.for_leader` excuses, until the unit has no task left."""
         self.auto_repair = False
         """True if the latest failure leaves the unit eligible for assignments."""
         self.start_delay = 0.0

@@ -67,6 +67,7 @@ class UnitTasks:
     def idle(self) -> Task:
         """Report that the unit has reached its assigned state, and wait for a change."""
         self._env.is_stop_urgent = False
+        self._unit.has_failed_without_leader = False
         self._end_restart()
         self._reporter.send_steady_state()
         if self._unit.mode is not Mode.HOLD:
@@ -189,7 +190,7 @@ class UnitTasks:
         unit = self._unit
         unit.start_delay = unit.escalation.next_start_delay(self._now)
         first = next(step for step in stopped if step.name in problems)
-        if not unit.should_run(first):
+        if not unit.should_run(first) or self._excuse_failure():
             return
         # A missing device is no fault of the service. The start is tried all the same, because an earlier
         # step may create the device.
@@ -345,6 +346,11 @@ class UnitTasks:
             return
         reason = f"{short_name(component.name)} {fault.reason}"
         recovery = unit.escalation.choose(fault, self._now, by_windows=not unit.counts_failures)
+        if recovery not in _NODE_RECOVERIES and (leader := self._excuse_failure()):
+            self._reporter.send_presence(Presence.RESTARTING, _restart_note(reason, leader))
+            is_partial = recovery is Recovery.COMPONENT_RESTART
+            yield from self._stop_failed(component) if is_partial else self.stop_all()
+            return
         self._count_failure(component)
         if unit.checks.disks.is_dead(component):
             self._remember_as_broken(component, reason)
@@ -362,11 +368,23 @@ class UnitTasks:
         unit.start_delay = unit.escalation.next_start_delay(self._now)
         if recovery is Recovery.COMPONENT_RESTART:
             self._reporter.send_presence(Presence.RESTARTING, f"{reason}; restarting it")
-            yield from self.stop_from(component)
-            yield from self._stop_in_reverse(batches.lost_with(unit, component))
+            yield from self._stop_failed(component)
         else:
             self._reporter.send_presence(Presence.RESTARTING, f"{reason}; restarting the whole service")
             yield from self.stop_all()
+
+    def _stop_failed(self, component: Component) -> Task:
+        yield from self.stop_from(component)
+        yield from self._stop_in_reverse(batches.lost_with(self._unit, component))
+
+    def _excuse_failure(self) -> str:
+        """Return a leader whose absence may explain a failure, or "". The next start then waits for it."""
+        wait = waits.for_leader(self._unit)
+        if wait is None:
+            return ""
+        self._unit.has_failed_without_leader = True
+        self._unit.failed_at = self._now
+        return wait.service
 
     def _count_failure(self, component: Component) -> None:
         self._unit.failed_at = self._now
@@ -399,6 +417,10 @@ class UnitTasks:
             yield from self.stop_all()
         finally:
             unit.stopping_for = ""
+        # The leader's own stop may have begun meanwhile, and the report would make it urgent.
+        if not node_failed and (leader := self._excuse_failure()):
+            self._reporter.send_presence(Presence.RESTARTING, _restart_note(reason, leader))
+            return
         unit.give_up()
         unit.auto_repair = not (moves or unit.lacks_device) and unit.escalation.allows_auto_repair(self._now)
         if moves:
@@ -546,3 +568,7 @@ class UnitTasks:
         deadline = self._now + proxy.times.end
         while names and self._unit.is_any_proxied_running(names) and self._now < deadline:
             yield from self._env.waiter.sleep(DEPENDENCY_POLL_INTERVAL)
+
+
+def _restart_note(reason: str, leader: str) -> str:
+    return f"{reason}; restarting it when {leader} runs"

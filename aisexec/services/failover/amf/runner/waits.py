@@ -16,7 +16,8 @@ from aisexec.services.failover.amf.names import service_label, service_of, short
 from aisexec.services.failover.amf.runner.inventory import Origin, Record, State
 from aisexec.services.failover.amf.runner.leftovers import Use
 from aisexec.services.failover.amf.runner.reachable import reachable
-from aisexec.services.failover.amf.runner.unit_state import LocalUnit
+from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
+from aisexec.services.failover.amf.table.dependencies import with_dependencies
 from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import has_single_active
@@ -97,8 +98,35 @@ def for_dependency(unit: LocalUnit) -> Wait | None:
     return _first(WaitReason.DEPENDENCY, unit.missing_dependencies) if is_due else None
 
 
+def for_leader(unit: LocalUnit) -> Wait | None:
+    """Return a wait while a service is not up here that would move because of the unit's failures.
+
+    A follower often fails merely because its leader is stopping or starting, and no move can cure that.
+    """
+    if unit.mode is not Mode.RUN or not unit.group.beside:
+        return None
+    table = unit.env.host.table
+    own = unit.config.group
+    needed = sorted(with_dependencies(table.cluster, [own]))
+    leaders = unit.units_of(number for number in needed if own in table.ties.followers[number])
+    down = (leader for leader in leaders if not _is_up(leader))
+    # A leader that starts `after` its follower would never come.
+    awaited = (one for one in down if own not in with_dependencies(table.cluster, [one.config.group]))
+    return _first(WaitReason.DEPENDENCY, awaited)
+
+
+def _is_up(unit: LocalUnit) -> bool:
+    """Return True if a unit is confirmed active, and is in no part of a restart."""
+    is_confirmed = any(has.role is ACTIVE and has.done for has in unit.assignments.values())
+    # The table hears of a restart only after it has begun, and not at all of one for a changed step.
+    is_at_rest = unit.is_available and unit.activity is Activity.IDLE
+    return is_confirmed and is_at_rest and not unit.env.host.table.is_restarting(unit.config.group)
+
+
 def may_start(unit: LocalUnit, step: Component) -> Wait | None:
     """Return what the start of a step waits for."""
+    if unit.has_failed_without_leader and (leader := for_leader(unit)):
+        return leader
     if step.name in unit.held:  # a restart in place takes nothing from another node, unless by a mount
         if unit.records.configured[step.name].state is not State.STOPPED and (wait := for_stray(unit, step)):
             return wait
