@@ -50,12 +50,13 @@ with lck.Handle() as handle, handle.exclusive("old", 20):
 with msg.Handle(retry_for=20) as handle, handle.open("old", create=True) as queue:
     handle.send("old", b"hello")
     assert queue.get(timeout=20).data == b"hello"
-    for _ in range(2):  # the library must skip the notice of the first deletion
+    for _ in range(2):  # a library without `deleted` must skip the notice of the first deletion
         handle.group_create("old group")
         handle.group_track("old group", msg.Track.CHANGES)
         handle.group_insert("old group", "old")
         handle.group_delete("old group")
-        changes = [next(handle.events(20)).notifications for _ in range(2)]
+        events = (event for event in handle.events(20) if not getattr(event, "deleted", False))
+        changes = [next(events).notifications for _ in range(2)]
         assert changes == [((b"old", msg.Change.ADDED),), ((b"old", msg.Change.REMOVED),)]
 """
 
