@@ -5,9 +5,11 @@ import json
 import pytest
 
 from aisexec.config.types.options import AMF_CONF
+from aisexec.services.failover.amf.cluster import replica_keeper
 from aisexec.services.failover.amf.limits import MOVE_WAIT_MAX
 from aisexec_tools.sim.cluster.boots import boot
 from aisexec_tools.sim.edits.resources import STEPS
+from tests.conftest import variant
 from tests.sim.pairs.planned.checkers import no_write_is_lost
 from tests.sim.pairs.planned.cluster import DB, Cluster
 from tests.sim.pairs.planned.machines import TIMEOUTS
@@ -16,6 +18,7 @@ from tests.sim.pairs.planned.table import Pair
 
 AT_ONCE = 0.5
 SLOW = 4 * MOVE_WAIT_MAX
+OTHER_LOCKS = "node standby {} --rolling", f"service stop {DB}/{{}}"
 
 
 class TwoServers:
@@ -96,6 +99,48 @@ def test_standby_waits_for_a_slow_replica_only_once():
     assert first.status == second.status == 0
     assert first_seconds == pytest.approx(MOVE_WAIT_MAX, abs=AT_ONCE)
     assert second_seconds < AT_ONCE
+    servers.end()
+
+
+@pytest.mark.parametrize("slow", ["start", variant("promote")])
+@pytest.mark.parametrize("command", ["node standby {}", *map(variant, OTHER_LOCKS)])
+def test_standby_of_the_only_copy_is_refused_until_its_replica_is_ready(command, slow):
+    servers = TwoServers()
+    if slow == "start":
+        servers.begin_start_of_peer()
+    else:
+        servers.make_peer_stale()
+        servers.do("service", "stop", DB)
+        servers.do("node", "unstandby", servers.peer.name)
+        servers.begin(servers.primary, "promote", MOVE_WAIT_MAX + 2, "service", "start", DB)
+    words = command.format(servers.primary.name).split()
+    result, seconds = servers.run(*words)
+    assert result.status == 1
+    assert f"the replica on {servers.peer.name} is not ready yet" in result.errors
+    assert f"aisctl service stop {DB}" in result.errors
+    assert seconds == pytest.approx(MOVE_WAIT_MAX, abs=AT_ONCE)
+    servers.operator.wait_until(servers.site.now + SLOW)
+    assert servers.cluster.hosts(DB) == [servers.primary]
+    servers.do(*words)
+    assert servers.site.wait(60.0, lambda: servers.cluster.hosts(DB) == [servers.peer])
+    servers.end()
+
+
+def test_standby_of_the_only_copy_is_refused_until_its_replica_is_recorded(monkeypatch):
+    servers = TwoServers()
+    servers.make_peer_stale()
+    monkeypatch.setattr(replica_keeper, "_assigned_followers", lambda table, group: {servers.primary.nodeid})
+    servers.do("node", "unstandby", servers.peer.name)
+    result, _ = servers.run("node", "standby", servers.primary.name)
+    assert "is not ready yet" in result.errors
+    servers.end()
+
+
+def test_standby_of_the_only_copy_is_accepted_after_the_advised_stop():
+    servers = TwoServers()
+    servers.begin_start_of_peer()
+    servers.do("service", "stop", DB)
+    servers.do("node", "standby", servers.primary.name)
     servers.end()
 
 

@@ -14,7 +14,7 @@ from aisexec.services.failover.amf.admin.service_maintenance import (
     disturbed_maintenance,
     obstacle_to_maintenance,
 )
-from aisexec.services.failover.amf.admin.untold_targets import ReplicaWait, replica_waits, untold_target
+from aisexec.services.failover.amf.admin.untold_targets import ReplicaWait, replica_waits, unready_target
 from aisexec.services.failover.amf.health.replicas import has_trouble, repair_replica, switchover_by_hand
 from aisexec.services.failover.amf.messages import AdminCommand, TroubleCause
 from aisexec.services.failover.amf.names import EntityRef, in_words, units_of
@@ -54,7 +54,7 @@ def validate_request(table: Table, command: AdminCommand) -> Verdict:
     """
     verdict = validate_plan(table, command)
     if verdict.error in (CsError.OK, CsError.BAD_OPERATION) and waits_of_request(table, command):
-        reason = untold_target(table, command)
+        reason = unready_target(table, command)
         return Verdict(CsError.BAD_OPERATION, reason) if reason else verdict
     return verdict
 

@@ -28,23 +28,36 @@ class ReplicaWait(Enum):
 
 def replica_waits(table: Table, command: AdminCommand) -> Iterator[ReplicaWait]:
     """Yield the reasons for which the successor of a primary that a command moves may be ready shortly."""
-    if any(_is_only_copy_in_transition(table, unit) for unit in _locked_primaries(table, command)):
+    if any(_is_in_transition(table, unit) for unit in _locked_only_copies(table, command)):
         yield ReplicaWait.ROLES
     for targets in _targets(table, command):
-        if all(is_untold(table, unit) or is_joining(table, unit) for unit in targets):
+        if _are_joining(table, targets):
             yield ReplicaWait.NOTIFICATION
 
 
-def untold_target(table: Table, command: AdminCommand) -> str:
-    """Return why a command is refused if no successor has been told of the primary, or else ""."""
+def unready_target(table: Table, command: AdminCommand) -> str:
+    """Return why a command is refused once its waits have run out, or else ""."""
     for targets in _targets(table, command):
         if all(is_untold(table, unit) for unit in targets):
             advice = repair_replica(table, targets[0])
             if command.operation is not Operation.SI_SWAP:
-                label = table.cluster.groups[targets[0].group].label
-                advice |= Advice.of(aisctl("service", "stop", label, purpose="to accept an outage"))
+                advice |= _accept_outage(table, targets[0])
             return f"on {targets[0].label}, {UNTOLD}; {advice.clause}"
+    for primary in _locked_only_copies(table, command):
+        coming = [unit for unit in _successors(table, primary) if _runs_or_starts(table, unit)]
+        if coming and (_is_in_transition(table, primary) or _are_joining(table, coming)):
+            label = table.cluster.groups[primary.group].label
+            outage = _accept_outage(table, primary).clause
+            return (
+                f"{primary.label} has the only current copy of {label}, and the replica on {coming[0].label}"
+                f" is not ready yet; repeat the command when it is, or {outage}"
+            )
     return ""
+
+
+def _accept_outage(table: Table, unit: Unit) -> Advice:
+    label = table.cluster.groups[unit.group].label
+    return Advice.of(aisctl("service", "stop", label, purpose="to accept an outage"))
 
 
 def _targets(table: Table, command: AdminCommand) -> Iterator[list[Unit]]:
@@ -55,10 +68,19 @@ def _targets(table: Table, command: AdminCommand) -> Iterator[list[Unit]]:
         if source is not None and destination is not None:
             yield [cluster.units[destination]]
     for primary in _locked_primaries(table, command):
-        group = cluster.groups[primary.group]
-        others = (cluster.units[other] for other, _ in table.assignments_of(group) if other != primary.number)
-        if usable := [unit for unit in others if not any(table.own_obstacles(unit))]:
+        if usable := _successors(table, primary):
             yield usable
+
+
+def _successors(table: Table, primary: Unit) -> list[Unit]:
+    """Return the other units of a primary's service that have an assignment and no obstacle."""
+    assigned = table.assignments_of(table.cluster.groups[primary.group])
+    others = (table.cluster.units[other] for other, _ in assigned if other != primary.number)
+    return [unit for unit in others if not any(table.own_obstacles(unit))]
+
+
+def _runs_or_starts(table: Table, unit: Unit) -> bool:
+    return any(has.role is not NONE for has in table.unit_assignments[unit.number].values())
 
 
 def _locked_primaries(table: Table, command: AdminCommand) -> Iterator[Unit]:
@@ -72,9 +94,20 @@ def _locked_primaries(table: Table, command: AdminCommand) -> Iterator[Unit]:
             yield unit
 
 
-def _is_only_copy_in_transition(table: Table, primary: Unit) -> bool:
-    """Return True if no other replica is current, and the primary or a replica is still taking its role."""
-    group = table.cluster.groups[primary.group]
-    if primary.nodeid not in table.present or table.replica_record(group).current != {primary.nodeid}:
-        return False
-    return any(has.role is not NONE and not has.done for _, has in table.assignments_of(group))
+def _locked_only_copies(table: Table, command: AdminCommand) -> Iterator[Unit]:
+    """Yield those of `_locked_primaries` that are on a member, and beside which no replica is current."""
+    for primary in _locked_primaries(table, command):
+        record = table.replica_record(table.cluster.groups[primary.group])
+        if primary.nodeid in table.present and record.current == {primary.nodeid}:
+            yield primary
+
+
+def _is_in_transition(table: Table, primary: Unit) -> bool:
+    """Return True if a primary or one of its replicas is still taking its role."""
+    assigned = table.assignments_of(table.cluster.groups[primary.group])
+    return any(has.role is not NONE and not has.done for _, has in assigned)
+
+
+def _are_joining(table: Table, units: list[Unit]) -> bool:
+    """Return True if each replica has yet to be told of the primary, or to be recorded as current."""
+    return all(is_untold(table, unit) or is_joining(table, unit) for unit in units)
