@@ -27,7 +27,7 @@ from tests.harness.fence import Fence
 from tests.harness.inside import inside
 from tests.harness.node import RESTART_TOKEN, TIMEOUT, AisexecNode, Node, python_of
 from tests.harness.power import lose_power
-from tests.harness.released import BUILD_TIMEOUT, FIRST, PREVIOUS, REFUSED, released
+from tests.harness.released import BUILD_TIMEOUT, FIRST, OLD_GUARD, PREVIOUS, REFUSED, released
 from tests.harness.shared.cluster.upgrade import upgrade_node
 from tests.harness.wait import wait_until
 
@@ -464,3 +464,26 @@ def test_outdated_cluster_upgrades_through_the_previous_release(
         check_checkpoint(cluster, b"%d" % node.nodeid)
     assert starts(notes) == ["begins"]
     check_state_and_failover(cluster, notes)
+
+
+@pytest.mark.tier("all")
+@pytest.mark.timeout(BUILD_TIMEOUT + 120)
+def test_kill_by_an_old_guard_is_reported(new_cluster: NewCluster, tmp_path: Path) -> None:
+    totem, quorum = {"token": RESTART_TOKEN}, {"provider": "corosync_votequorum"}
+    cluster = new_cluster("a", Settings("knet", totem, quorum, checkout=released(OLD_GUARD)))
+    node, ready = cluster[1], tmp_path / "ready"
+    run = shlex.join(["/bin/sh", "-c", f"trap '' TERM; echo >>{shlex.quote(str(ready))}; exec sleep 1000"])
+    (node.directory / "amf.conf").write_text(f"service job {{\n    run = {run}\n    stop = 2s\n}}\n")
+    cluster.start()
+    node.log.wait_for("job on node1: active", TIMEOUT)
+    wait_until(ready.exists, TIMEOUT, "the program ignores SIGTERM")
+    node.signal(signal.SIGRTMIN)
+    node.wait()
+    cast(AisexecNode, node).install(None)
+    cluster.start()
+    aisctl = [sys.executable, "-m", "aisexec_tools.aisctl"]
+    status = node.popen([*aisctl, "status", "--wait"]).communicate(timeout=TIMEOUT)[0]
+    assert "still of release 1.4.0" in " ".join(status.split())
+    stop = node.popen([*aisctl, "service", "stop", "job"], stderr=subprocess.STDOUT)
+    assert "stop of step program needed a kill" in stop.communicate(timeout=TIMEOUT)[0]
+    assert (stop.returncode, ready.read_text()) == (0, "\n")

@@ -41,8 +41,11 @@ NODE = "node {{\n nodeid: {0}\n name: {1}\n ring0_addr: {2}\n fence: plug={1}\n}
 PROGRAMS = {
     "/usr/sbin/fence_note": "if grep -qE 'action=(off|reboot)'; then touch /run/has-fenced; exit 1; fi",
     "/usr/sbin/db": (
-        "trap 'sleep $(cat /run/save-time); touch /run/saved; exit 0' TERM; while :; do sleep 0.2; done"
+        "trap 'rm /run/serves; sleep $(cat /run/save-time); touch /run/saved; exit 0' TERM;"
+        " touch /run/serves; while :; do sleep 0.2; done"
     ),
+    "/usr/sbin/shop": "while sleep 1; test -e /run/serves; do :; done; exit 1",
+    "/usr/sbin/deaf": "trap '' TERM; exec sleep infinity",
     "/usr/sbin/app": "[ ! -e /run/broken ] && exec sleep infinity",
     "/usr/sbin/late": "sleep 5; touch /run/$1.ready; exec sleep infinity",
 }
@@ -55,6 +58,9 @@ LATE_UNITS = {
 UNITS = {
     "db": "ExecStart=/usr/sbin/db\nTimeoutStopSec=900\nSendSIGKILL=no",
     "app": "ExecStart=/usr/sbin/app\nRestart=on-failure",
+    "shop": "ExecStart=/usr/sbin/shop",
+    "hung": "ExecStart=/usr/sbin/deaf",
+    "hasty": "ExecStart=/usr/sbin/deaf\nTimeoutStopSec=2",
     **LATE_UNITS,
 }
 CHECKS = {"db": "pgrep -x db", "app": "test ! -e /run/broken"}
@@ -62,6 +68,23 @@ CHECKS |= {name: f"test -e /run/{name}.ready" for name in LATE_UNITS}
 SERVICES = "".join(
     f"service {name} {{\n unit = {name}.service\n check = {check}\n}}\n" for name, check in CHECKS.items()
 )
+SERVICES += """\
+service shop {
+    unit = shop.service
+    with = db
+}
+service hung {
+    unit = hung.service
+    stop = 2s
+}
+service hasty {
+    unit = hasty.service
+}
+service deaf {
+    run = /usr/sbin/deaf
+    stop = 2s
+}
+"""
 
 
 def install(machine, package, configuration):
@@ -127,6 +150,31 @@ def test_slow_unit_moves_without_a_kill_or_a_fence(machines, seconds, restarts_d
     see(machines[target], "aisctl status")
     assert active_first(machines, "db") == [target, source]
     assert all(machine.call("test -e /run/has-fenced")[0] for machine in machines.values())
+
+
+@pytest.mark.parametrize("command", ["restart", "move"])
+def test_follower_that_exits_without_its_database_neither_kills_nor_moves_it(machines, command):
+    source, target = active_first(machines, "db")
+    machines[source].run("rm -f /run/saved; echo 40 >/run/save-time")
+    printed = machines[target].run(f"aisctl service {command} db 2>&1", 120)
+    see(machines[target], "aisctl status")
+    history = machines[target].run("aisctl service history")
+    assert machines[source].call("test -e /run/saved")[0] == 0, history
+    assert "needed a kill" not in printed
+    assert "restarting it when db runs" in history
+    expected = source if command == "restart" else target
+    assert active_first(machines, "db")[0] == active_first(machines, "shop")[0] == expected, history
+
+
+@pytest.mark.parametrize("service", ["hung", "hasty", "deaf"])
+def test_stop_that_needs_a_kill_says_so(machines, service):
+    """The daemon kills the first unit, systemd the second, and the guard the program."""
+    for name in NAMES:
+        printed = machines[name].run(f"aisctl service stop {service} 2>&1")
+        assert printed.count("needed a kill") == 1, printed
+        assert "needed a kill" not in machines[name].run(f"aisctl service start {service} 2>&1")
+        see(machines[name], "aisctl status")
+    assert machines["alpha"].run(f"aisctl service history {service}").count("needed a kill") >= len(NAMES)
 
 
 def test_shutdown_outlasts_the_stop_timeout_of_the_daemons_unit(machines):

@@ -26,6 +26,7 @@ from aisexec_tools.aisctl.entities import (
     short_name,
     waiting_options,
 )
+from aisexec_tools.aisctl.kills import naming_kills
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.aisctl.rolling import rolling_command
 from aisexec_tools.aisctl.rolling_standby import move_in_batches
@@ -80,7 +81,7 @@ def standby(node: str, rolling: bool, no_wait: bool, timeout: float) -> int:
     batch. Services with failback, apart or prefer_apart, and those that cannot be moved, leave last and all
     at once. If a move fails or you interrupt the moves, the node is not on standby; repeat the command.
     """
-    with connect() as amf, naming_unmounts(amf, no_wait):
+    with connect() as amf, naming_unmounts(amf, no_wait), naming_kills(amf, no_wait):
         rows = amf.entities()
         _warn_of_catching_up(amf)
         if can_run_nothing(rows, named := find_node(node)):
@@ -133,7 +134,7 @@ def _assignments(rows: Sequence[Row], host: Row) -> list[Row]:
 @waiting_options
 def unstandby(node: str, no_wait: bool, timeout: float) -> int:
     """Let a node run services again. Running services move back only if they have failback."""
-    with connect() as amf:
+    with connect() as amf, naming_kills(amf, no_wait):
         rows = amf.entities()
         if can_run_nothing(rows, named := find_node(node)):
             return _needs_no_standby(Request(amf, named.name, no_wait, timeout), named.name)

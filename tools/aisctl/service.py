@@ -23,6 +23,7 @@ from aisexec_tools.aisctl.entities import (
     short_name,
     waiting_options,
 )
+from aisexec_tools.aisctl.kills import naming_kills
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.aisctl.rolling import rolling_command
 from aisexec_tools.aisctl.rolling_restart import RollingRestart
@@ -182,7 +183,7 @@ def start(service: str | None, everything: bool, no_wait: bool, timeout: float) 
     SERVICE/NODE allows the service on that node again. If the service cannot run, the command explains why
     and exits with status 1; the cluster still starts it as soon as it can.
     """
-    with connect() as amf:
+    with connect() as amf, naming_kills(amf, no_wait):
         rows = amf.entities()
         service = _chosen(rows, service, everything)
         targets = _targets(rows, service)
@@ -218,7 +219,7 @@ def stop(
     Services that must run with it or after it stop too. SERVICE/NODE keeps the service off that node only,
     so it moves to another one.
     """
-    with connect() as amf, naming_unmounts(amf, no_wait):
+    with connect() as amf, naming_unmounts(amf, no_wait), naming_kills(amf, no_wait):
         rows = amf.entities()
         service = _chosen(rows, service, everything)
         targets = _targets(rows, service)
@@ -256,7 +257,7 @@ def restart(service: str, rolling: bool, no_wait: bool, timeout: float) -> int:
     otherwise it moves back. A service with failback ends where it began. Copies restart one after another.
     --timeout applies to each step. After a failure or an interruption, you can repeat the command.
     """
-    with connect() as amf, naming_unmounts(amf, no_wait):
+    with connect() as amf, naming_unmounts(amf, no_wait), naming_kills(amf, no_wait):
         rows = amf.entities()
         targets = find_targets(rows, service)
         if rolling:
@@ -318,7 +319,7 @@ def move(service: str, node: str | None, no_wait: bool, timeout: float) -> int:
 
     Ctrl-C ends only the wait: the cluster continues with the move.
     """
-    with connect() as amf, naming_unmounts(amf, no_wait):
+    with connect() as amf, naming_unmounts(amf, no_wait), naming_kills(amf, no_wait):
         rows = amf.entities()
         instance = _one_instance(rows, service)
         request = Request(amf, service, no_wait, timeout)

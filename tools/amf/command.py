@@ -30,6 +30,7 @@ from aisexec_tools.amf.admin_commands import (
 )
 from aisexec_tools.amf.deadline import Deadline
 from aisexec_tools.amf.history import HISTORY_HEAD, history_table, read_history
+from aisexec_tools.amf.kills import Kills
 from aisexec_tools.amf.status import ago, as_json, as_text, exit_status, name_of_cluster, role_of
 from aisexec_tools.common.health import ClusterHealth, takeover_delay
 from aisexec_tools.common.running import advice
@@ -298,15 +299,19 @@ def run_admin_command(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
     if admin.switch and parsed.switch == "off":
         operation = Operation.MAINTENANCE_OFF
     before = amf.entities()
+    kills = None if parsed.no_wait else Kills(amf)
     if not amf.order(operation, entity, node) and (
         operation not in AWAITED_IF_REPEATED or is_done(operation, before, amf.entities(), entity, node)
     ):
         print(f"{entity}: already in the requested state, nothing to do")
         return OK
-    if parsed.no_wait or (operation is Operation.GONE and also_awaited(amf, entity)):
+    if kills is None or (operation is Operation.GONE and also_awaited(amf, entity)):
         return OK
     until = Deadline(amf, parsed.timeout)
-    if wait_for(amf, lambda rows: is_done(operation, before, rows, entity, node), until):
+    is_complete = wait_for(amf, lambda rows: is_done(operation, before, rows, entity, node), until)
+    for warning in kills.warnings():
+        print(f"Warning: {warning}", file=sys.stderr)
+    if is_complete:
         return OK
     text = f"command accepted, but not complete after {parsed.timeout:g} s (--timeout)"
     return fail(f"{text}; see `aisexec-amf why {entity}`")

@@ -29,7 +29,7 @@ def history_table(events: Iterable[Event]) -> list[tuple[str, ...]]:
         )
         for event in events
     )
-    return [tuple(map(_escaped, row)) for row in rows]
+    return [tuple(map(printable, row)) for row in rows]
 
 
 def event_json(event: Event) -> dict[str, Any]:
@@ -51,5 +51,6 @@ def _user(uid: int | None) -> str:
         return f"uid {uid}"
 
 
-def _escaped(text: str) -> str:
+def printable(text: str) -> str:
+    """Escape what a terminal would interpret."""
     return "".join(character if character.isprintable() else repr(character)[1:-1] for character in text)

@@ -92,13 +92,18 @@ class History(Service):
 
     # Recording.
 
-    def add(self, entry: Entry, *, is_shared: bool = False) -> None:
-        """Record an event. With `is_shared`, every member records the same entry by itself."""
+    def add(self, entry: Entry, *, is_shared: bool = False, at_once: bool = False) -> None:
+        """Record an event. With `is_shared`, every member records the same entry by itself.
+
+        With `at_once`, the entry precedes this node's next report, for which a command may be waiting.
+        """
         entry = truncated(entry)
         if self._merge([entry]):
             self._write_soon()
             if not is_shared:
                 self._unsent[entry] = None
+                if at_once:
+                    self._send()
                 self._send_soon()
 
     def add_command(self, uid: int, text: str, subject: str = "", unit: str = "") -> None:

@@ -26,6 +26,8 @@ class Unit(Thing):
     start_time = stop_time = 0.0
     start_timeout = stop_timeout = ""
     """TimeoutStartUSec and TimeoutStopUSec as systemctl shows them. The fake enforces neither."""
+    result = ""
+    """The property Result, if a test has set it."""
     kills = 0
     """The number of main processes that SIGKILL has ended."""
     crashes = 0
@@ -191,6 +193,8 @@ class Systemd:
             "Slice": SLICE,
             "ControlGroup": unit.cgroup if unit.group.processes else "",
         }
+        if unit.result:
+            values["Result"] = unit.result
         keys = ",".join(word.partition("=")[2] for word in process.argv if word.startswith("--property="))
         known = [key for key in keys.split(",") if key in values]
         is_bare = "--value" in process.argv

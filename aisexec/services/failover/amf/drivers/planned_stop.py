@@ -47,7 +47,7 @@ class PlannedStop:
     """Gets the stop's limit in seconds, once the stop has taken SLOW_STOP_TIME."""
 
     def run(self) -> Task:
-        """Ask systemd to stop the unit, and kill the unit if that fails or takes too long."""
+        """Ask systemd to stop the unit. If that fails or takes too long, kill the unit and return False."""
         host = self.host
         host.programs.keep(self.step, STOPPING_KEY)
         has_stopped = yield from self._stop()
@@ -56,6 +56,7 @@ class PlannedStop:
             kill = self.template._replace(argv=(*KILL_UNIT, self.unit))
             host.programs.run(self.waiter.expect(), self.step, kill, self.times.cleanup)
             yield
+        return has_stopped
 
     def _stop(self) -> Task:
         """Return True if systemd has stopped the unit."""

@@ -19,6 +19,7 @@ from aisexec.services.failover.amf.drivers.environment import Mode, UnitEnvironm
 from aisexec.services.failover.amf.drivers.planned_stop import PlannedStop
 from aisexec.services.failover.amf.drivers.systemd import (
     END_POLL_INTERVAL,
+    SHOW_TIMEOUT,
     find_end,
     is_inconclusive,
     is_systemd_check,
@@ -29,6 +30,11 @@ from aisexec.totem.types import LOG_WARNING
 
 NO_OPERATION: Final = ("true",)
 """A command that does nothing. It is run only to register the accompanying stop command with the guard."""
+
+SHOW_STOP_RESULT: Final = ("systemctl", "show", "--property=Result", "--value")
+
+RESULT_QUERY_DELAY: Final = 1.0
+"""A unit that stops within these seconds has not run into a timeout, so its failover needs no query."""
 
 FIRST_CHECK_INTERVAL: Final = 0.2
 """Seconds between attempts at the first check of a component that has just been started."""
@@ -98,8 +104,11 @@ class ProcessDriver:
     def stop(self, component: Component) -> Task:
         """Run a component's stop commands, then have the guard kill whatever is left of it."""
         self._unwatch(component)
+        began = self._env.host.context.now
         if component.kind is not Kind.CLEANUP:  # for CLEANUP, the guard runs the command in the stop below
-            yield from self._run_stop_commands(component)
+            has_stopped = yield from self._run_stop_commands(component)
+            if has_stopped and component.systemd_unit:
+                yield from self._query_result(component, component.systemd_unit, began)
         return (yield from self._stop_by_guard(component, self.effective(component).times))
 
     def stop_as_planned(self, component: Component, unit: str, is_planned: Callable[[], bool]) -> Task:
@@ -114,11 +123,20 @@ class ProcessDriver:
         stop.on_slow = on_slow
         if unit == component.systemd_unit:
             stop.template = self._command(component, ())
+        began = env.host.context.now
         try:
-            yield from stop.run()
+            has_stopped = yield from stop.run()
         finally:
             env.slow_stop = None
+        if has_stopped:
+            yield from self._query_result(component, unit, began)
         return (yield from self._stop_by_guard(component, component.times))
+
+    def _query_result(self, component: Component, unit: str, began: float) -> Task:
+        """Ask for the history how a slow stop has ended. `systemctl stop` also succeeds after a kill."""
+        if self._env.host.context.now >= began + RESULT_QUERY_DELAY:
+            query = Command((*SHOW_STOP_RESULT, unit), {}, keeps=False)
+            yield from self._env.run(component, query, SHOW_TIMEOUT)
 
     def stop_inherited(self, component: Component) -> Task:
         """Stop a component that was started under another configuration.

@@ -9,9 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
+from math import inf
 from typing import Any, Final
 
 from aisexec.config.types.cluster import Component, Kind
+from aisexec.config.types.stop_time import command_timeout
+from aisexec.config.types.wrappers import KILL_UNIT
 from aisexec.services.base.programs import (
     UNKNOWN_STATUS,
     Addressed,
@@ -29,6 +32,7 @@ from aisexec.services.base.programs import (
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.drivers import ocf
+from aisexec.services.failover.amf.drivers.process import SHOW_STOP_RESULT
 from aisexec.services.failover.amf.limits import LOGGED_LINES_MAX, SLOW_ACTION_TIME
 from aisexec.services.failover.amf.names import resource_name, short_name
 from aisexec.services.failover.amf.runner.action_results import (
@@ -51,7 +55,7 @@ from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 from aisexec_guard.check_protocol import RESIDENT
 from aisexec_guard.protocol import UNMOUNTED_FOR_DISK
 from aisexec_ipc.history import EventKind
-from aisexec_ipc.status.events import REMOVED_MOUNT
+from aisexec_ipc.status.events import KILLED, REMOVED_MOUNT
 from aisexec_ipc.status.health import REPEATED_CHECK
 
 FIRST_CHECK: Final = "first check"
@@ -81,6 +85,9 @@ class _Action:
     """The latest failure of a first check."""
     is_resident: bool = False
     """True for a check that repeats its test. The duration of its latest test is not known."""
+    argv: tuple[str, ...] = ()
+    kill_at: float = inf
+    """For a stop by the guard, the time from which the guard kills whatever is left of the step."""
 
 
 class ActionRecorder:
@@ -113,6 +120,8 @@ class ActionRecorder:
 
     def run(self, number: int, component: str, command: Command, timeout: float) -> None:
         if (found := self._find(component.removeprefix("copies="))) is not None:
+            if command.argv[:-1] == KILL_UNIT:  # the `systemctl stop` that still waits would succeed
+                self._interrupt(component)
             self._begin(number, self._action_of(*found, command))
         self._programs.run(number, component, command, timeout)
 
@@ -126,7 +135,8 @@ class ActionRecorder:
         self._programs.start(number, component, command)
 
     def stop(self, number: int, component: str, timeout: float, *, asked: bool = False) -> None:
-        self._begin_named(number, component, STOP)
+        if (action := self._begin_named(number, component, STOP)) is not None:
+            action.kill_at = action.began + _time_until_kill(action, timeout)
         self._programs.stop(number, component, timeout, asked=asked)
 
     def add_address(
@@ -153,7 +163,7 @@ class ActionRecorder:
             check = unit.drivers[component.kind].check_command(component, component.check)
         name = action_name(component, command, check)
         is_starting = unit.is_starting(component)
-        action = _Action(unit, component, name, self._context.now, self._context.wall_time)
+        action = _Action(unit, component, name, self._context.now, self._context.wall_time, argv=command.argv)
         if RESIDENT in command.env:
             return replace(action, name=CHECK, is_resident=True)
         if component.name not in unit.running and name != STOP:
@@ -165,14 +175,15 @@ class ActionRecorder:
             action.is_routine = action.may_fail = is_starting or not component.systemd_unit
         return action
 
-    def _begin_named(self, number: int, component: str, name: str) -> None:
+    def _begin_named(self, number: int, component: str, name: str) -> _Action | None:
         if (found := self._find(component)) is None:
-            return
+            return None
         action = _Action(*found, name, self._context.now, self._context.wall_time)
         if name == STOP:  # the guard ends the component's unfinished requests without a reply
             self._interrupt(component)
             action.is_routine = component in self._stopped
         self._begin(number, action)
+        return action
 
     def _begin(self, number: int, action: _Action) -> None:
         self._take(number)
@@ -208,6 +219,8 @@ class ActionRecorder:
             return
         if isinstance(event, Ran):
             self._on_ran(action, event)
+        elif self._context.now >= action.kill_at:
+            self._record_kill(action, event.problem, has_failed=bool(event.problem))
         elif event.problem or not action.is_routine or self._is_slow(action):
             outcome = "failed" if event.problem else "succeeded"
             self._history.add(self._entry(action, outcome, event.problem, has_failed=bool(event.problem)))
@@ -240,8 +253,22 @@ class ActionRecorder:
             is_news = has_failed or self._is_slow(action) or not is_routine
         if action.name == STOP and not has_failed and action.unit.is_stopping(action.component):
             self._stopped.add(name)
-        if is_news:
+        if action.argv[:-1] == KILL_UNIT and (result.timed_out or not result.status):
+            self._record_kill(action, result.output, has_failed=has_failed)
+        elif action.argv[:-1] == SHOW_STOP_RESULT:
+            if result.output.strip() == "timeout":
+                self._record_kill(action, "the unit's TimeoutStopSec has run out", has_failed=False)
+        elif is_news:
             self._record_result(action, result, has_failed)
+
+    def _record_kill(self, action: _Action, output: str, *, has_failed: bool) -> None:
+        """Record a stop that has ended in SIGKILL, after which the step may have lost data."""
+        outcome = "failed, and needed a kill" if has_failed else "needed a kill"
+        entry = self._entry(action, outcome, output, has_failed=has_failed)
+        if action.argv:  # the time has gone by in the stop command before this one
+            entry = entry._replace(milliseconds=None)
+        self._context.log(LOG_WARNING, f"The stop of {resource_name(action.component.name)} needed a kill")
+        self._history.add(entry._replace(action=STOP, status=KILLED), at_once=True)
 
     def _has_failed(self, action: _Action, result: Ran) -> bool:
         component = action.component
@@ -270,7 +297,7 @@ class ActionRecorder:
         context = self._context
         name = event.component
         context.log(LOG_WARNING, f"Killed to release the disk of {resource_name(name)}: {event.names}")
-        self._add_disk_entry(name, "killed users of its disk", event.names)
+        self._add_disk_entry(name, "killed users of its disk", event.names, status=KILLED)
 
     def on_unmounted(self, event: UnmountedForDisk) -> None:
         """Name a foreign mount that a stop has removed in the log and the history."""
@@ -285,7 +312,7 @@ class ActionRecorder:
         self._context.log(LOG_WARNING, f"{text}. {advice}")
         self._add_disk_entry(name, "unmounted a foreign copy of its disk", advice)
 
-    def _add_disk_entry(self, name: str, text: str, output: str) -> None:
+    def _add_disk_entry(self, name: str, text: str, output: str, *, status: int | None = None) -> None:
         context = self._context
         found = self._find(name)
         entry = Entry(
@@ -296,9 +323,10 @@ class ActionRecorder:
             nodeid=context.nodeid,
             step=short_name(name),
             action=STOP,
+            status=status,
             output=output,
         )
-        self._history.add(entry)
+        self._history.add(entry, at_once=status == KILLED)
 
     def on_guard_stopped_all(self, units: Iterable[LocalUnit]) -> None:
         """Record that the guard has stopped everything by itself, which ends all requests."""
@@ -402,6 +430,21 @@ class ActionRecorder:
             for action in self._shown()
             if self._is_slow(action)
         )
+
+
+def _time_until_kill(stop: _Action, timeout: float) -> float:
+    """Return the seconds after which a stop by the guard is known to have ended in a kill.
+
+    No guard reports a kill, but that of every release sends SIGKILL as soon as the timeout has passed.
+    """
+    step = stop.component
+    is_inherited = step.name in stop.unit.inherited
+    if step.systemd_unit:
+        # The guard kills a unit at once. Only an inherited one can reach it without a stop command.
+        return 0.0 if is_inherited and not stop.is_routine else inf
+    if is_inherited and (step.kind is Kind.AGENT or command_timeout(step)):
+        return inf  # only the guard knows the timeout of the earlier stop command
+    return timeout
 
 
 def _is_rechecked(action: _Action) -> bool:

@@ -8,9 +8,10 @@ from typing import Final
 
 from aisexec.config.types.cluster import META, Component
 from aisexec.config.types.secret_names import SECRET_NAME
+from aisexec.config.types.wrappers import KILL_UNIT
 from aisexec.services.base.programs import UNKNOWN_STATUS, Command, Ended, Ran
 from aisexec.services.failover.amf.drivers import ocf
-from aisexec.services.failover.amf.drivers.process import NO_OPERATION
+from aisexec.services.failover.amf.drivers.process import NO_OPERATION, SHOW_STOP_RESULT
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec_guard.core.unit_members import SHOW_TIMEOUTS
 from aisexec_guard.protocol import NOT_SHOWN, SECRET_MIN
@@ -28,8 +29,10 @@ def action_name(component: Component, command: Command, check: Command | None) -
 
     A command that is none of the component's is named after its program. Its arguments could be secret.
     """
-    if command.argv == NO_OPERATION or command.argv[:-1] in SHOW_TIMEOUTS:
+    if command.argv == NO_OPERATION or command.argv[:-1] in (*SHOW_TIMEOUTS, SHOW_STOP_RESULT):
         return SETUP
+    if command.argv[:-1] == KILL_UNIT:
+        return STOP
     if command.argv[:2] == ("systemctl", "show"):
         return PROBE
     if component.systemd_unit and command.argv[:2] == ("systemctl", "stop"):  # it may name an earlier unit
