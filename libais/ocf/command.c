@@ -363,13 +363,19 @@ static bool is_announced_primary(const struct rows *rows, const struct row *row)
            && is_own_service(row) && !row->numbers.confirmed && row->numbers.role != HA_STATE_STANDBY;
 }
 
+/* See is_promoted in command.py. */
+static bool is_promoted(const struct row *row)
+{
+    return row->numbers.role == HA_STATE_ACTIVE && row->numbers.presence != PRESENCE_RESTARTING;
+}
+
 static void print_resource(const struct rows *rows, const struct row *row)
 {
     fputs("    <resource id=", stdout);
     print_quoted(is_own_service(row) ? resource() : row->label);
     printf(" resource_agent=\"ocf\" role=\"%s\" active=\"true\" orphaned=\"false\" blocked=\"false\" managed=\"true\""
            " failed=\"false\" nodes_running_on=\"1\"><node name=",
-           row->numbers.role == HA_STATE_ACTIVE || is_announced_primary(rows, row) ? "Promoted" : "Unpromoted");
+           is_promoted(row) || is_announced_primary(rows, row) ? "Promoted" : "Unpromoted");
     print_quoted(label_of(rows, row->numbers.nodeid));
     printf(" id=\"%u\" cached=\"true\"/></resource>\n", row->numbers.nodeid);
 }

@@ -7,7 +7,7 @@ import re
 import sys
 from collections.abc import Callable, Sequence
 
-from aisexec_ipc.layouts.amf import Entity, HaState, Operational, Row, Scope
+from aisexec_ipc.layouts.amf import Entity, HaState, Operational, Presence, Row, Scope
 from libais.errors import CsException
 from libais.ocf.executive import Executive
 from libais.ocf.words import Options, Syntax, UsageError
@@ -223,12 +223,20 @@ def resource_elements(rows: Sequence[Row]) -> list[str]:
         if not (row.confirmed or is_announced):
             continue
         name = resource() if row.label == service() else row.label
-        role = "Promoted" if row.role == HaState.ACTIVE or is_announced else "Unpromoted"
+        role = "Promoted" if is_promoted(row) or is_announced else "Unpromoted"
         node = f'<node name={quoted(labels.get(row.nodeid, ""))} id="{row.nodeid}" cached="true"/>'
         states = 'active="true" orphaned="false" blocked="false" managed="true" failed="false"'
         agent = f'resource_agent="{AGENTS}" role="{role}"'  # agents expect text between id and role
         found.append(f'<resource id={quoted(name)} {agent} {states} nodes_running_on="1">{node}</resource>')
     return found
+
+
+def is_promoted(row: Row) -> bool:
+    """Return whether an assignment's replica is a primary.
+
+    A primary keeps its role while it restarts or stops after a failure. Redis's agent would wait for it.
+    """
+    return row.role == HaState.ACTIVE and row.presence != Presence.RESTARTING
 
 
 def is_announced_primary(row: Row, node: str) -> bool:
@@ -286,7 +294,7 @@ def print_locations(*, is_quiet: bool) -> int:
             continue
         is_announced = is_announced_primary(row, labels.get(row.nodeid, ""))
         if is_announced or (row.confirmed and row.role in roles):
-            is_primary = is_announced or (promotable and row.role == HaState.ACTIVE)
+            is_primary = is_announced or (promotable and is_promoted(row))
             node, role = labels[row.nodeid], " Master" if is_primary else ""
             print(node if is_quiet else f"resource {resource()} is running on: {node}{role}")
     return OK

@@ -1,12 +1,23 @@
 """An OCF agent that takes time, fails on request, and records how it is called."""
 
-from aisexec.config.types.cluster import META
-from aisexec_tools.sim.cluster.agents import DOES_NOT_RUN, INTERVAL, PROMOTED, RUNS, is_agent_action
+from aisexec_tools.sim.cluster.agents import (
+    DOES_NOT_RUN,
+    INTERVAL,
+    PROMOTED,
+    RUNS,
+    is_agent_action,
+    listed_nodes,
+    notification_of,
+    variables_of,
+)
 from aisexec_tools.sim.cluster.software import STRAY_PREFIX
 from aisexec_tools.sim.guard.machine import service_of
 from tests.golden.failover.transcript import Phase
 
 ACTION_TIME = 0.5
+
+STOP_TIME = 0.4
+"""A stop ends before a promotion that has begun at the same time."""
 
 START_SKEW = 0.03
 """A start takes this much longer for each node id, so that no race decides which replica is first."""
@@ -68,9 +79,8 @@ class RecordingAgent:
         return lambda process: self._act(process, program)
 
     def _act(self, process, program):
-        # An action that changes the resource gets its own variables through `env`.
-        variables = process.env | dict(word.split("=", 1) for word in process.argv if "=" in word)
-        action = _name_of(process.argv[-1], variables)
+        variables = variables_of(process)
+        action = notification_of(variables) if process.argv[-1] == "notify" else process.argv[-1]
         is_probe = action == "monitor" and variables[INTERVAL] == "0"
         text = f"{service_of(variables['SA_AMF_COMPONENT_NAME'])} {'probe' if is_probe else action}"
         is_recurring = action == "monitor" and not (is_probe or self._has_new_role)
@@ -89,8 +99,6 @@ class RecordingAgent:
         def finish():
             if action in self.failures:
                 process.exit(self.failures.pop(action))
-            elif action == "demote" and process.component not in self._node.guard.kernel.workloads:
-                process.exit(DOES_NOT_RUN)
             else:
                 program(process)
 
@@ -100,18 +108,14 @@ class RecordingAgent:
             return
         self.running.append(action)
         self._note(Phase.ACTION, text, self._node.name, _lists_of(variables))
-        usual = {"start": ACTION_TIME + START_SKEW * self._node.nodeid, "monitor": 0.0}.get(
-            action, ACTION_TIME
-        )
+        usual = {
+            "start": ACTION_TIME + START_SKEW * self._node.nodeid,
+            "stop": STOP_TIME,
+            "monitor": 0.0,
+        }.get(action, ACTION_TIME)
         process.after(self.seconds.get(action, usual), finish)
 
 
-def _name_of(action, variables):
-    if action != "notify":
-        return action
-    return f"{variables[f'{META}notify_type']}-{variables[f'{META}notify_operation']}"
-
-
 def _lists_of(variables):
-    lists = {name: sorted(variables.get(f"{META}notify_{name}_uname", "").split()) for name in LISTS}
+    lists = {name: sorted(listed_nodes(variables, name)) for name in LISTS}
     return " ".join(f"{name}={','.join(nodes)}" for name, nodes in lists.items() if nodes)

@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
+from aisexec.config.types.cluster import META
 from aisexec_tools.sim.guard.kernel import FakeKernel
+from aisexec_tools.sim.guard.processes import Process
 
 RESOURCES: Final = "/resource.d/"
 """A substring of the path of every agent."""
@@ -14,6 +16,12 @@ INTERVAL: Final = "OCF_RESKEY_CRM_meta_interval"
 
 ACTED: Final = "acted"
 """The event that is recorded when an agent finishes an action."""
+
+FOLLOWS: Final = "follows"
+"""The event that is recorded when a start or post-promote connects a replica. It names the primary's node."""
+
+DETACHED: Final = "detached"
+"""The event that is recorded when a replica gets post-demote for another node, with any result."""
 
 OLD_PARAMETERS: Final = "old parameters"
 """The event that is recorded when a resource runs with other parameters than its recurring monitor gets."""
@@ -37,11 +45,27 @@ def is_agent_action(argv: Sequence[str]) -> bool:
     return len(argv) > 1 and RESOURCES in argv[-2]
 
 
+def variables_of(process: Process) -> dict[str, str]:
+    """Return what an agent sees. An action that changes the resource gets its own variables through `env`."""
+    assignments = (word.split("=", 1) for word in process.argv if word.startswith(META))
+    return {**process.env, **dict(assignments)}
+
+
+def notification_of(env: Mapping[str, str]) -> str:
+    """Return the name of a notification, such as `post-demote`."""
+    return f"{env.get(f'{META}notify_type')}-{env.get(f'{META}notify_operation')}"
+
+
+def listed_nodes(env: Mapping[str, str], name: str) -> list[str]:
+    """Return one of the notify variables' lists of nodes, such as `master` or `stop`."""
+    return env.get(f"{META}notify_{name}_uname", "").split()
+
+
 class SimulatedAgents:
     """Answers the daemon's actions of all agents on a node, and tracks which resources are promoted."""
 
     def __init__(
-        self, kernel: FakeKernel, record: Callable[[str, str], None], launch: Callable[[str], None]
+        self, kernel: FakeKernel, record: Callable[..., None], launch: Callable[[str], None]
     ) -> None:
         """`launch` starts the client through which an agent sets its score."""
         self._kernel, self._record, self._launch = kernel, record, launch
@@ -63,6 +87,9 @@ class SimulatedAgents:
         kernel, runs = self._kernel, component in self._kernel.workloads
         if action == "meta-data":
             return RUNS, METADATA
+        notification = notification_of(env) if action == "notify" and runs else ""
+        if notification == "post-demote" and listed_nodes(env, "demote") != [env[f"{META}on_node"]]:
+            self._record(DETACHED, component)
         if kernel.fault_time("ill", component) or kernel.fault_time(f"bad {action}", component):
             return FAILED, ""
         given = {name: env.get(name) for name in (RELOADABLE, FIXED)}
@@ -78,6 +105,9 @@ class SimulatedAgents:
             if not runs:
                 kernel.start_workload(component, component)
                 self._launch(component)
+                self._follow(component, listed_nodes(env, "master"))
+        elif notification == "post-promote":
+            self._follow(component, listed_nodes(env, "promote"))
         elif action == "reload-agent":
             self._parameters[component][RELOADABLE] = given[RELOADABLE]
         elif action == "stop":
@@ -88,5 +118,11 @@ class SimulatedAgents:
             self._promoted.add(component)
             self._record("promoted", component)
         elif action == "demote":
+            if not runs:
+                return DOES_NOT_RUN, ""
             self.on_stopped(component)
         return RUNS, ""
+
+    def _follow(self, component: str, primaries: Sequence[str]) -> None:
+        if len(primaries) == 1:
+            self._record(FOLLOWS, component, *primaries)

@@ -17,7 +17,7 @@ from aisexec.services.failover.amf.drivers.process import NO_OPERATION
 from aisexec.services.fencing.fence_agents import UNFENCING
 from aisexec_guard.check_protocol import EVERY, FAILURE, LIFETIME, RESIDENT
 from aisexec_tools.sim.cluster import components, notifier, slow_switches
-from aisexec_tools.sim.cluster.agents import ACTED, SimulatedAgents, is_agent_action
+from aisexec_tools.sim.cluster.agents import ACTED, SimulatedAgents, is_agent_action, variables_of
 from aisexec_tools.sim.cluster.fence_devices import FENCE_COMPONENTS, Action
 from aisexec_tools.sim.guard.kernel import FakeKernel
 from aisexec_tools.sim.guard.machine import Kind, service_of
@@ -152,7 +152,8 @@ class Software:
         component, argv = process.component, tuple(process.argv)
         if is_agent_action(argv):
             self._records.record(ACTED, component)
-            process.exit(*self.agents.act(component.removeprefix(STRAY_PREFIX), argv[-1], process.env))
+            resource = component.removeprefix(STRAY_PREFIX)
+            process.exit(*self.agents.act(resource, argv[-1], variables_of(process)))
             return
         command, is_ill = self._commands[component, argv], self.has_fault("ill", component)
         if argv == STOP_CONTAINER:

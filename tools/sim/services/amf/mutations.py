@@ -32,6 +32,7 @@ from aisexec.services.failover.amf.health import observer, service_degraded, ser
 from aisexec.services.failover.amf.messages import AmfMessage, UnitFailed
 from aisexec.services.failover.amf.runner import trouble, waits
 from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
+from aisexec.services.failover.amf.runner.former_primaries import FormerPrimaries
 from aisexec.services.failover.amf.runner.inventory import Inventory
 from aisexec.services.failover.amf.runner.leftovers import Outlook
 from aisexec.services.failover.amf.runner.recovery import FailureCount, RestartLoop
@@ -345,6 +346,23 @@ def _amf_failures_forgotten() -> Patches:
         return next(table.own_obstacles(unit), "")
 
     return [(preferences, "_own_problem", own_problem)]
+
+
+@mutation("amf-no-post-demote", "a replica is not told that its primary is lost", "relay log")
+def _amf_no_post_demote() -> Patches:
+    return [(FormerPrimaries, "notify", lambda self: None)]
+
+
+@mutation("amf-early-post-demote", "a replica is detached before its primary is released", "relay log")
+def _amf_early_post_demote() -> Patches:
+    update = FormerPrimaries.update
+
+    def impatient(self: FormerPrimaries) -> None:
+        update(self)
+        for nodeid in self._owed.current.keys() - self._unit.env.host.table.present:
+            self._run(nodeid, "demote", is_lost=True)
+
+    return [(FormerPrimaries, "update", impatient)]
 
 
 @mutation("amf-stale-replica", "a replica is promoted whatever it has missed", "failover data")

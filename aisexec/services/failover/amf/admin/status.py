@@ -10,6 +10,7 @@ from aisexec.config.types.cluster import Kind, Node, Unit
 from aisexec.services.failover.amf.admin.why_replicas import data_note
 from aisexec.services.failover.amf.messages import FIT, TroubleCause
 from aisexec.services.failover.amf.names import short_name
+from aisexec.services.failover.amf.table.promotions import is_demoted
 from aisexec.services.failover.amf.table.records import ACTIVE, NONE, STANDBY, Assignment, PendingStep
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Admin, Entity, Operational, Presence, Row
@@ -28,7 +29,7 @@ def status_rows(
 
     The row of a finished assignment is marked DISABLED if the unit's node reports that the unit does not run,
     or that the unit's state is unknown. The row's `presence` tells these cases apart: it is UNINSTANTIATED in
-    the first and 0 in the second.
+    the first and 0 in the second. It is RESTARTING for a primary that is demoted, but keeps its active role.
     """
     cluster = table.cluster
     yield Row(
@@ -64,12 +65,16 @@ def status_rows(
             trouble = table.troubles.get(number)
             has_failed, is_unknown = (trouble.has_failed, trouble.is_unknown) if trouble else (False, False)
             is_doubted = assignment.done and (has_failed or is_unknown)
+            presence = Presence.UNINSTANTIATED if is_doubted and has_failed else 0
+            is_active = assignment.role is ACTIVE and assignment.done
+            if is_active and (has_failed or not is_doubted) and is_demoted(table, unit):
+                presence = Presence.RESTARTING
             yield Row(
                 Entity.ASSIGNMENT, instance.name, instance.label, unit.name, _note(table, unit, assignment),
                 nodeid=unit.nodeid, role=assignment.role, confirmed=assignment.done,
                 since=lost_since.get(unit.nodeid, assignment.since),
                 operational=Operational.DISABLED if is_doubted else 0,
-                presence=Presence.UNINSTANTIATED if is_doubted and has_failed else 0,
+                presence=presence,
             )  # fmt: skip
             if (components and not is_doubted) or not assignment.done:
                 yield from _component_rows(unit, assignment, table.units[number].step)

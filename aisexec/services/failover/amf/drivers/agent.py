@@ -12,8 +12,10 @@ from aisexec.services.failover.amf.drivers import ocf, replicas
 from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import Mode, UnitEnvironment
 from aisexec.services.failover.amf.drivers.ocf import Action
+from aisexec.services.failover.amf.drivers.owed_notifications import OwedNotifications
 from aisexec.services.failover.amf.drivers.own_view import OwnView
 from aisexec.services.failover.amf.drivers.process import NO_OPERATION, ProcessDriver
+from aisexec.services.failover.amf.drivers.replicas import Notification
 from aisexec.services.failover.amf.messages import NotifyAgents
 from aisexec.services.failover.amf.reports import Current
 from aisexec.services.failover.amf.table.promotions import Promotion, promotions
@@ -39,6 +41,11 @@ class AgentDriver(ProcessDriver):
         self.may_not_follow = False
         """True if the replica has not been told of a promotion within FOLLOW_TIME."""
         self.view = OwnView(env)
+        self.owed = OwedNotifications(env)
+        self.awaits_first_promotion = False
+        """True if the replica has started without a primary, and has had no pre-promote since."""
+        self._has_failed_demotion = False
+        """True if the replica may still be a primary after its demote action, so that post-demote is owed."""
         self.is_demoting = False
         """True while the demote action runs. By then, all replicas have had their notifications."""
 
@@ -74,7 +81,7 @@ class AgentDriver(ProcessDriver):
     def start(self, component: Component) -> Task:
         """Read the agent's metadata, probe the resource, stop any stray, then start and monitor it."""
         yield from self._read_metadata(component)
-        self._clear_view(component)
+        self._forget_primaries(component)
         times = self.effective(component).times
         probe = yield from self._probe(component)
         if probe.status in ocf.CANNOT_RUN:
@@ -97,6 +104,8 @@ class AgentDriver(ProcessDriver):
             return self._describe(started, "start", times.instantiate, "start")
         if named := named & self._confirmed_promotions(component):
             self.view.on_told(named)
+        if component.promotes:
+            self.awaits_first_promotion = not named
         self._notify_after(component, "start", is_announced=is_announced)
         problem = yield from self.check_now(component)
         for _ in range(component.check_options.rise - 1):
@@ -133,7 +142,10 @@ class AgentDriver(ProcessDriver):
         times = self.effective(component).times
         is_announced = yield from self._notify_before(component, "stop")
         if not (problem := (yield from self._stop_by_guard(component, times))):
-            self._clear_view(component)
+            has_ended_primary = self._has_failed_demotion and component.promotes
+            self._forget_primaries(component)
+            if has_ended_primary:
+                self._notify_after(component, "demote", is_announced=is_announced)
             self._notify_after(component, "stop", is_announced=is_announced)
         return problem
 
@@ -150,8 +162,7 @@ class AgentDriver(ProcessDriver):
     def change_role(self, component: Component, operation: str) -> Task:
         """Promote or demote a replica.
 
-        `promoted` names the replica from the beginning of either operation until a monitor action has
-        confirmed a demotion.
+        `promoted` names the replica from the beginning of either operation until a demotion has succeeded.
         """
         timeout = self._timeout(component, operation, ocf.START_TIMEOUT)
         self.promoted = component.name
@@ -163,16 +174,24 @@ class AgentDriver(ProcessDriver):
             result = yield from self._act(component, Action(operation, timeout), keeps=True)
         finally:
             self.is_demoting = False
-        if result.status:
-            return self._describe(result, operation, timeout, "timeouts")
+        problem = self._describe(result, operation, timeout, "timeouts") if result.status else ""
+        has_died = operation == "demote" and result.status == ocf.NOT_RUNNING and not result.timed_out
+        if problem and not has_died:
+            # Post-demote ends the replication in some agents, so it waits until the stop ends all writes.
+            self._has_failed_demotion = operation == "demote"
+            return problem
         if operation == "promote" and self.has_notify_action(component):
             self.view.on_promoted()
+            self.owed.replace({})
         else:
-            self._clear_view(component)
+            self._forget_primaries(component)
         self._notify_after(component, operation, is_announced=is_announced)
-        if operation == "promote":
-            return ""
-        self.promoted = ""
+        if operation == "demote" and not problem:
+            self.promoted = ""
+        return problem
+
+    def confirm_demotion(self, component: Component) -> Task:
+        """Monitor a demoted replica. Unless it runs as a standby, it counts as promoted again."""
         if problem := (yield from self.check_now(component)):
             self.promoted = component.name
         return problem
@@ -208,8 +227,8 @@ class AgentDriver(ProcessDriver):
             return command
         unit = self._env.unit
         table = self._env.host.table
-        message = NotifyAgents(unit.number, "stop", after=False, request=0)
-        variables = replicas.notification_variables(table, unit, component, message, has_failed=True)
+        notification = Notification(unit.node, "stop", is_after=False)
+        variables = replicas.notification_variables(table, unit, component, notification, has_failed=True)
         return ocf.with_notification(command, variables)
 
     def is_notified(self, component: Component) -> bool:
@@ -220,15 +239,16 @@ class AgentDriver(ProcessDriver):
         """Return True if the agent takes part in notifications, and its metadata has that action."""
         return self.is_notified(component) and bool(self._notify_timeout(component))
 
-    def notify_command(self, component: Component, message: NotifyAgents) -> tuple[Command, float] | None:
-        """Return the command and timeout of an agent's notify action, or None if it has none."""
+    def notify_command(self, component: Component, notification: Notification) -> tuple[Command, float]:
+        """Return the command and timeout of an agent's notify action."""
         timeout = self._notify_timeout(component)
         unit = self._env.unit
         table = self._env.host.table
-        if not timeout:
-            return None
+        assert timeout, "the caller has tested `has_notify_action`"
         has_failed = component.name in self._env.faults
-        variables = replicas.notification_variables(table, unit, component, message, has_failed=has_failed)
+        variables = replicas.notification_variables(
+            table, unit, component, notification, has_failed=has_failed
+        )
         component = self._with_variables(component)
         action = Action("notify", timeout)
         # The agent's notify action might restart a failed resource, so that it can be stopped cleanly.
@@ -238,6 +258,13 @@ class AgentDriver(ProcessDriver):
     def _clear_view(self, component: Component) -> None:
         if component.promotes:
             self.view.clear(is_notified=self.has_notify_action(component))
+
+    def _forget_primaries(self, component: Component) -> None:
+        """Record that a replica is no primary, and has run beside none."""
+        if component.promotes:
+            self._clear_view(component)
+            self.owed.replace({})
+            self._has_failed_demotion = False
 
     def _confirmed_promotions(self, component: Component) -> set[Promotion]:
         """Return the promotions that the variables of a start action and crm_mon would name now."""

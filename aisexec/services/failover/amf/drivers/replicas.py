@@ -7,11 +7,12 @@ Filesystem agent, for example, refuses to mount a local file system in a clone.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import META, NODE_LIST, Component, Group, Unit
-from aisexec.services.failover.amf.messages import AGENT_OPERATIONS, NotifyAgents
+from aisexec.services.failover.amf.messages import AGENT_OPERATIONS
 from aisexec.services.failover.amf.names import resource_name
+from aisexec.services.failover.amf.table.promotions import is_demoted
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import HaState
 
@@ -20,6 +21,21 @@ LEGACY_ROLES: Final = {"promoted": "master", "unpromoted": "slave"}
 
 Lists = dict[str, list[str]]
 """The node names for each notify variable, such as `promoted` or `stop`."""
+
+
+class Notification(NamedTuple):
+    """What a notify action tells an agent: that a node's copy is about to do something, or has done it."""
+
+    node: str
+    operation: str
+    is_after: bool
+    is_lost: bool = False
+    """True if the node was a primary, and its release stands for its demotion and its stop."""
+
+    @property
+    def name(self) -> str:
+        """The name that agents use, such as `post-demote`."""
+        return f"{'post' if self.is_after else 'pre'}-{self.operation}"
 
 
 def is_clone(group: Group, component: Component) -> bool:
@@ -71,7 +87,7 @@ def action_variables(table: Table, unit: Unit, component: Component, action: str
 
 
 def notification_variables(
-    table: Table, unit: Unit, component: Component, message: NotifyAgents, *, has_failed: bool
+    table: Table, unit: Unit, component: Component, notification: Notification, *, has_failed: bool
 ) -> dict[str, str]:
     """Return the variables for the notify action of `unit`. `has_failed` is True if its resource has failed.
 
@@ -79,23 +95,48 @@ def notification_variables(
     switchover by that combination. AMF sends one notification for each operation, so this function adds the
     other operations that Pacemaker would have listed.
     """
-    actor = table.cluster.units[message.unit]
-    operation = message.operation
-    lists = _lists(table, unit, component, operation, actor.node)
-    if not message.after and has_failed and actor.number == unit.number:
-        # The PostgreSQL agent PAF cannot demote or stop a crashed server until it has repaired it. It does so
-        # only if the notification looks like a recovery: demote and promote, or stop and start, on one node.
-        if operation == "demote":
-            lists |= {"promote": [unit.node], "promoted": _including(lists["promoted"], unit.node)}
-        elif operation == "stop" and component.promotes:
-            lists |= {"start": [unit.node], "unpromoted": _including(lists["unpromoted"], unit.node)}
-    elif not message.after and operation == "promote":
-        # If the old primary is listed as being demoted, PAF checks that the new primary has received all of
-        # its data.
-        demoted = nodes_with_role(table, unit, HaState.QUIESCED)
-        lists |= {"demote": demoted, "promoted": [*lists["promoted"], *demoted]}
-    kind = "post" if message.after else "pre"
-    return {**_variables(component, lists), f"{META}notify_type": kind, f"{META}notify_operation": operation}
+    actor = notification.node
+    lists = _lists(table, unit, component, notification.operation, actor)
+    if component.promotes:
+        lists |= _replica_lists(table, unit, notification, lists, has_failed=has_failed)
+    kind = "post" if notification.is_after else "pre"
+    names = {f"{META}notify_type": kind, f"{META}notify_operation": notification.operation}
+    return {**_variables(component, lists), **names}
+
+
+def _replica_lists(
+    table: Table, unit: Unit, notification: Notification, lists: Lists, *, has_failed: bool
+) -> Lists:
+    """Return the lists that a notification changes for a promotable agent."""
+    actor = notification.node
+    units = (table.cluster.units[number] for number in table.cluster.groups[unit.group].units)
+    # DRBD outdates a replica that cannot reach a node in this list, unless that node is listed as stopping.
+    demoted = {other.node for other in units if is_demoted(table, other)}
+    promoted = [node for node in lists["promoted"] if node not in demoted]
+    if notification.is_lost:
+        standbys = [node for node in _including(lists["unpromoted"], unit.node) if node != actor]
+        roles = {"promoted": _including(promoted, actor), "unpromoted": standbys}
+        return {"demote": [actor], "stop": [actor], **roles}
+    # The PostgreSQL agent PAF cannot demote or stop a crashed server until it has repaired it. It does so
+    # only if the notification looks like a recovery: demote and promote, or stop and start, on one node.
+    is_own_failure = has_failed and actor == unit.node
+    if is_own_failure and notification.name == "pre-demote":
+        return {"promote": [actor], "promoted": _including(promoted, actor)}
+    if is_own_failure and notification.name == "pre-stop":
+        return {"start": [actor], "promoted": promoted, "unpromoted": _including(lists["unpromoted"], actor)}
+    if notification.name != "pre-promote":
+        return {"promoted": promoted}
+    if actor in lists["promoted"]:
+        return {}  # the primary restarts in place
+    # If the old primary is listed as being demoted, and the new one as a replica, PAF checks that the new
+    # primary has received all data.
+    old_primaries = nodes_with_role(table, unit, HaState.QUIESCED)
+    return {
+        "demote": old_primaries,
+        "promoted": [*promoted, *old_primaries],
+        "unpromoted": _including(lists["unpromoted"], actor),
+        "active": _including(lists["active"], actor),
+    }
 
 
 def nodes_with_role(table: Table, unit: Unit, role: HaState, *, confirmed: bool = True) -> list[str]:

@@ -14,14 +14,13 @@ from aisexec.services.base.programs import Ran
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.environment import Mode
-from aisexec.services.failover.amf.drivers.serial_actions import INTERRUPTIBLE_PREFIX
+from aisexec.services.failover.amf.drivers.replicas import Notification
 from aisexec.services.failover.amf.limits import FOLLOW_TIME
 from aisexec.services.failover.amf.messages import NotifyAgents, WaitReason
-from aisexec.services.failover.amf.runner.action_results import without_secrets
+from aisexec.services.failover.amf.runner.notify_actions import run_notify_action
 from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
 from aisexec.services.failover.amf.table.promotions import NO_STAMP, Promotion, may_hide_promotion, promotions
 from aisexec.services.failover.amf.table.records import ACTIVE
-from aisexec.totem.types import LOG_WARNING
 
 RETRY_DELAY_MIN: Final = 1.0
 RETRY_DELAY_MAX: Final = 30.0
@@ -77,7 +76,7 @@ class Follower:
         primary = table.cluster.units[message.unit]
         if may_hide_promotion(table, primary):
             self._announced = Promotion(primary.nodeid, NO_STAMP)
-            self._unit.agent.view.forget(self._announced)
+            self._unit.agent.view.forget(primary.nodeid)
             self._set_target(None)
         self._aim()
         # Like every other notification, the first is also passed on in mode HOLD and in maintenance.
@@ -182,26 +181,24 @@ class Follower:
 
     def _notify(self, target: Promotion) -> None:
         unit = self._unit
-        host = unit.env.host
-        assert unit.replica is not None
-        primary = host.table.ties.units[unit.config.group, target.nodeid]
-        message = NotifyAgents(primary.number, "promote", after=True, request=0)
-        action = unit.agent.notify_command(unit.replica, message)
-        assert action is not None, "`_is_standby` requires a notify action"
-        # A repetition may hang like the first attempt, and must hold up no node's stop or promotion.
-        name = (INTERRUPTIBLE_PREFIX if self._attempts or self._is_late else "") + unit.replica.name
+        primary = unit.env.host.table.ties.units[unit.config.group, target.nodeid].node
+        is_first = not self._attempts
         self._attempts += 1
-        self._request = host.dispatcher.register(partial(self._on_result, target, message))
-        host.programs.run(self._request, name, *action)
+        # A repetition may hang like the first attempt, and must hold up no node's stop or promotion.
+        run = partial(run_notify_action, unit, is_interruptible=self._is_late or not is_first)
+        if unit.agent.awaits_first_promotion:
+            # The replica was still starting then. Until pre-promote, MariaDB's agent waits for all nodes
+            # before it elects a primary, and would do so in the next failover.
+            run(Notification(primary, "promote", is_after=False))
+        notification = Notification(primary, "promote", is_after=True)
+        self._request = run(notification, partial(self._on_result, target), logs_failure=is_first)
 
-    def _on_result(self, target: Promotion, message: NotifyAgents, result: Ran) -> None:
+    def _on_result(self, target: Promotion, result: Ran) -> None:
         self._request = 0
         # An agent that advertises the action without implementing it cannot depend on it.
         if not result.timed_out and result.status in (0, ocf.UNIMPLEMENTED):
             self._unit.agent.view.on_told({target})
         else:
-            if self._attempts == 1:
-                log_failed_notification(self._unit, message, result)
             self._retry_timer = self._unit.env.host.context.call_later(self._delay, self._on_retry_due)
             self._delay = min(2 * self._delay, RETRY_DELAY_MAX)
         self._on_change()
@@ -213,12 +210,3 @@ class Follower:
     def _on_overdue(self) -> None:
         self._unit.agent.may_not_follow = True
         self._on_change()
-
-
-def log_failed_notification(unit: LocalUnit, message: NotifyAgents, result: Ran) -> None:
-    """Log a failed notify action, unless the resource has stopped. As in Pacemaker, nothing is recovered."""
-    if result.timed_out or result.status not in (0, ocf.NOT_RUNNING):
-        kind = f"{'post' if message.after else 'pre'}-{message.operation}"
-        problem = without_secrets(unit, ocf.describe_result(result))
-        text = f"The {kind} notify action of {unit.group.label} has not succeeded ({problem})"
-        unit.env.host.context.log(LOG_WARNING, f"{text}; check that the copy on this node works")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import replace
-from functools import partial
 from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Component, Kind, Unit
@@ -24,6 +23,7 @@ from aisexec.services.failover.amf.drivers.dispatcher import Dispatcher
 from aisexec.services.failover.amf.drivers.environment import Host, Mode
 from aisexec.services.failover.amf.drivers.mount import frees_busy_mounts
 from aisexec.services.failover.amf.drivers.registry import Registry
+from aisexec.services.failover.amf.drivers.replicas import Notification
 from aisexec.services.failover.amf.drivers.serial_actions import SerialActions
 from aisexec.services.failover.amf.drivers.slots import Slots
 from aisexec.services.failover.amf.messages import (
@@ -39,9 +39,9 @@ from aisexec.services.failover.amf.names import service_of
 from aisexec.services.failover.amf.reports import Reports
 from aisexec.services.failover.amf.runner import following
 from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
-from aisexec.services.failover.amf.runner.follower import log_failed_notification
 from aisexec.services.failover.amf.runner.inventory import Input, Inventory, UnitRecords
 from aisexec.services.failover.amf.runner.maintenance_end import MaintenanceEnd
+from aisexec.services.failover.amf.runner.notify_actions import run_notify_action
 from aisexec.services.failover.amf.runner.prober import Prober
 from aisexec.services.failover.amf.runner.recovery import Budget
 from aisexec.services.failover.amf.runner.sweeper import BOOT_STRAY_KEY, Sweeper
@@ -531,21 +531,23 @@ class LocalUnits:
         if not host.notifier.accept(sender, message.request):
             return
         runner = next((self.runners[number] for number in numbers if number in self.runners), None)
-        is_promotion = message.after and message.operation == "promote"
-        if runner and is_promotion and runner.follower.on_announced(message):
+        if runner is None:
+            acknowledge()
             return
-        unit = runner.unit if runner else None
-        if unit and message.operation == DETACH:
+        unit = runner.unit
+        actor = cluster.units[message.unit]
+        notification = Notification(actor.node, message.operation, message.after)
+        if notification.name == "post-promote" and runner.follower.on_announced(message):
+            return
+        if notification.name == "post-demote" and runner.former_primaries.on_demotion_announced(actor.nodeid):
+            return
+        copy = next(filter(unit.agent.has_notify_action, unit.components), None)
+        if message.operation == DETACH:
             following.answer_after_demotion(unit, acknowledge)
-            return
-        copy = unit and next(filter(unit.agent.is_notified, unit.components), None)
-        if unit and copy and copy.name in unit.running and unit.starting is not copy:
-            action = unit.agent.notify_command(copy, message)
-            if action is not None:
-                handler = partial(_on_notify_result, unit, message, acknowledge)
-                host.programs.run(host.dispatcher.register(handler), copy.name, *action)
-                return
-        acknowledge()
+        elif copy and copy.name in unit.running and unit.starting is not copy:
+            run_notify_action(unit, notification, acknowledge)
+        else:
+            acknowledge()
 
     def on_agent_notified(self, sender: int, message: AgentNotified) -> None:
         """Record a node's acknowledgement of an agent notification, if this node sent the notification."""
@@ -572,10 +574,3 @@ class LocalUnits:
                 continue
             for record in list(unit.records.running.values()):
                 self.inventory.apply(record, Input.GONE)  # it has registered by itself, and has no role left
-
-
-def _on_notify_result(
-    unit: LocalUnit, message: NotifyAgents, proceed: Callable[[Ran], None], result: Ran
-) -> None:
-    log_failed_notification(unit, message, result)
-    proceed(result)

@@ -20,6 +20,7 @@ from aisexec.services.failover.amf.limits import TASKS_AT_ONCE_MAX
 from aisexec.services.failover.amf.messages import UnitFailed, UnitReport, Wait, WaitReason
 from aisexec.services.failover.amf.runner import batches, stop_causes, waits
 from aisexec.services.failover.amf.runner.follower import Follower
+from aisexec.services.failover.amf.runner.former_primaries import FormerPrimaries
 from aisexec.services.failover.amf.runner.inventory import Input
 from aisexec.services.failover.amf.runner.recovery import RETRY_DELAY_MIN, Escalation
 from aisexec.services.failover.amf.runner.unit_changes import UnitChanges
@@ -58,6 +59,7 @@ class UnitRunner:
         self._tasks = UnitTasks(self.unit, self._reporter, lambda: on_availability(self.unit))
         self._changes = UnitChanges(self.unit, self._tasks)
         self.follower = Follower(self.unit, self.reconcile)
+        self.former_primaries = FormerPrimaries(self.unit, self.reconcile)
         self._start_loop()
 
     def _start_loop(self) -> None:
@@ -88,6 +90,7 @@ class UnitRunner:
             self._resume(None)
         elif starting and unit.mode is Mode.RUN:
             self._reporter.confirm_assignments(only_stops=True)
+        self.former_primaries.update()
         self.follower.update()
         self._reporter.report_failures()
         self._reporter.report_trouble()
@@ -225,8 +228,10 @@ class UnitRunner:
             # An assigned replica stays stopped while a service that it needs restarts.
             is_replica_up = component.promotes and component.name in unit.running
             if is_replica_up and follows_table and unit.is_assigned_active and not unit.agent.promoted:
-                wait = waits.may_promote(unit, component)
-                return self._wait(wait) if wait else self._tasks.promote(component)
+                if wait := waits.may_promote(unit, component):
+                    return self._wait(wait)
+                self.former_primaries.notify()
+                return self._tasks.promote(component)
         unit.set_wait(waits.for_dependency(unit))
         if unit.config.is_sa_aware:
             return unit.csis.next_assignment(unit.running, follows_table=follows_table)
@@ -280,6 +285,7 @@ class UnitRunner:
         unit.neighbours.inventory.on_guard_stopped(unit.records)
         unit.reset()
         self.follower.reset()
+        self.former_primaries.reset()
         self._reporter.reset()
         self._start_loop()
 
@@ -393,6 +399,7 @@ class UnitRunner:
         self._reporter.close()
         self.follower.reset()
         self.unit.agent.view.close()
+        self.unit.agent.owed.close()
 
     def on_table_replaced(self) -> None:
         """Compare the unit with its entry in the table, which may have lost reports or gained a fault."""

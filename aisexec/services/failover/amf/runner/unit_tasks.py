@@ -22,6 +22,7 @@ from aisexec.services.failover.amf.runner.recovery import RESTARTS, RETRY_DELAY_
 from aisexec.services.failover.amf.runner.stop_causes import has_doubtful_check, is_stop_planned, repeat_check
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
 from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
+from aisexec.services.failover.amf.table.demotions import due_roles
 from aisexec.services.failover.amf.table.failures import has_better_node
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec_ipc.layouts.amf import AmfNotice, Presence
@@ -59,6 +60,8 @@ class UnitTasks:
         self._env = unit.env
         self._reporter = reporter
         self._on_availability = on_availability
+        self._is_replica_unmonitored = False
+        """True from a demotion that a stop was to follow."""
 
     @property
     def _now(self) -> float:
@@ -69,6 +72,7 @@ class UnitTasks:
         self._env.is_stop_urgent = False
         self._unit.has_failed_without_leader = False
         self._end_restart()
+        self._resume_monitor()
         self._reporter.send_steady_state()
         if self._unit.mode is not Mode.HOLD:
             self._unit.failed_starts.clear()
@@ -270,18 +274,44 @@ class UnitTasks:
         else:
             unit.checks.schedule(component)
 
-    def demote(self, component: Component) -> Task:
-        """Demote a replica, and stop it if that fails."""
+    def demote(self, component: Component, *, stops: bool = False) -> Task:
+        """Demote a replica, and stop it if that fails. `stops` says that the caller stops it anyway.
+
+        As in Pacemaker, no monitor runs between a demotion and a stop. MariaDB's monitor would elect the
+        stopping replica as the next primary.
+        """
         unit = self._unit
         unit.checks.pause(component)
-        if (yield from unit.agent.change_role(component, "demote")):
+        problem = yield from unit.agent.change_role(component, "demote")
+        self._is_replica_unmonitored = not problem and (stops or self._is_stop_due())
+        if not (problem or self._is_replica_unmonitored):
+            problem = yield from unit.agent.confirm_demotion(component)
+        if problem:
             yield from self.stop(component)
             unit.agent.promoted = ""
-        else:
-            self.keep_across_restart(component)
+            return
+        self.keep_across_restart(component)
+        if not self._is_replica_unmonitored:
             unit.checks.schedule(component)
 
-    def demotion_before(self, component: Component) -> Task | None:
+    def _is_stop_due(self) -> bool:
+        """Return True if the replica is to stop, at the latest once the unit has confirmed its demotion."""
+        unit = self._unit
+        if unit.mode is Mode.STOP or unit.lacks_dependency:
+            return True
+        table = self._env.host.table
+        return not any(unit.config.number in due_roles(table, unit.group, one) for one in unit.assignments)
+
+    def _resume_monitor(self) -> None:
+        """Monitor a demoted replica again if its stop has been cancelled."""
+        replica = self._unit.replica
+        if self._is_replica_unmonitored and replica and not self._is_stop_due():
+            self._is_replica_unmonitored = False
+            if replica.name in self._unit.running:
+                self._unit.checks.pause(replica)
+                self._unit.checks.schedule(replica)
+
+    def demotion_before(self, component: Component, *, stops: bool = False) -> Task | None:
         """Return the task that demotes the unit's replica, if that must precede stopping `component`.
 
         A promoted replica is demoted before it is stopped, and before any of the unit's addresses is removed.
@@ -289,7 +319,8 @@ class UnitTasks:
         replica = self._unit.replica
         if replica is None or not self._unit.agent.promoted:
             return None
-        return self.demote(replica) if component is replica or component.kind is Kind.ADDRESS else None
+        is_due = component is replica or component.kind is Kind.ADDRESS
+        return self.demote(replica, stops=stops or component is replica) if is_due else None
 
     def _detach_replica(self) -> Task:
         """Let a replica follow its primary for as long as it has to, and then announce its stop."""
@@ -546,7 +577,7 @@ class UnitTasks:
         for component in reversed(components):
             if component.name in unit.running and unit.controls(component):
                 self._postpone_in_maintenance()
-                if unit.replica in components and (demotion := self.demotion_before(component)) is not None:
+                if unit.replica in components and (demotion := self.demotion_before(component, stops=True)):
                     yield from demotion
                     self._postpone_in_maintenance()
                 if component.name in unit.running:

@@ -138,4 +138,5 @@ def _mark_inactive(table: Table, unit: int, instance: int, assignment: Assignmen
         if assignment.stop_cause is StopCause.URGENT:
             table.recovering.add(unit)
         others = table.assignments[instance].items()
-        table.dirty_units.update(other for other, competing in others if competing.may_be_active)
+        is_replica = table.cluster.units[unit].replica is not None  # the others may be owed a notification
+        table.dirty_units.update(other for other, has in others if has.may_be_active or is_replica)

@@ -54,14 +54,14 @@ def view_key(group: Group, nodeid: int) -> AttributeKey:
 
 def stored_view(table: Table, unit: Unit) -> ReplicaView | None:
     """Return the view that a unit's node has published last, or None if it has published none."""
-    value = table.attributes.value(view_key(table.cluster.groups[unit.group], unit.nodeid))
-    return None if value is None else _parse(value)
+    return parse_view(table.attributes.value(view_key(table.cluster.groups[unit.group], unit.nodeid)))
 
 
 @lru_cache(maxsize=VIEW_CACHE_SIZE)
-def _parse(value: str) -> ReplicaView | None:
+def parse_view(value: str | None) -> ReplicaView | None:
+    """Return the view in an attribute's value, or None if it has none."""
     try:
-        promoted, told = json.loads(value)
+        promoted, told = json.loads(value or "")
         promotions = frozenset(Promotion(int(nodeid), int(stamp)) for nodeid, stamp in told)
         return ReplicaView(int(promoted), promotions)
     except (ValueError, TypeError, OverflowError):
@@ -75,10 +75,28 @@ def may_hide_promotion(table: Table, unit: Unit) -> bool:
 
 def promotions(table: Table, group: Group) -> set[Promotion]:
     """Return the latest promotion of each member that is still a primary, whatever its later steps do."""
+    return {promotion for promotion in _unended_promotions(table, group) if promotion.nodeid in table.present}
+
+
+def possible_primaries(table: Table, group: Group) -> set[int]:
+    """Return the members that are a primary, and the lost nodes that were one and have not been released."""
+    return {promotion.nodeid for promotion in _unended_promotions(table, group)}
+
+
+def is_demoted(table: Table, unit: Unit) -> bool:
+    """Return True if a unit's replica is known to be no primary.
+
+    A unit keeps its confirmed role while it restarts in place, and while it stops after a failure.
+    """
+    view = stored_view(table, unit) if unit.replica is not None else None
+    return view is not None and not view.promoted
+
+
+def _unended_promotions(table: Table, group: Group) -> set[Promotion]:
     found = set()
     for number, assignment in table.assignments_of(group):
         unit = table.cluster.units[number]
-        if not assignment.may_be_active or unit.nodeid not in table.present:
+        if not assignment.may_be_active:
             continue
         view = stored_view(table, unit)
         if view is not None and view.promoted:

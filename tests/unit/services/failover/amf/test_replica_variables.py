@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 
 from aisexec.config.types.cluster import META
-from aisexec.services.failover.amf.drivers.replicas import notification_variables
-from aisexec.services.failover.amf.messages import NotifyAgents
+from aisexec.services.failover.amf.drivers.replicas import Notification, notification_variables
 from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec.services.failover.amf.table.records import ACTIVE, QUIESCED, STANDBY, Assignment
 from aisexec.services.failover.amf.table.state import Table
@@ -47,6 +46,7 @@ def test_persistent_score_changes_nothing_while_a_member_would_ignore_it(table):
 )
 def test_notification_shows_a_recovery_or_switchover(table, role, actor, operation, has_failed, expected):
     table.assignments[0] = {0: Assignment(role, 1, done=True), 1: Assignment(STANDBY, 2, done=True)}
-    unit, message = table.cluster.units[0], NotifyAgents(actor, operation, after=False, request=1)
-    found = notification_variables(table, unit, unit.replica, message, has_failed=has_failed)
+    unit = table.cluster.units[0]
+    notification = Notification(table.cluster.units[actor].node, operation, is_after=False)
+    found = notification_variables(table, unit, unit.replica, notification, has_failed=has_failed)
     assert {name: found[f"{META}notify_{name}_uname"] for name in expected} == expected

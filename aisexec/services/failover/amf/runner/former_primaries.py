@@ -1,0 +1,138 @@
+"""Tells a replica that its primary has been demoted, and that a lost primary has stopped.
+
+MariaDB's agent applies the relay log in post-demote, so that notification has to precede a promotion. It
+also ends the replication, so it must not reach a replica whose primary may still write. A lost node sends
+no notification, and a restarting daemon misses those that are sent. Each node therefore compares what its
+replica is owed with the table. See docs/internals/replicas.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from aisexec.services.base.programs import Ran
+from aisexec.services.failover.amf.drivers.environment import Mode
+from aisexec.services.failover.amf.drivers.owed_notifications import END_OF_PRIMARY
+from aisexec.services.failover.amf.drivers.replicas import Notification
+from aisexec.services.failover.amf.runner.notify_actions import run_notify_action
+from aisexec.services.failover.amf.runner.unit_state import LocalUnit
+from aisexec.services.failover.amf.table.promotions import possible_primaries
+from aisexec.services.failover.amf.table.records import Phase
+from aisexec.services.failover.amf.table.state import has_single_active
+
+
+class FormerPrimaries:
+    """Runs the owed notify actions of a unit's replica. Calls `on_change` when one has ended.
+
+    The actions of a resource run one at a time and in order, so these precede any later promotion.
+    """
+
+    def __init__(self, unit: LocalUnit, on_change: Callable[[], None]) -> None:
+        self._unit = unit
+        self._owed = unit.agent.owed
+        self._on_change = on_change
+        self._queued: set[tuple[int, str]] = set()
+        """The node and the operation of each owed notification whose action has not ended yet."""
+
+    def update(self) -> None:
+        """Note the primaries that the replica may follow, and notify it of those that have ended."""
+        if not self._has_unpromoted_replica:
+            return
+        self._note_primaries()
+        if self._owed.current and self._knows_all_primaries:
+            self.notify()
+
+    def notify(self) -> None:
+        """Queue the notifications about each node that the table no longer shows as possibly active."""
+        unit = self._unit
+        if not self._has_started_replica:
+            return
+        table = unit.env.host.table
+        for nodeid, operations in self._owed.current.items():
+            former = table.ties.units.get((unit.config.group, nodeid))
+            if former and table.may_be_active(former.number):
+                continue
+            is_lost = nodeid not in table.present
+            if not is_lost:  # a member's replica may go on running, or may have started again
+                self._owed.discard(nodeid, "stop")
+            for operation in operations:
+                if is_lost or operation == "demote":
+                    self._run(nodeid, operation, is_lost=is_lost)
+
+    def on_demotion_announced(self, nodeid: int) -> bool:
+        """Handle the message that follows a demote action. Return False if no standby is concerned."""
+        unit = self._unit
+        if nodeid == unit.config.nodeid or not self._has_started_replica:
+            return False
+        # After a merge, the demoted node may be the second of two primaries.
+        if not self._has_primary_besides(nodeid):
+            self._run(nodeid, "demote", is_lost=False)
+        return True
+
+    def reset(self) -> None:
+        """Forget the actions, because the guard has stopped everything."""
+        self._queued.clear()
+
+    @property
+    def _has_unpromoted_replica(self) -> bool:
+        unit = self._unit
+        replica = unit.replica
+        if replica is None or replica.name not in unit.running or unit.records.is_removed:
+            return False
+        return not unit.agent.promoted and unit.agent.has_notify_action(replica)
+
+    @property
+    def _has_started_replica(self) -> bool:
+        replica = self._unit.replica
+        return self._has_unpromoted_replica and replica is not None and not self._unit.is_starting(replica)
+
+    @property
+    def _knows_all_primaries(self) -> bool:
+        """True if the table knows of every primary. A daemon that has just started knows of none."""
+        unit = self._unit
+        table = unit.env.host.table
+        if unit.mode is not Mode.RUN or unit.to_readopt or table.phase is not Phase.WORKING:
+            return False
+        if table.is_splitting or not table.unreported.isdisjoint(self._owed.current):
+            return False
+        instances = unit.group.instances
+        return all(map(table.permits, instances)) and table.awaited_leftovers.keys().isdisjoint(instances)
+
+    def _has_primary_besides(self, nodeid: int) -> bool:
+        """Return True if the service allows one primary, and a node other than `nodeid` may be that."""
+        unit = self._unit
+        nodes = possible_primaries(unit.env.host.table, unit.group)
+        return has_single_active(unit.group) and bool(nodes - {nodeid, unit.config.nodeid})
+
+    def _note_primaries(self) -> None:
+        unit = self._unit
+        primaries = possible_primaries(unit.env.host.table, unit.group) - {unit.config.nodeid}
+        if primaries:
+            earlier = {
+                nodeid: operations
+                for nodeid, operations in self._owed.current.items()
+                if not self._has_primary_besides(nodeid)
+            }
+            self._owed.replace(earlier | dict.fromkeys(primaries, END_OF_PRIMARY))
+
+    def _run(self, nodeid: int, operation: str, *, is_lost: bool) -> None:
+        """Queue post-`operation`. A lost node has not announced its operations, so pre- comes first."""
+        if (nodeid, operation) in self._queued:
+            return
+        self._queued.add((nodeid, operation))
+        unit = self._unit
+        names = {node.nodeid: node.name for node in unit.env.host.table.cluster.nodes}
+        node = names.get(nodeid, str(nodeid))  # an operator may have removed the node
+        if is_lost:
+            # The same promotion returns if the node was released by mistake, as after a wrong confirm-off.
+            unit.agent.view.forget(nodeid)
+            run_notify_action(unit, Notification(node, operation, is_after=False, is_lost=True))
+        notification = Notification(node, operation, is_after=True, is_lost=is_lost)
+        run_notify_action(unit, notification, partial(self._on_result, nodeid, operation))
+
+    def _on_result(self, nodeid: int, operation: str, result: Ran) -> None:
+        """Count a failed action as done too, because it must not hold up a failover."""
+        self._queued.discard((nodeid, operation))
+        self._owed.discard(nodeid, operation)
+        self._on_change()
