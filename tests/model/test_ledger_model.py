@@ -1,22 +1,18 @@
 """Checks the models with spin: the invariants hold, and each clause of a rule is needed for one of them."""
 
 import re
-import shutil
-import subprocess
 from pathlib import Path
 
 import pytest
+
+from tests.harness.spin import NEEDS_SPIN, assert_holds, clauses_of, verify
 
 LEDGER = Path(__file__).parent / "ledger.pml"
 VIEWS = LEDGER.with_name("views.pml")
 CATCHUP = LEDGER.with_name("catchup.pml")
 PAIR = LEDGER.with_name("pair.pml")
 
-pytestmark = [
-    pytest.mark.tier("ci"),
-    pytest.mark.skipif(not (shutil.which("spin") and shutil.which("gcc")), reason="needs spin and gcc"),
-    pytest.mark.timeout(600),
-]
+pytestmark = [pytest.mark.tier("ci"), NEEDS_SPIN, pytest.mark.timeout(600)]
 
 SMALL = [
     "A=THREE",
@@ -69,32 +65,6 @@ DURABLE = {VIEWS: "RINGS=2 CHANGES=3", CATCHUP: "RINGS=4", PAIR: "RINGS=2"}
 BAD_DISK = "RINGS=2 BAD_DISK=1"
 BAD_DISK_RULES = {"MEMBER_FIRST": r"ring!=7", "PROMOTE": r"is_reported"}
 """A part of the invariant that fails without the rule. Neither loses a change, but both stop the cluster."""
-
-
-def clauses_of(model):
-    return sorted(set(re.findall(r"RULE\(([A-Z_]+)\)", model.read_text())))
-
-
-def verify(model, options, directory, *, is_large=False):
-    """Build spin's verifier for these macros, run it, and return its report.
-
-    A small search takes less time than optimising the verifier would.
-    """
-
-    def run(*command):
-        done = subprocess.run(command, cwd=directory, capture_output=True, text=True, check=False)
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done.stdout
-
-    level, depth = ("-O1", "-m6000000") if is_large else ("-O0", "-m500000")
-    run("spin", *(f"-D{option}" for option in options.split()), "-a", shutil.copy(model, directory))
-    run("gcc", level, "-w", "-DSAFETY", "-DNOREDUCE", "-DNOFAIR", "-DMEMLIM=4000", "-o", "pan", "pan.c")
-    return run("./pan", "-E", "-n", "-w22", depth)
-
-
-def assert_holds(report):
-    assert "errors: 0" in report
-    assert not re.search("Search not completed|depth too small|out of memory", report)
 
 
 @pytest.mark.parametrize(
