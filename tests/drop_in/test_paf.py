@@ -6,10 +6,12 @@ import os
 import re
 import shutil
 import signal
+import subprocess
 import sys
 import tempfile
 import textwrap
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -56,12 +58,14 @@ def examples() -> list[str]:
 
 
 class Paf:
-    """Three nodes, each with its own copy of the database at /srv/pg, and a client."""
+    """A cluster whose nodes each have their own copy of the database at /srv/pg, and a client."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, *, is_synchronous: bool) -> None:
         self.cluster = cluster
         self.writer = Writer(cluster.network.add_host(9))
         service, settings, access, self._rewind = examples()
+        if not is_synchronous:
+            settings = re.sub(r"synchronous_standby_names.*\n", "", settings)
         first = self.data(cluster.nodes[1])
         for node in cluster.nodes.values():
             (node.directory / "amf.conf").write_text(service)
@@ -117,16 +121,18 @@ class Paf:
         assert not self.writer.lost(), self.logs()
 
     def wait_for_standbys(self) -> None:
-        """Wait until both standbys replicate from the primary and may take over."""
+        """Wait until all standbys replicate from the primary and may take over."""
+        count = len(self.cluster.nodes) - 1
 
         def are_ready() -> bool:
-            if self.writer.ask("select count(*) from pg_stat_replication where state = 'streaming'") != "2\n":
+            streaming = self.writer.ask("select count(*) from pg_stat_replication where state = 'streaming'")
+            if streaming != f"{count}\n":
                 return False
             shown, _ = self.primary.popen([sys.executable, "-m", "aisexec_tools.amf.command"]).communicate(
                 timeout=TIMEOUT
             )
             standbys = [line for line in shown.splitlines() if " standby " in line]
-            return len(standbys) == 2 and not re.search("cannot take over|(?<!failed )to be", shown)
+            return len(standbys) == count and not re.search("cannot take over|(?<!failed )to be", shown)
 
         wait_until(are_ready, TIMEOUT, self.logs)
 
@@ -134,14 +140,51 @@ class Paf:
         return "\n".join(f"--- {node}\n{node.log.text(0)[-4000:]}" for node in self.cluster.nodes.values())
 
 
-@pytest.fixture
-def paf() -> Iterator[Paf]:
-    need("aaa")
+@contextmanager
+def paf_cluster(mix: str, *, is_synchronous: bool) -> Iterator[Paf]:
+    need(mix)
     with tempfile.TemporaryDirectory(prefix="aisexec-paf-", dir="/tmp") as directory:
         Path(directory).chmod(0o755)  # for the user postgres
-        settings = Settings(totem={"token": 2000}, extra=Fence(Path(directory)).section)
-        with Cluster("aaa", Path(directory) / "cluster", settings) as cluster:
-            yield Paf(cluster)
+        quorum = {"two_node": 1} if len(mix) == 2 else {}
+        settings = Settings(totem={"token": 2000}, quorum=quorum, extra=Fence(Path(directory)).section)
+        with Cluster(mix, Path(directory) / "cluster", settings) as cluster:
+            yield Paf(cluster, is_synchronous=is_synchronous)
+
+
+@pytest.fixture
+def paf() -> Iterator[Paf]:
+    with paf_cluster("aaa", is_synchronous=True) as started:
+        yield started
+
+
+def test_move_over_a_stalled_link_goes_back_and_loses_nothing() -> None:
+    with paf_cluster("aa", is_synchronous=False) as paf:
+        cluster = paf.cluster
+        cluster.start()
+        paf.wait_for_standbys()
+        old = paf.primary
+        (new,) = (node for node in cluster.nodes.values() if node is not old)
+        assert paf.writer.ask("create table numbers (n int)") is not None
+        link = cluster.faults[new.nodeid]
+        link.stalled_port = 5432
+        link.apply()
+        # PAF bars the standby after `wal_sender_timeout`, so one statement writes all rows.
+        assert paf.writer.ask("insert into numbers select generate_series(-100, -1)") is not None
+
+        words = [sys.executable, "-m", "aisexec_tools.aisctl", "service", "move", "db", f"node{new.nodeid}"]
+        move = old.popen(words, stderr=subprocess.STDOUT)
+        output, _ = move.communicate(timeout=2 * TIMEOUT)
+        assert move.returncode == 1, output + paf.logs()
+        assert f"the service went back to node{old.nodeid}" in output, output + paf.logs()
+        assert "Switchover has been canceled" in output
+        assert paf.primary is old
+        assert paf.writer.ask("select count(*) from numbers") == "100\n"
+
+        link.clear()
+        paf.wait_for_standbys()
+        old.run(words, TIMEOUT)
+        assert paf.primary is new
+        assert paf.writer.ask("select count(*) from numbers") == "100\n"
 
 
 def test_paf_switches_over_fails_over_and_loses_nothing(paf: Paf) -> None:

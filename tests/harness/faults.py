@@ -15,6 +15,7 @@ class Faults:
     """The packets that one host drops. Set the attributes, then call `apply`.
 
     blocked_sources: the nodes whose packets are all dropped.
+    stalled_port: the TCP port whose servers' packets are dropped, or 0.
     drop_percent: the share of UDP datagrams that is dropped at random.
     longest: longer IP packets are dropped, and 0 means no limit. Set it on the senders too, because it also
     disables GSO, which would hide single packets from the filter.
@@ -24,12 +25,15 @@ class Faults:
         self._host = host
         self._addresses = addresses
         self.blocked_sources: set[int] = set()
+        self.stalled_port = 0
         self.drop_percent = 0
         self.longest = 0
 
     def apply(self) -> None:
         """Replace the rules atomically."""
         rules = [f"ip saddr {self._addresses[nodeid]} drop" for nodeid in sorted(self.blocked_sources)]
+        if self.stalled_port:
+            rules.append(f"tcp sport {self.stalled_port} drop")
         if self.drop_percent:
             rules.append(f"meta l4proto udp numgen random mod 100 < {self.drop_percent} counter drop")
         if self.longest:
@@ -53,5 +57,5 @@ class Faults:
     def clear(self) -> None:
         """Remove all faults."""
         self.blocked_sources = set()
-        self.drop_percent = self.longest = 0
+        self.stalled_port = self.drop_percent = self.longest = 0
         self.apply()

@@ -79,11 +79,12 @@ inline copy(to, from) {
     to.version = from.version; to.primary = from.primary; to.current = from.current; to.contenders = from.contenders
 }
 
-/* `ReplicaRecord.advanced`. */
+/* `ReplicaRecord.advanced` and `before_promotion`. */
 inline advance(record, i) {
     next_current = table.contenders & wanted | BIT(i);
     next_contenders = table.current | wanted;
     is_promotion = table.primary != i || RULE(EPOCH) && chosen == i && stage == WAITING;
+    next_contenders = next_contenders | (is_promotion && table.primary == i && table.version % EPOCH_SIZE -> table.contenders : 0);
     record.version = (is_promotion -> (table.version / EPOCH_SIZE + 1) * EPOCH_SIZE : table.version + 1);
     record.primary = i; record.current = next_current; record.contenders = next_contenders
 }

@@ -71,6 +71,7 @@ from aisexec.services.failover.amf.messages import (
     SnapshotEntry,
     StepPending,
     StrayReport,
+    SwitchoverRole,
     TableChecksum,
     TroubleReport,
     UnitFailed,
@@ -168,7 +169,7 @@ AMF_ENTRY = Layout(AmfEntry, align=0)
 
 # The payload of a replica report: the term, and then one entry for each group.
 _TERM = struct.Struct("<q")
-_RECORD_STATUS = struct.Struct("<Iq??")
+_RECORD_STATUS = struct.Struct("<Iq?B")
 _TEXT_SEPARATOR = b"\xff"  # UTF-8 never has this byte
 _WITHOUT_DRAIN = struct.Struct("<BI")
 _DISK_CLAIM = struct.Struct("<II?")
@@ -449,16 +450,25 @@ def _pack_report(report: ReplicaReport) -> bytes:
 def _pack_record_status(status: RecordStatus) -> bytes:
     # The format has no field for `can_store`, so the sign of the version carries it.
     stored = status.stored if status.can_store else ~status.stored
-    return _RECORD_STATUS.pack(status.group, stored, status.is_certain, status.remembers)
+    flags = status.remembers | status.switchover << 1
+    return _RECORD_STATUS.pack(status.group, stored, status.is_certain, flags)
+
+
+def _unpack_record_status(group: int, stored: int, is_certain: bool, flags: int) -> RecordStatus:
+    return RecordStatus(
+        group,
+        max(stored, ~stored),
+        is_certain,
+        remembers=bool(flags & 1),
+        can_store=stored >= 0,
+        switchover=SwitchoverRole(flags >> 1),
+    )
 
 
 def _unpack_report(ring: int, payload: bytes) -> ReplicaReport:
     if len(payload) % _RECORD_STATUS.size != _TERM.size:
         raise ValueError(f"a replica report cannot have {len(payload)} bytes")
-    records = (
-        RecordStatus(group, max(stored, ~stored), is_certain, remembers, can_store=stored >= 0)
-        for group, stored, is_certain, remembers in _RECORD_STATUS.iter_unpack(payload[_TERM.size :])
-    )
+    records = (_unpack_record_status(*row) for row in _RECORD_STATUS.iter_unpack(payload[_TERM.size :]))
     return ReplicaReport(ring, _TERM.unpack_from(payload)[0], tuple(records))
 
 

@@ -169,6 +169,7 @@ class Amf(Service):
             local,
             ledger,
             disks,
+            self._supervisor.leftover_tracker.note,
             lambda: self._attributes.save(),
             lambda: self._attributes.acknowledge(),
         )
@@ -269,7 +270,7 @@ class Amf(Service):
             self._begin_ring()
         self._reports.send_due()
         self._replicas.update()
-        changed_units = self._changed_units
+        changed_units = self._changed_units | self._replicas.take_changed_units()
         self._changed_units = set()
         # This node acts on the ledger's decision first, so that it reports its resulting state to the ledger.
         has_new_mode = self._supervisor.settle(changed_units)

@@ -470,6 +470,20 @@ class FailuresCounted(NamedTuple):
 # Replicas.
 
 
+class SwitchoverRole(IntEnum):
+    """A node's part between the clean demotion of a primary and the next successful promotion."""
+
+    NONE = 0
+    SOURCE = 1
+    """The node has the old primary, which runs and has not failed."""
+    SUCCESSOR = 2
+    """The node's replica is being promoted, or the node has yet to restore the record after a failure."""
+    FAILED = 3
+    """The node's promote action has failed."""
+    OTHER = 4
+    """The node has the old primary, which is not ready, or its promotion was given up."""
+
+
 class RecordStatus(NamedTuple):
     """What a node knows about the record of a group's current replicas."""
 
@@ -482,6 +496,8 @@ class RecordStatus(NamedTuple):
     """False if the node's disk might have lost the record."""
     can_store: bool = True
     """False if a promotion on the node needs a write, and its state directory is full, fails or hangs."""
+    switchover: SwitchoverRole = SwitchoverRole.NONE
+    """This is NONE beside a member of release 1.11.0, which would take it for `remembers`."""
 
 
 class ReplicaReport(NamedTuple):

@@ -37,6 +37,7 @@ from aisexec.services.failover.amf.runner.inventory import Inventory
 from aisexec.services.failover.amf.runner.leftovers import Outlook
 from aisexec.services.failover.amf.runner.recovery import FailureCount, RestartLoop
 from aisexec.services.failover.amf.runner.sweeper import Sweeper
+from aisexec.services.failover.amf.runner.switchover import Attempt, Switchover
 from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
@@ -374,6 +375,14 @@ def _amf_stale_replica() -> Patches:
 def _amf_current_held_stale() -> Patches:
     advanced = ReplicaRecord.advanced
     return [(ReplicaRecord, "advanced", lambda self, primary, followers: advanced(self, primary, {primary}))]
+
+
+@mutation("amf-back-after-success", "a switchover outlasts its promotion", "failover data")
+def _amf_back_after_success() -> Patches:
+    def on_possible_success(self: Switchover) -> None:
+        self.advance(Attempt.NONE)
+
+    return [(Switchover, "on_possible_success", on_possible_success)]
 
 
 @mutation("amf-never-certain", "a ring with an absent node never trusts its record", "failover repairs")

@@ -11,11 +11,14 @@ from collections.abc import Callable
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.base.messages import LEVEL_1_12_0
 from aisexec.services.base.timers import Alarm
 from aisexec.services.disk.engine import DiskMonitor
 from aisexec.services.durable.voters import current_voters, voters
 from aisexec.services.failover.amf.cluster.replica_lag import LagTimers
+from aisexec.services.failover.amf.cluster.resource_note import ResourceNote
 from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.cluster.switchovers import LocalSwitchovers
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import RecordStatus, ReplicaReport, RestoreAttribute, WaitReason
 from aisexec.services.failover.amf.runner.following import is_demotion_due
@@ -28,14 +31,15 @@ from aisexec.services.failover.amf.table.promotions import is_told, is_untold, l
 from aisexec.services.failover.amf.table.records import ACTIVE, NONE, STANDBY, STOP_ANNOUNCED
 from aisexec.services.failover.amf.table.replica_record import DataState, ReplicaRecord
 from aisexec.services.failover.amf.table.state import Table, has_one_primary
+from aisexec.services.failover.amf.table.switchovers import is_in_switchover
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import Ledger
 
 POLL_INTERVAL_MIN: Final = 0.005
 POLL_INTERVAL_MAX: Final = 1.0
 """The bounds of the back-off, in seconds, between tests of whether the record is on disk."""
-START_POLL_INTERVAL: Final = 0.05
-"""Seconds between two tests of whether the replica that is to be promoted has started."""
+WAIT_POLL_INTERVAL: Final = 0.05
+"""Seconds between two tests of whether a replica has started, or a wait for the old primary has ended."""
 
 
 class ReplicaKeeper:
@@ -51,6 +55,7 @@ class ReplicaKeeper:
         local: LocalUnits,
         ledger: Ledger,
         disks: DiskMonitor,
+        note: ResourceNote,
         save: Callable[[], None],
         on_progress: Callable[[], None],
     ) -> None:
@@ -60,6 +65,8 @@ class ReplicaKeeper:
         self._local = local
         self._ledger = ledger
         self._disks = disks
+        self._switchovers = LocalSwitchovers(local, note)
+        local.neighbours.on_switchover = self._on_switchover
         self._save = save
         self._on_progress = on_progress
         stored = unpack_attributes(context.machine.load(ATTRIBUTES_FILE))
@@ -86,16 +93,24 @@ class ReplicaKeeper:
         self._committed: dict[str, ReplicaRecord] = {}
         """For each service, the latest record that has passed `_is_committed`."""
         self._seen: dict[str, object] = {}
+        self._changed_units: set[int] = set()
         self._timer: Alarm | None = None
-        self._start_timer: Alarm | None = None
+        self._wait_timer: Alarm | None = None
         self._interval = POLL_INTERVAL_MIN
         self.on_reload()
 
     def on_reload(self) -> None:
         """Find the services that have one primary, and have `update` decide again which to promote."""
-        cluster = self._status.table.cluster
+        self._cluster = cluster = self._status.table.cluster
+        self._changed_units.clear()
         self._groups = [group for group in cluster.groups if has_one_primary(cluster, group)]
         self._local.host.recorded_primaries.clear()
+
+    def take_changed_units(self) -> set[int]:
+        """Return the units for which `update` has decided something new, and forget them."""
+        units = self._changed_units
+        self._changed_units = set()
+        return units
 
     def on_new_ring(self) -> None:
         """Start collecting reports again: a new member may bring a newer record."""
@@ -120,7 +135,9 @@ class ReplicaKeeper:
         """
         table = self._status.table
         for group in filter(table.guards_replicas, self._groups):
-            if self._is_stuck_primary(group) or self._active_unit(group) is not None:
+            # A successor is no primary before its pre-promote notification, in which agents set attributes.
+            is_active = self._active_unit(group) is not None and not self._switchovers.holds_record(group)
+            if is_active or self._is_stuck_primary(group):
                 record = table.replica_record(group)
                 committed = self._committed.get(self._name(group))
                 if committed is None or self._is_proposing(group):
@@ -144,6 +161,8 @@ class ReplicaKeeper:
         status = self._status
         table = status.table
         if self._groups and status.synchronised and status.participates:
+            for group in self._groups:
+                self._switchovers.close_if_over(group)
             if table.all_have_ledger:
                 self._note_disk()
                 self._send_report()
@@ -151,7 +170,13 @@ class ReplicaKeeper:
                 self._withdraw_records()
             for group in self._groups:
                 self._update_group(group)
+        self._switchovers.save(self._groups)
         self._on_progress()
+
+    def _on_switchover(self) -> None:
+        """Report a changed role at once, so that it precedes the unit's own reports."""
+        if self._cluster is self._status.table.cluster:  # a reload may reach the units first
+            self.update()
 
     # What this node knows.
 
@@ -228,7 +253,10 @@ class ReplicaKeeper:
             stored = self._on_disk.get(name, 0)
             remembers = name in self._remembered
             can_store = not self._lacks_disk_for_promotion(group)
-            records.append(RecordStatus(group.number, stored, is_certain, remembers, can_store))
+            role = self._switchovers.role(
+                group, can_restore=not self._has_bad_disk, is_proposing=self._is_proposing(group)
+            )
+            records.append(RecordStatus(group.number, stored, is_certain, remembers, can_store, role))
         report = ReplicaReport(self._status.ring_seq, term.time if term else 0, tuple(records))
         self._reports.send(ReplicaReport, report)
 
@@ -339,8 +367,12 @@ class ReplicaKeeper:
             unit.replica and unit.replica.name in unit.running and unit.subject is None for unit in units
         )
 
-    def _poll_start(self) -> None:
-        self._start_timer = None
+    def _update_soon(self) -> None:
+        if self._wait_timer is None or not self._wait_timer.pending:
+            self._wait_timer = self._context.call_later(WAIT_POLL_INTERVAL, self._on_wait_timer)
+
+    def _on_wait_timer(self) -> None:
+        self._wait_timer = None
         self.update()
 
     def _is_committed(self, group: Group, record: ReplicaRecord) -> bool:
@@ -375,6 +407,10 @@ class ReplicaKeeper:
         key = self._status.table.record_key(group)
         self._reports.send(key, RestoreAttribute(*key, record.text, record.version))
 
+    def _propose_as_primary(self, group: Group, record: ReplicaRecord) -> None:
+        self._switchovers.on_proposed(group, record)
+        self._propose(group, record)
+
     def _fall_back(self, group: Group) -> None:
         """Send a version in which all other replicas are stale."""
         table = self._status.table
@@ -394,13 +430,14 @@ class ReplicaKeeper:
         is_recorded = table.guards_replicas(group) and self._advance(group)
         if table.guards_replicas(group):
             self._drop_lagging_replicas(group)
+            self._restore(group)
         (host.recorded_primaries.add if is_recorded else host.recorded_primaries.discard)(group.number)
         assigned = [number for number, has in table.assignments_of(group) if has.role is ACTIVE]
-        primaries = assigned, promotions(table, group)
+        primaries = assigned, promotions(table, group), is_in_switchover(table, group)
         seen = is_recorded, table.data_state(group, self._status.nodeid), table.has_primary(group), primaries
         if seen != self._seen.get(group.label):
             self._seen[group.label] = seen
-            table.mark_units(group.units)
+            self._changed_units.update(group.units)
 
     def _advance(self, group: Group) -> bool:
         """On the primary's node, send the next version of the record if one is needed.
@@ -424,7 +461,7 @@ class ReplicaKeeper:
         unit = self._active_unit(group)
         if not may_act or self.may_be_fenced or self._is_proposing(group) or unit is None:
             return False
-        if not (is_current or self._is_primary(group)):
+        if not (is_current or self._is_primary(group)) or self._switchovers.holds_record(group):
             return False
         if needs_no_write:
             return True  # the other replicas stay stale until this disk could record their next loss
@@ -432,15 +469,35 @@ class ReplicaKeeper:
             # Recording this node as the primary can remove other replicas from the record's current ones. If
             # the local replica then failed to start, they could not be promoted. So wait until it has
             # started.
-            if self._start_timer is None or not self._start_timer.pending:
-                self._start_timer = self._context.call_later(START_POLL_INTERVAL, self._poll_start)
+            self._update_soon()
             return False
-        advanced = record.advanced(here, self._followers(group))
+        is_promoted = bool(self._local.runners[unit.number].unit.agent.promoted)
+        if is_promoted or table.protocol_level < LEVEL_1_12_0:
+            advanced = record.advanced(here, self._followers(group))
+        else:
+            advanced = record.before_promotion(here, self._followers(group))
         # A version that this node cannot store would not promote it, but could make all other replicas stale.
-        is_futile = self._has_bad_disk and not self._local.runners[unit.number].unit.agent.promoted
+        is_futile = self._has_bad_disk and not is_promoted
         if advanced != record and not is_futile:
-            self._propose(group, advanced)
+            self._propose_as_primary(group, advanced)
         return advanced == record
+
+    def _restore(self, group: Group) -> None:
+        """Make the members current again that this node has dropped for a promotion that has not happened."""
+        if self._switchovers.awaits_old_primary(group):
+            self._update_soon()
+        missing = self._switchovers.to_restore(group)
+        if not missing or not self._switchovers.has_given_up(group):
+            return
+        table = self._status.table
+        here = self._status.nodeid
+        record = table.replica_record(group)
+        decision = self._ledger.decision
+        is_certain = self._certain.get(self._name(group)) == decision.lineage
+        may_act = is_certain and table.may_assign and decision.term is not None and not self.may_be_fenced
+        may_store = self._is_committed(group, record) and not self._has_bad_disk
+        if may_act and may_store and not self._is_proposing(group):
+            self._propose_as_primary(group, record.advanced(here, record.current | missing | {here}))
 
     def _drop_lost_replicas(self, group: Group, record: ReplicaRecord) -> None:
         """Send a version without the replicas that cannot follow a stuck primary."""
@@ -497,6 +554,8 @@ class ReplicaKeeper:
         # A current replica has LAG_MAX to learn of a new primary, but a stale one gets no data until it has.
         units = (table.cluster.units[number] for number in group.units)
         detached = {unit.nodeid for unit in units if lacks_primary(table, unit)}
+        if table.protocol_level >= LEVEL_1_12_0 and not promotions(table, group):
+            detached |= table.nodes_of(group)  # that also holds for an agent without notifications
         detached -= table.replica_record(group).current | {self._status.nodeid}
         return _assigned_followers(table, group) - stopped - detached
 

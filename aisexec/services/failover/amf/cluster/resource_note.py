@@ -1,6 +1,7 @@
 """The note that a daemon leaves with its guard, from which the next daemon learns each step's resource.
 
-leftover_tracker.py explains which steps are "old".
+leftover_tracker.py explains which steps are "old". The note also has the open switchovers of replicas, which
+no daemon of another release may pass on.
 """
 
 from __future__ import annotations
@@ -8,7 +9,7 @@ from __future__ import annotations
 import json
 import zlib
 from collections.abc import Iterable, Set
-from typing import Final
+from typing import Any, Final
 
 from aisexec.config.types.cluster import Component
 from aisexec.config.types.resources import resource_key, resource_label, unpack_key
@@ -17,7 +18,7 @@ from aisexec.services.failover.amf.runner.inventory import Record, Resource
 from aisexec.services.failover.amf.runner.leftovers import Use
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 
-_FORMAT: Final = 1
+_FORMAT: Final = 2
 """The initial value of the CRC, so that a release with another format ignores the note."""
 
 
@@ -37,13 +38,15 @@ class ResourceNote:
         self._cluster: object = None
         self.replacements = Replacements()
         self._written_replacements: object = ({}, [])
+        self.switchovers: dict[str, list[Any]] = {}
+        """The saved `Switchover` of each group that has an open one, by the group's name."""
         self._read()
         local.neighbours.on_start.append(self._on_start)
 
     def _read(self) -> None:
         content = self._programs.read_note()
         if content[:8] == _crc(content[8:]) and content[8:]:
-            steps, self._checksums, replacements = json.loads(content[8:])
+            steps, self._checksums, replacements, self.switchovers = json.loads(content[8:])
             self.replacements = Replacements(*replacements)
             for name, (key, label) in steps.items():
                 self._steps[name] = key, label
@@ -76,6 +79,12 @@ class ResourceNote:
             self._checksums = None if old is None else sorted(use.checksum for use in old)
             self._write()
 
+    def set_switchovers(self, switchovers: dict[str, list[Any]]) -> None:
+        """Write the note if the saved `Switchover` of a group has changed."""
+        if switchovers != self.switchovers:
+            self.switchovers = switchovers
+            self._write()
+
     def _on_start(self, step: Component) -> None:
         """Replace the entry of a leftover that had the step's name."""
         entry = resource_key(step).pack().hex(), resource_label(step)
@@ -85,7 +94,8 @@ class ResourceNote:
 
     def _write(self) -> None:
         self._written_replacements = self.replacements.steps, self.replacements.edits
-        content = json.dumps([self._steps, self._checksums, self._written_replacements]).encode()
+        parts = self._steps, self._checksums, self._written_replacements, self.switchovers
+        content = json.dumps(parts).encode()
         self._programs.write_note(_crc(content) + content)
 
 

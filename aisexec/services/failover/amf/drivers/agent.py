@@ -159,7 +159,11 @@ class AgentDriver(ProcessDriver):
             elif probe.status in (*ocf.RUNNING, ocf.NOT_RUNNING):  # other results say nothing about the role
                 self.promoted = ""
 
-    def change_role(self, component: Component, operation: str) -> Task:
+    def announce(self, component: Component, operation: str) -> Task:
+        """Notify all replicas of an operation, for a caller that then passes `is_announced`."""
+        return self._notify_before(component, operation)
+
+    def change_role(self, component: Component, operation: str, *, is_announced: bool = False) -> Task:
         """Promote or demote a replica.
 
         `promoted` names the replica from the beginning of either operation until a demotion has succeeded.
@@ -168,7 +172,8 @@ class AgentDriver(ProcessDriver):
         self.promoted = component.name
         if operation == "promote":
             self._clear_view(component)
-        is_announced = yield from self._notify_before(component, operation)
+        if not (is_announced and self.has_notify_action(component)):
+            is_announced = yield from self._notify_before(component, operation)
         self.is_demoting = operation == "demote"
         try:
             result = yield from self._act(component, Action(operation, timeout), keeps=True)

@@ -33,6 +33,7 @@ from aisexec.services.failover.amf.messages import FIT, Shortfall, TroubleCause
 from aisexec.services.failover.amf.names import service_of, short_name
 from aisexec.services.failover.amf.table.records import ACTIVE, Phase
 from aisexec.services.failover.amf.table.state import Table, has_single_active
+from aisexec.services.failover.amf.table.switchovers import awaits_successor
 from aisexec_ipc.layouts.amf import Presence
 from aisexec_ipc.status.advice import NO_ADVICE, WAIT, Act, Advice, Condition, Fact, Step, act, aisctl
 from aisexec_ipc.status.health import Health, abbreviate
@@ -250,7 +251,7 @@ def _lacks_data(service: ServiceFacts) -> Verdict | None:
     if not table.guards_replicas(group) or not table.record_statuses(group):
         return None
     usable = [unit for unit in service.present if table.is_in_service(unit)]
-    if not usable:
+    if not usable or awaits_successor(table, group):
         return None
     record = table.replica_record(group)
     if not record.current:

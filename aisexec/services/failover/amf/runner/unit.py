@@ -18,11 +18,12 @@ from aisexec.services.failover.amf.drivers.dispatcher import NoAnswer, Task, Wai
 from aisexec.services.failover.amf.drivers.environment import Host, Mode, UnitEnvironment
 from aisexec.services.failover.amf.limits import TASKS_AT_ONCE_MAX
 from aisexec.services.failover.amf.messages import UnitFailed, UnitReport, Wait, WaitReason
-from aisexec.services.failover.amf.runner import batches, stop_causes, waits
+from aisexec.services.failover.amf.runner import batches, going_back, stop_causes, waits
 from aisexec.services.failover.amf.runner.follower import Follower
 from aisexec.services.failover.amf.runner.former_primaries import FormerPrimaries
 from aisexec.services.failover.amf.runner.inventory import Input
 from aisexec.services.failover.amf.runner.recovery import RETRY_DELAY_MIN, Escalation
+from aisexec.services.failover.amf.runner.switchover import Attempt
 from aisexec.services.failover.amf.runner.unit_changes import UnitChanges
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours
@@ -145,6 +146,7 @@ class UnitRunner:
         mode = unit.mode
         unit.update_held()
         unit.set_wait(None)
+        going_back.update_switchover(unit)
         probed_for, self._probed_for = self._probed_for, None
         if unit.is_left_to_owner:
             unit.checks.suspend()
@@ -228,14 +230,21 @@ class UnitRunner:
             # An assigned replica stays stopped while a service that it needs restarts.
             is_replica_up = component.promotes and component.name in unit.running
             if is_replica_up and follows_table and unit.is_assigned_active and not unit.agent.promoted:
-                if wait := waits.may_promote(unit, component):
-                    return self._wait(wait)
-                self.former_primaries.notify()
-                return self._tasks.promote(component)
+                return self._promote(component)
         unit.set_wait(waits.for_dependency(unit))
         if unit.config.is_sa_aware:
             return unit.csis.next_assignment(unit.running, follows_table=follows_table)
         return None
+
+    def _promote(self, replica: Component) -> Task:
+        unit = self.unit
+        if unit.switchover.attempt in (Attempt.RUNNING, Attempt.FAILED):
+            return self._tasks.give_up_promotion(replica)
+        must_announce = going_back.must_announce(unit)
+        if not must_announce and (wait := waits.may_promote(unit, replica)):
+            return self._wait(wait)
+        self.former_primaries.notify()
+        return self._tasks.announce_promotion(replica) if must_announce else self._tasks.promote(replica)
 
     # Events from the guard and from timers.
 
@@ -320,6 +329,8 @@ class UnitRunner:
                 unit.neighbours.inventory.inherit(unit.records.configured[component.name], is_known=is_known)
                 if key.endswith(PROMOTED_SUFFIX):
                     unit.inherited_primary = component.name
+        # The previous daemon may have begun a demotion.
+        unit.switchover.was_primary = bool(unit.agent.promoted) and not unit.switchover.is_open
         unit.plan_stops()
 
     # Events from clients.

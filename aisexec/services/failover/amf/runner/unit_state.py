@@ -33,6 +33,7 @@ from aisexec.services.failover.amf.runner.inventory import (
 from aisexec.services.failover.amf.runner.leftovers import Outlook
 from aisexec.services.failover.amf.runner.recovery import RETRY_DELAY_MIN, Budget, Escalation
 from aisexec.services.failover.amf.runner.stop_plans import service_name, services_before
+from aisexec.services.failover.amf.runner.switchover import Switchover
 from aisexec.services.failover.amf.table.records import ACTIVE, QUIESCED, STANDBY, Assignment
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.restarts import restarting_dependents
@@ -77,6 +78,8 @@ class Neighbours:
     """True if other nodes may have taken this node's services over."""
     on_start: list[Callable[[Component], None]] = field(default_factory=list)
     """These functions are called with each component that is about to be started."""
+    on_switchover: Callable[[], None] = lambda: None
+    """Called when a unit's `Switchover` has changed (see cluster/replica_keeper.py)."""
 
 
 class LocalUnit:
@@ -104,6 +107,7 @@ class LocalUnit:
         }
         self.checks = Checks(env, self.drivers, lambda: self.is_left_to_owner, lambda: self.agent.promoted)
         self.escalation = Escalation(self.group)
+        self.switchover = Switchover(lambda: neighbours.on_switchover())  # the callback is set later
         self.retry_delay = RETRY_DELAY_MIN
         """Seconds until the unit is tried again after it has failed too often."""
         self.failed_at = float("-inf")

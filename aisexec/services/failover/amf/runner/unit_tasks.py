@@ -20,6 +20,7 @@ from aisexec.services.failover.amf.runner import batches, following, waits
 from aisexec.services.failover.amf.runner.inventory import Input, Origin, State
 from aisexec.services.failover.amf.runner.recovery import RESTARTS, RETRY_DELAY_MIN
 from aisexec.services.failover.amf.runner.stop_causes import has_doubtful_check, is_stop_planned, repeat_check
+from aisexec.services.failover.amf.runner.switchover import Attempt
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
 from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
 from aisexec.services.failover.amf.table.demotions import due_roles
@@ -256,6 +257,26 @@ class UnitTasks:
 
     # Replicas.
 
+    def announce_promotion(self, component: Component) -> Task:
+        """Notify the agents in a task of its own, after which a switchover can still be given up."""
+        yield from self._unit.agent.announce(component, "promote")
+        self._unit.switchover.advance(Attempt.ANNOUNCED)
+
+    def give_up_promotion(self, component: Component) -> Task:
+        """Fail the unit instead of a second attempt, because the old primary may take the service back."""
+        switchover = self._unit.switchover
+        if switchover.attempt is Attempt.RUNNING:
+            # The daemon has restarted during the action. A replica that has died may have been promoted.
+            if (yield from self._unit.agent.check_now(component)):
+                switchover.on_possible_success()
+                return
+            # The action may not even have begun, and the old primary has nothing to go back to.
+            if switchover.is_source:
+                switchover.advance(Attempt.NONE)
+                return
+            switchover.advance(Attempt.FAILED)
+        yield from self._fail(f"{short_name(component.name)} failed to be promoted")
+
     def promote(self, component: Component) -> Task:
         """Promote a replica, and record a fault if that fails."""
         unit = self._unit
@@ -266,12 +287,16 @@ class UnitTasks:
             return
         unit.checks.pause(component)
         unit.agent.promoted = component.name
+        is_announced = unit.switchover.attempt is Attempt.ANNOUNCED
+        unit.switchover.advance(Attempt.RUNNING)
         # Tell the guard about the promotion before the agent runs. If the daemon restarts during the
         # promotion, the new daemon learns of it from the guard, and does not report the replica as a standby.
         self.keep_across_restart(component)
-        if problem := (yield from unit.agent.change_role(component, "promote")):
+        if problem := (yield from unit.agent.change_role(component, "promote", is_announced=is_announced)):
             unit.add_fault(component, f"failed to be promoted: {problem}")
+            unit.switchover.advance(Attempt.FAILED)
         else:
+            unit.switchover.on_possible_success()
             unit.checks.schedule(component)
 
     def demote(self, component: Component, *, stops: bool = False) -> Task:

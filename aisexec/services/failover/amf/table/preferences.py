@@ -31,6 +31,7 @@ from aisexec.services.failover.amf.table.placement import place
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, Failback, Plan, swapped_roles
 from aisexec.services.failover.amf.table.role_checks import doubt_about_move, leader_problem
 from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.failover.amf.table.switchovers import by_switchover
 from aisexec_ipc.layouts.amf import Admin, Entity, HaState
 
 NANOSECONDS: Final = 1_000_000_000
@@ -125,7 +126,7 @@ def _decide_among(table: Table, group: Group, units: Sequence[int], before: Plan
     instances = [table.cluster.instances[number] for number in wanted_instances(table, group)]
     choice = by_leader(table, group, Choice(units, before, table.scores(group)))
     choice = by_state_disk(table, group, choice)
-    choice = by_last_primary(table, group, choice)
+    choice = by_last_primary(table, group, by_switchover(table, group, choice))
     units, before, scores = by_failures(table, by_fitness(table, group, choice))
     if not has_preferences(table, group):
         return Decision(place(group, instances, units, before, scores))

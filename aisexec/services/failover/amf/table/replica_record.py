@@ -70,6 +70,18 @@ class ReplicaRecord(NamedTuple):
         is_promotion = primary != self.primary
         return record._replace(version=_next_epoch(self.version) if is_promotion else self.version + 1)
 
+    def before_promotion(self, primary: int, followers: Set[int]) -> ReplicaRecord:
+        """Like `advanced`, but each version begins an epoch, also if `primary` was the last primary.
+
+        Another node may have been chosen meanwhile, and have stored the next epoch on its own disk alone.
+        The contenders shrink only in a second version, which outranks that one.
+        """
+        record = self.advanced(primary, followers)
+        if record == self or primary != self.primary:
+            return record
+        kept = self.contenders if self.version % EPOCH else frozenset()
+        return record._replace(version=_next_epoch(self.version), contenders=record.contenders | kept)
+
     def without(self, stale: Set[int]) -> ReplicaRecord:
         """Return the next version, in which these nodes are not current.
 

@@ -66,6 +66,7 @@ from aisexec.services.failover.amf.messages import (
     Shortfall,
     StepPending,
     StrayReport,
+    SwitchoverRole,
     TableChecksum,
     TroubleReport,
     UnitFailed,
@@ -220,6 +221,13 @@ def test_truncated_entry_is_an_anomaly(message):
         with pytest.raises(AnomalyError):
             decode(Function.CONTINUE, data[:size])
 NEW_MESSAGES += [TableChecksum(8, 2**40, 2**32 - 1), ReloadPosition(8, 2**32 - 1)]
+
+
+@pytest.mark.parametrize("role", SwitchoverRole)
+@pytest.mark.parametrize("remembers", [False, True])
+def test_role_in_a_switchover_shares_a_byte_with_another_field(role, remembers):
+    message = ReplicaReport(7, 2, (RecordStatus(3, 4, True, remembers, switchover=role),))
+    assert decode(Function.CONTINUE, encode(message, TIME, DIGEST)) == message
 
 
 def test_unused_flag_in_a_hello_of_the_previous_release_is_ignored():
