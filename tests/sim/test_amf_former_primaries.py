@@ -6,6 +6,7 @@ The checker "relay log" judges both with a model of MariaDB's agent.
 import pytest
 
 from aisexec.services.failover.amf.admin.status import status_rows
+from aisexec.services.failover.amf.drivers.owed_notifications import OwedNotifications
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.failover.amf.runner.unit_tasks import UnitTasks
 from aisexec_tools.sim.services.amf import relay_log
@@ -138,9 +139,13 @@ def test_failed_notification_is_logged_and_blocks_no_failover(world, trouble, mo
     world.site.history.records.clear()  # the agent has not applied the relay log
 
 
-def test_replica_follows_until_a_primary_that_was_not_demoted_has_stopped(world):
+# After 7, mysqld_safe restarts the server. After 0, MariaDB accepts writes if its pre-demote has failed.
+@pytest.mark.parametrize("status", [1, 7, 0])
+@pytest.mark.parametrize("command", ["node standby node1", variant("service move db node2")])
+def test_replica_follows_until_a_primary_that_was_not_demoted_has_stopped(world, command, status):
     boot(world, 2)
-    play(world, "fail node1 demote", "slow node1 stop 10", "aisctl service move db node2 --no-wait")
+    play(world, "fail node1 pre-demote", f"fail node1 demote {status}", "slow node1 stop 10")
+    play(world, f"aisctl {command} --no-wait")
     play(world, "until node1 stop", "run 9")
     assert "post-demote" not in calls(world, "node2")
     play(world, "until node2 promote")
@@ -151,6 +156,51 @@ def test_replica_follows_until_a_primary_that_was_not_demoted_has_stopped(world)
         "post-stop",
         "pre-promote",
     ]
+
+
+def test_failed_pre_demote_stops_no_replica_that_is_demoted(world):
+    boot(world, 2)
+    play(world, "fail node1 pre-demote", "aisctl service move db node2", "settle")
+    assert "promote" in calls(world, "node2")
+    assert "stop" not in calls(world, "node1")
+
+
+def test_post_demote_of_an_earlier_daemon_ends_before_the_replica_is_connected(world):
+    boot(world)
+    play(world, "slow node3 post-demote 19", "aisctl service move db node2 --no-wait")
+    play(world, "until node3 post-demote", "run 2", "restart-daemon node3", "until node3 post-promote")
+    assert world.agents[world.node("node3")].running == ["post-promote"]
+
+
+def test_promotion_is_announced_after_the_successors_post_demote(world):
+    """In pre-promote, pgsql compares a replica with the position that the successor's post-demote has set."""
+    boot(world)
+    play(world, "slow node2 post-demote 10", "power-off node1", "until node3 pre-promote")
+    assert notifications(world, "node2")[:4] == LOSS
+
+
+def test_daemon_restart_lets_a_slow_failover_finish(world):
+    """The next daemon would have no quorum."""
+    boot(world, 2)
+    play(world, "slow node2 post-demote 15", "power-off node1", "until node2 post-demote")
+    play(world, "restart-daemon node2", "until node2 promote")
+
+
+def test_successor_is_not_promoted_if_the_service_is_stopped_during_its_post_demote(world):
+    boot(world, 2)
+    play(world, "slow node2 post-demote 10", "power-off node1", "until node2 post-demote")
+    play(world, "aisctl service stop db", "settle")
+    assert "promote" not in calls(world, "node2")
+
+
+def test_replica_is_told_of_a_primary_that_is_lost_during_the_upgrade_from_1_11_0(world, monkeypatch):
+    with monkeypatch.context() as previous_release:
+        previous_release.setattr(OwedNotifications, "set", lambda owed, value: None)
+        boot(world, 2)
+        play(world, "restart-daemon node2 3", "run 1", "power-off node1")
+    play(world, "run 10", "aisctl node confirm-off node1 --yes", "run 10")
+    play(world, "aisctl service promote db node2 --accept-data-loss --no-wait", "until node2 promote")
+    assert notifications(world, "node2") == [*LOSS, "pre-promote"]
 
 
 def test_replica_that_started_during_the_promotion_gets_pre_promote(world):

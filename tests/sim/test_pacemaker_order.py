@@ -73,6 +73,8 @@ class Scenario(NamedTuple):
     left_out: tuple[str, ...] = ()
     """The calls that only Pacemaker makes."""
     added: tuple[str, ...] = ()
+    fails_to_demote: bool = False
+    """True if post-demote follows the stop, because the demote action fails."""
 
 
 SCENARIOS = {
@@ -88,7 +90,8 @@ SCENARIOS = {
         {"score-1": "-1"},
         ("--op-inject", "db_monitor_10000@node1=7"),
         overlaps=("start",),
-        left_out=("post-start node1", "pre-promote node1", "post-promote node1"),
+        left_out=("post-demote node1", "post-start node1", "pre-promote node1", "post-promote node1"),
+        fails_to_demote=True,
     ),
     "crash of a replica": Scenario(
         "crash node2 db", options=("--op-inject", "db_monitor_11000@node2=7"), left_out=("post-start node2",)
@@ -156,6 +159,9 @@ def is_required(earlier, later, scenario):
     """Return True if two calls that Pacemaker orders have that order here too."""
     operations = {call.split()[0].rpartition("-")[2] for call in (earlier, later)}
     if "promote" in operations and not operations.isdisjoint(scenario.overlaps):
+        return False
+    is_stop = later.split()[0] in ("pre-stop", "stop")
+    if scenario.fails_to_demote and earlier.startswith("post-demote") and is_stop:
         return False
     # An operation does not wait for the notifications that follow an earlier one, unless on its own node.
     return not earlier.startswith("post-") or earlier.split()[1] == later.split()[1]

@@ -44,6 +44,8 @@ class AgentDriver(ProcessDriver):
         self.owed = OwedNotifications(env)
         self.awaits_first_promotion = False
         """True if the replica has started without a primary, and has had no pre-promote since."""
+        self.is_prepared_for_demotion = False
+        """True if the replica's own pre-demote has succeeded since its latest change of role began."""
         self._has_failed_demotion = False
         """True if the replica may still be a primary after its demote action, so that post-demote is owed."""
         self.is_demoting = False
@@ -170,6 +172,7 @@ class AgentDriver(ProcessDriver):
         """
         timeout = self._timeout(component, operation, ocf.START_TIMEOUT)
         self.promoted = component.name
+        self.is_prepared_for_demotion = False
         if operation == "promote":
             self._clear_view(component)
         if not (is_announced and self.has_notify_action(component)):
@@ -180,9 +183,11 @@ class AgentDriver(ProcessDriver):
         finally:
             self.is_demoting = False
         problem = self._describe(result, operation, timeout, "timeouts") if result.status else ""
-        has_died = operation == "demote" and result.status == ocf.NOT_RUNNING and not result.timed_out
-        if problem and not has_died:
+        if operation == "demote" and not problem:
+            problem = yield from self._probe_if_unprepared(component)
+        if problem:
             # Post-demote ends the replication in some agents, so it waits until the stop ends all writes.
+            # Even a server that has died may return before that, as under mysqld_safe.
             self._has_failed_demotion = operation == "demote"
             return problem
         if operation == "promote" and self.has_notify_action(component):
@@ -191,9 +196,20 @@ class AgentDriver(ProcessDriver):
         else:
             self._forget_primaries(component)
         self._notify_after(component, operation, is_announced=is_announced)
-        if operation == "demote" and not problem:
+        if operation == "demote":
             self.promoted = ""
-        return problem
+        return ""
+
+    def _probe_if_unprepared(self, component: Component) -> Task:
+        """Return a problem if a replica has missed its pre-demote, and is no standby after its demotion.
+
+        MariaDB's agent ends the writes in that notification, and its demote action succeeds regardless.
+        """
+        is_stopping_all = self._env.host.mode is Mode.STOP  # the other nodes wait for the stop
+        if self.is_prepared_for_demotion or is_stopping_all or not self.has_notify_action(component):
+            return ""
+        probe = yield from self._probe(component)
+        return "" if probe.status in ocf.RUNNING else ocf.describe_result(probe)
 
     def confirm_demotion(self, component: Component) -> Task:
         """Monitor a demoted replica. Unless it runs as a standby, it counts as promoted again."""
@@ -258,7 +274,10 @@ class AgentDriver(ProcessDriver):
         action = Action("notify", timeout)
         # The agent's notify action might restart a failed resource, so that it can be stopped cleanly.
         # `keeps` makes the guard track the processes of that resource instead of killing them.
-        return ocf.build_command(component, unit.node, action, variables, keeps=has_failed), timeout
+        # It also makes the next daemon's actions wait. Otherwise a slow post-demote could outlast this
+        # daemon, and end the replication that a later post-promote has set up.
+        keeps = has_failed or notification.name == "post-demote"
+        return ocf.build_command(component, unit.node, action, variables, keeps=keeps), timeout
 
     def _clear_view(self, component: Component) -> None:
         if component.promotes:

@@ -12,12 +12,11 @@ from typing import Final
 
 from aisexec.services.base.programs import Ran
 from aisexec.services.base.timers import Alarm
-from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.drivers.replicas import Notification
 from aisexec.services.failover.amf.limits import FOLLOW_TIME
 from aisexec.services.failover.amf.messages import NotifyAgents, WaitReason
-from aisexec.services.failover.amf.runner.notify_actions import run_notify_action
+from aisexec.services.failover.amf.runner.notify_actions import has_succeeded, run_notify_action
 from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
 from aisexec.services.failover.amf.table.promotions import NO_STAMP, Promotion, may_hide_promotion, promotions
 from aisexec.services.failover.amf.table.records import ACTIVE
@@ -195,8 +194,7 @@ class Follower:
 
     def _on_result(self, target: Promotion, result: Ran) -> None:
         self._request = 0
-        # An agent that advertises the action without implementing it cannot depend on it.
-        if not result.timed_out and result.status in (0, ocf.UNIMPLEMENTED):
+        if has_succeeded(result):
             self._unit.agent.view.on_told({target})
         else:
             self._retry_timer = self._unit.env.host.context.call_later(self._delay, self._on_retry_due)

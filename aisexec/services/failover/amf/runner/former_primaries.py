@@ -23,10 +23,7 @@ from aisexec.services.failover.amf.table.state import has_single_active
 
 
 class FormerPrimaries:
-    """Runs the owed notify actions of a unit's replica. Calls `on_change` when one has ended.
-
-    The actions of a resource run one at a time and in order, so these precede any later promotion.
-    """
+    """Runs the owed notify actions of a unit's replica. Calls `on_change` when one has ended."""
 
     def __init__(self, unit: LocalUnit, on_change: Callable[[], None]) -> None:
         self._unit = unit
@@ -43,11 +40,18 @@ class FormerPrimaries:
         if self._owed.current and self._knows_all_primaries:
             self.notify()
 
+    @property
+    def is_notifying(self) -> bool:
+        """True while an owed notification's action runs or is queued."""
+        return bool(self._queued)
+
     def notify(self) -> None:
         """Queue the notifications about each node that the table no longer shows as possibly active."""
         unit = self._unit
         if not self._has_started_replica:
             return
+        if not self._owed.has_been_set:  # release 1.11.0 has recorded only whom the replica was told of
+            self._owed.replace({promotion.nodeid: END_OF_PRIMARY for promotion in unit.agent.view.told})
         table = unit.env.host.table
         for nodeid, operations in self._owed.current.items():
             former = table.ties.units.get((unit.config.group, nodeid))

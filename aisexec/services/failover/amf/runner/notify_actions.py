@@ -28,6 +28,8 @@ def run_notify_action(
     def on_ran(result: Ran) -> None:
         if logs_failure:
             _log_failure(unit, notification, result)
+        if notification.name == "pre-demote" and notification.node == unit.config.node:
+            unit.agent.is_prepared_for_demotion = has_succeeded(result)
         on_result(result)
 
     if notification.name == "pre-promote":
@@ -36,6 +38,11 @@ def run_notify_action(
     name = (INTERRUPTIBLE_PREFIX if is_interruptible else "") + copy.name
     host.programs.run(request, name, *unit.agent.notify_command(copy, notification))
     return request
+
+
+def has_succeeded(result: Ran) -> bool:
+    """Return True unless a notify action has failed. An agent that does not implement it cannot need it."""
+    return not result.timed_out and result.status in (0, ocf.UNIMPLEMENTED)
 
 
 def _log_failure(unit: LocalUnit, notification: Notification, result: Ran) -> None:

@@ -244,6 +244,9 @@ class UnitRunner:
         if not must_announce and (wait := waits.may_promote(unit, replica)):
             return self._wait(wait)
         self.former_primaries.notify()
+        if self.former_primaries.is_notifying:
+            # This can take minutes, in which the plan may change. An exit waits for a sleeping unit.
+            return self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)
         return self._tasks.announce_promotion(replica) if must_announce else self._tasks.promote(replica)
 
     # Events from the guard and from timers.
