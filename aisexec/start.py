@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import signal
 import sys
+import time
 from collections.abc import Callable
 from dataclasses import replace
 from typing import cast
@@ -33,7 +34,7 @@ from aisexec.host.process_name import set_process_name
 from aisexec.host.realtime import Scheduling, apply_scheduling, lock_memory, parse_priority, raise_open_files
 from aisexec.host.state import ExpectedVotesFile, RingIdFile, StateError, enter_state_directory
 from aisexec.host.stored_files import StoredFiles
-from aisexec.host.systemd import Notifier, StopJobWatch
+from aisexec.host.systemd import ExtendedStopTimeout, Notifier, StopJobWatch
 from aisexec.loop.driver import Driver
 from aisexec.loop.garbage import Garbage
 from aisexec.loop.reload import ActiveConfig, Reloader
@@ -197,6 +198,7 @@ def _serve(
     journal = JournalWriter(state_dir)
     machine.read_journal = journal.read
     notifier = Notifier()
+    stop_timeout = ExtendedStopTimeout()
     garbage = Garbage()
     driver = Driver(
         make_executive,
@@ -233,7 +235,7 @@ def _serve(
     notifier.status(f"node {config.network.nodeid}, looking for other nodes")
     garbage.start()
     driver.stop_requested.wait()
-    _await_exit(driver, machine, notifier, log_main)
+    _await_exit(driver, machine, notifier, stop_timeout, log_main)
     notifier.stopping("left the ring")
     conflicts.close()
     programs.close()
@@ -245,18 +247,23 @@ def _serve(
     else:
         machine.close_watchdog(log_main)
     blackbox.close()
+    stop_timeout.remove()
     lock.release()
     how = f"with status {driver.exit_code}" if driver.exit_code else "normally"
     log_main(LOG_NOTICE, f"Corosync Cluster Engine exiting {how}")
     return driver.exit_code
 
 
-def _await_exit(driver: Driver, machine: LocalMachine, notifier: Notifier, log: Log) -> None:
+def _await_exit(
+    driver: Driver, machine: LocalMachine, notifier: Notifier, stop_timeout: ExtendedStopTimeout, log: Log
+) -> None:
     """Wait for the shutdown. It limits its own waits, so systemd's timeout need only catch a hung daemon."""
     stop_job = StopJobWatch()
+    began = time.monotonic()
     while not driver.finished.is_set():
         if driver.is_leaving:
             notifier.extend_timeout(STOP_EXTENSION)
+            stop_timeout.set(time.monotonic() - began + STOP_EXTENSION)
         driver.finished.wait(STOP_PROGRESS_INTERVAL)
         if driver.is_leaving and machine.is_restarting and stop_job.poll():
             # No daemon would return for the services, and the node would be fenced.

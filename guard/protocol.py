@@ -107,6 +107,19 @@ class StartTimeout(NamedTuple):
     seconds: float
 
 
+class ExtendStart(NamedTuple):
+    """Replace the timeout of the Run with this number, which starts a systemd unit. There is no reply.
+
+    A guard before release 1.12.0 rejects this request, and keeps the first timeout.
+    """
+
+    number: int
+    component: str
+    timeout: float
+    is_extended: bool
+    """True while the unit is starting beyond its own timeout. A reload of systemd must not end that."""
+
+
 class StopPlan(NamedTuple):
     """Tells the guard how to stop a component by itself, as when the lease expires. There is no reply.
 
@@ -313,12 +326,12 @@ class Upgrade(NamedTuple):
 REQUESTS: Final = (
     Run, Start, Stop, Watch, WatchUnit, Unwatch, AddAddress, RemoveAddress, Mount, Unmount, Announce, Keep,
     Lease, AllowPause, Heard, WatchLink, HandOver, Recall, StartTimeout, StopPlan, Upgrade, NameUnits,
-    ProbeDisk, ProbeMounts,
+    ProbeDisk, ProbeMounts, ExtendStart,
 )  # fmt: skip
 Request = (
     Run | Start | Stop | Watch | WatchUnit | Unwatch | AddAddress | RemoveAddress | Mount
     | Unmount | Announce | Keep | Lease | AllowPause | Heard | WatchLink | HandOver | Recall | StartTimeout
-    | StopPlan | Upgrade | NameUnits | ProbeDisk | ProbeMounts
+    | StopPlan | Upgrade | NameUnits | ProbeDisk | ProbeMounts | ExtendStart
 )  # fmt: skip
 
 

@@ -6,10 +6,16 @@ import os
 import socket
 from collections.abc import MutableMapping
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from subprocess import Popen
+
+RUNTIME_UNITS: Final = Path("/run/systemd/system")
+
+STOP_TIMEOUT: Final = 90.0
+"""TimeoutStopSec in corosync.service."""
 
 
 class Notifier:
@@ -68,6 +74,35 @@ class Notifier:
         except OSError:
             return False
         return True
+
+
+class ExtendedStopTimeout:
+    """Repeats the daemon's extended stop timeout in a runtime drop-in.
+
+    A reload makes systemd forget EXTEND_TIMEOUT_USEC, and the guard reloads for each unit that it stops.
+    """
+
+    def __init__(self, directory: Path = RUNTIME_UNITS) -> None:
+        unit = os.environ.get("AISEXEC_UNIT", "")
+        self._path = directory / f"{unit}.d" / "zz-stopping.conf" if unit else None
+        self.remove()  # a daemon that was killed has left it
+
+    def set(self, seconds: float) -> None:
+        """Allow the whole stop this time after a reload. The unit's own timeout needs no drop-in."""
+        if self._path is None or seconds <= STOP_TIMEOUT:
+            return
+        draft = self._path.with_suffix(".new")
+        with suppress(OSError):  # systemd cannot reload either if /run is full
+            draft.parent.mkdir(exist_ok=True)
+            draft.write_text(f"# Written by aisexec.\n[Service]\nTimeoutStopSec={seconds:.0f}\n")
+            draft.chmod(0o644)
+            draft.replace(self._path)
+
+    def remove(self) -> None:
+        if self._path is not None:
+            with suppress(OSError):
+                self._path.unlink()
+                self._path.parent.rmdir()
 
 
 class StopJobWatch:

@@ -82,8 +82,9 @@ OPTIONS: Final = {
     "start": Key(
         "DURATION",
         "Sets the start timeout. A `unit` gets its own `TimeoutStartSec` if that is longer than the default,"
-        f" or {UNLIMITED_TIMEOUT / 60:g} min if it has no limit. A value that equals the default does"
-        " not prevent that.",
+        f" or {UNLIMITED_TIMEOUT / 60:g} min if it has no limit. It may also"
+        " [extend its timeout](../operating/amf.md#units-that-start-slowly). A value that equals the default"
+        " prevents neither.",
         f"{DEFAULT_TIMES.instantiate:g} s, or {MOUNT_TIMES.instantiate:g} s for a mount. {_AGENT_TIME}",
     ),
     "stop": Key(

@@ -141,6 +141,11 @@ FAILOVER: Final = (
         count(config.ADDRESSES_TESTED),
         "`aisctl config check` warns. A reload or a failover may delay the token.",
     ),
+    Limit(
+        "Time by which a systemd unit can extend its start timeout",
+        seconds(amf.START_EXTENSION_MAX),
+        "The start fails.",
+    ),
     Limit("Size of a command with its environment", size(guard.LINE_MAX), "The command is not started."),
     Limit(
         "Lines of a program's output that go to the system log",

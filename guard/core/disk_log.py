@@ -33,7 +33,11 @@ class DiskLog:
 
     def on_cleared(self, event: MountCleared, *, has_executive: bool) -> None:
         directory = "".join(letter if letter.isprintable() else "?" for letter in event.directory)
-        self._log(event.component + UNMOUNTED_FOR_DISK + directory, has_executive=has_executive)
+        if event.is_made_by_start:  # nothing is lost, so neither the history nor a command gets it
+            text = f"{event.component}: unmounted what a start had mounted on its disk: {directory}"
+        else:
+            text = event.component + UNMOUNTED_FOR_DISK + directory
+        self._log(text, has_executive=has_executive)
 
     def _log(self, text: str, *, has_executive: bool) -> None:
         if has_executive:

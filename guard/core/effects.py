@@ -131,6 +131,16 @@ class SetDropIn(NamedTuple):
     unit: str
 
 
+class SetStartTimeout(NamedTuple):
+    """Give a unit this start timeout from systemd's next reload on. 0 or SetDropIn restores the unit's own.
+
+    A reload makes systemd forget EXTEND_TIMEOUT_USEC, so that it would end an extended start at once.
+    """
+
+    component: str
+    seconds: float
+
+
 class ResetDropIns(NamedTuple):
     """Remove the drop-ins of all components, including those of an earlier guard."""
 
@@ -221,6 +231,8 @@ class ReleaseMount(NamedTuple):
     component: str = ""
     clears: Sequence[Entry] = ()
     """The foreign mounts to unmount first, in this order, and never lazily or by force."""
+    made_by_starts: Sequence[str] = ()
+    """The directories of those among them that the start of a step has mounted."""
 
 
 class ReadDevice(NamedTuple):
@@ -254,5 +266,5 @@ Effect = (
     Send | Save | Reexecute | Spawn | AdoptLeftovers | Terminate | Kill | Freeze | Thaw | LookAtProcesses
     | KillCgroup | LookAtCgroup | SetDropIn | ResetDropIns | ProbeAddress | AssignAddress | WithdrawAddress
     | RenewAddresses | AnnounceAddresses | ResolveMount | LookAtMounts | ReleaseMount | AbortMount | Observe
-    | ReadDevice | WriteSystemLog
+    | ReadDevice | WriteSystemLog | SetStartTimeout
 )  # fmt: skip

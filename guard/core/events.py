@@ -69,6 +69,7 @@ class MountCleared(NamedTuple):
 
     component: str
     directory: str
+    is_made_by_start: bool
 
 
 class ReexecuteFailed(NamedTuple):

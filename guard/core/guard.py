@@ -231,6 +231,11 @@ class Guard:
         kill_times = (command.killed_at for command in commands if command.is_harmless)
         return any(killed_at <= now < killed_at + HUNG_TIMEOUT for killed_at in kill_times)
 
+    def is_kept(self, number: int) -> bool:
+        """Return True if a resource is a service's program, or an action that may leave a server running."""
+        resource = self.context.resources.get(number)
+        return isinstance(resource, Processes) and resource.role in (Role.SERVICE, Role.ACTION)
+
     def record(self) -> Json:
         """Return what the next guard must release if this one is killed."""
         resources = records.for_crash(self.context.resources.values())

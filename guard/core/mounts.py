@@ -86,8 +86,10 @@ class FileSystem(Resource):
     binds: list[str] = field(default_factory=list)
     """The id and directory of each other mount of the disk that has existed beside this one, and still does.
     """
+    nested: list[str] = field(default_factory=list)
+    """The same for the mounts of other file systems inside the disk."""
     foreign_binds: list[str] = field(default_factory=list)
-    """Those of `binds` that are known to have appeared while no step was starting.
+    """Those of `binds` and `nested` that are known to have appeared while no step was starting.
 
     The record of release 1.10.0 lacks this, so the bind mounts from before an upgrade cause no warning.
     """
@@ -171,13 +173,22 @@ class FileSystem(Resource):
         else:
             self.directories = mount_points(table, self.device)
             binds = [mount for mount in table if mount.device == self.device and mount != own]
-        keys = list(map(_bind_key, binds))
+        inside = tuple(f"{directory}/" for directory in self.directories)
+        nested = (one for one in table if one.directory.startswith(inside) and one.device != self.device)
+        known = {*self.binds, *self.nested}
+        self.binds = list(map(_bind_key, binds))
+        self.nested = list(map(_bind_key, nested))
+        keys = [*self.binds, *self.nested]
         foreign = set(self.foreign_binds)
-        new = set(keys).difference(self.binds)
+        new = set(keys) - known
         if new and not (self.state is ACQUIRING or _is_any_step_starting(context)):
             foreign |= new
-        self.binds = keys
         self.foreign_binds = [key for key in keys if key in foreign]
+
+    def _made_by_starts(self, mounts: Sequence[Entry]) -> list[str]:
+        """Return the directories of those mounts that a start has made, and so will make again."""
+        keys = {*self.binds, *self.nested}.difference(self.foreign_binds)
+        return [mount.directory for mount in mounts if _bind_key(mount) in keys]
 
     def hand_made_binds(self, table: Sequence[Entry]) -> list[Entry]:
         """Return the disk's other mounts that no start has made."""
@@ -410,6 +421,7 @@ class FileSystem(Resource):
         may_clear = may_disturb if is_last else self._shares_own_disk(context)
         must_clear = may_clear and self.has_other_mounts(event.table)
         self.helpers += 1
+        clears = self.clearing(context, event.table, is_last=is_last).unmounts() if must_clear else []
         effect = ReleaseMount(
             self.id,
             self.identity,
@@ -425,7 +437,8 @@ class FileSystem(Resource):
             subvolumes=self.subvolumes,
             directories=self.directories,
             component=self.component,
-            clears=self.clearing(context, event.table, is_last=is_last).unmounts() if must_clear else (),
+            clears=clears,
+            made_by_starts=self._made_by_starts(clears),
         )
         context.emit(effect)
 

@@ -124,6 +124,12 @@ class Processes(Resource):
         """Report nothing more about the processes."""
         self.number = self.owner = 0
 
+    def set_timeout(self, context: Context, seconds: float) -> None:
+        """Replace the timeout of a running command. The time that it has had so far still counts."""
+        if self.is_running and self.state in (ACQUIRING, HELD) and seconds != self.timeout:
+            context.set_deadline(self, self.deadline + seconds - self.timeout)
+            self.timeout = seconds
+
     def _spawn(self, context: Context, event: Acquire) -> None:
         self.state = ACQUIRING
         self.began_at = context.now

@@ -13,7 +13,7 @@ from aisexec_guard.core.addresses import Address
 from aisexec_guard.core.commands import StopCommand
 from aisexec_guard.core.delegated_disks import watch_disk
 from aisexec_guard.core.disk_reads import DiskReads
-from aisexec_guard.core.effects import AnnounceAddresses, Identity, Observe, SetDropIn
+from aisexec_guard.core.effects import AnnounceAddresses, Identity, Observe, SetDropIn, SetStartTimeout
 from aisexec_guard.core.mount_probes import probe_mounts
 from aisexec_guard.core.mounts import FileSystem
 from aisexec_guard.core.processes import KILLED, Processes, Role, end_resident_checks, spawn
@@ -25,6 +25,7 @@ from aisexec_guard.protocol import (
     AddAddress,
     AllHeld,
     Announce,
+    ExtendStart,
     Held,
     Keep,
     Mount,
@@ -77,6 +78,7 @@ class Requests:
             **dict.fromkeys((Stop, RemoveAddress, Unmount), self._stop),
             **dict.fromkeys((Watch, WatchUnit, WatchLink, Unwatch), self.watch),
             StartTimeout: self._set_start_timeout,
+            ExtendStart: self._extend_start,
             StopPlan: self._set_plan,
             Keep: self._keep,
             ProbeDisk: self.disk_reads.on_request,
@@ -205,6 +207,13 @@ class Requests:
         spawn(context, processes, argv, request.env, identity)
         if unit is not None:
             unit.start = processes.id
+
+    def _extend_start(self, request: ExtendStart) -> None:
+        context = self._context
+        for resource in context.components.get(request.component, ()):
+            if isinstance(resource, Processes) and resource.number == request.number:
+                resource.set_timeout(context, request.timeout)
+        context.emit(SetStartTimeout(request.component, request.timeout if request.is_extended else 0.0))
 
     def _stop(self, request: StopRequest) -> None:
         self.keys.pop(request.component, None)

@@ -28,7 +28,12 @@ ROOT_SLICE: Final = "-.slice"
 """`SHOW` is followed by the unit's name and by this one."""
 SHOW_START_TIMEOUT: Final = ("systemctl", "show", "--property=TimeoutStartUSec", "--value")
 SHOW_STOP_TIMEOUT: Final = ("systemctl", "show", "--property=TimeoutStopUSec", "--value")
-SHOW_TIMEOUTS: Final = (SHOW_START_TIMEOUT, SHOW_STOP_TIMEOUT)
+SHOW_START_PROGRESS: Final = (
+    "systemctl",
+    "show",
+    "--property=SubState,Result,StateChangeTimestampMonotonic,NotifyAccess,TimeoutStartUSec",
+)
+SHOW_TIMEOUTS: Final = (SHOW_START_TIMEOUT, SHOW_STOP_TIMEOUT, SHOW_START_PROGRESS)
 _SHOW_TRIGGERED: Final = ("systemctl", "show", "--property=Triggers", "--")
 """This is no part of `SHOW`, because with Accept=yes the list can exceed the limit of a command's output."""
 _SHOW_INSTANCES: Final = (

@@ -1,8 +1,8 @@
 """Runtime drop-ins that keep systemd from stopping or restarting what the cluster controls.
 
 At shutdown systemd stops a unit only after those that are ordered after it (systemd.unit(5)). So the daemon
-is ordered after its services' units, their mounts and the storage services. The files are under /run and are
-written once the daemon runs, so they never delay a boot.
+is ordered after its services' units, login sessions and mounts, and after the storage services. The files are
+under /run and are written once the daemon runs, so they never delay a boot.
 
 An order also delays a start, and a daemon that restarts together with a slow unit would lose its lease. So
 the order leads through TARGET, which has a job at shutdown, but none in a restart.
@@ -11,7 +11,7 @@ the order leads through TARGET, which has a job at shutdown, but none in a resta
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -70,6 +70,10 @@ class DropIns:
         """The file name. It sorts after override.conf, because the last `Restart=` counts."""
         self._units: dict[str, str] = {}
         """The unit of each component that has a drop-in."""
+        self._start_timeouts: dict[str, float] = {}
+        """The seconds that replace the start timeout of each unit that has extended it."""
+        self._sessions: frozenset[str] | None = None
+        """The scopes of the login sessions that have a drop-in, or None while an earlier guard's are left."""
         self._later_unit = self._daemon
         """The unit before which all others are ordered: TARGET, or a daemon that does not come after it."""
         self._must_ask = False
@@ -86,6 +90,11 @@ class DropIns:
         self._has_failed = False
 
     @property
+    def is_enabled(self) -> bool:
+        """False if the daemon's unit is unknown, so that nothing is written."""
+        return bool(self._daemon)
+
+    @property
     def is_pending(self) -> bool:
         """True until systemd has read the present files. `on_reloaded` is called after each reload."""
         return self._timer is not None
@@ -100,10 +109,42 @@ class DropIns:
             return
         self._unread[component] = None
         if (before := self._units.pop(component, None)) is not None:
+            self._start_timeouts.pop(before, None)
             self._delete(self._path(before))
         if unit:
             self._units[component] = unit
             self._order_unit(unit)
+        self._reload_soon()
+
+    def set_start_timeout(self, component: str, seconds: float) -> None:
+        """Replace the start timeout of a component's unit, or restore it if `seconds` is 0.
+
+        The new timeout causes no reload. Until another does, systemd still ends a unit that stops extending.
+        """
+        unit = self._units.get(component)
+        if unit is None or self._start_timeouts.get(unit, 0.0) == seconds:
+            return
+        was_stale = self._is_stale
+        self._start_timeouts.pop(unit, None)
+        if seconds:
+            self._start_timeouts[unit] = seconds
+        self._order_unit(unit)
+        self._is_stale = was_stale or not seconds
+        self._reload_soon()
+
+    def set_sessions(self, scopes: Collection[str]) -> None:
+        """Give exactly these login sessions a drop-in.
+
+        It stays during the server's stop. systemd ends a scope's stop job as soon as the scope is empty.
+        """
+        if not self._daemon or self._sessions == (wanted := frozenset(scopes)):
+            return
+        self._sessions = wanted
+        for path in self._directory.glob(f"session-*.scope.d/{self._name}"):
+            if path.parent.stem not in wanted:
+                _remove(path)  # systemd has forgotten that scope, so it need not reload
+        for scope in wanted:
+            self._order_unit(scope)
         self._reload_soon()
 
     def refresh(self) -> None:
@@ -124,6 +165,8 @@ class DropIns:
         if not self._daemon:
             return
         self._units.clear()
+        self._start_timeouts.clear()
+        self._sessions = frozenset()
         for path in self._directory.glob(f"*.d/{self._name}"):
             if path not in (self._path(self._daemon), self._path(TARGET)):
                 self._delete(path)
@@ -131,7 +174,9 @@ class DropIns:
 
     def _order_unit(self, unit: str) -> None:
         no_restart = "[Service]\nRestart=no\n" if unit.endswith(".service") else ""
-        self._write(unit, f"[Unit]\nBefore={self._later_unit}\n{no_restart}")
+        seconds = self._start_timeouts.get(unit)
+        timeout = f"TimeoutStartSec={seconds:.0f}\n" if seconds else ""
+        self._write(unit, f"[Unit]\nBefore={self._later_unit}\n{no_restart}{timeout}")
 
     def _path(self, unit: str) -> Path:
         return self._directory / f"{unit}.d" / self._name
@@ -152,10 +197,7 @@ class DropIns:
             self._is_stale = True
 
     def _delete(self, path: Path) -> None:
-        with suppress(OSError):
-            path.unlink()
-            self._is_stale = True
-            path.parent.rmdir()
+        self._is_stale |= _remove(path)
 
     def _reload_soon(self) -> None:
         """Reload once for all the changes of this turn of the loop."""
@@ -201,7 +243,7 @@ class DropIns:
         self._later_unit = TARGET if has_target else self._daemon
         self._write(self._later_unit, f"[Unit]\nAfter={' '.join(STORAGE)} {GATEWAY}\n")
         self._delete(self._path(self._daemon if has_target else TARGET))
-        for unit in self._units.values():
+        for unit in (*self._units.values(), *(self._sessions or ())):
             self._order_unit(unit)
 
     def _on_reload_ended(self, event: Exited) -> None:
@@ -216,3 +258,14 @@ class DropIns:
         if not self._has_failed:
             self._log(f"{problem}. systemd may restart services, or stop them in the wrong order at shutdown")
         self._has_failed = True
+
+
+def _remove(path: Path) -> bool:
+    """Remove a drop-in, and its directory if that is empty. Return False if there was no such file."""
+    try:
+        path.unlink()
+    except OSError:
+        return False
+    with suppress(OSError):
+        path.parent.rmdir()
+    return True

@@ -15,6 +15,7 @@ from aisexec_guard.kernel.addresses import Addresses
 from aisexec_guard.kernel.drop_ins import DropIns
 from aisexec_guard.kernel.jobs import Emit, Job, Jobs, end_at_once
 from aisexec_guard.kernel.links import Links
+from aisexec_guard.kernel.login_sessions import LoginSessions
 from aisexec_guard.kernel.loop import Loop
 from aisexec_guard.kernel.mounts import Mounts
 from aisexec_guard.kernel.record_file import RecordFile
@@ -30,9 +31,18 @@ from aisexec_guard.protocol import Notice, Report, Unwatch, Watch, WatchLink
 
 class Kernel:
     def __init__(
-        self, loop: Loop, emit: Emit, record: RecordFile, cgroup: str, spared: Callable[[], set[int]]
+        self,
+        loop: Loop,
+        emit: Emit,
+        record: RecordFile,
+        cgroup: str,
+        spared: Callable[[], set[int]],
+        is_kept: Callable[[int], bool],
     ) -> None:
-        """`spared` returns the processes that must survive even if they use a file system."""
+        """`spared` returns the processes that must survive even if they use a file system.
+
+        `is_kept` returns True for a resource whose processes may be a service's.
+        """
         self._emit = emit
         self.jobs = jobs = Jobs(loop, emit, record, cgroup)
         self.drop_ins = drop_ins = DropIns(
@@ -44,6 +54,7 @@ class Kernel:
         self._unit_queries = [UnitQueries(loop, jobs, emit, prefix) for prefix in (SHOW, *SHOW_TIMEOUTS)]
         self._unit_watches = UnitWatches(systemd, self._report)
         unit_processes = UnitProcesses(lambda text: self._report(Notice(text)))
+        self._sessions = LoginSessions(loop, jobs, unit_processes, drop_ins, is_kept)
         self._links = Links(loop, addresses, self._report)
         self._watches = Watches(loop, self._report, jobs.will_report)
         jobs.on_reaped = self._watches.on_reaped
@@ -60,6 +71,7 @@ class Kernel:
             effects.KillCgroup: unit_processes.kill,
             effects.LookAtCgroup: lambda effect: emit(unit_processes.look(effect)),
             effects.SetDropIn: lambda effect: drop_ins.set(*effect),
+            effects.SetStartTimeout: lambda effect: drop_ins.set_start_timeout(*effect),
             effects.ResetDropIns: lambda effect: drop_ins.reset(),
             effects.ProbeAddress: addresses.probe,
             effects.AssignAddress: addresses.assign,

@@ -106,7 +106,7 @@ class Mounts:
 
     def _on_progress(self, effect: ReleaseMount, progress: list[str] | str) -> None:
         if isinstance(progress, str):
-            self._emit(MountCleared(effect.component, progress))
+            self._emit(MountCleared(effect.component, progress, progress in effect.made_by_starts))
         else:
             self._emit(UsersKilled(effect.resource, effect.component, progress))
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import re
 import signal
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -94,6 +94,16 @@ class UnitProcesses:
     def __init__(self, log: Callable[[str], object]) -> None:
         self._log = log
         self._followed: dict[int, _Followed] = {}
+
+    def sessions(self) -> list[str]:
+        """Return the cgroups of the login sessions that have been found in units, and still exist."""
+        found = (session for followed in self._followed.values() for session in followed.sessions.items())
+        return [path for path, inode in found if _lives(path, inode)]
+
+    def follows_any(self, pids: Collection[int]) -> bool:
+        """Return True if one of these processes is the main process of a unit, or has been found in one."""
+        handles = (followed.handles for followed in self._followed.values())
+        return any(not known[pid].has_exited() for known in handles for pid in known.keys() & pids)
 
     def kill(self, effect: KillCgroup) -> None:
         followed = self._followed.setdefault(effect.resource, _Followed())

@@ -27,6 +27,9 @@ LOCKS_WAIT: Final = "locks wait"
 NO_SERVICES: Final = 0xFFFFFFFF
 """The `skip` value of a request that wants no services."""
 
+EXTENDED_START: Final = "extended start"
+"""The name of a running start whose systemd unit has extended its timeout."""
+
 REPEATED_CHECK: Final = "repeated check"
 """The name of the running action that repeats a failed check before a planned stop."""
 

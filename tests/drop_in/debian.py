@@ -29,6 +29,7 @@ OF_KIND = {
     ),
     "postgresql": "postgresql resource-agents openssh-server python3 logrotate",
     "redis": "redis-server resource-agents openssh-server python3 logrotate",
+    "mariadb": "mariadb-server resource-agents openssh-server python3 logrotate",
     "nginx": "openssh-server nginx curl python3 logrotate",
     "servers": (
         "openssh-server python3 logrotate curl mariadb-server redis-server haproxy apache2 samba smbclient"

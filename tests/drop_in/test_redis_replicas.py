@@ -1,5 +1,6 @@
 """The Redis example in docs/operating/replicas.md, with Debian's redis.conf."""
 
+import time
 from contextlib import ExitStack
 
 import pytest
@@ -26,18 +27,25 @@ for row in $(seq 100000); do
 done
 """
 ROUNDS = 10
+CRASHES = 3
+FAILOVER_MAX = 10.0
 
 pytestmark = pytest.mark.timeout(1200)
 
 
 @pytest.fixture
-def servers(tmp_path):
+def release():
+    return "12"
+
+
+@pytest.fixture
+def servers(tmp_path, release):
     if reason := debian.missing():
         pytest.skip(reason)
     page = blocks([ROOT / "docs/operating/replicas.md"])
     (example,) = (block.text for block in page if "ocf:heartbeat:redis" in block.text)
     with ExitStack() as undo:
-        servers = Servers(tmp_path, package_for("12"), "redis", undo)
+        servers = Servers(tmp_path, package_for(release), "redis", undo, release=release)
         for name in PAIR:
             servers.install(name)
             servers[name].run("systemctl disable --now redis-server")
@@ -98,4 +106,38 @@ def test_stop_standby_and_start_lose_no_write(servers):
         alpha.run(f"aisctl node unstandby {primary}", TIMEOUT)
         wait_for(alpha, f"{REPLICATED_WRITE} && aisctl status")
     print(f"{len(acknowledged)} writes were acknowledged")
+    assert not servers.fenced
+
+
+@pytest.mark.alone
+def test_crashed_primary_fails_over_quickly(servers):
+    alpha = servers["alpha"]
+    for number in range(CRASHES):
+        primary = primary_of(servers)
+        began = time.monotonic()
+        servers[primary].run("kill -KILL $(cat /run/redis/redis-server.pid)")
+        write = f"timeout 1 {CLIENT} set crash {number}"
+        wait_until(lambda: alpha.call(write)[0] == 0, TIMEOUT, "a write succeeds", poll=0.2)  # noqa: B023
+        seconds = time.monotonic() - began
+        print(f"Redis on {primary_of(servers)} accepted a write {seconds:.1f} s after the crash on {primary}")
+        assert seconds < FAILOVER_MAX, alpha.run("aisctl service history db")
+        assert alpha.run(f"{CLIENT} get currency") == "EUR\n"
+        wait_for(alpha, f"{REPLICATED_WRITE} && aisctl service clear db && aisctl status")
+    assert not servers.fenced
+
+
+@pytest.mark.parametrize("release", debian.RELEASES)
+def test_reboot_of_the_primary_waits_for_the_first_copy_of_its_replica(servers):
+    """The agent starts Redis with su, and so in a login session."""
+    primary = primary_of(servers)
+    survivor = servers[other(primary)]
+    survivor.run(f"aisctl node standby {survivor.name}", TIMEOUT)
+    survivor.run("rm -f /var/lib/redis/dump.rdb")
+    survivor.run(f"{CLIENT} config set repl-diskless-sync-delay 20; {CLIENT} set latest row")
+    survivor.run(f"aisctl node unstandby {survivor.name} --no-wait")
+    wait_for(survivor, f"{CLIENT} info replication | grep -q wait_bgsave")
+    servers.shut_down(primary)
+    wait_for(survivor, f"timeout 1 {CLIENT} get latest | grep -qx row")
+    servers.switch_on(primary)
+    wait_for(survivor, f"{REPLICATED_WRITE} && aisctl status")
     assert not servers.fenced

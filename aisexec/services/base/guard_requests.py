@@ -87,6 +87,9 @@ class GuardRequests(ABC):
         request = protocol.Start(number, component, *self._parts(command), *_identity(command))
         self._begin(request, lambda problem: protocol.Started(number, problem))
 
+    def extend_start(self, number: int, component: str, timeout: float, *, is_extended: bool) -> None:
+        self._send(protocol.ExtendStart(number, component, timeout, is_extended))
+
     def name_units(self, services: Mapping[str, int]) -> None:
         self._named_units = services
         names = [name for name in services if name.isascii() and len(name) <= UNIT_NAME_MAX]

@@ -209,6 +209,9 @@ class Programs(Protocol):
     def probe_mounts(self, number: int, component: str, earlier: list[str]) -> None:
         """Ask which mount would hold a disk once the `earlier` steps have stopped. See `MountsProbed`."""
 
+    def extend_start(self, number: int, component: str, timeout: float, *, is_extended: bool) -> None:
+        """Replace the timeout of a running `systemctl start`. See `ExtendStart`."""
+
     def announce(self) -> None:
         """Announce the held virtual IPs to the network again."""
 
@@ -299,6 +302,9 @@ class NoPrograms:
         pass
 
     def probe_mounts(self, number: int, component: str, earlier: list[str]) -> None:
+        pass
+
+    def extend_start(self, number: int, component: str, timeout: float, *, is_extended: bool) -> None:
         pass
 
     def announce(self) -> None:

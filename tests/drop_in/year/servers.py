@@ -29,7 +29,9 @@ OUTLETS = "/mnt/outlets"
 class Servers:
     """Three Debian machines of a kind that tests/drop_in/debian.py lists."""
 
-    def __init__(self, directory: Path, package: Path, kind: str, undo: ExitStack, links: int = 1) -> None:
+    def __init__(
+        self, directory: Path, package: Path, kind: str, undo: ExitStack, links: int = 1, release: str = "12"
+    ) -> None:
         """A second link, on eth1, stands for the direct cable. Clients and replication use eth0."""
         self._links = range(links)
         self.package = f"/root/{file_name(package)}"
@@ -38,7 +40,7 @@ class Servers:
         self._power = threading.RLock()
         self.outlets = outlets.Outlets(directory / "outlets", (*PAIR, SPARE), self._fence)
         shared = {OUTLETS: self.outlets.directory}
-        site = Site("12", directory, (*PAIR, SPARE), package, kind, shared, links)
+        site = Site(release, directory, (*PAIR, SPARE), package, kind, shared, links)
         undo.callback(site.close)
         undo.enter_context(self.outlets)
         self.network = site.network

@@ -171,3 +171,33 @@ def test_slow_reload_needs_no_lease(tmp_path, monkeypatch):
             assert guard.call(Run, "probe", ["true"], {}, [], TIMEOUT, False, False, answer=Ran).status == 0
     finally:
         guard.close()
+
+
+def test_only_a_new_session_causes_a_reload(upgraded):
+    upgraded.drop_ins.set_sessions({"session-c1.scope", "session-c2.scope"})
+    upgraded.answer(RELOAD)
+    assert upgraded.files()["session-c1.scope"] == ["[Unit]", f"Before={TARGET}"]
+    next_guard = Units(upgraded.directory)
+    next_guard.drop_ins.refresh()
+    next_guard.answer(SHOW_TARGET, WITH_TARGET)
+    next_guard.drop_ins.set_sessions({"session-c2.scope"})
+    assert not next_guard.drop_ins.is_pending
+    assert [name for name in upgraded.files() if name.endswith(".scope")] == ["session-c2.scope"]
+
+
+def test_extended_start_timeout_waits_for_a_reload_and_ends_with_one(upgraded):
+    plain = upgraded.files()
+    upgraded.drop_ins.set_start_timeout("db", 3690.0)
+    assert upgraded.files()["db.service"] == [*plain["db.service"], "TimeoutStartSec=3690"]
+    assert not upgraded.drop_ins.is_pending
+    upgraded.drop_ins.set_start_timeout("db", 0.0)
+    upgraded.answer(RELOAD)
+    assert upgraded.files() == plain
+
+
+def test_stop_forgets_an_extended_start_timeout(upgraded):
+    plain = upgraded.files()
+    upgraded.drop_ins.set_start_timeout("db", 3690.0)
+    assert upgraded.passes_after_one_reload({"db": ""})
+    assert upgraded.passes_after_one_reload({"db": "db.service"})
+    assert upgraded.files() == plain

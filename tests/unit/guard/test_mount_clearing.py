@@ -104,6 +104,7 @@ def test_bind_mount_that_a_start_has_made_causes_no_warning(machine):
 
     def start(process):
         machine.kernel.mounts.mount(PLACE, OTHER, is_bind=True)
+        machine.kernel.mounts.mount("tmpfs", f"{PLACE}/tmp")
         process.after(0.01, process.exit)
 
     acquire(machine)
@@ -112,6 +113,10 @@ def test_bind_mount_that_a_start_has_made_causes_no_warning(machine):
     assert warning(machine) == ""
     machine.mount(PLACE, f"{OTHER}2", is_bind=True)
     assert warning(machine) == f"{OTHER}2{UNRESTORED_BIND}"
+    assert stop(machine, NEVER) == ""
+    machine.has()
+    assert logged(machine) == [f"{OTHER}2"]
+    assert sum("what a start had mounted" in line for line in machine.guard.notices) == 2
 
 
 @pytest.mark.parametrize("machine", ["fake"], indirect=True)

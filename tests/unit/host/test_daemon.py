@@ -18,7 +18,7 @@ import pytest
 from aisexec.exit_codes import ExitCode
 from aisexec.host.lock import LOCK_FILE, LockError, NodeLock
 from aisexec.host.realtime import OPEN_FILES_WANTED, parse_priority
-from aisexec.host.systemd import Notifier
+from aisexec.host.systemd import STOP_TIMEOUT, ExtendedStopTimeout, Notifier
 from tests.harness import abilities
 
 pytestmark = pytest.mark.tier("ci")
@@ -343,3 +343,17 @@ def test_parse_priority(text: str, nice: int) -> None:
 def test_invalid_priority_is_rejected() -> None:
     with pytest.raises(ValueError, match="high is invalid"):
         parse_priority("high")
+
+
+def test_extended_stop_timeout_has_a_drop_in_only_while_it_exceeds_that_of_the_unit(tmp_path, monkeypatch):
+    unit = (Path(__file__).parents[3] / "etc/corosync.service").read_text()
+    assert f"TimeoutStopSec={STOP_TIMEOUT:g}\n" in unit
+    monkeypatch.setenv("AISEXEC_UNIT", "corosync.service")
+    timeout = ExtendedStopTimeout(tmp_path)
+    timeout.set(STOP_TIMEOUT)
+    assert not list(tmp_path.iterdir())
+    timeout.set(130.2)
+    (drop_in,) = tmp_path.glob("corosync.service.d/*")
+    assert drop_in.read_text().endswith("[Service]\nTimeoutStopSec=130\n")
+    ExtendedStopTimeout(tmp_path)  # the next daemon
+    assert not list(tmp_path.iterdir())

@@ -428,7 +428,8 @@ class Mounts:
             if reached.identity != effect.identity:
                 if harm := _harm_of_clearing(reached, effect):
                     self._machine.harmed.append(f"unmounted {reached.directory}, which {harm}")
-                self._post(MountCleared(effect.component, reached.directory))
+                is_made_by_start = reached.directory in effect.made_by_starts
+                self._post(MountCleared(effect.component, reached.directory, is_made_by_start))
             self._detach(reached, by_itself=False)
         return ""
 

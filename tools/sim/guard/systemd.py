@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from fnmatch import fnmatchcase
+from math import inf
 from typing import Final
 
+from aisexec.services.failover.amf.drivers.systemd import parse_timeout
 from aisexec_guard.core.unit_members import SHOW
 from aisexec_guard.core.unit_names import full_name
 from aisexec_tools.sim.guard.machine import Action, Machine, Thing
@@ -14,6 +16,10 @@ from aisexec_tools.sim.guard.processes import Group, Process
 SLICE: Final = "system.slice"
 RESTART_TIME: Final = 0.1
 """The default of RestartSec=."""
+TIMER_ACCURACY: Final = 0.25
+"""The seconds by which systemd's timeouts are late at most."""
+EXTENSION_INTERVAL: Final = 15.0
+"""A unit extends its timeout this often, and each time to twice as much, as MariaDB does."""
 NOT_ACTIVE, NOT_INSTALLED = 3, 5
 """Exit statuses of systemctl."""
 
@@ -25,9 +31,15 @@ class Unit(Thing):
     """What= of a mount unit."""
     start_time = stop_time = 0.0
     start_timeout = stop_timeout = ""
-    """TimeoutStartUSec and TimeoutStopUSec as systemctl shows them. The fake enforces neither."""
-    result = ""
-    """The property Result, if a test has set it."""
+    """TimeoutStartUSec and TimeoutStopUSec as systemctl shows them. The fake enforces only the first."""
+    extends_for: float | None = None
+    """The seconds of its start in which the unit sends EXTEND_TIMEOUT_USEC. None means NotifyAccess=none."""
+    began_at = 0.0
+    """The time at which the latest start has begun."""
+    start_deadline = inf
+    result = "success"
+    loaded_start_timeout = 0.0
+    """The timeout that systemd has read from the drop-in, or 0."""
     kills = 0
     """The number of main processes that SIGKILL has ended."""
     crashes = 0
@@ -64,6 +76,8 @@ class Systemd:
         self.missing: set[str] = set()
         self.drop_ins: dict[str, str] = {}
         """The unit of each component that systemd must not restart."""
+        self._start_timeouts: dict[str, float] = {}
+        """The timeouts in the drop-ins, by unit. They take effect at a reload."""
         self.on_stopped: Callable[[Unit], object] = lambda unit: None
         self._backlog: list[Action] = []
 
@@ -114,10 +128,38 @@ class Systemd:
             del self._backlog[0]
 
     def power_off(self) -> None:
-        self._backlog, self.drop_ins = [], {}
+        self._backlog, self.drop_ins, self._start_timeouts = [], {}, {}
         for unit in self.units.values():
             unit.state, unit.job, unit.waiting, unit.main = "inactive", "", [], None
             unit.group.processes.clear()
+            unit.loaded_start_timeout = 0.0
+
+    # Drop-ins.
+
+    def set_drop_in(self, component: str, name: str) -> None:
+        if (before := self.drop_ins.get(component, "")) != name:
+            self.drop_ins[component] = name
+            self._start_timeouts.pop(before, None)
+            self.reload()
+
+    def set_start_timeout(self, component: str, seconds: float) -> None:
+        name = self.drop_ins.get(component, "")
+        if name and seconds:
+            self._start_timeouts[name] = seconds
+        elif self._start_timeouts.pop(name, 0.0):
+            self.reload()
+
+    def reset_drop_ins(self) -> None:
+        self.drop_ins.clear()
+        self._start_timeouts.clear()
+        self.reload()
+
+    def reload(self) -> None:
+        """Read the drop-ins. Like the real systemd, this forgets how far units have extended their starts."""
+        for unit in self.units.values():
+            unit.loaded_start_timeout = self._start_timeouts.get(unit.name, 0.0)
+            if unit.job == "start" and unit.extends_for is not None:
+                self._set_start_deadline(unit, unit.began_at + _start_timeout(unit))
 
     # Commands.
 
@@ -183,6 +225,10 @@ class Systemd:
             "Triggers": unit.triggers,
             "TriggeredBy": " ".join(key for key, other in self.units.items() if other.triggers == unit.name),
             "Accept": "yes" if "@." in unit.triggers else "no",
+            "SubState": "start" if unit.job == "start" else "other",
+            "Result": "exit-code" if unit.state == "failed" else unit.result,
+            "StateChangeTimestampMonotonic": str(round(1e6 * unit.began_at)),
+            "NotifyAccess": "none" if unit.extends_for is None else "main",
             "TimeoutStartUSec": unit.start_timeout,
             "TimeoutStopUSec": unit.stop_timeout,
             "ExecStart": f"{{ path=/bin/{'true' if unit.parts else 'server'} ; }}",
@@ -193,8 +239,6 @@ class Systemd:
             "Slice": SLICE,
             "ControlGroup": unit.cgroup if unit.group.processes else "",
         }
-        if unit.result:
-            values["Result"] = unit.result
         keys = ",".join(word.partition("=")[2] for word in process.argv if word.startswith("--property="))
         known = [key for key in keys.split(",") if key in values]
         is_bare = "--value" in process.argv
@@ -232,10 +276,39 @@ class Systemd:
                 main.stop_time = unit.stop_time
                 main.on_exit.append(lambda status: self._when_responsive(lambda: self._on_exit(unit, main)))
             self._machine.hold(unit.main or unit)
+            self._time_start(unit)
             self._finish_after(unit, unit.start_time, "active")
             if unit.crashes and unit.main:
                 unit.crashes -= 1
                 unit.main.finish(0.0, 1)
+
+    def _time_start(self, unit: Unit) -> None:
+        job = unit.waiting
+        unit.result = "success"
+        unit.began_at = self._machine.clock.now
+        self._set_start_deadline(unit, unit.began_at + _start_timeout(unit))
+
+        def extend() -> None:
+            now = self._machine.clock.now
+            if unit.waiting is job and now < unit.began_at + (unit.extends_for or 0.0):
+                self._set_start_deadline(unit, max(unit.start_deadline, now + 2 * EXTENSION_INTERVAL))
+                self._machine.later(EXTENSION_INTERVAL, extend)
+
+        extend()
+
+    def _set_start_deadline(self, unit: Unit, deadline: float) -> None:
+        job = unit.waiting
+        unit.start_deadline = deadline
+
+        def time_out() -> None:
+            if unit.waiting is job and unit.start_deadline == deadline:
+                unit.waiting = []
+                unit.result = "timeout"
+                self.stop(unit.name, lambda status: [done(1) for done in job])
+
+        if deadline < unit.began_at + unit.start_time:
+            delay = max(0.0, deadline - self._machine.clock.now) + TIMER_ACCURACY
+            self._machine.later(delay, lambda: self._when_responsive(time_out))
 
     def stop(self, name: str, done: Callable[[int], object] = id) -> None:
         unit = self.unit(name)
@@ -298,3 +371,8 @@ class Systemd:
             self._machine.later(RESTART_TIME, lambda: self._when_responsive(restart))
         else:
             self._finish(unit, "failed", 1)
+
+
+def _start_timeout(unit: Unit) -> float:
+    own = inf if unit.start_timeout in ("", "infinity") else parse_timeout(unit.start_timeout)
+    return unit.loaded_start_timeout or own

@@ -108,3 +108,6 @@ ROLE_CHECK_INTERVAL: Final = 2.0
 
 LOGGED_LINES_MAX: Final = 50
 """The most lines that are logged of the output of a failed start or `prepare` command. The last are kept."""
+
+START_EXTENSION_MAX: Final = 3600.0
+"""The most seconds by which a systemd unit can extend its start timeout. A start in a loop must end too."""

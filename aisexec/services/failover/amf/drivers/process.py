@@ -7,6 +7,7 @@ failure, or an empty string on success.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Final
 
 from aisexec.config.types.canonical import key_of
@@ -16,6 +17,7 @@ from aisexec.config.types.wrappers import UNLESS_MISSING
 from aisexec.services.base.programs import DECLARED_TIMEOUT, Command, Ran, describe_failure
 from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import Mode, UnitEnvironment
+from aisexec.services.failover.amf.drivers.extended_start import StartExtension
 from aisexec.services.failover.amf.drivers.planned_stop import PlannedStop
 from aisexec.services.failover.amf.drivers.systemd import (
     END_POLL_INTERVAL,
@@ -23,8 +25,9 @@ from aisexec.services.failover.amf.drivers.systemd import (
     find_end,
     is_inconclusive,
     is_systemd_check,
-    with_start_timeout,
+    own_start_timeout,
 )
+from aisexec.services.failover.amf.limits import START_EXTENSION_MAX
 from aisexec.services.failover.amf.names import resource_name
 from aisexec.totem.types import LOG_WARNING
 
@@ -51,6 +54,8 @@ class ProcessDriver:
 
     def __init__(self, env: UnitEnvironment) -> None:
         self._env = env
+        self._unstarted: set[str] = set()
+        """The components whose latest launch has not succeeded. A unit's Result is then that of its start."""
 
     def effective(self, component: Component) -> Component:
         """Return the component with the timeouts and check interval that apply on this node."""
@@ -72,8 +77,16 @@ class ProcessDriver:
 
     def start(self, component: Component) -> Task:
         """Start a component, and wait until it has registered and passed its check, where those apply."""
-        timed = yield from with_start_timeout(self._env, component)
-        problem = (yield from self._prepare(timed)) or (yield from self._launch(timed))
+        own_timeout = yield from own_start_timeout(self._env, component)
+        timed = component
+        # systemd enforces a shorter timeout itself, and the start includes the units that this one requires.
+        if own_timeout > component.times.instantiate:
+            timed = replace(component, times=component.times._replace(instantiate=own_timeout))
+        launch = self._launch_unit(timed, own_timeout) if own_timeout else self._launch(timed)
+        self._unstarted.add(component.name)
+        problem = (yield from self._prepare(timed)) or (yield from launch)
+        if not problem:
+            self._unstarted.remove(component.name)
         if not problem and component.aware:
             problem = yield from self._await_registration(component)
         # A systemd unit that is not active after its start has died, and more time only delays a failover.
@@ -134,7 +147,8 @@ class ProcessDriver:
 
     def _query_result(self, component: Component, unit: str, began: float) -> Task:
         """Ask for the history how a slow stop has ended. `systemctl stop` also succeeds after a kill."""
-        if self._env.host.context.now >= began + RESULT_QUERY_DELAY:
+        is_slow = self._env.host.context.now >= began + RESULT_QUERY_DELAY
+        if is_slow and component.name not in self._unstarted:
             query = Command((*SHOW_STOP_RESULT, unit), {}, keeps=False)
             yield from self._env.run(component, query, SHOW_TIMEOUT)
 
@@ -212,6 +226,24 @@ class ProcessDriver:
             return (yield from self._await_start(component, number))
         problem = yield from self._run(component, component.instantiate, timeout, keeps=True)
         return env.explain_timeout(problem, "the start", timeout, "start")
+
+    def _launch_unit(self, component: Component, own_timeout: float) -> Task:
+        """Start a systemd unit whose own timeout applies, and may be extended."""
+        env = self._env
+        timeout = component.times.instantiate
+        exhausted_at = env.host.context.now + timeout + START_EXTENSION_MAX
+        number = env.waiter.expect()
+        command = self._command(component, component.instantiate, keeps=True)
+        env.host.programs.run(number, component.name, command, timeout)
+        extension = StartExtension(env.host, component, number, own_timeout)
+        try:
+            result = yield
+        finally:
+            extension.close()
+        extension.on_start_ended()
+        if result.timed_out and env.host.context.now >= exhausted_at:
+            return f"it has extended its start timeout by more than {START_EXTENSION_MAX / 60:g} min"
+        return env.explain_timeout(_problem(command.argv, result), "the start", timeout, "start")
 
     def _await_start(self, component: Component, number: int) -> Task:
         """Wait for the result of a start request.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from dataclasses import replace
 from typing import Final
 
 from aisexec.config.types.cluster import DEFAULT_TIMES, Component
@@ -50,20 +49,17 @@ def parse_timeout(output: str) -> float:
     return sum(float(span[1]) * _SECONDS[span[2]] for span in spans if span)
 
 
-def with_start_timeout(env: UnitEnvironment, component: Component) -> Task:
-    """Return the component with its systemd unit's start timeout, if amf.conf leaves the default.
+def own_start_timeout(env: UnitEnvironment, component: Component) -> Task:
+    """Return the start timeout of a component's systemd unit if amf.conf leaves the default, or else 0.
 
-    The definitions do not tell `start = 30s` from the default. A shorter timeout of the unit is not adopted:
-    systemd enforces that itself, and the start also includes the units that this one requires.
+    The definitions do not tell `start = 30s` from the default.
     """
-    times = component.times
-    is_default = times.instantiate == DEFAULT_TIMES.instantiate and env.is_service_block
+    is_default = component.times.instantiate == DEFAULT_TIMES.instantiate and env.is_service_block
     if not (component.systemd_unit and is_default):
-        return component
+        return 0.0
     command = Command((*SHOW_START_TIMEOUT, component.systemd_unit), {}, keeps=False)
     result = yield from env.run(component, command, SHOW_TIMEOUT)
-    seconds = max(times.instantiate, 0.0 if result.status else parse_timeout(result.output))
-    return replace(component, times=times._replace(instantiate=seconds))
+    return 0.0 if result.status else parse_timeout(result.output)
 
 
 def find_end(env: UnitEnvironment, component: Component) -> Task:

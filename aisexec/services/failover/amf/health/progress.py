@@ -10,6 +10,7 @@ from aisexec.services.failover.amf.health.replicas import has_trouble
 from aisexec.services.failover.amf.health.targets import reachable
 from aisexec.services.failover.amf.health.view import View
 from aisexec.services.failover.amf.health.waits import waits_of
+from aisexec.services.failover.amf.limits import START_EXTENSION_MAX
 from aisexec.services.failover.amf.messages import TroubleCause
 from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec.services.failover.amf.table.state import Table
@@ -17,7 +18,14 @@ from aisexec.services.failover.amf.table.stop_causes import is_recovering
 from aisexec.services.history.entries import RUN, Entry, describe_action
 from aisexec_ipc.history import EventKind
 from aisexec_ipc.layouts.amf import Presence
-from aisexec_ipc.status.health import NAMED_MAX, Health, RunningAction, ServiceHealth, abbreviate
+from aisexec_ipc.status.health import (
+    EXTENDED_START,
+    NAMED_MAX,
+    Health,
+    RunningAction,
+    ServiceHealth,
+    abbreviate,
+)
 
 
 def with_progress(view: View, instance: Instance, health: ServiceHealth) -> ServiceHealth:
@@ -47,8 +55,15 @@ def with_progress(view: View, instance: Instance, health: ServiceHealth) -> Serv
                 began_at = operation.since / 1e9
                 running.append(RunningAction(unit.label, operation.step, operation.action, began_at))
     actions = tuple(running[:NAMED_MAX])
+    extensions = (_describe_extension(action) for action in actions if action.action == EXTENDED_START)
+    reason = " ".join((reason, *extensions))
     health = replace(health, reason=reason, since=since, actions=actions, last_failure=last_failure)
     return _with_slow_stops(table, units, health)
+
+
+def _describe_extension(start: RunningAction) -> str:
+    limit = f"{START_EXTENSION_MAX / 60:g} min"
+    return f"On {start.node}, step {start.step} has extended its start timeout, which it may do by {limit}."
 
 
 def _with_slow_stops(table: Table, units: Sequence[Unit], health: ServiceHealth) -> ServiceHealth:

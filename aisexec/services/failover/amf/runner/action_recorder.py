@@ -56,7 +56,7 @@ from aisexec_guard.check_protocol import RESIDENT
 from aisexec_guard.protocol import UNMOUNTED_FOR_DISK
 from aisexec_ipc.history import EventKind
 from aisexec_ipc.status.events import KILLED, REMOVED_MOUNT
-from aisexec_ipc.status.health import REPEATED_CHECK
+from aisexec_ipc.status.health import EXTENDED_START, REPEATED_CHECK
 
 FIRST_CHECK: Final = "first check"
 """All the checks with which a start waits until its step works. They count as one action."""
@@ -88,6 +88,12 @@ class _Action:
     argv: tuple[str, ...] = ()
     kill_at: float = inf
     """For a stop by the guard, the time from which the guard kills whatever is left of the step."""
+    is_extended: bool = False
+    """True for a start whose systemd unit has extended its timeout."""
+
+    @property
+    def running_name(self) -> str:
+        return EXTENDED_START if self.is_extended else self.name
 
 
 class ActionRecorder:
@@ -129,6 +135,12 @@ class ActionRecorder:
         if number in self._actions and self._actions[number].is_resident:
             self._take(number)
         self._programs.unwatch(number)
+
+    def extend_start(self, number: int, component: str, timeout: float, *, is_extended: bool) -> None:
+        if (action := self._actions.get(number)) is not None and action.is_extended != is_extended:
+            action.is_extended = is_extended
+            self._publish_soon()
+        self._programs.extend_start(number, component, timeout, is_extended=is_extended)
 
     def start(self, number: int, component: str, command: Command) -> None:
         self._begin_named(number, component, START)
@@ -426,9 +438,9 @@ class ActionRecorder:
 
     def _publish(self) -> None:
         self._history.set_running(
-            Running(action.unit.config.name, short_name(action.component.name), action.name, action.since)
-            for action in self._shown()
-            if self._is_slow(action)
+            Running(one.unit.config.name, short_name(one.component.name), one.running_name, one.since)
+            for one in self._shown()
+            if self._is_slow(one)
         )
 
 
