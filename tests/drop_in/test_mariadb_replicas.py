@@ -30,13 +30,15 @@ service db {{
 }}
 """
 
-# With init-rpl-role, a crashed primary discards the transactions that its replica has not acknowledged.
+# With init-rpl-role, a crashed primary discards the transactions for which it has had no acknowledgement.
+# The new primary may have got them all the same, and can send them back only with log_slave_updates.
 SETTINGS = """\
 [mariadbd]
 bind-address = 0.0.0.0
 skip-name-resolve
 server_id = {number}
 log_bin = binlog
+log_slave_updates = ON
 relay_log = relay
 read_only = ON
 rpl_semi_sync_slave_enabled = ON
