@@ -1,5 +1,6 @@
 """Two servers replicate MariaDB under its agent. The primary goes away while a backup locks the replica."""
 
+import itertools
 import time
 from contextlib import ExitStack
 
@@ -187,10 +188,16 @@ def test_standby_loses_no_row(database):
 
 
 def test_crash_loses_no_row(database):
+    resets_replica = itertools.cycle((True, False))
+
     def crash(name):
         """mysqld_safe goes first, because it would restart the server."""
-        script = "server=$(cat /run/mysqld/mysqld.pid); kill -KILL $(ps -o ppid= -p $server) $server"
-        database.servers[name].run(script)
+        primary, replica = database.servers[name], database.servers[other(name)]
+        server = primary.run("cat /run/mysqld/mysqld.pid").strip()
+        if next(resets_replica):  # a connection that is reset in its handshake makes the replica's check fail
+            primary.run(f"kill -STOP {server}")
+            replica.run("mariadb -e 'stop slave io_thread; start slave io_thread; do sleep(0.3)'")
+        primary.run(f"kill -KILL $(ps -o ppid= -p {server}) {server}")
 
     database.play(10, crash, lambda name: None)
     assert not database.servers.fenced

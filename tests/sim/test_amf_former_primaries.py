@@ -8,6 +8,7 @@ import pytest
 from aisexec.services.failover.amf.admin.status import status_rows
 from aisexec.services.failover.amf.drivers.owed_notifications import OwedNotifications
 from aisexec.services.failover.amf.engine import Amf
+from aisexec.services.failover.amf.runner import former_primaries
 from aisexec.services.failover.amf.runner.unit_tasks import UnitTasks
 from aisexec_tools.sim.services.amf import relay_log
 from libais.ocf.command import resource_elements
@@ -81,6 +82,38 @@ def test_daemon_restart_during_a_failover(world, end, name, moment, how):
     for replica in ("node2", "node3"):
         told = [call for call in calls(world, replica) if call in ("post-demote", "post-promote", "start")]
         assert told[-1] != "post-demote", f"{replica} follows no primary"
+
+
+@pytest.fixture
+def failing_replica(world, monkeypatch):
+    """Boot two nodes. One monitor of node2 has then failed."""
+    monkeypatch.setattr(former_primaries, "RELAY_LOG_AGENTS", ("/sim/Database",))
+    boot(world, 2)
+    world.entries.clear()
+    play(world, "fail node2 monitor")
+    assert world.site.wait(60.0, lambda: not world.agents[world.node("node2")].failures)
+
+
+@pytest.mark.usefixtures("failing_replica")
+@pytest.mark.parametrize("end", ["loss", "crash"])
+def test_replica_that_notices_the_end_of_its_primary_first_keeps_its_relay_log(world, end):
+    play(world, "run 1", ENDS[end], "until node2 post-demote", "settle")
+    assert "stop" not in calls(world, "node2")
+    assert "promote" in calls(world, "node2")
+
+
+@pytest.mark.usefixtures("failing_replica")
+def test_replica_that_fails_beside_a_sound_primary_is_restarted(world):
+    play(world, "fail node2 monitor", "run 5")
+    assert "stop" not in calls(world, "node2")
+    play(world, "until node2 stop")
+    assert "post-demote" not in calls(world, "node2")
+
+
+@pytest.mark.usefixtures("failing_replica")
+def test_stop_does_not_wait_for_the_recovery_of_a_replica(world):
+    play(world, "run 1", "aisctl node standby node2 --no-wait", "run 3")
+    assert "stop" in calls(world, "node2")
 
 
 def test_replica_that_missed_the_demotion_is_told_when_its_daemon_is_back(world):

@@ -217,6 +217,13 @@ class AgentDriver(ProcessDriver):
             self.promoted = component.name
         return problem
 
+    def primary_check_period(self, component: Component) -> float:
+        """Return the seconds between two monitors of the component where it is promoted."""
+        metadata = self._metadata.get(component.name, "")
+        check = ocf.with_agent_timeouts(component, metadata, promoted=True).check
+        assert check is not None, "every agent has a monitor"
+        return check.period
+
     def check_command(self, component: Component, check: Check) -> Command:
         return self.action_command(component, Action("monitor", check.duration, check.period))
 

@@ -98,8 +98,8 @@ class Fault(NamedTuple):
     component: Component
     reason: str
     recovery: Recovery = Recovery.NO_RECOMMENDATION
-    in_maintenance: bool = False
-    """True if the fault was found during maintenance. An operator may have fixed it since."""
+    needs_recheck: bool = False
+    """True if the fault may be gone by its recovery, as when an operator fixes it during maintenance."""
 
 
 @dataclass(slots=True)

@@ -19,6 +19,7 @@ from aisexec.services.failover.amf.names import resource_name
 
 RUNNING: Final = (0, 190)
 """The exit statuses of a monitor for a running resource. 190 means that it is degraded."""
+GENERIC_ERROR: Final = 1
 UNIMPLEMENTED: Final = 3
 NOT_RUNNING: Final = 7
 PROMOTED: Final = (8, 191)

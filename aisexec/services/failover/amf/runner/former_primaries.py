@@ -10,8 +10,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from typing import Final
 
+from aisexec.config.types.cluster import Component
 from aisexec.services.base.programs import Ran
+from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.drivers.owed_notifications import END_OF_PRIMARY
 from aisexec.services.failover.amf.drivers.replicas import Notification
@@ -20,6 +23,12 @@ from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.promotions import possible_primaries
 from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.failover.amf.table.state import has_single_active
+
+RELAY_LOG_AGENTS: Final = ("/heartbeat/mariadb",)
+"""A replica's monitor can fail because its primary has crashed, and its restart discards the relay log."""
+
+PRIMARY_END_TIME: Final = 10.0
+"""Seconds for a crashed primary's monitor, demotion and stop."""
 
 
 class FormerPrimaries:
@@ -31,6 +40,8 @@ class FormerPrimaries:
         self._on_change = on_change
         self._queued: set[tuple[int, str]] = set()
         """The node and the operation of each owed notification whose action has not ended yet."""
+        self._recovery_at: float | None = None
+        """When a replica's failure counts as its own, if its primary is still a member and the primary."""
 
     def update(self) -> None:
         """Note the primaries that the replica may follow, and notify it of those that have ended."""
@@ -74,9 +85,32 @@ class FormerPrimaries:
             self._run(nodeid, "demote", is_lost=False)
         return True
 
+    def on_check_failed(self, component: Component, result: Ran) -> None:
+        """Delay the recovery of a running replica that may have noticed its primary's crash first."""
+        unit = self._unit
+        has_relay_log = component.promotes and component.instantiate[0].endswith(RELAY_LOG_AGENTS)
+        is_running = result.status == ocf.GENERIC_ERROR and not result.timed_out
+        if has_relay_log and is_running and self._has_started_replica and component.name in unit.env.faults:
+            unit.env.faults[component.name] = unit.env.faults[component.name]._replace(needs_recheck=True)
+            delay = unit.agent.primary_check_period(component) + PRIMARY_END_TIME
+            self._recovery_at = unit.env.host.context.now + delay
+
+    def delays_recovery(self) -> bool:
+        """Return True while a failed replica may yet get the post-demote that applies its relay log."""
+        unit = self._unit
+        if self._recovery_at is not None and unit.mode is Mode.RUN and not unit.is_winding_down:
+            host = unit.env.host
+            primaries = {nodeid for nodeid, owed in self._owed.current.items() if "demote" in owed}
+            may_have_crashed = host.context.now < self._recovery_at or not primaries <= host.table.present
+            if self.is_notifying or (primaries and may_have_crashed):
+                return True
+        self._recovery_at = None
+        return False
+
     def reset(self) -> None:
         """Forget the actions, because the guard has stopped everything."""
         self._queued.clear()
+        self._recovery_at = None
 
     @property
     def _has_unpromoted_replica(self) -> bool:

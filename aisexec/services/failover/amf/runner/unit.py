@@ -163,6 +163,8 @@ class UnitRunner:
             return tasks.readopt(unit.to_readopt.pop()) if unit.to_readopt else self._wait(wait)
         if (change := self._changes.next_task()) is not None:
             return change
+        if faults and self.former_primaries.delays_recovery():
+            return self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)
         if faults:
             return tasks.recover(next(faults[step.name] for step in unit.components if step.name in faults))
         if unit.inherited:
@@ -266,6 +268,7 @@ class UnitRunner:
         elif event.number in unit.checks:
             if (fault := unit.checks.on_event(event, unit.running)) is not None:
                 self.on_fault(fault.component, fault.reason)
+                self.former_primaries.on_check_failed(fault.component, event)
         elif event.number in unit.checks.disks:
             if (fault := unit.checks.disks.on_event(event)) is not None:
                 self.on_fault(fault.component, fault.reason, fault.recovery)

@@ -396,7 +396,7 @@ class UnitTasks:
             self._env.host.registry.registered.pop(component.name, None)
             self.drop_external(component)
             return
-        if fault.in_maintenance and not (yield from unit.drivers[component.kind].check_repaired(component)):
+        if fault.needs_recheck and not (yield from unit.drivers[component.kind].check_repaired(component)):
             del self._env.faults[component.name]
             unit.checks.start(component)
             return
