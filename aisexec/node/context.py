@@ -24,6 +24,7 @@ from aisexec.services.base.links import Links
 from aisexec.services.base.machine import Machine
 from aisexec.services.base.newest_quorum import NewestQuorum
 from aisexec.services.base.service import Service
+from aisexec.services.base.slices import Slices
 from aisexec.services.base.timers import Alarm
 from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.stack import Totem
@@ -62,6 +63,7 @@ class Node(Protocol):
     buffers: Buffers
     machine: Machine
     links: Links | None
+    slices: Slices
     services: dict[int, Service]
 
     def emit(self, effect: ExecutiveEffect) -> None: ...
@@ -243,6 +245,10 @@ class ServiceContext:
 
     def call_later(self, delay: float, callback: Callable[[], None]) -> Alarm:
         return self._executive.call_later(delay, callback)
+
+    @property
+    def slices(self) -> Slices:
+        return self._executive.slices
 
     def report_nodes_off(self, nodes: Set[int]) -> None:
         for service in self._executive.services.values():

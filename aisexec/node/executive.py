@@ -51,6 +51,7 @@ from aisexec.services.base.messages import EXEC_HEADER, GROUP_SERVICES, GROUP_SY
 from aisexec.services.base.newest_quorum import NewestQuorum
 from aisexec.services.base.programs import ProgramEvent
 from aisexec.services.base.service import Client, Message, Request, Service
+from aisexec.services.base.slices import Slices
 from aisexec.services.base.timers import Alarm, Alarms
 from aisexec.services.corosync.cmap import runtime_keys
 from aisexec.services.corosync.cmap.configuration_keys import apply_keys
@@ -117,6 +118,7 @@ class Executive(NodeState):
         self.clients = {}
         self._log_limit = RateLimit(LOG_INTERVAL)
         self._alarms = Alarms()
+        self.slices = Slices(lambda: self.now, self.call_later)
         self.totem = Totem(settings, nodeid, ring_seq, self)
         self.core = self.totem.core
         self.services = {}  # a service may call `use_definitions` while it is being created

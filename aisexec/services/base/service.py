@@ -19,6 +19,7 @@ from aisexec.services.base.messages import ExecHeader, exec_id
 from aisexec.services.base.newest_quorum import NewestQuorum
 from aisexec.services.base.programs import ProgramEvent
 from aisexec.services.base.replicas import Replicas
+from aisexec.services.base.slices import Slices
 from aisexec.services.base.timers import Alarm
 from aisexec.totem.limits import MESSAGE_SIZE_MAX
 from aisexec.totem.types import Configuration, RingId, Stall
@@ -217,6 +218,10 @@ class Context(Protocol):
 
     def call_later(self, delay: float, callback: Callable[[], None]) -> Alarm:
         """Call `callback` in `delay` seconds, unless the returned alarm is cancelled first."""
+
+    @property
+    def slices(self) -> Slices:
+        """Runs the local work that is too long for one step."""
 
     def report_nodes_off(self, nodes: Set[int]) -> None:
         """Tell the quorum provider which absent nodes the ledger knows to be powered off."""

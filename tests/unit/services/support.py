@@ -11,6 +11,7 @@ from aisexec.services.base.links import Links
 from aisexec.services.base.machine import Machine, NoMachine
 from aisexec.services.base.messages import PROTOCOL_LEVEL
 from aisexec.services.base.newest_quorum import NewestQuorum
+from aisexec.services.base.slices import Slices
 from aisexec.services.base.timers import Alarm, Alarms
 from aisexec.services.durable.view_change import NO_NODES, View, ViewNumber
 from aisexec_ipc._event_batch import Batches, EventBatch
@@ -49,6 +50,7 @@ class StageContext:
         self.lines: list[str] = []
         self.shutdowns: list[tuple[str, int, bool]] = []
         self.alarms = Alarms()
+        self.slices = Slices(lambda: self.now, self.call_later)
         self.options = ExecutiveOptions()
         self.members: tuple[int, ...] = (nodeid,)
         self.aisexec_members = frozenset({nodeid})
@@ -191,10 +193,18 @@ class StageContext:
         raise KeyError(cookie)
 
 
+def mock_context():
+    """Return a mock with real slices. A test runs the next one by calling what `call_later` got last."""
+    context = Mock(nodeid=1, now=0.0)
+    context.queued_bytes.return_value = 0
+    context.call_later.return_value.pending = False
+    context.slices = Slices(lambda: context.now, context.call_later)
+    return context
+
+
 def connected():
     """Return a context for the key-value service, and the list of its clients' complete answers."""
-    context, received, assemblers = Mock(nodeid=1), [], {}
-    context.queued_bytes.return_value = 0
+    context, received, assemblers = mock_context(), [], {}
 
     def event(client, *parts):
         if answer := assemblers.setdefault(client, Assembler()).feed(b"".join(parts)):

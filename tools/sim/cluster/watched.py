@@ -11,6 +11,7 @@ from aisexec.node.effects import Event
 from aisexec.node.executive import Executive, ExecutiveOptions
 from aisexec.services.base.links import Links
 from aisexec.services.base.service import Client, Service
+from aisexec.services.base.slices import Pace
 from aisexec.services.configuration.definitions.engine import Definitions
 from aisexec.services.configuration.reload import Reload
 from aisexec.services.corosync.quorum import Quorum
@@ -46,6 +47,9 @@ from aisexec_tools.sim.services.registry import SERVICES, multicast_of
 
 GROUP_SIMULATION = b"sim"
 """The Totem group of workload messages that bypass the services."""
+
+PACE = Pace(budget=20, pause=0.002, background_pause=0.004)
+"""The simulator charges no CPU time, so its slices are tiny and far apart. Faults then interrupt them."""
 
 SAMPLE_INTERVAL = 0.5
 """The seconds between two samples of what a node tells operators."""
@@ -131,6 +135,7 @@ class WatchedExecutive(Executive):
         backlogs = Backlogs(node.clients)
         super().__init__(settings, node.nodeid, ring_seq, options, backlogs, node.machine, node.links)
         self.node = node
+        self.slices.pace = PACE
         self._installed = RingId(node.nodeid, ring_seq)
         """The ring of the latest regular configuration. Totem may already be forming another."""
         self.multicasts.watch = self.dispatch.watch = self._delivered
