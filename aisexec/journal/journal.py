@@ -12,7 +12,8 @@ commit, in order. After a power cut the journal holds exactly the changes up to 
 `synced`. That LSN is one at which take() or end_batch() was called, so related changes are never separated.
 
 A transaction makes changes atomic that do not fit into one commit. Its commits are provisional: they go into
-segments of their own, which recovery ignores until the last commit is there.
+segments of their own, which recovery ignores until the last commit is there. A long change becomes a
+transaction by itself.
 
 The journal stores keys and sizes in memory, but no values. The owner of a value must report each change
 before the next take(): `value_of` must return the state after exactly the reported changes.
@@ -20,7 +21,7 @@ before the next take(): `value_of` must return the state after exactly the repor
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
@@ -28,20 +29,26 @@ from aisexec.journal.backlog import Backlog
 from aisexec.journal.joined import Content
 from aisexec.journal.limits import (
     BACKLOG_BYTES_MAX,
+    CHANGE_BYTES_MAX,
     COMMIT_BYTES_MAX,
     COPY_BYTES_MAX,
+    FORGOTTEN_PER_STEP,
     KEY_BYTES_MAX,
+    PIECE_BYTES,
+    RECORDS_PER_SLICE,
     SEGMENT_BYTES_MAX,
     SEGMENT_BYTES_MIN,
     SEGMENT_ROOM,
     VALUE_BYTES_MAX,
 )
 from aisexec.journal.live_index import LiveIndex
+from aisexec.journal.long_changes import Deletions, Piece, split
 from aisexec.journal.records import (
     COMMIT_OVERHEAD,
     FORMAT,
     MAGIC,
     NO_SEGMENT,
+    NUMBER,
     RECORD_OVERHEAD,
     SECTOR,
     VERSION_BITS,
@@ -51,6 +58,7 @@ from aisexec.journal.records import (
     blank_sector,
     pack_commit,
     pack_confirmation,
+    pack_deletions,
     pack_segment_header,
     padded,
     segment_salt,
@@ -62,6 +70,9 @@ _PUT: Final = Kind.PUT
 _COPY: Final = Kind.COPY
 _new: Final = tuple.__new__
 """Builds a NamedTuple without its slow constructor."""
+
+OVERDUE_SEGMENTS: Final = 4
+"""Compaction stops waiting for an empty backlog at twice the usual number of segments and this many more."""
 
 
 class Start(NamedTuple):
@@ -143,18 +154,24 @@ class Journal:
         """The LSN and the record of the last `put_urgently`, until it is being written to the tail."""
         self._urgent_in_flight = self.urgent_synced = 0
         """The LSN of that record while it is in flight, and once it is on disk."""
+        self._unwritten_runs: list[tuple[int, Deletions]] = []
+        """The runs of deletions that `take_sweeps` has not returned yet, each with its LSN."""
+        self._unswept_runs = 0
+        """The number of runs whose keys may still be in the index."""
 
     # Changes.
 
     def put(self, key: bytes, value: Content) -> None:
-        """Record that the key now has this value."""
-        if BACKLOG_BYTES_MAX < len(value) <= VALUE_BYTES_MAX and len(key) <= KEY_BYTES_MAX:
-            # The backlog would drop a copy at once. The new chain reads the value in pieces.
-            self.lsn += 1
-            self._index.add(key, len(value))
-            self._start_new_chain()
-        else:
+        """Record that the key now has this value. A long value is read later, so it must never change."""
+        if len(value) <= CHANGE_BYTES_MAX:
             self._add(_PUT, key, 0, bytes(value))
+            return
+        _check_sizes(key, len(value))
+        self._index.add(key, len(value))
+        for offsets in split(range(len(value)), PIECE_BYTES):
+            self.lsn += 1
+            self._backlog.add_long(Piece(key, value, offsets))
+        self._after_long_change()
 
     def patch(self, key: bytes, offset: int, data: Buffer) -> None:
         """Record a change to part of a value. The value grows if necessary, and zeros fill any gap."""
@@ -165,15 +182,52 @@ class Journal:
         if key in self._index:
             self._add(Kind.DELETE, key, 0, b"")
 
+    def delete_run(self, prefix: bytes, numbers: range) -> None:
+        """Record the deletion of each key that consists of the prefix and one of the numbers, as a NUMBER.
+
+        These keys must never be written again, because they leave the index later: see `take_sweeps`.
+        """
+        for some in split(numbers, max(1, PIECE_BYTES // Deletions(prefix, numbers).record_size)):
+            run = Deletions(prefix, some)
+            self.lsn += 1
+            self._backlog.add_long(run)
+            self._unwritten_runs.append((self.lsn, run))
+            self._unswept_runs += 1
+        self._after_long_change()
+
+    def take_sweeps(self) -> list[Iterator[int]]:
+        """Return the work that removes the keys of written runs from the index. It yields counts of keys.
+
+        A key that left the index earlier could lose its segment while the disk has no deletion for it.
+        """
+        sweeps = []
+        while self._unwritten_runs and self._unwritten_runs[0][0] <= self.lsn - self._backlog.count:
+            sweeps.append(self._sweep(self._unwritten_runs.pop(0)[1]))
+        return sweeps
+
+    def _sweep(self, run: Deletions) -> Iterator[int]:
+        for numbers in split(run.numbers, FORGOTTEN_PER_STEP):
+            for key in map(run.prefix.__add__, map(NUMBER.pack, numbers)):
+                self._index.forget(key)
+            yield len(numbers)
+        self._unswept_runs -= 1
+
+    def _after_long_change(self) -> None:
+        self.batch_is_full = True  # the next long change must not join this transaction, and delay its end
+        if self._backlog.bytes > BACKLOG_BYTES_MAX + self._index.bytes:
+            self._start_new_chain()
+
     def _add(self, kind: Kind, key: bytes, offset: int, data: bytes) -> None:
         if len(key) > KEY_BYTES_MAX or offset + len(data) > VALUE_BYTES_MAX:
-            raise ValueError(f"key ({len(key)} bytes) or value exceeds KEY_BYTES_MAX or VALUE_BYTES_MAX")
+            _check_sizes(key, offset + len(data))
         record, backlog = (kind, key, offset, data), self._backlog
+        if backlog.filled >= CHANGE_BYTES_MAX:
+            backlog.close(is_consistent=False)
         self.lsn += 1
         self._index.on_change(record)
         backlog.add(record, RECORD_OVERHEAD + len(key) + len(data))
-        self.batch_is_full = backlog.filled >= COMMIT_BYTES_MAX
-        if backlog.bytes > BACKLOG_BYTES_MAX:
+        self.batch_is_full |= backlog.filled >= COMMIT_BYTES_MAX
+        if backlog.bytes > BACKLOG_BYTES_MAX + self._index.bytes:
             self._start_new_chain()
 
     def end_batch(self) -> None:
@@ -320,14 +374,16 @@ class Journal:
         is_provisional = backlog.next_is_provisional
         if is_provisional and backlog.bytes == backlog.filled:
             return None  # a short transaction fits into one commit, and then needs no segment of its own
-        copies = may_copy and not is_provisional and self._to_copy() is not None
+        copies = may_copy and self._to_copy() is not None and (not is_provisional or self._is_overdue())
         if not (backlog.count or copies):
             # An empty commit can end a transaction, but a new chain needs its copies.
             needs_copies = len(self._index) and self._index.oldest(self._current) == NO_SEGMENT
             if self.lsn == self.synced or (needs_copies and not may_copy):
                 return None
         size = backlog.next_bytes
-        copy_bytes = _copy_bytes(size)
+        # Nothing is synced until a new chain is complete, so small commits would only add syncs.
+        is_new_chain = copies and self._index.oldest(self._current) == NO_SEGMENT
+        copy_bytes = _copy_bytes(COMMIT_BYTES_MAX if is_new_chain else size)
         room = padded(COMMIT_OVERHEAD + size + copy_bytes + RECORD_OVERHEAD + KEY_BYTES_MAX)
         room += SECTOR  # for the confirmation: without it, a full segment would look like a truncated one
         if self._end + room > self._size or (is_provisional and self._current == last):
@@ -355,10 +411,18 @@ class Journal:
         oldest = self._index.oldest(self._current)
         if oldest == self._current:
             return None
-        kept = SEGMENT_ROOM * self._index.bytes // SEGMENT_BYTES_MAX
-        if oldest != NO_SEGMENT and self._current - oldest <= kept:
+        if oldest != NO_SEGMENT and self._current - oldest <= self._kept_segments:
             return None
         return self._index.to_copy(self._current)
+
+    @property
+    def _kept_segments(self) -> int:
+        return SEGMENT_ROOM * self._index.bytes // SEGMENT_BYTES_MAX
+
+    def _is_overdue(self) -> bool:
+        """Return True if changes have kept the backlog filled for so long that the files keep growing."""
+        oldest = self._index.oldest(self._current)
+        return oldest != NO_SEGMENT and self._current - oldest > 2 * self._kept_segments + OVERDUE_SEGMENTS
 
     def _unneeded(self) -> tuple[int, ...]:
         first, last = self._valid_chain
@@ -391,28 +455,43 @@ class Journal:
 
     def _commit(self, copy_bytes: int) -> Commit:
         backlog, current, salt = self._backlog, self._current, self._segment_salt
-        records = backlog.take()
+        (records, last), deletions = backlog.take(), b""
+        if isinstance(last, Piece):
+            records.append(last.record())
+        elif last is not None:
+            deletions = pack_deletions(*last)
         self.batch_is_full = backlog.filled >= COMMIT_BYTES_MAX
         self._index.on_written(records, current)
         if self._copying is not None and _is_replaced(self._copying.key, records):
             self._copying = None
-        # with a backlog, copied values would be ahead of the written changes
-        if copy_bytes and not backlog.count:
-            records += self._copies(copy_bytes)
+        if copy_bytes and (ahead := self._keys_ahead()) is not None:
+            records += self._copies(copy_bytes, ahead)
         self._serial += 1
         lsn = self.lsn - backlog.count
         oldest = NO_SEGMENT if self._is_provisional else self._index.oldest(current)
         self._pending_result = current, lsn, oldest
-        data = pack_commit(salt, self._serial, lsn, oldest, records)
+        data = pack_commit(salt, self._serial, lsn, oldest, records, deletions)
         confirmation = pack_confirmation(salt, self._serial + 1, lsn, oldest)
         return _new(Commit, (current, self._end, data, confirmation))
 
-    def _copies(self, room: int) -> Iterator[Fields]:
+    def _keys_ahead(self) -> Collection[bytes] | None:
+        """Return the keys whose values are ahead of the written changes, or None if compaction must wait."""
+        if not self._backlog.count:
+            return ()
+        if self._backlog.count <= RECORDS_PER_SLICE and self._is_overdue():
+            return self._backlog.changed_keys()
+        return None
+
+    def _copies(self, room: int, ahead: Collection[bytes]) -> Iterator[Fields]:
         """Yield COPY records for the live values of the oldest segment, so that it can be deleted."""
-        while room > 0 and (key := self._to_copy()) is not None:
+        while room > 0 and (key := self._to_copy()) is not None and key not in ahead:
             value = self._value_of(key)
             if value is None:
-                raise LookupError(f"{key!r} was deleted without a call of Journal.delete")
+                if not self._unswept_runs:
+                    raise LookupError(f"{key!r} was deleted without a call of Journal.delete")
+                self._index.forget(key)
+                room -= RECORD_OVERHEAD + len(key)
+                continue
             offset, segment = 0, self._current
             if self._copying is not None and self._copying.key == key:
                 _, offset, segment = self._copying
@@ -427,6 +506,11 @@ class Journal:
                 self._copying = None
                 self._index.move(key, segment)
             yield record
+
+
+def _check_sizes(key: bytes, value_size: int) -> None:
+    if len(key) > KEY_BYTES_MAX or value_size > VALUE_BYTES_MAX:
+        raise ValueError(f"key ({len(key)} bytes) or value exceeds KEY_BYTES_MAX or VALUE_BYTES_MAX")
 
 
 def _is_replaced(key: bytes, records: list[Fields]) -> bool:

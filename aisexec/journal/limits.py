@@ -16,11 +16,20 @@ SEGMENT_ROOM: Final = 3
 COMMIT_BYTES_MAX: Final = 1024 * 1024
 """A batch is full at this size. The limit bounds the time that the loop spends building a commit."""
 
+CHANGE_BYTES_MAX: Final = 16 * 1024 * 1024
+"""A longer change becomes a transaction. That costs a new segment, which a shorter change is not worth."""
+
+PIECE_BYTES: Final = 4 * 1024 * 1024
+"""The part of a long value, or of a run of deletions, in one commit of such a transaction."""
+
+FORGOTTEN_PER_STEP: Final = 1000
+"""The keys of a run of deletions that leave the index at a time."""
+
 COPY_BYTES_MAX: Final = 64 * 1024
 """Bytes of live data that a small commit copies from older segments."""
 
 BACKLOG_BYTES_MAX: Final = 32 * 1024 * 1024
-"""Maximum backlog while the disk hangs. Beyond it the backlog is dropped and all live data is rewritten."""
+"""A backlog that exceeds the live data by this much is dropped, because rewriting that data costs less."""
 
 READ_BYTES: Final = 1024 * 1024
 """Recovery reads a segment in pieces of this size, unless one commit is longer."""

@@ -37,6 +37,15 @@ class LiveIndex:
         self._sizes[key] = size
         self.bytes += RECORD_OVERHEAD + len(key) + size
 
+    def forget(self, key: bytes) -> None:
+        """Remove a key, if it is there. Its deletion must have been written."""
+        size = self._sizes.pop(key, None)
+        if size is not None:
+            self.bytes -= RECORD_OVERHEAD + len(key) + size
+        place = self._segment_of.pop(key, None)
+        if place is not None:
+            self._leave(place, key)
+
     def on_change(self, record: Fields) -> None:
         """Update the sizes for a change that is not written yet."""
         kind, key, offset, data = record

@@ -82,7 +82,7 @@ CLUSTER: Final = (
     ),
     Limit(
         "Durable changes that wait to be written while the disk hangs",
-        size(journal.BACKLOG_BYTES_MAX),
+        f"{size(journal.BACKLOG_BYTES_MAX)} more than the durable state",
         "The node rewrites its whole journal when the disk recovers.",
     ),
     Limit(

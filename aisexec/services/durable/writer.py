@@ -15,6 +15,7 @@ from aisexec.journal.journal import Journal
 from aisexec.journal.steps import DropSegments, ReadSegment, Step
 from aisexec.services.base.machine import Writes
 from aisexec.services.base.service import Context
+from aisexec.services.base.slices import Work
 from aisexec.services.base.timers import Alarm
 from aisexec.services.durable.codec import pack_record
 from aisexec.services.durable.messages import DiskProgress
@@ -225,6 +226,11 @@ class Writer:
         """Delete a key."""
         if self._journal is not None:
             self._journal.delete(key)
+
+    def delete_run(self, prefix: bytes, numbers: range) -> None:
+        """Delete many numbered keys, which must never be written again. See `Journal.delete_run`."""
+        assert self._journal is not None
+        self._journal.delete_run(prefix, numbers)
 
     def flush(self) -> None:
         """Schedule a commit of writes that belong to no change."""
@@ -449,6 +455,8 @@ class Writer:
         journal = self._journal
         assert journal is not None
         journal.done(error)
+        for sweep in journal.take_sweeps():
+            self._context.slices.start_in_background(self._sweeping(sweep))
         if journal.failure != self.failure and not self._only_drops:
             self._on_failure_changed(journal)
         if journal.failure:
@@ -462,6 +470,10 @@ class Writer:
             self._pump()
         if saved is not None and self._target is not None and saved.number == self._target.number:
             self._on_progress(saved)
+
+    def _sweeping(self, sweep: Iterator[int]) -> Work:
+        yield from sweep  # a key costs about a microsecond
+        self._pump()  # compaction can now delete the segments of these keys
 
     def _take_progress(self, journal: Journal) -> DiskProgress | None:
         """Return the newest progress that has reached the disk since the last call."""

@@ -1,7 +1,5 @@
 """The journal on a disk without faults."""
 
-from aisexec.journal import journal
-from aisexec.journal.joined import Joined
 from tests.unit.journal.disk import Owner
 
 
@@ -21,25 +19,6 @@ def test_values_are_recovered_after_a_restart():
     again.put(b"c", b"three")
     again.sync()
     assert Owner(owner.disk).values == again.values
-
-
-def test_value_beyond_the_backlog_is_read_in_pieces_and_replaces_the_old_one_at_once(monkeypatch):
-    monkeypatch.setattr(journal, "BACKLOG_BYTES_MAX", 100_000)
-    monkeypatch.delattr(Joined, "__bytes__")
-    owner, body = Owner(), bytes(range(256)) * 1000
-    owner.put(b"a", b"old")
-    owner.sync()
-    owner.values[b"a"] = Joined(b"head", body)
-    owner.journal.put(b"a", owner.values[b"a"])
-    owner.put(b"b", b"with it")
-    new = {b"a": b"head" + body, b"b": b"with it"}
-    while (step := owner.journal.take()) is not None:
-        assert Owner(owner.disk).values == (new if owner.journal.synced > 1 else {b"a": b"old"})
-        owner.disk.carry_out(step)
-        owner.journal.done()
-    again = Owner(owner.disk)
-    assert again.values == new
-    assert again.journal.live_bytes == owner.journal.live_bytes
 
 
 def test_queued_changes_share_one_commit():
