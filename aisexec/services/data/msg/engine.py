@@ -76,7 +76,7 @@ class Msg(Service):
         self, context: Context, publisher: Evt | None = None, durable: Durable | None = None
     ) -> None:
         super().__init__(context)
-        self.table = table = Table()
+        self.table = table = Table(context.slices.free)
         table.synchronised = False
         self._outbox = Outbox(context, MSG_UNSENT_MAX, MSG_UNSENT_BYTES_MAX)
         self.calls = calls = Requests(context, table, self._outbox, read_limits(context.map))

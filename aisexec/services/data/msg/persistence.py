@@ -65,6 +65,8 @@ class Persistence(BasePersistence):
         self._is_copy = False
         """True from a merge that replaces the durable queues until they are complete, and being written."""
         self._written: dict[Key, WrittenQueue] = {}
+        self._unused_number = 0
+        """No deleted queue has used this record number or a higher one. A merge can restore such a queue."""
         self._compared: set[Key] | None = None
         """The queues that `compare` has finished, or None if it has finished all. It writes the others."""
         self._waiting: deque[Waiting] = deque()
@@ -186,7 +188,7 @@ class Persistence(BasePersistence):
                 yield
                 continue
             queue, firsts = found
-            areas = [WrittenArea(queue.key, priority, first) for priority, first in enumerate(firsts)]
+            areas = self._new_areas(queue, firsts)
             for area, copy in zip(queue.areas, areas, strict=True):
                 for start in range(0, len(area.messages), MSG_SCANNED_MAX):
                     if start:
@@ -298,18 +300,23 @@ class Persistence(BasePersistence):
     def _write_head(self, journal: Writer, queue: Queue) -> WrittenQueue:
         head, written = pack_head(queue), self._written.get(queue.key)
         if written is None:
-            areas = [WrittenArea(queue.key, priority) for priority in range(len(queue.areas))]
+            areas = self._new_areas(queue, [self._unused_number] * len(queue.areas))
             written = self._written[queue.key] = WrittenQueue(b"", areas)
         if head != written.head:
             written.head = head
             journal.put(head_key(queue.key), head)
         return written
 
+    def _new_areas(self, queue: Queue, firsts: Sequence[int]) -> list[WrittenArea]:
+        free = self._context.slices.free
+        return [WrittenArea(queue.key, priority, first, free) for priority, first in enumerate(firsts)]
+
     def _delete(self, journal: Writer, key: Key) -> Iterator[int]:
         if key in self._written:
             for area in self._written[key].areas:
                 while area.items:
-                    yield area.delete_first(journal, MSG_WRITTEN_MAX)
+                    yield area.delete_first(journal, len(area.items), MSG_WRITTEN_MAX)
+                self._unused_number = max(self._unused_number, area.first)
             del self._written[key]
             journal.delete(head_key(key))
             yield QUEUE_COST

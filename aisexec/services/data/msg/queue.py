@@ -57,6 +57,13 @@ class Area:
             self.absent -= sum(len(item) == HEAD_SIZE for item in taken)
         return taken
 
+    def take_all(self) -> MessageList:
+        """Remove and return all messages, in constant time."""
+        taken, self.messages = self.messages, MessageList()
+        self.first += len(taken)
+        self.used = self.absent = 0
+        return taken
+
     def mark_absent_lost(self) -> None:
         """Move the placeholders to `lost`."""
         if self.absent:

@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
+from aisexec.journal.records import NUMBER
 from aisexec.journal.recovery import Value
 from aisexec.services.base.serials import Key
 from aisexec.services.data.msg.codec import pack_queue, unpack_queue
@@ -37,6 +38,11 @@ def head_key(queue: Key) -> bytes:
 
 def message_key(queue: Key, priority: int, number: int) -> bytes:
     return PREFIX + _MESSAGE.pack(queue.serial, queue.nodeid, priority, number)
+
+
+def message_prefix(queue: Key, priority: int) -> bytes:
+    """Return what precedes the record number in a `message_key`."""
+    return message_key(queue, priority, 0)[: -NUMBER.size]
 
 
 def parse_key(key: bytes) -> Key | MessageKey:

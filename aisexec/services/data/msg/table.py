@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from aisexec.services.base.serials import Key
+from aisexec.services.base.slices import Garbage
 from aisexec.services.data.msg.groups import Group
 from aisexec.services.data.msg.incarnations import Incarnations, SerialRange
 from aisexec.services.data.msg.items import HEAD_SIZE, as_copy, content_of, size_of
@@ -69,7 +70,9 @@ def followed(moved: Iterable[tuple[Key, Key]]) -> dict[Key, Key]:
 class Table:
     """One replica of all queues and groups. Notifications for clients collect in `changes` and `crossed`."""
 
-    def __init__(self) -> None:
+    def __init__(self, free: Callable[[Garbage], None] = lambda garbage: None) -> None:
+        """`free` gets the containers that a purge has left over."""
+        self._free = free
         self.queues: dict[Key, Queue] = {}
         self.names: dict[bytes, Queue] = {}
         self.opened: dict[Key, Queue] = {}
@@ -300,10 +303,19 @@ class Table:
 
     def purge(self, queue: Queue) -> int:
         """Remove all messages of a queue, and return the number of those that could have been read."""
+        count = sum(len(area.messages) for area in queue.areas)
+        self.messages -= count
         for area in queue.areas:
+            self.bytes -= area.used
+            self.absent -= area.absent
+            self._free(area.take_all())
+            self._free(area.lost)
             area.lost = []  # a merge would otherwise restore these
+        self._free(queue.due)
         queue.due = {}
-        return len(self.take(queue, tuple(area.end for area in queue.areas)))
+        if queue.reached:
+            self._check_thresholds(queue)
+        return count
 
     def set_thresholds(self, queue: Queue, thresholds: MsgThresholds) -> None:
         """Set a queue's capacity thresholds, and check it against them."""

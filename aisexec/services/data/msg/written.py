@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterator
 from dataclasses import dataclass
 from typing import Final
 
 from aisexec.services.base.serials import Key
+from aisexec.services.base.slices import Garbage
 from aisexec.services.data.msg._message_list import MessageList
 from aisexec.services.data.msg.items import IDENT
-from aisexec.services.data.msg.limits import MSG_SCANNED_MAX, MSG_WRITTEN_MAX
+from aisexec.services.data.msg.limits import MSG_DELETED_SINGLY_MAX, MSG_SCANNED_MAX, MSG_WRITTEN_MAX
 from aisexec.services.data.msg.queue import Area
-from aisexec.services.data.msg.records import message_key
+from aisexec.services.data.msg.records import message_key, message_prefix
 from aisexec.services.durable.writer import Writer
 
 SAMPLES: Final = 16
@@ -25,13 +26,14 @@ SCANS_PER_RECORD: Final = MSG_SCANNED_MAX // MSG_WRITTEN_MAX
 class WrittenArea:
     """The messages of one queue and priority. Invariant: `items` are the journal's records from `first`."""
 
-    __slots__ = ("_compared_to", "_priority", "_queue", "_queue_position", "first", "items")
+    __slots__ = ("_compared_to", "_free", "_priority", "_queue", "_queue_position", "first", "items")
 
-    def __init__(self, queue: Key, priority: int, first: int = 0) -> None:
+    def __init__(self, queue: Key, priority: int, first: int, free: Callable[[Garbage], None]) -> None:
+        self._free = free
         self._queue = queue
         self._priority = priority
         self.first = first
-        """Journal record number of the first message."""
+        """Journal record number of the first message. It never decreases, as `Writer.delete_run` requires."""
         self.items = MessageList()
         self._queue_position = 0
         """Position of the first message in the queue."""
@@ -41,7 +43,7 @@ class WrittenArea:
     def write_changes(self, journal: Writer, area: Area) -> None:
         """Write what was removed, replaced and appended since the journal last matched the area."""
         if self._queue_position < area.first:
-            self.delete_first(journal, area.first - self._queue_position)
+            self.delete_first(journal, area.first - self._queue_position, MSG_DELETED_SINGLY_MAX)
             self._queue_position = area.first
         if area.replaced:
             self._write_replaced(journal, area)
@@ -50,9 +52,18 @@ class WrittenArea:
             items.append(item := messages[index])
             journal.put(message_key(self._queue, self._priority, self.first + index), item)
 
-    def delete_first(self, journal: Writer, most: int) -> int:
-        """Delete up to `most` records at the front, and return their number."""
-        count = min(most, len(self.items))
+    def delete_first(self, journal: Writer, count: int, work_max: int) -> int:
+        """Delete `count` records at the front, or stop after `work_max`. Return the work done."""
+        count = min(count, len(self.items))
+        if count > MSG_DELETED_SINGLY_MAX:
+            prefix = message_prefix(self._queue, self._priority)
+            journal.delete_run(prefix, range(self.first, self.first + count))
+            old, self.items = self.items, MessageList(self.items.between(count, len(self.items)))
+            self._free(old)
+            self.first += count
+            self._queue_position += count
+            return work_max
+        count = min(count, work_max)
         for _ in range(count):
             self.items.popleft()
             self.first += 1
@@ -105,7 +116,7 @@ class WrittenArea:
     def compare_some(self, journal: Writer, area: Area, most: int) -> int:
         """Continue the comparison, and return the work done. Less than `most` means that it has finished."""
         items, messages = self.items, area.messages
-        work = self.delete_first(journal, min(most, area.first - self._queue_position))
+        work = self.delete_first(journal, area.first - self._queue_position, most) if most > 0 else 0
         if work >= most:
             return work
         self._queue_position = area.first

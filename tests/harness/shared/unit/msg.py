@@ -1,5 +1,6 @@
 """A fake durable service and a work queue client for tests of the message service."""
 
+from aisexec.journal.records import NUMBER
 from aisexec.services.data.msg.items import MSG_STORED, MsgStored
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import msg_work as work
@@ -16,6 +17,7 @@ class Service:
 
     def __init__(self):
         self.entries, self.journal = {}, self
+        self.deleted_in_runs = set()
 
     def join(self, owner):
         pass
@@ -27,11 +29,18 @@ class Service:
         pass
 
     def put(self, key, value):
+        assert key not in self.deleted_in_runs
         self.entries[key] = bytes(value)
         self.writes += 1
 
     def delete(self, key):
         del self.entries[key]
+        self.writes += 1
+
+    def delete_run(self, prefix, numbers):
+        for key in (prefix + NUMBER.pack(number) for number in numbers):
+            del self.entries[key]
+            self.deleted_in_runs.add(key)
         self.writes += 1
 
 

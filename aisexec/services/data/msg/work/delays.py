@@ -133,7 +133,9 @@ class Delays:
 
     def forget(self, name: bytes) -> None:
         """Drop the schedule of a queue whose jobs are gone."""
-        self._schedules.pop(name, None)
+        if (schedule := self._schedules.pop(name, None)) is not None:
+            self._context.slices.free(schedule.heap)
+            self._context.slices.free(schedule.positions)
         self._timers.cancel(name)
 
     def stop(self) -> None:

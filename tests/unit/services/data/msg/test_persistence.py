@@ -3,19 +3,21 @@
 import random
 import sys
 from itertools import islice
-from types import SimpleNamespace
 
 import pytest
 
 from aisexec.journal.journal import Journal
 from aisexec.journal.steps import Commit
 from aisexec.services.base.serials import Key
+from aisexec.services.data.msg import written
+from aisexec.services.data.msg.items import size_of
 from aisexec.services.data.msg.limits import MSG_WRITTEN_MAX
 from aisexec.services.data.msg.persistence import Persistence
 from aisexec.services.data.msg.records import load_queues
 from aisexec.services.data.msg.table import Table
 from aisexec_ipc.layouts.msg import PRIORITIES, MsgAttributes, MsgOpenFlag
 from tests.harness.shared.unit.msg import Service, content, load, stored
+from tests.unit.services.support import StageContext
 
 pytestmark = pytest.mark.tier("test")
 
@@ -39,9 +41,11 @@ def imitate_merge(draw, table):
 
 @pytest.mark.tier("ci", from_seed=3)
 @pytest.mark.parametrize("seed", range(20))
-def test_journal_matches_the_queues_after_random_changes(seed):
+def test_journal_matches_the_queues_after_random_changes(seed, monkeypatch):
+    if seed % 2:
+        monkeypatch.setattr(written, "MSG_DELETED_SINGLY_MAX", 2)
     draw, table, service = random.Random(seed), Table(), Service()
-    persistence = Persistence(SimpleNamespace(nodeid=1), table, service, lambda: None)
+    persistence = Persistence(StageContext(), table, service, lambda: None)
     queues = [new_queue(table, name, serial) for serial, name in enumerate((b"a", b"b"), 1)]
     for queue in queues:
         persistence.changed(queue)
@@ -66,16 +70,56 @@ def test_journal_matches_the_queues_after_random_changes(seed):
         there = {one.key: content(one) for one in table.queues.values() if one.linked}
         assert {one.key: content(one) for one, _ in load_queues(service.entries)} == there
         assert all(persistence.value_of(key) == value for key, value in service.entries.items())
-    again = Persistence(SimpleNamespace(nodeid=1), restored := Table(), service, lambda: None)
+    again = Persistence(StageContext(), restored := Table(), service, lambda: None)
     load(again, service.entries)
     assert {one.key: content(one) for one in restored.queues.values()} == there
     assert all(again.value_of(key) == value for key, value in service.entries.items())
 
 
+def long_queue(count):
+    context, service = StageContext(), Service()
+    table = Table(context.slices.free)
+    persistence = Persistence(context, table, service, lambda: None)
+    queue, item = new_queue(table, b"q", 1), stored(1)
+    for _ in range(count):
+        table.add(queue, Key(1, 1), 0, item, size_of(item))
+    persistence.changed(queue)
+    return context, table, service, persistence, queue
+
+
+@pytest.mark.parametrize("count", [5000, 25_000])
+def test_purge_is_one_write_and_frees_its_messages_in_slices(count):
+    context, table, service, persistence, queue = long_queue(count)
+    messages, service.writes = queue.areas[0].messages, 0
+    assert table.purge(queue) == count
+    persistence.changed(queue)
+    assert (service.writes, table.messages, table.bytes, len(messages)) == (1, 0, 0, count)
+    table.add(queue, Key(1, 2), 0, stored(2), 9)
+    persistence.changed(queue)
+    while not context.slices.is_idle:
+        before = context.slices.total_cost
+        context.pass_time(context.slices.pace.background_pause)
+        assert context.slices.total_cost - before <= 2 * context.slices.pace.budget
+    assert not messages
+    assert [content(one)[2][0] for one, _ in load_queues(service.entries)] == [[stored(2)]]
+
+
+def test_removed_queue_that_a_merge_restores_gets_new_records():
+    _, table, service, persistence, queue = long_queue(5000)
+    table.close(queue.opener.key, 1, 1.0)
+    table.unlink(queue)
+    persistence.changed(queue)
+    assert not service.entries
+    queue = new_queue(table, b"q", 1)
+    table.add(queue, Key(1, 2), 0, stored(2), 9)
+    persistence.changed(queue)
+    assert [content(one) for one, _ in load_queues(service.entries)] == [content(queue)]
+
+
 def calls_per_message(count):
     """Fill a durable queue and empty it. Return the number of function calls, which no load can change."""
     table, service, calls = Table(), Service(), 0
-    persistence = Persistence(SimpleNamespace(nodeid=1), table, service, lambda: None)
+    persistence = Persistence(StageContext(), table, service, lambda: None)
     journal = service.journal = Journal(persistence.value_of)
     queue, batch = new_queue(table, b"q", 1), [stored(1) + bytes(100)] * 250
     area = queue.areas[0]
@@ -114,7 +158,7 @@ def test_work_for_a_durable_queue_grows_in_proportion_to_its_length():
 @pytest.mark.parametrize("seed", range(20))
 def test_comparison_takes_short_steps_while_queues_change_and_may_be_abandoned(seed):
     draw, table, service, serials = random.Random(seed), Table(), Service(), iter(range(10, 10**6))
-    persistence = Persistence(SimpleNamespace(nodeid=1), table, service, lambda: None)
+    persistence = Persistence(StageContext(), table, service, lambda: None)
 
     def add(queue, count):
         for _ in range(count):

@@ -3,7 +3,6 @@
 import random
 import time
 from functools import partial
-from types import SimpleNamespace
 from unittest import mock
 
 import pytest
@@ -26,6 +25,7 @@ from aisexec_ipc.layouts.msg import MsgAttributes, MsgRequest
 from aisexec_ipc.layouts.msg_work import WorkNotice, WorkOutcome, WorkRequest
 from tests.harness.shared.unit.msg import Service, Worker, cluster, content
 from tests.unit.services.data.msg.support import Node, Ring, split
+from tests.unit.services.support import StageContext
 
 pytestmark = pytest.mark.tier("test")
 
@@ -185,7 +185,7 @@ def test_messages_decode_whole_and_not_truncated(message):
 @pytest.mark.parametrize("seed", range(10))
 def test_journal_matches_the_queue_whatever_the_order_of_acks(seed):
     draw, table, service = random.Random(seed), Table(), Service()
-    persistence = Persistence(SimpleNamespace(nodeid=1), table, service, lambda: None)
+    persistence = Persistence(StageContext(), table, service, lambda: None)
     queue = table.declare(b"q", Key(1, 1), MsgAttributes((0, 0, 10**6, 0), 0, 1 | 1 << 16), 1)
     queue.durable = True
     acknowledged = partial(persistence.area_changed, priority=PRIORITY, is_awaited=False)
