@@ -10,17 +10,19 @@ from aisexec_ipc.layouts.ckpt import (
     CKPT_CHECKPOINT_REQUEST,
     CKPT_COMMIT_RESPONSE,
     CKPT_UPLOAD_REQUEST,
+    CKPT_VECTOR,
     DATA_MAX,
     UPLOAD_BYTES_MAX,
     CkptCheckpointRequest,
     CkptRequest,
     CkptUploadRequest,
+    Vector,
     pack_vectors,
 )
 from libais._common import send_check
 from libais.ckpt._handle import CheckpointHandle
 from libais.ckpt._types import ReadParts
-from libais.ckpt._vectors import Reading, within_ring_limit
+from libais.ckpt._vectors import Reading, section_id, within_ring_limit
 from libais.errors import InterruptError, InvalidParamError, NotExistError, NotSupportedError
 
 Send = Callable[[str, Sequence[Buffer] | Buffer], bytes]
@@ -86,12 +88,12 @@ class LongCalls:
                 return results
 
     def _pin(self, what: str, parts: ReadParts) -> bool:
-        batch = Reading(parts, what).next_batch()
-        assert batch is not None
-        # A request without vectors pins all sections.
-        vectors = batch.vectors if len(batch.vectors) == len(parts) else []
+        keys = dict.fromkeys(section_id(name, what) for name, _, _ in parts)
+        # A pin has no data, so its ids may fill the request.  One without vectors pins all sections.
+        fits = CKPT_VECTOR.size * len(keys) + sum(map(len, keys)) <= DATA_MAX
+        vectors = [Vector(key, 0, 0, 0) for key in keys] if fits else []
         try:
-            self._query(what, pack_vectors(CkptRequest.PIN, self._number, vectors))
+            self._query(what, within_ring_limit(pack_vectors(CkptRequest.PIN, self._number, vectors)))
         except InvalidParamError:  # the daemon is too old
             return False
         return True

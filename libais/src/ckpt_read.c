@@ -109,21 +109,53 @@ static void restore(SaCkptIOVectorElementT *elements, const SaCkptIOVectorElemen
     }
 }
 
-/* Pin the sections of the elements. If one request cannot name them all, pin every section. */
-static SaAisErrorT pin(struct ckpt_transfer *t)
+/* Return the size of the vectors and ids that name all elements, or 0 if one request has no room for them. */
+static size_t size_of_names(const struct ckpt_transfer *t)
 {
-    struct response_header response;
-    int parts;
+    size_t size = 0;
 
-    t->request->id = CKPT_REQUEST_PIN;
-    parts = ckpt_transfer_next(t, UINT64_MAX);
-    if (t->taken < t->count) {
-        t->request->vector_count = 0;
-        t->parts[0].iov_len = sizeof *t->request;
-        parts = 1;
+    for (uint32_t i = 0; i < t->count && size <= CKPT_DATA_MAX; i++)
+        size += sizeof(struct ckpt_vector) + t->elements[i].sectionId.idLen;
+    return size <= CKPT_DATA_MAX ? size : 0;
+}
+
+/* Send a request, and free it even if the thread is cancelled. */
+static SaAisErrorT call_and_free(struct ais_connection *connection, void *request, size_t size)
+{
+    struct iovec part = {request, size};
+    struct response_header response;
+    SaAisErrorT result;
+
+    pthread_cleanup_push(free, request);
+    result = ais_call(connection, &part, 1, SA_TIME_MAX, &response, sizeof response);
+    pthread_cleanup_pop(1);
+    return result;
+}
+
+/* Pin the sections of the elements. If one request cannot name them all, pin every section. */
+static SaAisErrorT pin(const struct ckpt_transfer *t)
+{
+    size_t size = size_of_names(t);
+    uint32_t count = size > 0 ? t->count : 0;
+    struct ckpt_vectors_request *request = malloc(sizeof *request + size);
+    struct ckpt_vector *vectors;
+    char *ids;
+
+    if (request == NULL)
+        return SA_AIS_ERR_NO_MEMORY;
+    *request = (struct ckpt_vectors_request){
+        .id = CKPT_REQUEST_PIN, .checkpoint = t->checkpoint->number, .vector_count = count};
+    vectors = (struct ckpt_vector *)(request + 1);
+    ids = (char *)(vectors + count);
+    for (uint32_t i = 0; i < count; i++) {
+        const SaCkptSectionIdT *id = &t->elements[i].sectionId;
+
+        vectors[i] = (struct ckpt_vector){.section_id_size = id->idLen};
+        if (id->idLen > 0)
+            memcpy(ids, id->id, id->idLen);
+        ids += id->idLen;
     }
-    return ais_call(ckpt_service_of(t->checkpoint)->base.connection, t->parts, parts, SA_TIME_MAX, &response,
-                    sizeof response);
+    return call_and_free(ckpt_service_of(t->checkpoint)->base.connection, request, sizeof *request + size);
 }
 
 /* Read all elements again, from one state of the checkpoint. */

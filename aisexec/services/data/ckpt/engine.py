@@ -104,7 +104,7 @@ class Ckpt(Service):
 
     def __init__(self, context: Context, durable: Durable | None = None) -> None:
         super().__init__(context)
-        self.registry = Registry()
+        self.registry = Registry(context.slices.free)
         self._outbox = Outbox(context)
         self._scheduler = Scheduler(context)
         limits = read_limits(context.map)
@@ -314,7 +314,8 @@ class Ckpt(Service):
         incoming = checkpoint.incoming
         assert incoming is not None
         if incoming.has_index:
-            incoming.note(len(message))
+            if function == CkptRequest.WRITE:  # only a write in place is replayed on the fetched data
+                incoming.note_write([key for key, _, _ in touched(function, message, 0)], len(message))
             return False
         if not checkpoint.inactive:
             incoming.hold(function, nodeid, message)

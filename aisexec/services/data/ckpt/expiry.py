@@ -14,7 +14,7 @@ from typing import Final
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.data.ckpt.codec import pack_expired, pack_idle_mark
-from aisexec.services.data.ckpt.messages import Function
+from aisexec.services.data.ckpt.messages import CheckpointId, Function
 from aisexec.services.data.ckpt.state import Checkpoint, Table
 from aisexec_ipc.layouts.sa import TIME_END
 
@@ -45,9 +45,8 @@ class Expiry:
         self._context = context
         self._table = table
         self._submit = submit
-        self._due: dict[Checkpoint, float] = {}
-        self._times: dict[Checkpoint, list[tuple[int, bytes]]] = {}
-        """A heap of expiration times and section ids for each checkpoint. Entries may be stale."""
+        self._due: dict[CheckpointId, float] = {}
+        """When each checkpoint is examined next. A reference would keep a deleted one in memory."""
         self._alarm: Alarm | None = None
         self.aisexec_members: frozenset[int] = frozenset()
         """The nodes that run this service, set after each ring change."""
@@ -55,10 +54,10 @@ class Expiry:
     def watch_section(self, checkpoint: Checkpoint, key: bytes, expiration: int) -> None:
         """Schedule a section's expiration, given in nanoseconds since 1970."""
         if expiration != TIME_END:
-            times = self._times.setdefault(checkpoint, [])
+            times = checkpoint.expirations
             heapq.heappush(times, (expiration, key))
             if len(times) > 2 * len(checkpoint.sections) + SPARE:  # most entries are stale
-                self._times[checkpoint] = _times(checkpoint)
+                checkpoint.expirations = _times(checkpoint)
             self._watch(checkpoint, self._delay(expiration))
 
     def watch_idle(self, checkpoint: Checkpoint) -> None:
@@ -70,14 +69,13 @@ class Expiry:
     def watch_all(self, checkpoint: Checkpoint) -> None:
         """Schedule the retention and section timers of a checkpoint whose sections have just arrived here."""
         checkpoint.watched = True
-        self._times[checkpoint] = _times(checkpoint)
+        checkpoint.expirations = _times(checkpoint)
         self.watch_idle(checkpoint)
         self.watch_again(checkpoint)
 
     def watch_again(self, checkpoint: Checkpoint) -> None:
         """Schedule the checkpoint's next section expiration."""
-        times = self._times.get(checkpoint)
-        if times:
+        if times := checkpoint.expirations:
             self._watch(checkpoint, self._delay(times[0][0]))
 
     def _delay(self, expiration: int) -> float:
@@ -85,8 +83,8 @@ class Expiry:
 
     def _watch(self, checkpoint: Checkpoint, delay: float) -> None:
         due = self._context.now + min(max(delay, 0.0), WAIT_MAX)
-        if due < self._due.get(checkpoint, due + 1):
-            self._due[checkpoint] = due
+        if due < self._due.get(checkpoint.id, due + 1):
+            self._due[checkpoint.id] = due
             self._set_alarm(due)
 
     def _set_alarm(self, due: float) -> None:
@@ -98,12 +96,10 @@ class Expiry:
 
     def _on_alarm(self) -> None:
         now = self._context.now
-        for checkpoint in [one for one, due in self._due.items() if due <= now]:
-            del self._due[checkpoint]
-            if self._table.get(checkpoint.id) is checkpoint:
+        for ident in [ident for ident, due in self._due.items() if due <= now]:
+            del self._due[ident]
+            if (checkpoint := self._table.get(ident)) is not None:
                 self._check(checkpoint)
-            else:
-                self._times.pop(checkpoint, None)
         if self._due:
             self._set_alarm(min(self._due.values()))
 
@@ -124,7 +120,7 @@ class Expiry:
 
     def _expired(self, checkpoint: Checkpoint) -> list[tuple[int, bytes]]:
         """Return up to BATCH_MAX expired sections, earliest first."""
-        times = self._times.get(checkpoint, [])
+        times = checkpoint.expirations
         expired: list[tuple[int, bytes]] = []
         while times and times[0][0] <= self._context.wall_time and len(expired) < BATCH_MAX:
             expiration, key = heapq.heappop(times)

@@ -56,7 +56,7 @@ def _data_at(message: bytes, start: int, size: int) -> Buffer:
     return memoryview(message)[start : start + size]
 
 
-def _size_error(checkpoint: Checkpoint, old: int, new: int, growth: int = 0) -> CsError | None:
+def size_error(checkpoint: Checkpoint, old: int, new: int, growth: int = 0) -> CsError | None:
     """Return the error for resizing a section from `old` to `new` bytes, or None if that is allowed.
 
     `growth` is the number of bytes that the same operation adds to other sections.
@@ -90,7 +90,7 @@ def overwrite(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, 
     section = checkpoint.sections.get(key)
     if section is None:
         return NOT_EXIST
-    if error := _size_error(checkpoint, section.size, max(total, data_size)):
+    if error := size_error(checkpoint, section.size, max(total, data_size)):
         return error, 0
     data = _data_at(message, start, data_size)
     if checkpoint.snapshots:
@@ -110,7 +110,7 @@ def write(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, time
             if section is None:
                 return NOT_EXIST
             end = offset + max(total, data_size)
-            if end > section.size and (error := _size_error(checkpoint, section.size, end)):
+            if end > section.size and (error := size_error(checkpoint, section.size, end)):
                 return error, 0
             data = _data_at(message, _ONE_END + id_size, data_size)
             if checkpoint.snapshots:
@@ -145,7 +145,7 @@ def _unwritable(checkpoint: Checkpoint, vectors: list[tuple[CkptVector, bytes]])
             return CsError.NOT_EXIST, index
         old = sizes.get(key, section.size)
         new = max(old, vector.data_offset + max(vector.total_size, vector.data_size))
-        if error := _size_error(checkpoint, old, new, growth):
+        if error := size_error(checkpoint, old, new, growth):
             return error, index
         sizes[key] = new
         growth += new - old
@@ -205,7 +205,7 @@ def section_create(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: 
         return CsError.NO_RESOURCES, 0
     if len(sections) >= attributes.max_sections:
         return CsError.NO_SPACE, 0
-    if error := _size_error(checkpoint, 0, max(head.total_size, head.data_size)):
+    if error := size_error(checkpoint, 0, max(head.total_size, head.data_size)):
         return error, 0
     checkpoint.next_section = number
     section = Section(b"", 0, head.expiration_time)

@@ -9,12 +9,14 @@ from typing import ClassVar, Final, NamedTuple
 from aisexec.journal.joined import Content
 from aisexec.journal.recovery import Value
 from aisexec.services.base.service import Context
+from aisexec.services.base.slices import Work
 from aisexec.services.data.ckpt.messages import CheckpointId
 from aisexec.services.data.ckpt.outbox import Outbox, Undecided
 from aisexec.services.data.ckpt.records import (
     PREFIX,
     head_key,
     pack_section,
+    pack_section_version,
     pack_stored_head,
     parse_key,
     patches,
@@ -40,6 +42,10 @@ COMPARED_AT_ONCE: Final = 256
 """Number of sections that `compare` handles between two checks of the disk's backlog."""
 LONG_SECTION: Final = 4096
 """It also checks after each section with more bytes than this."""
+
+DELETED_AT_ONCE: Final = 512
+"""The sections of a deleted checkpoint that leave the journal together."""
+DELETION_COST: Final = 4
 
 
 class Waiting(NamedTuple):
@@ -378,7 +384,7 @@ class Persistence(BasePersistence):
         section, written = checkpoint.sections.get(key), self._written.setdefault(checkpoint.id, {})
         if section is not None:
             written[key] = section.revision, section.expiration
-            journal.put(section_key(checkpoint.id, key), pack_section(section))
+            journal.put(section_key(checkpoint.id, key), pack_section_version(section))
         elif written.pop(key, None) is not None:
             journal.delete(section_key(checkpoint.id, key))
 
@@ -396,5 +402,26 @@ class Persistence(BasePersistence):
         self._changed.pop(ident, None)
         if self._heads.pop(ident, None) is not None:
             journal.delete(head_key(ident))
-        for key in self._written.pop(ident, {}):
-            journal.delete(section_key(ident, key))
+        # Every release ignores the sections of a checkpoint without a head, so they can follow later.
+        if self._delete_sections(ident):
+            self._context.slices.start_in_background(self._sweeping(ident))
+
+    def _delete_sections(self, ident: CheckpointId) -> bool:
+        """Delete some sections of a deleted checkpoint from the journal. Return True if more are left."""
+        journal, written = self._service.journal, self._written.get(ident, {})
+        assert journal is not None
+        for _ in range(min(len(written), DELETED_AT_ONCE)):
+            journal.delete(section_key(ident, written.popitem()[0]))
+        if not written:
+            self._written.pop(ident, None)
+        return bool(written)
+
+    def _sweeping(self, ident: CheckpointId) -> Work:
+        """End at a ring change, which may restore the checkpoint. `compare` then starts this work again."""
+        while (journal := self._service.journal) is not None and ident in self._written:
+            checkpoint = self._registry.table.get(ident)
+            if ident in self._heads or (checkpoint is not None and checkpoint.durable):
+                return
+            self._delete_sections(ident)
+            journal.flush()
+            yield DELETED_AT_ONCE * DELETION_COST

@@ -26,10 +26,15 @@ class Pins:
     def __init__(self) -> None:
         self.by_client: dict[int, Pinned] = {}
 
-    def pin(self, client: int, checkpoint: Checkpoint, keys: Iterable[bytes], now: float) -> bool:
-        """Replace a client's pins with those of the sections that exist. Return False if there is no room."""
+    def pin(self, client: int, checkpoint: Checkpoint, keys: Iterable[bytes] | None, now: float) -> bool:
+        """Replace a client's pins with those of the sections that exist. Return False if there is no room.
+
+        Without `keys`, every section is pinned.
+        """
         self.unpin(client)
-        sections = {key: checkpoint.sections[key].pinned() for key in keys if key in checkpoint.sections}
+        known = checkpoint.sections
+        named = known.items() if keys is None else [(key, known[key]) for key in keys if key in known]
+        sections = {key: one.data if type(one.data) is bytes else one.pinned() for key, one in named}
         self.by_client[client] = Pinned(sections, sum(map(len, sections.values())), now)
         if self._is_over_limit():
             for other, pinned in list(self.by_client.items()):

@@ -99,7 +99,7 @@ class Reading:
         """Pin sections. Like that of a read, the answer waits until their versions are committed."""
         count = CKPT_VECTORS_REQUEST.unpack(message).vector_count
         vectors, _ = unpack_vectors(message, CKPT_VECTORS_REQUEST.size, count)
-        keys = [key for _, key in vectors] or checkpoint.sections
+        keys = [key for _, key in vectors] or None
         if checkpoint.inactive:
             error = CsError.NOT_EXIST
         elif self.pins.pin(user.id, checkpoint, keys, self._context.now):

@@ -159,9 +159,10 @@ class Incoming:
                 section.log = []
                 self._asked.append((key, section))
 
-    def note(self, size: int) -> None:
-        """Count `size` bytes towards the writes buffered during a fetch. Abort the fetch at the limit."""
-        if self._tag is not None:
+    def note_write(self, keys: Iterable[bytes], size: int) -> None:
+        """Count a write of `size` bytes if one of its sections is being fetched. Abort that at the limit."""
+        sections = self._checkpoint.sections
+        if any(key in sections and sections[key].log is not None for key in keys):
             self._held_bytes += size
             if self._held_bytes > CKPT_HELD_BYTES_MAX:
                 self._stop_fetching()

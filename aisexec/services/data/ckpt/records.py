@@ -27,6 +27,7 @@ from aisexec_ipc.layouts.ckpt import (
     CKPT_OVERWRITE_REQUEST,
     CKPT_SECTION_REQUEST,
     CKPT_VECTORS_REQUEST,
+    DATA_MAX,
     CkptRequest,
     unpack_vectors,
 )
@@ -76,6 +77,13 @@ def pack_section(section: SectionState) -> bytes | Joined:
     assert section.data is not None
     head = _SECTION.pack(section.expiration, section.last_update, section.revision)
     return head + section.data if section.size <= COPY_BYTES_MAX else Joined(head, section.data)
+
+
+def pack_section_version(section: Section) -> bytes | Joined:
+    """Like `pack_section`, but later writes to the section do not change the result."""
+    if section.size <= DATA_MAX:
+        return bytes(pack_section(section))
+    return Joined(_SECTION.pack(section.expiration, section.last_update, section.revision), section.pinned())
 
 
 def load_checkpoints(entries: Mapping[bytes, Value], now: float) -> Iterator[Checkpoint]:

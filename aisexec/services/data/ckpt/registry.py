@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
+from aisexec.services.base.slices import Garbage
 from aisexec.services.data.ckpt.heads import Tombstone
 from aisexec.services.data.ckpt.limits import CKPT_TOMBSTONES_MAX
 from aisexec.services.data.ckpt.messages import CheckpointId
@@ -19,7 +20,9 @@ from aisexec_ipc.layouts.sa import TIME_END
 class Registry:
     """All checkpoints of a node, and the tombstones of deleted ones."""
 
-    def __init__(self) -> None:
+    def __init__(self, free: Callable[[Garbage], None]) -> None:
+        """`free` gets the containers of a deleted checkpoint."""
+        self._free = free
         self.table = Table()
         self.tombstones: dict[CheckpointId, Tombstone] = {}
         """The most recently deleted checkpoints, oldest first."""
@@ -40,6 +43,26 @@ class Registry:
         """Recompute `sections` and `bytes`."""
         self.sections = sum(len(checkpoint.sections) for checkpoint in self.table)
         self.bytes = sum(checkpoint.used for checkpoint in self.table)
+
+    def first_excess(
+        self, checkpoint: Checkpoint, ends: Iterable[tuple[bytes, int]], limit: int
+    ) -> int | None:
+        """Return the index of the first write with which all checkpoints grow beyond `limit` bytes, or None.
+
+        `ends` has the section id and the end offset of each write.
+        """
+        sizes: dict[bytes, int] = {}
+        total = self.bytes
+        for index, (key, end) in enumerate(ends):
+            section = checkpoint.sections.get(key)
+            old = sizes.get(key, 0 if section is None else section.size)
+            # The operation itself refuses a section that the attributes do not allow.
+            if old < end <= checkpoint.attributes.max_section_size:
+                sizes[key] = end
+                total += end - old
+                if total > limit:
+                    return index
+        return None
 
     def replace_durable(self, loaded: Iterable[Checkpoint]) -> None:
         """Replace the durable checkpoints with those of the journal. The next sync redirects the handles."""
@@ -134,6 +157,9 @@ class Registry:
         self.table.remove(checkpoint)
         self.sections -= len(checkpoint.sections)
         self.bytes -= checkpoint.used
+        self._free(checkpoint.sections)
+        self._free(checkpoint.expirations)
+        checkpoint.sections, checkpoint.expirations = {}, []
         self.tombstones[checkpoint.id] = Tombstone(
             checkpoint.id,
             checkpoint.unlinked,

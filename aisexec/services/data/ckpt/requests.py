@@ -271,10 +271,10 @@ class Requests:
         self, user: User, checkpoint: Checkpoint, message: bytes, ends: list[tuple[bytes, int]]
     ) -> None:
         """Submit a write. `ends` has the section id and the end offset of each vector."""
-        for index, (key, end) in enumerate(ends):
-            if end <= checkpoint.attributes.max_section_size and self._grows(checkpoint, key, end):
-                self._context.respond(user.id, responses.write_response(CsError.NO_RESOURCES, index))
-                return
+        index = self._registry.first_excess(checkpoint, ends, self.limits.bytes)
+        if index is not None:
+            self._context.respond(user.id, responses.write_response(CsError.NO_RESOURCES, index))
+            return
         user.busy = True
         self._outbox.submit(Pending(user, CkptRequest.WRITE, checkpoint, message))
 

@@ -97,6 +97,7 @@ class Checkpoint(CheckpointState):
     __slots__ = (
         "active",
         "changed_at",
+        "expirations",
         "has_warned",
         "idle_mark",
         "idle_since",
@@ -148,6 +149,8 @@ class Checkpoint(CheckpointState):
         """The clients whose requests are deferred until the transfer is complete."""
         self.watched = False
         """True once Expiry has scheduled the expiration of the sections."""
+        self.expirations: list[tuple[int, bytes]] = []
+        """Expiry's heap of expiration times and section ids. Entries may be stale."""
         self.snapshots = 0
         self.followers = []
 

@@ -8,14 +8,16 @@ from aisexec.services.base.service import Context
 from aisexec.services.data.ckpt import codec, responses
 from aisexec.services.data.ckpt.limits import CKPT_ATOMIC_WRITE_BYTES_MAX, Limits
 from aisexec.services.data.ckpt.messages import Function, UploadPiece
+from aisexec.services.data.ckpt.ops import size_error
 from aisexec.services.data.ckpt.outbox import Outbox
 from aisexec.services.data.ckpt.queries import requested_checkpoint
 from aisexec.services.data.ckpt.registry import Registry
 from aisexec.services.data.ckpt.scheduler import Handler, Scheduler
 from aisexec.services.data.ckpt.state import Checkpoint
-from aisexec.services.data.ckpt.uploads import Demand, Uploads, demand_of
+from aisexec.services.data.ckpt.uploads import Demand, Uploads, announced_demand, demand_of
 from aisexec.services.data.ckpt.user import Pending, User
 from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.calls import BadMessageError
 from aisexec_ipc.layouts.ckpt import (
     CKPT_UPLOAD_REQUEST,
@@ -63,11 +65,11 @@ class Uploading:
             raise BadMessageError(
                 f"{len(data)} bytes at offset {request.offset} of an upload of {request.total_size} bytes"
             )
-        if self._scheduler.opened(user, message, request.checkpoint, CkptOpenFlag.WRITE) is None:
+        checkpoint = self._scheduler.opened(user, message, request.checkpoint, CkptOpenFlag.WRITE)
+        if checkpoint is None:
             return
-        is_write = request.offset == 0 and data[: len(_WRITE_ID)] == _WRITE_ID
-        if is_write and request.total_size > CKPT_ATOMIC_WRITE_BYTES_MAX:
-            self._scheduler.refuse(user, message, CsError.NOT_SUPPORTED)
+        if request.offset == 0 and (error := self._early_refusal(checkpoint, data, request.total_size)):
+            self._scheduler.refuse(user, message, error)
             return
         user.busy = True
         body = codec.pack_upload(UploadPiece(user.id, request.total_size, request.offset, data))
@@ -93,15 +95,24 @@ class Uploading:
             return CsError.INVALID_PARAM, 0
         if demand.function is CkptRequest.SECTION_CREATE and registry.sections >= limits.sections:
             return CsError.NO_RESOURCES, 0
-        sizes: dict[bytes, int] = {}
-        growth = 0
-        for index, (key, end) in enumerate(demand.ends):
-            section = checkpoint.sections.get(key)
-            old = sizes.get(key, 0 if section is None else section.size)
-            # The operation itself refuses a section that the attributes do not allow.
-            if old < end <= checkpoint.attributes.max_section_size:
-                sizes[key] = end
-                growth += end - old
-                if registry.bytes + growth > limits.bytes:
-                    return CsError.NO_RESOURCES, index
-        return None
+        index = registry.first_excess(checkpoint, demand.ends, limits.bytes)
+        return None if index is None else (CsError.NO_RESOURCES, index)
+
+    def _early_refusal(self, checkpoint: Checkpoint, first_piece: Buffer, total: int) -> CsError | None:
+        """Return the error of a request that is too long, so that the nodes need not collect it.
+
+        After NOT_SUPPORTED or INVALID_PARAM a library splits the request. The latter is therefore only for
+        a section that its attributes never allow, whose first part then gets the final error.
+        """
+        if first_piece[: len(_WRITE_ID)] == _WRITE_ID:
+            return CsError.NOT_SUPPORTED if total > CKPT_ATOMIC_WRITE_BYTES_MAX else None
+        demand = announced_demand(first_piece, total)
+        if demand is None:
+            return None
+        ((key, size),) = demand.ends
+        section = checkpoint.sections.get(key)
+        if (section is None) != (demand.function is CkptRequest.SECTION_CREATE):
+            return CsError.INVALID_PARAM if size > checkpoint.attributes.max_section_size else None
+        if (refusal := self._refusal(checkpoint, demand)) is not None and refusal[0] is CsError.NO_RESOURCES:
+            return CsError.NO_RESOURCES
+        return size_error(checkpoint, 0 if section is None else section.size, size)

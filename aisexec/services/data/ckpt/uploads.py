@@ -8,22 +8,27 @@ uploads, because a joining node lacks their pieces. Their clients get INTERRUPT,
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import NamedTuple, cast
+from typing import Final, NamedTuple, cast
 
 from aisexec.services.data.ckpt.codec import AT
 from aisexec.services.data.ckpt.limits import CKPT_IDLE_CALL_SECONDS, CKPT_UPLOADS_BYTES_MAX
 from aisexec.services.data.ckpt.messages import UploadPiece
 from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Buffer, ShortBufferError
 from aisexec_ipc.layouts.calls import BadMessageError, payload
 from aisexec_ipc.layouts.ckpt import (
     CKPT_OVERWRITE_REQUEST,
     CKPT_SECTION_CREATE_REQUEST,
     CKPT_VECTORS_REQUEST,
+    SECTION_ID_MAX,
     UPLOAD_VECTORS_MAX,
     CkptRequest,
     unpack_vectors,
 )
 from aisexec_ipc.layouts.headers import REQUEST_HEADER
+
+ANNOUNCEMENT_BYTES: Final = CKPT_SECTION_CREATE_REQUEST.size + SECTION_ID_MAX
+"""The longest beginning of a creation or an overwrite, up to its data."""
 
 
 @dataclass(slots=True)
@@ -127,8 +132,20 @@ def function_of(message: bytes) -> CkptRequest:
     return CkptRequest(function)
 
 
-def demand_of(message: bytes) -> Demand:
-    """Validate an uploaded request. Raises BadMessageError or ShortBufferError."""
+def announced_demand(first_piece: Buffer, total: int) -> Demand | None:
+    """Return what the beginning of a request asks for, or None if it is too short or malformed."""
+    try:
+        return demand_of(bytes(AT) + first_piece[:ANNOUNCEMENT_BYTES], AT + total)
+    except (BadMessageError, ShortBufferError):
+        return None
+
+
+def demand_of(message: bytes, size: int | None = None) -> Demand:
+    """Validate an uploaded request. Raises BadMessageError or ShortBufferError.
+
+    `size` is that of the whole message, if `message` is only its beginning.
+    """
+    size = len(message) if size is None else size
     function, expiration = function_of(message), 0
     if function is CkptRequest.WRITE:
         count = CKPT_VECTORS_REQUEST.unpack(message, AT).vector_count
@@ -148,6 +165,6 @@ def demand_of(message: bytes) -> Demand:
             id_size, data_size = overwrite.section_id_size, overwrite.data_size
         data_at = id_at + id_size
         ends = [(payload(message, id_at, id_size), data_size)]
-    if data_at + data_size != len(message):
-        raise BadMessageError(f"the sizes in an upload do not match its size of {len(message) - AT} bytes")
+    if data_at + data_size != size:
+        raise BadMessageError(f"the sizes in an upload do not match its size of {size - AT} bytes")
     return Demand(function, ends, expiration)

@@ -13,6 +13,7 @@ from aisexec_ipc.layouts import ckpt as layouts
 from aisexec_ipc.layouts.ckpt import CkptRequest, Vector
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from tests.unit.services.data.ckpt.support import (
+    ATTRIBUTES,
     CkptNode,
     Program,
     Ring,
@@ -175,9 +176,25 @@ def test_full_cluster_can_overwrite_but_not_grow(ring):
     program.create(HANDLE, b"b")
     ring.nodes[0].ckpt._requests.limits = Limits(bytes=len(OLD) + 10)
     assert upload(program, overwrite_request(HANDLE, b"a", NEW))[0] == CsError.OK
-    assert upload(program, overwrite_request(HANDLE, b"a", NEW + bytes(11)))[0] == CsError.NO_RESOURCES
+    assert send_piece(program, overwrite_request(HANDLE, b"a", NEW + bytes(11)), 0) == CsError.NO_RESOURCES
     growing = write_request((b"a", len(OLD), bytes(6)), (b"b", 0, bytes(6)))
     assert upload(program, growing) == (CsError.NO_RESOURCES, 1, b"")
+    assert program.write(HANDLE, (b"a", len(OLD), bytes(6)), (b"b", 0, bytes(6))) == (CsError.NO_RESOURCES, 1)
+    assert unfinished(ring) == [0, 0]
+
+
+def test_cluster_that_fills_during_an_upload_refuses_its_commit(ring):
+    program = opened(ring, 0)
+    send_pieces(program, overwrite_request(HANDLE, b"a", NEW + bytes(11)))
+    ring.nodes[0].ckpt._requests.limits = Limits(bytes=len(OLD) + 10)
+    assert commit(program)[0] == CsError.NO_RESOURCES
+
+
+@pytest.mark.parametrize("key", [b"a", b"missing"])
+@pytest.mark.parametrize("make_request", [overwrite_request, create_request])
+def test_section_beyond_its_attributes_is_refused_at_the_first_piece(ring, make_request, key):
+    request = make_request(HANDLE, key, bytes(ATTRIBUTES.max_section_size + 1))
+    assert send_piece(opened(ring, 0), request, 0) == CsError.INVALID_PARAM
     assert unfinished(ring) == [0, 0]
 
 

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import gc
 import random
 
 import pytest
 
+from aisexec.services.data.ckpt import receiver
 from aisexec.services.data.ckpt.limits import CKPT_TOMBSTONES_MAX
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import ckpt as layouts
@@ -98,6 +100,36 @@ def random_change(program: Program, chance: random.Random, key: bytes, data: byt
         soon = int((program.node.context.now + chance.random()) * SECOND)
         expiration = chance.choice((TIME_END, TIME_END, soon))
         program.send(CkptRequest.SECTION_CREATE, create_request(1, key, data, expiration))
+
+
+def test_overwrites_of_another_section_do_not_restart_a_transfer(monkeypatch) -> None:
+    monkeypatch.setattr(receiver, "CKPT_HELD_BYTES_MAX", 100_000)
+    ring, (one,) = cluster(1)
+    writer = Program(ring, one)
+    number = writer.open(b"c")
+    writer.create(number, b"resting", bytes(900_000))
+    writer.create(number, b"busy")
+    two = CkptNode(2, 20.0)
+    ring = writer.ring = Ring(one, two, seq=8)
+    for _ in range(100):
+        assert writer.overwrite(number, b"busy", bytes(30_000)) == CsError.OK
+    assert not two.ckpt.counters()["checkpoints_incomplete"]
+    assert one.ckpt.counters()["bytes_sent_to_joined_nodes"] < 1_000_000
+
+
+@pytest.mark.parametrize("before", ["membership change", "expiry", "pending expiry"])
+def test_deleted_checkpoint_leaves_no_reference(before) -> None:
+    ring, (one, two) = cluster(1, 2)
+    program = Program(ring, one)
+    number = program.open(b"c")
+    if before == "membership change":
+        ring = program.ring = Ring(one, two, seq=8)
+    else:
+        program.create(number, b"a", b"data", expiration=one.context.wall_time + SECOND)
+        ring.pass_time(5 if before == "expiry" else 0)
+    checkpoint = two.ckpt.registry.table.named(b"c")
+    assert (program.close(number), program.unlink(b"c")) == (CsError.OK, CsError.OK)
+    assert not [holder for holder in gc.get_referrers(checkpoint) if isinstance(holder, dict | list)]
 
 
 def test_requests_wait_for_the_transfer_of_their_checkpoint() -> None:
