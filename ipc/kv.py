@@ -40,10 +40,14 @@ TTL_MIN: Final = 2
 TTL_MAX: Final = 9_000_000_000
 WATCHES_MAX: Final = 10_000
 """The watches of all clients of one node."""
+RESERVED_WATCHES: Final = 2000
+"""These come on top of WATCHES_MAX. The right `data` cannot use them."""
 CALLS_MAX: Final = 10_000
 """The unanswered calls of all clients of one node."""
+RESERVED_RENEWALS: Final = 10_000
+"""The further calls that only renewals of leases can use."""
 CALL_BYTES_MAX: Final = 64 * 1024 * 1024
-"""The size of those calls."""
+"""The size of the unanswered calls."""
 CALL_TIMEOUT: Final = 7.0
 """The seconds for which a call waits while the store is paused. etcd has the same limit."""
 WATCH_TIMEOUT: Final = 120.0

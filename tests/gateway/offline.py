@@ -11,7 +11,7 @@ class Offline:
     """It implements `Store` for its own `connection`."""
 
     def __init__(self):
-        self.budget, self.calls = Budget(), []
+        self.budget, self.calls, self.watches = Budget(), [], self
         peer = SimpleNamespace(store=self, budget=self.budget, refusal=None, members=lambda *_: [])
         peer.is_local = True
         self.connection = GrpcConnection(peer)

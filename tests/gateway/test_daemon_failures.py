@@ -86,7 +86,7 @@ def test_watch_gets_no_error_when_the_daemon_stops(node, url, monkeypatch):
     job = gevent.spawn(store.run)
     try:
         assert store.serves.wait(TIMEOUT)
-        store.call(kv.Watch(b"a"), answers.put)
+        store.watches.call(kv.Watch(b"a"), answers.put)
         assert not isinstance(answers.get(timeout=TIMEOUT).result, kv.Failure)
         node.stop()
         assert store.is_lost.wait(TIMEOUT)

@@ -69,8 +69,9 @@ def test_each_call_has_its_own_revision_event_and_error(cluster, put_each, has_o
     assert answers[3].result == kv.Failure(kv.Error.LEASE_NOT_FOUND)
     read = [[entry.value for entry in answers[index].result.entries] for index in (0, 1, 6, 7)]
     assert read == [[], [], [b"2"], [b"3"]]
-    events = [(one.header.revision - before, *one.result.events) for one in answers_of(cluster, watcher, 3)]
-    assert [(revision, event.entry.value) for revision, event in events] == [(1, b"1"), (2, b"2"), (3, b"3")]
+    (changes,) = answers_of(cluster, watcher, 1)
+    events = [(event.entry.mod_revision - before, event.entry.value) for event in changes.result.events]
+    assert (changes.header.revision - before, events) == (3, [(1, b"1"), (2, b"2"), (3, b"3")])
     assert put_each.call_count == 3
     assert len({store_of(cluster, nodeid).replica.store.stamp for nodeid in cluster.nodes}) == 1
 

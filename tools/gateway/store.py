@@ -1,15 +1,13 @@
-"""The gateway's one connection to the daemon, which carries the calls of all clients at once."""
+"""The gateway's connections to the daemon, which it makes and loses together."""
 
 from __future__ import annotations
 
 import errno
-import time
-from collections import deque
+from collections import Counter
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import ExitStack, closing
 from functools import partial
-from itertools import islice, takewhile
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final
 
 import gevent
 from gevent.event import Event
@@ -17,133 +15,97 @@ from gevent.event import Event
 from aisexec_ipc import kv
 from aisexec_ipc.client import Connection, IpcError, connect
 from aisexec_ipc.kv import Answer, Error, Failure
-from aisexec_ipc.kv_codec import Assembler, pack_call, split_call
 from aisexec_ipc.limits import MESSAGE_SIZE, MESSAGE_SIZE_MIN
 from aisexec_ipc.ring_sizes import RingSizes
 from aisexec_ipc.waiting import GeventWaiter
 from aisexec_tools.gateway.catching_up import CatchingUp
-from aisexec_tools.gateway.errors import OF_STORE, TOO_MANY_REQUESTS, CallError
-from aisexec_tools.gateway.limits import LONG_BYTES
+from aisexec_tools.gateway.channel import Callback, Channel
 from aisexec_tools.gateway.log import log
 
 RECONNECT_INTERVAL: Final = 0.1
-RING_FULL_PAUSE: Final = 0.001
-BATCH_CALLS: Final = 256
-"""The daemon is woken once for up to this many calls."""
-SILENCE_MAX: Final = kv.CALL_TIMEOUT + 2.0
-"""The daemon answers within CALL_TIMEOUT, or sends earlier answers. After this silence it counts as hung."""
-PROBE_INTERVAL: Final = 2.0
-"""While there are watches but no calls, the daemon is asked this often, so that a hang ends the watches."""
-BYTES_PER_TURN: Final = 256 * 1024
-"""After reading this much from the daemon, the gateway lets its clients' connections send."""
 RING_SIZES: Final = RingSizes(MESSAGE_SIZE, MESSAGE_SIZE_MIN, MESSAGE_SIZE)
 """The store sends no responses."""
 NOT_ADMITTED: Final = "add this user to rights.store in corosync.conf"
 
-Callback: TypeAlias = Callable[[Answer], None]
-"""It runs in the greenlet that reads all answers, so it must not block."""
-
-
-class Pending(NamedTuple):
-    """A call without an answer."""
-
-    callback: Callback
-    since: float
-    size: int
-    is_watch: bool
-
 
 class Store:
-    """Sends calls and passes on their answers. A call is never sent twice."""
+    """Has separate connections for watches and renewals, so that no burst delays the other kinds of calls.
+
+    All other calls share one connection. They keep their order, which promise kv-outcome needs.
+    """
 
     def __init__(self) -> None:
-        self._is_connected = False
         self.serves, self.is_lost = Event(), Event()
         """The first is set once a daemon has served a call. The second replaces it when that one is gone."""
-        self._last_number = 0
-        self._heard_at = 0.0
-        self._pending: dict[int, Pending] = {}
-        self._pending_bytes = 0
-        self._watches: dict[int, Callback] = {}
-        self._unsent: deque[bytes] = deque()
-        """The messages that wait for room in the ring. The first may be partly sent."""
-        self._has_unsent = Event()
+        self._calls, self._renewals = Channel(), Channel()
+        self.watches = Channel()
+        """Carries the watches, and the Status calls that show their progress."""
+        self._channels = self._calls, self._renewals, self.watches
+        self._changing = Counter[int]()
+        """The unanswered calls that grant or revoke each lease. A renewal must not overtake them."""
 
-    def call(self, request: kv.Request, callback: Callback, *, is_local: bool = False) -> int:
-        """Start a call and return its number, without blocking. Raises CallError."""
-        if not self._is_connected:
-            raise CallError(OF_STORE[Error.NO_QUORUM])
-        if len(self._pending) >= kv.CALLS_MAX or self._pending_bytes >= kv.CALL_BYTES_MAX:
-            raise CallError(TOO_MANY_REQUESTS)
-        return self._enqueue(request, callback, is_local=is_local)
+    def call(self, request: kv.Request, callback: Callback, *, is_local: bool = False) -> None:
+        """Start a call other than a watch, without blocking. Raises CallError."""
+        if type(request) is kv.Renew and request.lease not in self._changing:
+            self._renewals.call(request, callback, is_local=is_local)
+        elif type(request) is kv.Grant or type(request) is kv.Revoke:
+            self._calls.call(request, partial(self._on_changed, request.lease, callback), is_local=is_local)
+            self._changing[request.lease] += 1
+        else:
+            self._calls.call(request, callback, is_local=is_local)
 
-    def cancel(self, watch: int) -> None:
-        """End a watch. Its callback is not called again."""
-        if (pending := self._pending.pop(watch, None)) is not None:
-            self._pending_bytes -= pending.size  # the daemon never answers a watch that has not begun yet
-        elif self._watches.pop(watch, None) is None:
-            return
-        self._enqueue(kv.Cancel(watch), _ignore)
-
-    def _enqueue(self, request: kv.Request, callback: Callback, *, is_local: bool = False) -> int:
-        number = self._last_number = self._last_number + 1
-        try:
-            message = pack_call(number, request, is_local=is_local)
-        except kv.RefusedError as refusal:
-            raise CallError(OF_STORE[refusal.error]) from None
-        fields = callback, time.monotonic(), len(message), type(request) is kv.Watch
-        self._pending[number] = tuple.__new__(Pending, fields)
-        self._pending_bytes += len(message)
-        if not self._unsent:
-            self._has_unsent.set()
-        self._unsent.append(message)
-        return number
+    def _on_changed(self, lease: int, callback: Callback, answer: Answer) -> None:
+        self._changing[lease] -= 1
+        if not self._changing[lease]:
+            del self._changing[lease]
+        callback(answer)
 
     def run(self) -> None:
         """Stay connected to the daemon, for ever."""
         logged = ""
         while True:
-            try:
-                connection = connect(
-                    kv.SERVICE_NAME, ring_sizes=RING_SIZES, timeout=kv.CALL_TIMEOUT, waiter=GeventWaiter()
-                )
-            except IpcError as error:
-                if str(error) != logged:
-                    logged = str(error)
-                    is_denied = error.errno == errno.EACCES
-                    reason = NOT_ADMITTED if is_denied else error.strerror
-                    log(f"Cannot connect to the daemon; retrying: {reason}")
-            else:
-                logged = ""
-                log("Connected to the daemon")
-                with closing(CatchingUp()) as catching_up:
+            with ExitStack() as stack:
+                try:
+                    connections = [stack.enter_context(closing(_connect())) for _ in self._channels]
+                except IpcError as error:
+                    if str(error) != logged:
+                        logged = str(error)
+                        reason = NOT_ADMITTED if error.errno == errno.EACCES else error.strerror
+                        log(f"Cannot connect to the daemon; retrying: {reason}")
+                else:
+                    logged = ""
+                    log("Connected to the daemon")
+                    catching_up = stack.enter_context(closing(CatchingUp()))
                     _wait_until_caught_up(catching_up)
-                    log(f"Lost the connection to the daemon: {self._serve(connection, catching_up)}")
+                    log(f"Lost the connection to the daemon: {self._serve(connections, catching_up)}")
             gevent.sleep(RECONNECT_INTERVAL)
 
-    def _serve(self, connection: Connection, catching_up: CatchingUp) -> str:
-        """Use a connection until it fails, and return the reason."""
-        self._is_connected = True
-        work = self._send, self._read, self._probe, partial(_fail_when_catching_up, catching_up)
-        jobs = [gevent.spawn(_until_lost, job, connection) for job in work]
+    def _serve(self, connections: list[Connection], catching_up: CatchingUp) -> str:
+        """Use the connections until one of them fails, and return the reason."""
+        jobs = [gevent.spawn(_until_lost, partial(_fail_when_catching_up, catching_up))]
+        for channel, connection in zip(self._channels, connections, strict=True):
+            channel.is_connected = True
+            jobs += [gevent.spawn(_until_lost, partial(job, connection)) for job in channel.jobs]
         self._check_service(is_first=True)
         try:
             first = gevent.joinall(jobs, count=1)[0]
         finally:
-            self._is_connected = False
+            for channel in self._channels:
+                channel.is_connected = False
             self.serves.clear()
             self.is_lost.set()
             gevent.killall(jobs)
-            connection.close()
-        self._forget_calls()
+        for channel in self._channels:
+            channel.forget_calls()
+        self._changing.clear()
         return str(first.value or first.exception)
 
     def _check_service(self, *, is_first: bool = False) -> None:
-        if self._is_connected:
-            self._enqueue(kv.Status(), partial(self._on_checked, is_first))
+        if self._calls.is_connected:
+            self._calls.call(kv.Status(), partial(self._on_checked, is_first))
 
     def _on_checked(self, is_first: bool, answer: Answer) -> None:
-        if not self._is_connected:
+        if not self._calls.is_connected:
             return
         # A cluster that has no store needs its operator, and clients should be told so.
         if isinstance(answer.result, Failure) and answer.result.error is not Error.UNSUPPORTED:
@@ -154,76 +116,9 @@ class Store:
             self.is_lost.clear()
             self.serves.set()
 
-    def _forget_calls(self) -> None:
-        """Drop all calls without an answer, because the server closes their connections.
 
-        Go's client resumes its watches after that, but gives them up if `no leader` comes first.
-        """
-        self._pending, self._watches, self._pending_bytes = {}, {}, 0
-        self._unsent.clear()
-
-    def _send(self, connection: Connection) -> None:
-        """Send in batches. This greenlet runs once all ready clients have been read."""
-        unsent, size_max = self._unsent, min(connection.max_msg_size, MESSAGE_SIZE)
-        while True:
-            self._has_unsent.clear()
-            while unsent:
-                if batch := list(
-                    takewhile(lambda packed: len(packed) <= size_max, islice(unsent, BATCH_CALLS))
-                ):
-                    for _ in range(_send_when_there_is_room(connection, batch)):
-                        unsent.popleft()
-                else:
-                    for part in split_call(unsent[0], size_max):
-                        _send_when_there_is_room(connection, [part])
-                    unsent.popleft()
-            self._has_unsent.wait()
-
-    def _read(self, connection: Connection) -> None:
-        assembler, hub = Assembler(LONG_BYTES), gevent.get_hub()
-        readable = hub.loop.io(connection.fileno(), 1)
-        try:
-            while True:
-                hub.wait(readable)
-                taken = 0
-                while taken < BYTES_PER_TURN and (event := connection.take_event()) is not None:
-                    taken += len(event)
-                    if (answer := assembler.feed(event)) is not None:
-                        self._on_answer(answer)
-                        del answer  # it may be long, and the next one may be far off
-                if taken:
-                    self._heard_at = time.monotonic()
-                    connection.acknowledge()
-                else:
-                    connection.wait_event(0)  # raises IpcError if the daemon has gone
-        finally:
-            readable.close()
-
-    def _on_answer(self, answer: Answer) -> None:
-        number, has_failed = answer.call, type(answer.result) is Failure
-        pending = self._pending.pop(number, None)
-        if pending is not None:
-            self._pending_bytes -= pending.size
-            if pending.is_watch and not has_failed:
-                self._watches[number] = pending.callback
-            pending.callback(answer)
-        elif (callback := self._watches.get(number)) is not None:
-            if has_failed:
-                del self._watches[number]
-            callback(answer)
-
-    def _probe(self, connection: Connection) -> None:
-        suspect = None
-        while True:
-            gevent.sleep(PROBE_INTERVAL if suspect is None else RECONNECT_INTERVAL)
-            oldest = next(iter(self._pending.values()), None)
-            if oldest is None and self._watches:
-                self._enqueue(kv.Status(), _ignore)
-            is_overdue = oldest and time.monotonic() - max(oldest.since, self._heard_at) > SILENCE_MAX
-            if is_overdue and oldest is suspect:
-                raise IpcError(errno.ETIME, f"it has not answered for {SILENCE_MAX:g} s")
-            # Look twice: if this process was paused itself, the answer is already waiting.
-            suspect = oldest if is_overdue else None
+def _connect() -> Connection:
+    return connect(kv.SERVICE_NAME, ring_sizes=RING_SIZES, timeout=kv.CALL_TIMEOUT, waiter=GeventWaiter())
 
 
 def _wait_until_caught_up(catching_up: CatchingUp) -> None:
@@ -235,32 +130,16 @@ def _wait_until_caught_up(catching_up: CatchingUp) -> None:
         catching_up.wait_for_change()
 
 
-def _fail_when_catching_up(catching_up: CatchingUp, connection: Connection) -> None:
+def _fail_when_catching_up(catching_up: CatchingUp) -> None:
     """Treat a daemon that has fallen behind like one that has gone, so that clients use another endpoint."""
     while not (state := catching_up.state()):
         catching_up.wait_for_change()
     raise IpcError(errno.EAGAIN, f"it is {state} the store")
 
 
-def _send_when_there_is_room(connection: Connection, messages: list[bytes]) -> int:
-    """Send at least the first message, and return how many were sent."""
-    while True:
-        try:
-            if count := connection.send_some(messages):
-                return count
-        except IpcError as error:
-            if error.errno != errno.EAGAIN:
-                raise
-        gevent.sleep(RING_FULL_PAUSE)
-
-
-def _until_lost(job: Callable[[Connection], None], connection: Connection) -> str | None:
+def _until_lost(job: Callable[[], None]) -> str | None:
     try:
-        job(connection)
+        job()
     except IpcError as error:
         return error.strerror
     return None
-
-
-def _ignore(answer: Answer) -> None:
-    """Drop an answer for which no client waits."""

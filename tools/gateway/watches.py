@@ -38,7 +38,7 @@ class WatchStream:
     """Handles one request at a time, because clients match the answers to their requests by order."""
 
     def __init__(self, store: Store, client: Client) -> None:
-        self._store, self._client = store, client
+        self._channel, self._client = store.watches, client
         self._requests: deque[Any] = deque()
         self._request_bytes = 0
         self._is_busy = False
@@ -62,7 +62,7 @@ class WatchStream:
     def close(self) -> None:
         self._is_closed = True
         for watcher in self._watchers.values():
-            self._store.cancel(watcher.call)
+            self._channel.cancel(watcher.call)
         self._watchers.clear()
         if self._notifier is not None:
             self._notifier.kill(block=False)
@@ -99,7 +99,7 @@ class WatchStream:
 
     def _reply(self, fields: Fields) -> None:
         """Answer the current request with the store's newest header, behind all events up to its revision."""
-        self._store.call(kv.Status(), partial(self._on_reply, fields))
+        self._channel.call(kv.Status(), partial(self._on_reply, fields))
         self._is_busy = True
 
     def _on_reply(self, fields: Fields, answer: Answer) -> None:
@@ -150,13 +150,13 @@ class WatchStream:
 
     def _begin(self, watch_id: int, request: Any) -> None:
         watch = kv.Watch(request.key or b"\0", request.range_end, request.start_revision, request.prev_kv)
-        call = self._store.call(watch, partial(self._on_answer, watch_id))
+        call = self._channel.call(watch, partial(self._on_answer, watch_id))
         self._watchers[watch_id], self._is_busy = Watcher(call, request), True
 
     def _cancel(self, watch_id: int) -> None:
         watcher = self._watchers.pop(watch_id, None)
         if watcher is not None:
-            self._store.cancel(watcher.call)
+            self._channel.cancel(watcher.call)
             self._reply({"watch_id": watch_id, "canceled": True})
 
     def _on_answer(self, watch_id: int, answer: Answer) -> None:
@@ -191,7 +191,7 @@ class WatchStream:
             gevent.sleep(PROGRESS_INTERVAL)
             wanting = {key: one for key, one in self._watchers.items() if one.request.progress_notify}
             try:
-                self._store.call(kv.Status(), partial(self._on_progress, wanting))
+                self._channel.call(kv.Status(), partial(self._on_progress, wanting))
             except CallError:
                 continue  # the next round makes up for it
 

@@ -1,21 +1,25 @@
-"""Sends answers to clients in order, over several turns of the loop and no faster than each client reads."""
+"""Sends answers to clients in slices, and no faster than each client reads."""
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from itertools import chain
 from operator import attrgetter
 from typing import Final
 
 from aisexec.services.base.service import Client, Context
-from aisexec_ipc.kv import STORE_BYTES_MAX, Answer, Branch, Changes, Found, Lease, Leases, Result
-from aisexec_ipc.kv_codec import PART, answer_pieces, pack_answer, part_header
+from aisexec.services.base.slices import Job, Work
+from aisexec.services.data.kv.deliveries import Delivery
+from aisexec_ipc.kv import STORE_BYTES_MAX, Answer, Branch, Changes, Found, Header, Lease, Leases, Result
+from aisexec_ipc.kv_codec import PART, answer_pieces, has_more_parts, in_parts, pack_answer
 
 PART_BYTES: Final = 128 * 1024
 """The bytes of an answer in one event. A client whose ring does not hold two of them gets shorter parts."""
-TURN_BYTES: Final = 256 * 1024
-"""After this many bytes, the network and other clients are served."""
+PART_COST: Final = 8
+BYTES_PER_COST: Final = 50
+"""Encoding this many bytes of small keys takes about a microsecond."""
 SHORT_RESULTS_MAX: Final = 8
 """The answer to a transaction with no more operations and no keys fits into any ring, and is sent at once."""
 SMALL_KEY_BYTES: Final = 4096
@@ -63,25 +67,40 @@ def _is_short(result: Result) -> bool:
     return False
 
 
-def _events(answer: Answer, size: int) -> Iterator[bytes]:
-    unsent = bytearray()
-    for piece in answer_pieces(answer):
-        unsent += piece
-        while len(unsent) > size:
-            yield part_header(size, has_more=True) + unsent[:size]
-            del unsent[:size]
-    yield part_header(len(unsent), has_more=False) + unsent
+@dataclass(slots=True)
+class _Unsent:
+    """One answer, or all answers of a `Delivery`."""
+
+    parts: Iterator[bytes]
+    keys: int
+    written: int
+    """The value of `Answers.written` at its time."""
+    open_delivery: Delivery | None = None
+    """Set while the delivery has not begun, and may take more events."""
 
 
 @dataclass(slots=True)
 class _Backlog:
-    """The unsent answers of one client, each with its keys and the value of `Answers.written` at its time."""
+    """The unsent answers of one client. Its two queues take turns by bytes, between whole answers."""
 
     read_at: float
     """When the client last made room for more."""
     queued: int = 0
     """The bytes that waited for room in its ring at the last check."""
-    answers: deque[tuple[Iterator[bytes], int, int]] = field(default_factory=deque)
+    of_calls: deque[_Unsent] = field(default_factory=deque)
+    of_watches: deque[_Unsent] = field(default_factory=deque)
+    begun: deque[_Unsent] | None = None
+    """The queue of which an answer is partly sent."""
+    lead: int = 0
+    """The bytes that the calls have had more than the watches, since both have been waiting."""
+    job: Job | None = None
+
+    def next_queue(self) -> deque[_Unsent]:
+        """Return the queue whose turn it is. It is empty if both are."""
+        if not (self.of_calls and self.of_watches):
+            self.lead = 0
+            return self.of_calls or self.of_watches
+        return self.begun or (self.of_watches if self.lead > 0 else self.of_calls)
 
 
 class Answers:
@@ -89,82 +108,117 @@ class Answers:
 
     def __init__(self, context: Context) -> None:
         self._context = context
+        self._slices = context.slices
         self._part_bytes: dict[int, int] = {}
-        self._unsent: dict[int, _Backlog] = {}
+        self._backlogs: dict[int, _Backlog] = {}
         self._blocked: dict[int, _Backlog] = {}
-        """The clients that have to read before more is encoded for them. They are not in `_unsent`."""
+        """The clients that have to read before more is encoded for them."""
         self.keys = 0
-        """The keys and events in all unsent answers."""
+        """The keys and old events in all unsent answers."""
         self.written = 0
         """The size of all writing calls so far, which the owner counts."""
-        self._bytes_left = TURN_BYTES
-        self._is_paused = self._is_polling = False
+        self._is_polling = False
 
     def add(self, client: Client) -> None:
         """Note the ring size of a new client."""
         self._part_bytes[client.id] = min(PART_BYTES, client.event_size // 2 - PART.size)
 
     def send(self, client: int, answer: Answer) -> None:
-        """Send an answer behind the client's earlier ones."""
-        backlog = self._unsent.get(client) or self._blocked.get(client)
-        if backlog is None:
-            if not self._is_paused and _is_short(answer.result):
-                self._context.event(client, pack_answer(answer))
-                return
-            if self._send_single_key(client, answer):
-                return
-            backlog = self._unsent[client] = _Backlog(self._context.now)
-        elif len(backlog.answers) >= UNSENT_MAX:
-            self._context.close(client, f"more than {UNSENT_MAX} answers of the key-value store are waiting")
-            return
-        keys, size = keys_in(answer.result), self._part_bytes.get(client, PART_BYTES)
-        backlog.answers.append((_events(answer, size), keys, self.written))
-        self.keys += keys
-        self._flush()
+        """Send the answer to a call behind the client's earlier ones. It may overtake events."""
+        backlog = self._backlogs.get(client)
+        is_next = backlog is None or not (backlog.of_calls or backlog.begun)
+        if is_next and _is_short(answer.result):
+            self._context.event(client, pack_answer(answer))
+        elif not (is_next and self._send_single_key(client, answer)):
+            self._enqueue(client, self._backlog_of(client).of_calls, self._encoded(client, answer))
 
-    def _send_single_key(self, client: int, answer: Answer) -> bool:
-        """Send an answer with one small key at once. Return False if it is another, or has to wait."""
-        result = answer.result
-        if type(result) is not Found or len(result.entries) != 1 or self._bytes_left <= SMALL_KEY_BYTES:
-            return False
-        (entry,) = result.entries
-        if len(entry.key) + len(entry.value) > SMALL_KEY_BYTES or self._context.queued_bytes(client):
-            return False
-        event = pack_answer(answer)
-        self._context.event(client, event)
-        self._bytes_left -= len(event)
-        return True
+    def send_behind_events(self, client: int, answer: Answer) -> None:
+        """Send an answer exactly between the client's earlier events and its later ones."""
+        self._enqueue(client, self._backlog_of(client).of_watches, self._encoded(client, answer))
+
+    def send_missed(self, client: int, delivery: Delivery, events: int) -> None:
+        """Send the old events of a new watch."""
+        unsent = _Unsent(delivery.parts(self._size_of_parts(client)), events, self.written)
+        self._enqueue(client, self._backlog_of(client).of_watches, unsent)
+
+    def open_delivery(self, client: int, header: Header) -> Delivery:
+        """Return the delivery that takes a client's next events. Call `flush` once it has them."""
+        queue = self._backlog_of(client).of_watches
+        if queue and (delivery := queue[-1].open_delivery) is not None:
+            return delivery
+        delivery = Delivery(header)
+        queue.append(_Unsent(delivery.parts(self._size_of_parts(client)), 0, self.written, delivery))
+        return delivery
+
+    def flush(self, client: int) -> None:
+        """Begin to send a client's answers, unless that is under way or the client has to read first."""
+        backlog = self._backlogs.get(client)
+        if backlog is not None and client not in self._blocked and not (backlog.job and backlog.job.pending):
+            backlog.job = self._slices.run((self, client), self._sending(client, backlog))
 
     def forget(self, client: int) -> None:
         """Drop the answers of a client that has disconnected."""
         self._part_bytes.pop(client, None)
-        if backlog := self._unsent.pop(client, None) or self._blocked.pop(client, None):
-            self.keys -= sum(keys for _, keys, _ in backlog.answers)
+        self._blocked.pop(client, None)
+        if backlog := self._backlogs.pop(client, None):
+            self.keys -= sum(unsent.keys for unsent in chain(backlog.of_calls, backlog.of_watches))
+            if backlog.job is not None:
+                backlog.job.cancel()
 
-    def _flush(self) -> None:
-        while self._unsent and not self._is_paused:
-            client = next(iter(self._unsent))
-            backlog = self._unsent.pop(client)
-            if self._context.queued_bytes(client) >= AHEAD_BYTES:
+    def _send_single_key(self, client: int, answer: Answer) -> bool:
+        """Send an answer with one small key at once. Return False if it is another, or has to wait."""
+        result, context = answer.result, self._context
+        if type(result) is not Found or len(result.entries) != 1:
+            return False
+        (entry,) = result.entries
+        size = len(entry.key) + len(entry.value)
+        if size > SMALL_KEY_BYTES or context.queued_bytes(client):
+            return False
+        if not self._slices.take(1 + size // BYTES_PER_COST):
+            return False
+        context.event(client, pack_answer(answer))
+        return True
+
+    def _size_of_parts(self, client: int) -> int:
+        return self._part_bytes.get(client, PART_BYTES)
+
+    def _encoded(self, client: int, answer: Answer) -> _Unsent:
+        parts = in_parts(answer_pieces(answer), self._size_of_parts(client))
+        return _Unsent(parts, keys_in(answer.result), self.written)
+
+    def _backlog_of(self, client: int) -> _Backlog:
+        if client not in self._backlogs:
+            self._backlogs[client] = _Backlog(self._context.now)
+        return self._backlogs[client]
+
+    def _enqueue(self, client: int, queue: deque[_Unsent], unsent: _Unsent) -> None:
+        if len(queue) >= UNSENT_MAX:
+            self._context.close(client, f"more than {UNSENT_MAX} answers of the key-value store are waiting")
+            return
+        queue.append(unsent)
+        self.keys += unsent.keys
+        self.flush(client)
+
+    def _sending(self, client: int, backlog: _Backlog) -> Work:
+        context = self._context
+        while queue := backlog.next_queue():
+            unsent = queue[0]
+            if context.queued_bytes(client) >= AHEAD_BYTES or self.written - unsent.written > LAG_BYTES_MAX:
                 self._blocked[client] = backlog
                 self._poll_later(POLL_MIN)
-                continue
-            event = next(backlog.answers[0][0], None)
+                return
+            unsent.open_delivery = None
+            event = next(unsent.parts, None)
             if event is None:
-                self.keys -= backlog.answers.popleft()[1]
-            else:
-                self._context.event(client, event)
-                self._bytes_left -= len(event)
-                backlog.read_at = self._context.now
-            if backlog.answers:
-                self._unsent[client] = backlog  # at the end, so that the clients take turns
-            if self._bytes_left <= 0:
-                self._is_paused = True
-                self._context.call_later(0.0, self._resume)
-
-    def _resume(self) -> None:
-        self._is_paused, self._bytes_left = False, TURN_BYTES
-        self._flush()
+                self.keys -= queue.popleft().keys
+                continue
+            if event:
+                context.event(client, event)
+                backlog.read_at = context.now
+                backlog.begun = queue if has_more_parts(event) else None
+                backlog.lead += len(event) if queue is backlog.of_calls else -len(event)
+            yield PART_COST + len(event) // BYTES_PER_COST
+        del self._backlogs[client]
 
     def _poll_later(self, pause: float) -> None:
         if not self._is_polling:
@@ -177,13 +231,14 @@ class Answers:
             before, backlog.queued = backlog.queued, context.queued_bytes(client)
             if backlog.queued < before:
                 backlog.read_at = context.now
-            if self.written - backlog.answers[0][2] > LAG_BYTES_MAX:
+            oldest = min(queue[0].written for queue in (backlog.of_calls, backlog.of_watches) if queue)
+            if self.written - oldest > LAG_BYTES_MAX:
                 context.close(client, f"is more than {LAG_BYTES_MAX} bytes behind the key-value store")
             elif backlog.queued < AHEAD_BYTES:
-                self._unsent[client] = self._blocked.pop(client)
+                del self._blocked[client]
+                self.flush(client)
             elif context.now - backlog.read_at > UNREAD_TIMEOUT:
                 context.close(client, f"has read no answer of the key-value store for {UNREAD_TIMEOUT:g} s")
-        self._flush()
         if self._blocked:
             waited = context.now - max(backlog.read_at for backlog in self._blocked.values())
             self._poll_later(min(max(waited, POLL_MIN), POLL_MAX))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
@@ -12,7 +12,18 @@ from aisexec.services.data.kv.joining import Joined
 from aisexec.services.data.kv.messages import Function
 from aisexec.services.data.kv.pipelines import Pipelines
 from aisexec.services.data.kv.watches import Caller
-from aisexec_ipc.kv import CALL_BYTES_MAX, CALL_TIMEOUT, CALLS_MAX, Error, RefusedError, Request
+from aisexec_ipc.kv import (
+    CALL_BYTES_MAX,
+    CALL_TIMEOUT,
+    CALLS_MAX,
+    RESERVED_RENEWALS,
+    Error,
+    Grant,
+    RefusedError,
+    Renew,
+    Request,
+    Revoke,
+)
 
 
 @dataclass(slots=True)
@@ -52,6 +63,11 @@ class Calls:
         self._fail = fail
         self._calls: OrderedDict[int, Call] = OrderedDict()
         self.unsent: OrderedDict[int, Call] = OrderedDict()
+        self.urgent: OrderedDict[int, Call] = OrderedDict()
+        """The unsent renewals of leases. They take turns with `unsent`, so that no burst ends a lease."""
+        self._changing = Counter[int]()
+        """The calls that grant or revoke each lease. A renewal must not overtake them (promise kv-outcome).
+        """
         self.pipelines = Pipelines()
         self._serial = self._bytes = 0
         self._requests = 0
@@ -69,14 +85,22 @@ class Calls:
     ) -> None:
         """Queue a call. Raises RefusedError if too many are waiting."""
         requests = 1 if joined is None else len(joined.requests)
-        if self._requests + requests > CALLS_MAX or self._bytes + len(body) > CALL_BYTES_MAX:
+        queue = self.unsent
+        if type(request) is Renew:
+            is_full = self._requests >= CALLS_MAX + RESERVED_RENEWALS
+            queue = self.unsent if request.lease in self._changing else self.urgent
+        else:
+            is_full = self._requests + requests > CALLS_MAX or self._bytes + len(body) > CALL_BYTES_MAX
+        if is_full:
             raise RefusedError(Error.TOO_MANY_REQUESTS)
+        if type(request) is Grant or type(request) is Revoke:
+            self._changing[request.lease] += 1
         deadline = self._context.now + CALL_TIMEOUT
         call = Call(self._serial + 1, caller, request, function, body, deadline, is_application, joined)
         self._serial += requests
         self._requests += requests
         self._bytes += len(body)
-        self._calls[call.serial] = self.unsent[call.serial] = call
+        self._calls[call.serial] = queue[call.serial] = call
         self.pipelines.on_call(caller.client)
         if self._alarm is None:
             self._alarm = self._context.call_later(CALL_TIMEOUT, self._expire)
@@ -90,6 +114,13 @@ class Calls:
         if self._calls.pop(call.serial, None) is None:
             return False
         self.unsent.pop(call.serial, None)
+        request = call.request
+        if type(request) is Renew:
+            self.urgent.pop(call.serial, None)
+        elif type(request) is Grant or type(request) is Revoke:
+            self._changing[request.lease] -= 1
+            if not self._changing[request.lease]:
+                del self._changing[request.lease]
         self._requests -= 1 if call.joined is None else len(call.joined.requests)
         self._bytes -= len(call.body)
         self.pipelines.on_ended(call.caller.client)
@@ -102,6 +133,7 @@ class Calls:
 
     def send_again(self) -> None:
         """Queue all calls that the store has not applied. No earlier message for them may take effect."""
+        self.urgent.clear()
         self.unsent = OrderedDict(pair for pair in self._calls.items() if not pair[1].is_applied)
 
     def on_store_replaced(self) -> None:

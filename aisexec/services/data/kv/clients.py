@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
 from typing import Final
 
 from aisexec.services.base.service import Client, Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.data.kv.answers import Answers, keys_in
+from aisexec.services.data.kv.bulk_events import BulkEvents
 from aisexec.services.data.kv.calls import Call, Calls
+from aisexec.services.data.kv.deliveries import batches
 from aisexec.services.data.kv.joining import Results
 from aisexec.services.data.kv.replica import Outcome
 from aisexec.services.data.kv.store import Store
-from aisexec.services.data.kv.watches import Caller, Watches, batches
+from aisexec.services.data.kv.watches import Caller, Watches
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Answer, Error, Failure, Header, Result
 
@@ -30,18 +31,23 @@ _Uncommitted = tuple[int, Header, Outcome, Call | None, int, int, int]
 
 
 class Clients:
-    """Invariant: clients learn of calls in the order in which these were applied."""
+    """Invariant: a client gets the answers to its calls, and a watch its events, in the order of the store.
+
+    Only the answer to a Status has its exact place among the events, and so shows the watches' progress.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context
         self._answers = Answers(context)
         self.calls = Calls(context, self.fail)
-        self.watches = Watches(self._answer)
+        self.watches = Watches(self._answers)
         self._header = Header(0, context.nodeid, 0, 0)
         """The newest state that is known to be committed."""
         self._uncommitted: deque[_Uncommitted] = deque()
         self._uncommitted_bytes = self._uncommitted_keys = 0
         self._pause: Alarm | None = None
+        self._unpublished: list[kv.Event] = []
+        """The events up to `_header` that the current `release` has yet to give to the watches."""
 
     @property
     def is_backlogged(self) -> bool:
@@ -56,6 +62,15 @@ class Clients:
     def _answer(self, caller: Caller, result: Result) -> None:
         self._answers.send(caller.client, tuple.__new__(Answer, (caller.number, self._header, result)))
 
+    def _answer_behind_events(self, caller: Caller, result: Result) -> None:
+        self._publish()
+        self._answers.send_behind_events(caller.client, Answer(caller.number, self._header, result))
+
+    def _publish(self) -> None:
+        if self._unpublished:
+            events, self._unpublished = self._unpublished, []
+            self.watches.publish(events, self._header)
+
     def fail(self, caller: Caller, error: Error) -> None:
         """Answer a call that the store has not answered."""
         self._answer(caller, Failure(error))
@@ -63,7 +78,7 @@ class Clients:
     def cancel(self, caller: Caller, number: int) -> None:
         """End a client's watch, even if it has not begun yet."""
         watcher = Caller(caller.client, number)
-        self.watches.remove(watcher)
+        self.watches.cancel(watcher)
         self.calls.drop(lambda call: call.caller == watcher and isinstance(call.request, kv.Watch))
         self._answer(caller, kv.Done())
 
@@ -97,49 +112,54 @@ class Clients:
     def release(self, stored: int) -> None:
         """Tell clients of the calls up to the committed position."""
         while self._uncommitted and self._uncommitted[0][0] <= stored:
-            _, self._header, outcome, call, size, weight, keys = self._uncommitted.popleft()
+            _, header, outcome, call, size, weight, keys = self._uncommitted.popleft()
+            is_bulk = type(outcome.events) is BulkEvents
+            if is_bulk or outcome.ends_watches:
+                self._publish()
+            self._header = header
             self._answers.written += size
             self._uncommitted_bytes -= weight
             self._uncommitted_keys -= keys
-            revision, result = self._header.revision, outcome.result
-            if isinstance(result, Results):
-                self._release_joined(call, result, outcome.events)
-                continue
+            result = outcome.result
             if call is not None and isinstance(call.request, kv.Watch):
                 if self.calls.remove(call):
-                    self._begin_watch(call.caller, call.request, outcome)
+                    self._begin_watch(call, call.request, outcome)
                 continue
             if outcome.ends_watches:
-                self.watches.end_all(Failure(Error.COMPACTED, revision))
-            elif outcome.events:
-                self.watches.publish(outcome.events, revision)
-            if call is not None and self.calls.remove(call):
+                self.watches.end_all(Failure(Error.COMPACTED, header.revision), header)
+            elif is_bulk:
+                self.watches.publish(outcome.events, header)
+            elif self.watches:
+                self._unpublished += outcome.events
+            if call is None or not self.calls.remove(call):
+                continue
+            if isinstance(result, Results):
+                self._answer_joined(call, result)
+            elif type(result) is kv.Size:
+                self._answer_behind_events(call.caller, result)
+            else:
                 self._answer(call.caller, result)
+        self._publish()
 
-    def _release_joined(self, call: Call | None, results: Results, events: Sequence[kv.Event]) -> None:
-        """Send the events and the answers that the requests would have had singly."""
-        cluster, nodeid, _, term = last = self._header
-        for event in events if self.watches else ():
-            revision = event.entry.mod_revision
-            self._header = tuple.__new__(Header, (cluster, nodeid, revision, term))
-            self.watches.publish([event], revision)
-        self._header = last
-        if call is not None and self.calls.remove(call):
-            assert call.joined is not None
-            client, send = call.caller.client, self._answers.send
-            for number, (revision, result) in zip(call.joined.numbers, results.each, strict=True):
-                header = tuple.__new__(Header, (cluster, nodeid, revision, term))
-                send(client, tuple.__new__(Answer, (number, header, result)))
+    def _answer_joined(self, call: Call, results: Results) -> None:
+        """Send the answers that the requests would have had singly."""
+        assert call.joined is not None
+        cluster, nodeid, _, term = self._header
+        client, send = call.caller.client, self._answers.send
+        for number, (revision, result) in zip(call.joined.numbers, results.each, strict=True):
+            header = tuple.__new__(Header, (cluster, nodeid, revision, term))
+            send(client, tuple.__new__(Answer, (number, header, result)))
 
-    def _begin_watch(self, caller: Caller, watch: kv.Watch, outcome: Outcome) -> None:
-        if len(self.watches) >= kv.WATCHES_MAX:
+    def _begin_watch(self, call: Call, watch: kv.Watch, outcome: Outcome) -> None:
+        caller = call.caller
+        if len(self.watches) >= kv.WATCHES_MAX + (0 if call.is_of_application else kv.RESERVED_WATCHES):
             self.fail(caller, Error.TOO_MANY_REQUESTS)
             return
-        self._answer(caller, kv.Done())
+        self._answer_behind_events(caller, kv.Done())
         if isinstance(outcome.result, Failure):
-            self._answer(caller, outcome.result)
+            self._answer_behind_events(caller, outcome.result)
         else:
-            self.watches.add(caller, watch, outcome.events, self._header.revision)
+            self.watches.add(caller, watch, outcome.events, self._header)
 
     def on_paused(self) -> None:
         """Bound the pause of the watches. While this node has quorum, another one would serve no sooner."""
@@ -172,4 +192,4 @@ class Clients:
 
     def end_watches(self, error: Error) -> None:
         """End all watches. Their clients can begin new ones behind the last revision that they have seen."""
-        self.watches.end_all(Failure(error))
+        self.watches.end_all(Failure(error), self._header)

@@ -13,7 +13,8 @@ store serves only while durable state may change, and has no rule of its own for
     sender, work                    multicasts calls, within a budget
     persistence, records            the journal
     transfer, catch_up              give a new ring one store
-    clients, calls, pipelines, watches, answers    this node's clients
+    clients, calls, pipelines       this node's clients
+    watches, deliveries, answers    what is sent to them
 """
 
 from __future__ import annotations

@@ -145,9 +145,12 @@ class Store:
     def _take(self, key: bytes, end: bytes) -> list[Chunk]:
         chunks, leases = self.entries.take(key, end), self.leases
         for chunk in chunks:
-            for entry in chunk.entries.values() if chunk.leases else ():
-                if entry.lease in leases:
-                    leases[entry.lease].keys.discard(entry.key)
+            if len(chunk.leases) == 1 and (lease := leases.get(next(iter(chunk.leases)))) is not None:
+                lease.keys.difference_update(chunk.keys)
+                continue
+            for key, _, _, _, _, owner in chunk.entries.values() if chunk.leases else ():
+                if owner in leases:
+                    leases[owner].keys.discard(key)
         return chunks
 
     def revoke(self, lease: int) -> None:

@@ -3,20 +3,17 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import groupby
-from typing import Final, NamedTuple
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+from typing import Final, NamedTuple, TypeAlias
 
+from aisexec.services.data.kv.answers import Answers
 from aisexec.services.data.kv.bulk_events import BulkEvents, within
-from aisexec.services.data.kv.history import size_of
-from aisexec_ipc.kv import TO_THE_END, Changes, Event, Failure, Result, Watch
+from aisexec.services.data.kv.deliveries import Delivery, Run, Watcher
+from aisexec_ipc.kv import TO_THE_END, Answer, Event, Failure, Header, Watch
 
-BATCH_BYTES: Final = 256 * 1024
-"""An answer with old events takes no further revision beyond this size."""
-EVENT_OVERHEAD: Final = 128
-
-Versions = tuple[Sequence[Event], Sequence[Event]]
-"""Some events without their previous entries, and with them."""
+SELECTED_AT_ONCE: Final = 16
+"""So few events of a range are selected at once, so that they keep no others in memory."""
 
 
 class Caller(NamedTuple):
@@ -26,122 +23,133 @@ class Caller(NamedTuple):
     number: int
 
 
-class Watches:
-    """Finds the watches of each event."""
+class _Group:
+    """The watches of one client on one key or range."""
 
-    def __init__(self, answer: Callable[[Caller, Result], None]) -> None:
-        self._answer = answer
-        self._watches: dict[Caller, Watch] = {}
-        self._of_keys: dict[bytes, dict[Caller, None]] = {}
-        self._of_ranges: dict[tuple[bytes, bytes], dict[Caller, None]] = {}
+    __slots__ = ("_listed", "_watchers", "client", "end", "key")
+
+    def __init__(self, client: int, key: bytes, end: bytes) -> None:
+        self.client, self.key, self.end = client, key, end
+        self._watchers: dict[int, Watcher] = {}
+        self._listed: tuple[Watcher, ...] = ()
+
+    def __bool__(self) -> bool:
+        return bool(self._watchers)
+
+    @property
+    def watchers(self) -> tuple[Watcher, ...]:
+        """The present watches. Later changes leave the result alone."""
+        self._listed = self._listed or tuple(self._watchers.values())
+        return self._listed
+
+    def add(self, watcher: Watcher) -> None:
+        self._watchers[watcher.number], self._listed = watcher, ()
+
+    def remove(self, number: int) -> Watcher:
+        self._listed = ()
+        return self._watchers.pop(number)
+
+
+_Groups: TypeAlias = dict[int, _Group]
+"""The groups on one key or range, by client."""
+
+
+class Watches:
+    """Finds the watches of each event. That costs the same however many watches a client has on a range."""
+
+    def __init__(self, answers: Answers) -> None:
+        self._answers = answers
+        self._groups: dict[Caller, _Group] = {}
+        self._of_keys: dict[bytes, _Groups] = {}
+        self._of_ranges: dict[tuple[bytes, bytes], _Groups] = {}
 
     def __len__(self) -> int:
-        return len(self._watches)
+        return len(self._groups)
 
-    def add(self, caller: Caller, watch: Watch, missed: Sequence[Event], revision: int) -> None:
-        """Start a watch at the committed `revision`, with the events that it has asked for until then."""
-        self.remove(caller)
-        self._watches[caller] = watch
+    def add(self, caller: Caller, watch: Watch, missed: Sequence[Event], header: Header) -> None:
+        """Start a watch at the committed `header`, with the events that it has asked for until then."""
+        self.cancel(caller)
         if watch.end:
-            self._of_ranges.setdefault((watch.key, watch.end), {})[caller] = None
+            groups = self._of_ranges.setdefault((watch.key, watch.end), {})
         else:
-            self._of_keys.setdefault(watch.key, {})[caller] = None
-        if isinstance(missed, BulkEvents):
-            self._tell_bulk([caller], missed, revision)
-            return
-        for batch in batches(missed):
-            self._tell([caller], _versions(batch), range(len(batch)), revision)
+            groups = self._of_keys.setdefault(watch.key, {})
+        if caller.client not in groups:
+            groups[caller.client] = _Group(caller.client, watch.key, watch.end)
+        group = self._groups[caller] = groups[caller.client]
+        watcher = Watcher(caller.number, watch.revision, watch.wants_previous)
+        group.add(watcher)
+        if missed:
+            delivery = Delivery(header)
+            delivery.add(group, (watcher,), lambda: missed)
+            self._answers.send_missed(caller.client, delivery, len(missed))
 
-    def remove(self, caller: Caller) -> None:
-        """End a watch, if it exists, without an answer."""
-        watch = self._watches.pop(caller, None)
-        if watch is None:
-            return
-        callers = self._of_ranges[watch.key, watch.end] if watch.end else self._of_keys[watch.key]
-        del callers[caller]
-        if not callers and watch.end:
-            del self._of_ranges[watch.key, watch.end]
-        elif not callers:
-            del self._of_keys[watch.key]
+    def cancel(self, caller: Caller) -> None:
+        """End a watch, if it exists, without an answer and without its unsent events."""
+        if caller in self._groups:
+            self._remove(caller).is_cancelled = True
+
+    def _remove(self, caller: Caller) -> Watcher:
+        group = self._groups.pop(caller)
+        watcher = group.remove(caller.number)
+        if not group:
+            groups = self._of_ranges[group.key, group.end] if group.end else self._of_keys[group.key]
+            del groups[caller.client]
+            if not groups and group.end:
+                del self._of_ranges[group.key, group.end]
+            elif not groups:
+                del self._of_keys[group.key]
+        return watcher
 
     def forget(self, client: int) -> None:
         """End the watches of a client that has disconnected."""
-        for caller in [caller for caller in self._watches if caller.client == client]:
-            self.remove(caller)
+        for caller in [caller for caller in self._groups if caller.client == client]:
+            self._remove(caller)
 
-    def end_all(self, failure: Failure) -> None:
-        """End every watch, because it may miss events."""
-        for caller in list(self._watches):
-            self.remove(caller)
-            self._answer(caller, failure)
+    def end_all(self, failure: Failure, header: Header) -> None:
+        """End every watch behind its unsent events, because it may miss later ones."""
+        for caller in list(self._groups):
+            self._remove(caller)
+            self._answers.send_behind_events(caller.client, Answer(caller.number, header, failure))
 
-    def publish(self, events: Sequence[Event], revision: int) -> None:
-        """Send the events of one or more whole revisions, of which `revision` is the last."""
-        if not self._watches:
-            return
-        if isinstance(events, BulkEvents):
-            for key, callers in self._of_keys.items():
-                self._tell_bulk(callers, within(events, key, b""), revision)
-            for (key, end), callers in self._of_ranges.items():
-                self._tell_bulk(callers, within(events, key, end), revision)
-            return
-        versions = _versions(events)
-        found: dict[Caller, list[int]] = {}
-        for place, event in enumerate(events):
-            for caller in self._of_keys.get(event.entry.key, ()):
-                found.setdefault(caller, []).append(place)
-        for caller, places in found.items():
-            self._tell([caller], versions, places, revision)
+    def publish(self, events: Sequence[Event], header: Header) -> None:
+        """Send the events of one or more whole revisions, of which the last is that of `header`."""
+        deliveries: dict[int, Delivery] = {}
+        for groups, run in self._bulk_runs(events) if isinstance(events, BulkEvents) else self._runs(events):
+            for client, group in groups.items():
+                if client not in deliveries:
+                    deliveries[client] = self._answers.open_delivery(client, header)
+                deliveries[client].add(group, group.watchers, run)
+        for client in deliveries:
+            self._answers.flush(client)
+
+    def _bulk_runs(self, events: BulkEvents) -> Iterator[tuple[_Groups, Run]]:
+        for key, groups in self._of_keys.items():
+            yield groups, partial(within, events, key, b"")
+        for (key, end), groups in self._of_ranges.items():
+            yield groups, partial(within, events, key, end)
+
+    def _runs(self, events: Sequence[Event]) -> Iterator[tuple[_Groups, Run]]:
+        found: dict[bytes, list[Event]] = {}
+        for event in events if self._of_keys else ():
+            if event.entry.key in self._of_keys:
+                found.setdefault(event.entry.key, []).append(event)
+        for key, own in found.items():
+            yield self._of_keys[key], own.copy
         if not self._of_ranges:
             return
-        # One revision may have thousands of keys, so a range must not look at each event.
+        # There may be thousands of events, so a range must not look at each.
         order = sorted(range(len(events)), key=lambda place: events[place].entry.key)
         keys = [events[place].entry.key for place in order]
-        for (key, end), callers in self._of_ranges.items():
+        for (key, end), groups in self._of_ranges.items():
             if key <= keys[-1] and (end > keys[0] or end == TO_THE_END):
-                places = order[bisect_left(keys, key) : None if end == TO_THE_END else bisect_left(keys, end)]
-                if places:
-                    self._tell(callers, versions, sorted(places), revision)
-
-    def _tell_bulk(self, to: Iterable[Caller], events: Sequence[Event], revision: int) -> None:
-        assert isinstance(events, BulkEvents)
-        if events:
-            versions = Changes(events.without_previous()), Changes(events)
-            for caller in to:
-                if revision >= self._watches[caller].revision:
-                    self._answer(caller, versions[self._watches[caller].wants_previous])
-
-    def _tell(self, to: Iterable[Caller], versions: Versions, places: Sequence[int], revision: int) -> None:
-        """Send the events at these places. Watches that want the same version share one answer."""
-        made: dict[tuple[bool, int], Changes] = {}
-        for caller in to:
-            watch = self._watches[caller]
-            if revision >= watch.revision:
-                events = versions[watch.wants_previous]
-                first = 0
-                if events[places[0]].entry.mod_revision < watch.revision:
-                    first = bisect_left(places, watch.revision, key=lambda at: events[at].entry.mod_revision)
-                wanted = watch.wants_previous, first
-                if wanted not in made:
-                    made[wanted] = Changes(tuple(map(events.__getitem__, places[first:])))
-                if made[wanted].events:
-                    self._answer(caller, made[wanted])
+                stop = len(keys) if end == TO_THE_END else bisect_left(keys, end)
+                ranks = range(bisect_left(keys, key), stop)
+                if len(ranks) > SELECTED_AT_ONCE:
+                    yield groups, partial(_select, events, order, ranks)
+                elif ranks:
+                    yield groups, _select(events, order, ranks).copy
 
 
-def _versions(events: Sequence[Event]) -> Versions:
-    return [tuple.__new__(Event, (event.entry, None)) for event in events], events
-
-
-def batches(events: Sequence[Event]) -> Iterator[list[Event]]:
-    """Yield old events in groups of whole revisions, so that a watch gets few answers for them."""
-    batch: list[Event] = []
-    size = 0
-    for _, of_revision in groupby(events, lambda event: event.entry.mod_revision):
-        for event in of_revision:
-            batch.append(event)
-            size += size_of(event) + EVENT_OVERHEAD
-        if size >= BATCH_BYTES:
-            yield batch
-            batch, size = [], 0
-    if batch:
-        yield batch
+def _select(events: Sequence[Event], order: Sequence[int], ranks: Iterable[int]) -> list[Event]:
+    """Return the events that have these ranks in the order of their keys, in their own order."""
+    return [events[place] for place in sorted(map(order.__getitem__, ranks))]

@@ -136,9 +136,9 @@ def _leases_for_ever() -> Patches:
 def _watch_gap() -> Patches:
     publish = Watches.publish
 
-    def skip(self: Watches, events: Sequence[kv.Event], revision: int) -> None:
-        if revision % 3 or events[0].is_deletion:
-            publish(self, events, revision)
+    def skip(self: Watches, events: Sequence[kv.Event], header: kv.Header) -> None:
+        if kept := [event for event in events if event.entry.mod_revision % 3 or event.is_deletion]:
+            publish(self, kept, header)
 
     return [(Watches, "publish", skip)]
 

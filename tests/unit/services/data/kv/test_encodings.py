@@ -7,6 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from aisexec.services.base.service import Client
+from aisexec.services.base.slices import Pace
 from aisexec.services.data.kv import answers
 from aisexec.services.data.kv.engine import KeyValueSocket
 from aisexec.services.data.kv.persistence import Persistence
@@ -23,6 +24,7 @@ REQUESTS = [
 ]  # fmt: skip
 ENTRY = Entry(b"k", b"v", 2, 3, 2, -1)
 HEADER = Header(1, 2, 3, 4)
+SLICE_BYTES = Pace().budget * answers.BYTES_PER_COST
 
 
 @pytest.mark.parametrize("request_", REQUESTS)
@@ -57,7 +59,7 @@ def test_long_answer_is_spread_over_turns_and_lets_other_clients_pass():
         turns += 1
         context.call_later.call_args.args[1]()
     assert [(client, answer.result) for client, answer in received] == [(2, ()), (1, long), (1, ())]
-    assert turns >= 3_600_000 // answers.TURN_BYTES
+    assert turns >= 3_600_000 // SLICE_BYTES - 1
 
 
 def test_many_answers_with_one_key_are_spread_over_turns_in_order():
@@ -65,7 +67,7 @@ def test_many_answers_with_one_key_are_spread_over_turns_in_order():
     sender, found = answers.Answers(context), kv.Found(3, 1, (ENTRY._replace(value=bytes(4000)),))
     for number in range(100):
         sender.send(1, Answer(number, HEADER, found))
-    assert len(received) <= answers.TURN_BYTES // 4000 + 1 < 100
+    assert len(received) <= SLICE_BYTES // 4000 + 1 < 100
     context.call_later.call_args.args[1]()
     assert [answer.call for _, answer in received] == list(range(100))
 
@@ -115,7 +117,7 @@ def test_client_that_reads_slowly_stays_connected():
 def test_any_request_is_answered_or_ends_its_connection():
     context, received = connected()
     handle, draw = KeyValueSocket(context).requests()[0].handler, random.Random(1)
-    for _ in range(3000):
+    for context.now in range(3000):
         message = bytearray(pack_call(1, draw.choice(REQUESTS)))
         message[draw.randrange(CALL.size, len(message))] = draw.choice((0, 1, 4, 255))
         handle(Client(1, 1, 0, 0), bytes(message[: draw.choice((None, None, CALL.size + 1, -1))]))

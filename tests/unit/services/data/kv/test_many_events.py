@@ -1,16 +1,16 @@
 """Many events at once: those that watches have missed, and those of a deletion that includes its own puts."""
 
-from unittest.mock import MagicMock
 
 import pytest
 
 from aisexec.services.data.kv import entries, store
-from aisexec.services.data.kv.answers import Answers
 from aisexec.services.data.kv.bulk_events import BulkEvents
 from aisexec.services.data.kv.clients import Clients
 from aisexec.services.data.kv.history import size_of
 from aisexec.services.data.kv.watches import Caller
 from aisexec_ipc import kv
+from tests.unit.services.data.kv.support import received_answers
+from tests.unit.services.support import StageContext
 
 
 def filled(keys):
@@ -30,15 +30,15 @@ def filled(keys):
         (kv.Watch(b"a0005", b"", 8), [], 0),
     ],
 )
-def test_watch_gets_what_it_has_missed_in_few_answers(monkeypatch, watch, revisions, answers):
-    sent = []
-    monkeypatch.setattr(Answers, "send", lambda self, client, answer: sent.append(answer.result))
-    clients = Clients(MagicMock(nodeid=1))
+def test_watch_gets_what_it_has_missed_in_few_answers(watch, revisions, answers):
+    context = StageContext()
+    clients = Clients(context)
     clients._header = kv.Header(0, 1, 1, 0)
-    clients.watches.add(Caller(1, 1), watch, (), 1)
+    clients.watches.add(Caller(1, 1), watch, (), clients._header)
     clients.catch_up(filled(2500), 5, 1)
-    assert not sent
+    assert not context.events
     clients.release(5)
+    sent = [answer.result for answer in received_answers(context)]
     assert len(sent) == answers
     assert [event.entry.mod_revision for one in sent for event in one.events] == list(revisions)
 

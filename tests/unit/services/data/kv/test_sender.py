@@ -1,6 +1,5 @@
 """A node sends no more work per rotation than the nodes can apply without holding up the token."""
 
-from unittest.mock import Mock
 
 import pytest
 
@@ -15,6 +14,7 @@ from aisexec.services.data.kv.watches import Caller
 from aisexec.services.data.kv.work import CHANGE_WORK, WORK_IN_FLIGHT_MAX
 from aisexec_ipc import kv
 from aisexec_ipc.kv_codec import Assembler
+from tests.unit.services.support import mock_context
 
 KEYS = 10_000
 ALL = b"\0", kv.TO_THE_END
@@ -31,8 +31,7 @@ def store():
 
 
 def queued(requests):
-    context = Mock(nodeid=1, now=0.0)
-    context.queued_bytes.return_value = 0
+    context = mock_context()
     clients = Clients(context)
     clients.calls.pipelines.add(Client(1, 1, 0, 0))
     for number, request in enumerate(requests):

@@ -10,6 +10,7 @@ import pytest
 
 from aisexec.services.base.machine import Pace
 from aisexec.services.data.kv import entries, history, transfer
+from aisexec.services.data.kv.answers import AHEAD_BYTES, Answers
 from aisexec.services.data.kv.bulk_events import within
 from aisexec.services.data.kv.store import Lease, Stamp, Store
 from aisexec.services.data.kv.transactions import LIMITS, Transaction, get_plainly, put_plainly
@@ -17,6 +18,7 @@ from aisexec.services.data.kv.validation import validate
 from aisexec.services.data.kv.watches import Caller, Watches
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Compare, Delete, Error, Put, Range, RefusedError, Relation, Target, Txn
+from tests.unit.services.support import StageContext
 
 KEYS = [b"a", b"a\0", b"ab", b"b", b"c", b"\xff"]
 ENDS = [b"", b"", kv.TO_THE_END, *KEYS]
@@ -294,15 +296,17 @@ def test_cpu_time_of_a_change_does_not_grow_with_the_store():
 
 def test_deletion_handles_chunks_and_not_each_key():
     def calls_for(count):
-        store, watches, calls = Store(), Watches(lambda caller, result: None), []
-        watches.add(Caller(1, 1), kv.Watch(b"0", b"a"), (), 1)
+        context = StageContext()
+        context.queued_bytes = lambda client: AHEAD_BYTES  # the events are built only when the client reads
+        store, watches, calls = Store(), Watches(Answers(context)), []
+        watches.add(Caller(1, 1), kv.Watch(b"0", b"a"), (), kv.Header(1, 1, 1, 1))
         for number in range(count):
             store.append(kv.Entry(b"%d" % number, b"", 1, 1, 1, 0))
         before = sys.getprofile()
         sys.setprofile(lambda *event: calls.append(event))
         try:
             store.delete(b"0", b"a")
-            watches.publish(store.commit(), store.revision)
+            watches.publish(store.commit(), kv.Header(1, 1, store.revision, 1))
         finally:
             sys.setprofile(before)
         return len(calls)
