@@ -91,7 +91,7 @@ def may_connect(rights: Rights, service: str) -> bool:
 
 def are_of_application(rights: Rights) -> bool:
     """Return True if these rights exclude the reserves of the store and of connections."""
-    return bool(rights & {Right.DATA, Right.LOCK}) and not rights & {Right.STORE, Right.ORDER}
+    return bool(rights) and not rights & {Right.STORE, Right.ORDER}
 
 
 class Restricted:

@@ -169,5 +169,5 @@ def test_events_of_restricted_clients_are_held_as_their_service_asks(executive, 
 
 def test_only_applications_are_kept_from_the_reserves(executive):
     users = 0, ANNA, BEN, DORA, EMIL, FRED, GINA
-    assert [uid for uid in users if executive.is_application(uid, 1)] == [BEN, FRED]
+    assert [uid for uid in users if executive.is_application(uid, 1)] == [ANNA, BEN, FRED]
     assert not executive.is_application(FRED, OPS)
