@@ -25,6 +25,7 @@ from aisexec_tools.gateway import limits as gateway
 from docs.generate.cells import Limit, count, returns, seconds, setting, size
 from libais import limits as library
 from libais.lck import _cron
+from libais.lck._leaders import VALUES_MAX
 
 DISCONNECTED: Final = "The client is disconnected."
 CLOSED: Final = "The connection is closed."
@@ -194,6 +195,11 @@ LOCKS: Final = (
         count(library.IDLE_LOCK_NAMES_MAX),
         "The least recently used name is closed.",
     ),
+    Limit(
+        "Names that have a leader's value",
+        count(VALUES_MAX),
+        "The oldest values of dead leaders are deleted. If there is none, `leader` raises `NoSpaceError`.",
+    ),
     Limit("Pending calls per connection", count(lck.LCK_CALLS_MAX), NO_RESOURCES),
     Limit(
         "Operations that a node has not yet sent to the cluster",
@@ -305,8 +311,17 @@ STORE: Final = (
         f"{count(kv.HISTORY_EVENTS_MAX)} events or {size(kv.HISTORY_BYTES_MAX)}",
         "The oldest revisions are compacted.",
     ),
-    Limit("Watches per node", count(kv.WATCHES_MAX), TOO_MANY),
-    Limit("Unanswered calls per node", f"{count(kv.CALLS_MAX)} calls or {size(kv.CALL_BYTES_MAX)}", TOO_MANY),
+    Limit(
+        "Watches per node",
+        f"{count(kv.WATCHES_MAX)}, and {count(kv.RESERVED_WATCHES)} more for root and the etcd gateway",
+        TOO_MANY,
+    ),
+    Limit(
+        "Unanswered calls per node",
+        f"{count(kv.CALLS_MAX)} calls or {size(kv.CALL_BYTES_MAX)},"
+        f" and {count(kv.RESERVED_RENEWALS)} more renewals of leases",
+        TOO_MANY,
+    ),
     Limit("Partly received requests per node", count(long_requests.INCOMPLETE_MAX), TOO_MANY),
     Limit(
         "Keys in the answers that a node has not yet sent to its clients",

@@ -483,6 +483,22 @@ class Handle(WaitingHandle[Lost]):
 
     awho_leads = threaded(who_leads)
 
+    def _evict_dead_leaders(self) -> bool:
+        """Delete some values that no leader has any more.  Return False if there is none."""
+        from libais.lck._leaders import EVICTED_AT_ONCE
+
+        held, evicted = {taken.name for taken in self.taken()}, 0
+        for name in self._leaders().oldest_names():
+            if evicted == EVICTED_AT_ONCE:
+                break
+            if name not in held:
+                # The lock keeps a new leader from publishing a value that this call would then delete.
+                with contextlib.suppress(LockedError), self.shared(name, 0):
+                    self._leaders().forget(name)
+                    evicted += 1
+                self.forget(name)
+        return evicted > 0
+
     def _leaders(self) -> LeaderValues:
         """Return the store of leader values.  It is loaded on first use, because most programs only lock."""
         from libais.lck._leaders import LeaderValues

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from aisexec_ipc.addresses import using_directory
 from aisexec_ipc.waiting import Waiter
 from libais import ckpt
-from libais.errors import CsException, ExistError, InvalidParamError, NotExistError
+from libais.errors import ExistError, InvalidParamError, NotExistError
 
 NAME: Final = "aisexec-leaders"
 """The name of the checkpoint."""
@@ -21,13 +21,18 @@ NAME: Final = "aisexec-leaders"
 VALUE_MAX: Final = 4096
 """The maximum size of a leader's value in bytes."""
 
+VALUES_MAX: Final = 16_384
+"""The names that have a value. When there is no room, the values of dead leaders are deleted."""
+
+EVICTED_AT_ONCE: Final = 64
+
 TOKENS_PER_GRANT: Final = 1000
 """A holder that retakes its lock at once gets a later token of this range.  The list shows only the first."""
 
 _NUMBER: Final = struct.Struct("<Q")
 
 _ATTRIBUTES: Final = ckpt.Attributes(
-    max_sections=16_384,
+    max_sections=VALUES_MAX,
     max_section_size=_NUMBER.size + VALUE_MAX,
     max_section_id_size=256,
     retention_duration=600.0,
@@ -89,9 +94,13 @@ class LeaderValues:
         return (number, content[_NUMBER.size :]) if 0 <= number - first < TOKENS_PER_GRANT else (first, None)
 
     def forget(self, name: bytes) -> None:
-        """Delete the value for `name`, ignoring errors.  The caller must still hold the lock."""
-        with contextlib.suppress(CsException):
+        """Delete the value for `name`, if it has one.  The caller must hold the lock."""
+        with contextlib.suppress(NotExistError):
             self._open().section_delete(name)
+
+    def oldest_names(self) -> list[bytes]:
+        """Return the names that have a value, beginning with the one that was written longest ago."""
+        return [one.section_id for one in sorted(self._open().sections(), key=lambda one: one.last_update)]
 
     def close(self) -> None:
         """Close the checkpoint.  The daemon deletes it ten minutes after its last user has closed it."""

@@ -11,7 +11,7 @@ from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import on_failure
 from libais._common.sa_types import Name, encode
 from libais._common.threads import threaded, to_completion
-from libais.errors import FORKED, CsException, NotExistError
+from libais.errors import FORKED, CsException, NoSpaceError, NotExistError
 from libais.lck._types import Mode
 from libais.lck._watch import Watch
 
@@ -171,7 +171,13 @@ class Leadership(Lock):
     def say(self, value: Name) -> None:
         """Publish a new value, which `Handle.who_leads` then returns."""
         self._handle._check_owner(f"leader {self.name!r}")
-        self._handle._leaders().store(self.name, self.number, encode(value))
+        while True:
+            try:
+                self._handle._leaders().store(self.name, self.number, encode(value))
+                return
+            except NoSpaceError:
+                if not self._handle._evict_dead_leaders():
+                    raise
 
     asay = threaded(say)
 
@@ -183,7 +189,8 @@ class Leadership(Lock):
         """Step down, so that another program can lead.  A second call has no effect."""
         try:
             if self.number and not self.released and not self.lost:  # a request has no number yet
-                self._handle._leaders().forget(self.name)
+                with contextlib.suppress(CsException):  # a value that stays is ignored, and evicted later
+                    self._handle._leaders().forget(self.name)
         finally:
             super().release()
 

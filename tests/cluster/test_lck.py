@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import os
 import signal
 import subprocess
@@ -17,6 +18,8 @@ import pytest
 from aisexec.config.types.lease_length import STOPPING
 from aisexec_tools.common.lck_job import JobRecord
 from libais import lck, linking
+from libais.errors import NoSpaceError
+from libais.lck import _leaders
 from tests.conftest import NewCluster
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import TOTEM, Settings
@@ -119,6 +122,21 @@ def test_waiting_thread_does_not_block_other_threads(ring: Cluster) -> None:
             pass
         lock.release()
         waiter.wait().release()
+
+
+def test_values_of_dead_leaders_make_room_for_new_names(ring: Cluster, monkeypatch) -> None:
+    monkeypatch.setattr(_leaders, "NAME", "three leaders")
+    monkeypatch.setattr(_leaders, "_ATTRIBUTES", dataclasses.replace(_leaders._ATTRIBUTES, max_sections=3))
+    with connect(ring[1]) as handle, inside(ring[1]):
+        living = [handle.leader("oldest", "alive")]
+        for number in range(5):
+            with connect(ring[1]) as dying:
+                dying.leader(f"dead {number}", "value", TIMEOUT)
+            wait_for(lambda number=number: handle.who_leads(f"dead {number}") is None)
+        living += [handle.leader(name, "alive") for name in ("second", "third")]
+        with pytest.raises(NoSpaceError):
+            handle.leader("fourth")
+        assert [handle.who_leads(one.name).value for one in living] == [b"alive"] * 3
 
 
 def test_leader_election(ring: Cluster) -> None:
