@@ -8,6 +8,8 @@ from aisexec.config.amf.load import build_cluster
 from aisexec.config.limits import ADDRESSES_TESTED, SERVICES_TESTED
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
+from aisexec.services.failover.amf.cluster.leftover_tracker import LeftoverTracker
+from aisexec.services.failover.amf.messages import LeftoverReport
 from aisexec.services.failover.amf.table.admin_state import (
     pack_admin_state,
     restore_admin_state,
@@ -48,6 +50,26 @@ def test_no_function_does_quadratic_work():
     few, many = work(5), work(20)
     assert many.total() > few.total() > 0
     assert {name: (few[name], lines) for name, lines in many.items() if lines > 7 * few[name] + 600} == {}
+
+
+@pytest.mark.parametrize("count", [20, 40])
+def test_removal_of_many_services_from_one_node_sends_few_reports(monkeypatch, count):
+    """Each report lists all leftovers, and a single node gets its own at once."""
+    cluster, sizes, on_report = Failover(services(count), nodes=1), [], LeftoverTracker.on_report
+
+    def note(tracker, sender, report):
+        if isinstance(report, LeftoverReport):
+            sizes.append(len(report.leftovers))
+        on_report(tracker, sender, report)
+
+    cluster.start()
+    cluster.pass_time(8.0)
+    monkeypatch.setattr(LeftoverTracker, "on_report", note)
+    cluster.reload(services(1))
+    cluster.pass_time(2.0)
+    assert cluster.engine("alpha").local.runs_as_configured
+    assert sizes[0] == count - 1
+    assert len(sizes) <= 3
 
 
 def test_removal_of_addresses_does_no_quadratic_work():

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import cache
+from typing import Final
 
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.leftover_tracker import LeftoverTracker
@@ -28,6 +29,10 @@ from aisexec.services.failover.amf.runner.inventory import State
 from aisexec.services.failover.amf.runner.leftovers import Use
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 
+SHORT_REPORT_ENTRIES: Final = 16
+PAUSE_PER_ENTRY: Final = 0.0004
+"""Seconds for which a longer report delays the next. Otherwise each of many stops would list all others."""
+
 
 class LeftoverReports:
     """Sends this node's `StrayReport`, `LeftoverReport`, `LeftoversStopped` and `WaitReport`."""
@@ -42,6 +47,7 @@ class LeftoverReports:
         self._report_inputs: object = None
         """What the latest `LeftoverReport` was computed from."""
         self._wait_delay: Alarm | None = None
+        self._pause: Alarm | None = None
 
     @property
     def can_report(self) -> bool:
@@ -77,7 +83,8 @@ class LeftoverReports:
         is_first = status.nodeid not in self._tracker.reporters and reports.sent(LeftoverReport) is None
         if at_once or is_first or reports.in_flight(StrayReport) is None:
             self._report_strays()
-        may_send = at_once or reports.in_flight(LeftoverReport) is None
+        is_paused = self._pause and self._pause.pending and reports.sent(LeftoverReport) is not None
+        may_send = at_once or (reports.in_flight(LeftoverReport) is None and not is_paused)
         if may_send and self._local.is_known and self.can_report:
             self._report_leftovers()
 
@@ -102,6 +109,8 @@ class LeftoverReports:
         leftovers = tuple(sorted(self._leftovers()))
         replaced = tuple(tracker.note.replacements.entries(leftovers, tracker.uses.all))
         self._reports.send(LeftoverReport, LeftoverReport(self._status.ring_seq, leftovers + replaced, new))
+        if len(leftovers) > SHORT_REPORT_ENTRIES:
+            self._pause = self._context.call_later(PAUSE_PER_ENTRY * len(leftovers), self.report)
 
     @property
     def _has_guard_failed(self) -> bool:
