@@ -88,6 +88,7 @@ class Part(StrEnum):
     SERVICES = "services"
     COPIES = "copies"
     PAUSE = "pause"
+    BYSTANDERS = "bystanders"
 
 
 PYTHON_PARTS = (Part.CHECK, Part.DURABLE, Part.STORE, Part.LIBRARY, Part.CALLS, Part.OTHERS, Part.PAUSE)
@@ -217,7 +218,7 @@ QUICK = Effort(
     curve_rounds=1,
     parts=frozenset(Part)
     - {Part.CHECK, Part.SERVICES, Part.COPIES, Part.UNITS, Part.DEPLOYMENT, Part.SESSIONS, Part.PATRONI}
-    - {Part.LINES, Part.CALLS},
+    - {Part.LINES, Part.CALLS, Part.BYSTANDERS},
 )
 """A two-minute smoke test. Its figures are too noisy to use."""
 

@@ -147,6 +147,8 @@ def _details(measured: Measured, machine: Mapping[str, object]) -> list[str]:
         lines += ["## AMF's CPU time in the simulator", "", *table(few, many, found), ""]
     if found := list(copy_rows(measured)):
         lines += ["## Copies of a payload", "", *table(PREVIOUS, OURS, found), ""]
+    if found := list(_bystanders(measured)):
+        lines += ["## Bystanders of a heavy program", "", *found, ""]
     if found := list(_others(measured)):
         lines += ["## Queues and locks compared with other systems", "", *found, ""]
     if found := list(_all_counts(measured)):
@@ -236,6 +238,22 @@ def stored(base: str, ours: str, row: Row) -> dict[str, object]:
         BEFORE: row.before.median if row.before else None,
         "change": row.change,
     }
+
+
+def _bystanders(measured: Measured) -> Iterator[str]:
+    columns = {
+        "seconds": "took, s", "step": "longest step, s", "put": "longest put, s",
+        "gateway_put": "through the gateway, s", "gateway_renewal": "renewal, s", "losses": "losses",
+        "rings": "new rings", "megabytes": "daemon, MiB",
+    }  # fmt: skip
+    records = [record for record in measured.records if record.part is Part.BYSTANDERS]
+    if records:
+        yield f"| load | system | {' | '.join(columns.values())} |"
+        yield f"|---|---|{'--:|' * len(columns)}"
+    for record in records:
+        known = record.figures
+        figures = (f"{round(known[name], 3):g}" if name in known else "" for name in columns)
+        yield f"| {record.point} | {record.ring} | {' | '.join(figures)} |"
 
 
 def _others(measured: Measured) -> Iterator[str]:

@@ -8,6 +8,7 @@ import tempfile
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -28,6 +29,8 @@ from tests.bench import (
     virtual_ips,
     workloads,
 )
+from tests.bench.bystanders import watching
+from tests.bench.bystanders.loads import LOADS
 from tests.bench.counts import Figures
 from tests.bench.plan import (
     BEFORE,
@@ -157,6 +160,7 @@ class Bench:
             self._units()
         if self._effort.selects(Part.PATRONI, idle_patroni.NAME):
             self._idle_patroni()
+        self._bystanders()
         if not self.measured.records and not self.measured.problems:
             self._problem("no run is selected; docs/internals/benchmark.md has their names")
         return self.measured
@@ -246,6 +250,19 @@ class Bench:
         for kind in services.KINDS:
             for count in services.COUNTS if self._effort.selects(Part.SERVICES, kind) else ():
                 self._note(OURS, NODES, Part.SERVICES, f"{count} {kind}", 0, services.measure(kind, count))
+
+    def _bystanders(self) -> None:
+        """Run each load once, because the heaviest take minutes."""
+        for (name, load), (size, share) in product(LOADS.items(), (("limit", 1.0), ("tenth", 0.1))):
+            run = f"{name}, {size}"
+            kinds = (OURS,) if self._effort.alone else (PREVIOUS, OURS)
+            for kind in kinds if self._effort.selects(Part.BYSTANDERS, run) else ():
+                try:
+                    checkout = released.optimised() if kind == PREVIOUS else None
+                    for phase, figures in watching.measure(checkout, load, share):
+                        self._note(kind, NODES, Part.BYSTANDERS, f"{run}: {phase}", 0, figures)
+                except (AssertionError, BenchError, CsException, pytest.skip.Exception) as error:
+                    self._problem(f"{kind}, {run}: {error}")
 
     def _copies(self) -> None:
         runs = [run for run in copies.RUNS if self._effort.selects(Part.COPIES, copies.name_of(*run))]
