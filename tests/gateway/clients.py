@@ -4,8 +4,10 @@ import http.client
 import json
 import socket
 import struct
+import time
 from collections import defaultdict
 from contextlib import closing
+from typing import NamedTuple
 from urllib.parse import unquote, urlsplit
 
 from google.protobuf import json_format
@@ -15,6 +17,7 @@ from h2.connection import H2Connection
 
 from aisexec_tools.gateway import api, json_codec
 from aisexec_tools.gateway.messages import CLASSES
+from tests.gateway.random_calls import b64
 from tests.gateway.servers import TIMEOUT, port_of
 
 METHODS = {one.json_path: one for one in api.METHODS}
@@ -154,3 +157,33 @@ class GrpcClient:
             self.h2.reset_stream(stream)
             raise
         yield answer
+
+
+class Burst(NamedTuple):
+    seconds: float
+    """From the first put until each watch has had every put."""
+    revisions: dict[int, list[int]]
+
+
+def watch_burst(url, *, watches, puts):
+    """Watch one prefix many times on one stream, and send puts without waiting for their answers."""
+    request = {"create_request": {"key": b64(b"watched/"), "range_end": b64(b"watched0")}}
+    with closing(GrpcClient(url)) as watcher, closing(GrpcClient(url)) as writer:
+        stream = watcher.open("watch")
+        for _ in range(watches):
+            watcher.write(stream, encode("watch", request))
+            assert watcher.read(stream, "watch")["created"]
+        began = time.monotonic()
+        for number in range(puts):
+            put = encode("kv/put", {"key": b64(b"watched/%d" % number)})
+            writer.write(writer.open("kv/put"), put, is_last=True)
+        data, revisions, count = watcher._data[stream], defaultdict(list), 0
+        while count < watches * puts:
+            assert stream not in watcher._trailers, watcher._trailers[stream]
+            watcher.receive()
+            while len(data) >= 5 and len(data) >= (end := 5 + int.from_bytes(data[1:5])):
+                answer = CLASSES["WatchResponse"].FromString(bytes(data[5:end]))
+                revisions[answer.watch_id] += [event.kv.mod_revision for event in answer.events]
+                count += len(answer.events)
+                del data[:end]
+        return Burst(time.monotonic() - began, revisions)

@@ -7,7 +7,7 @@ import pytest
 
 from aisexec.services.data.kv.answers import ANSWER_BYTES_MAX
 from aisexec_ipc.limits import EVENT_QUEUE_BYTES_MAX
-from tests.gateway.clients import JsonClient
+from tests.gateway.clients import JsonClient, watch_burst
 from tests.gateway.random_calls import b64
 
 pytestmark = pytest.mark.tier("ci")
@@ -35,6 +35,13 @@ def test_every_watcher_gets_a_large_event(client):
         assert all(next(watch)["created"] for watch in watches)
         assert "header" in client.call("kv/put", PUT)
         assert all(next(watch)["events"][0]["kv"]["value"] == PUT["value"] for watch in watches)
+
+
+@pytest.mark.usefixtures("client")
+def test_many_watches_get_every_put_of_a_burst(url):
+    revisions = watch_burst(url, watches=500, puts=300).revisions
+    assert len(revisions) == 500
+    assert all(own == list(range(own[0], own[0] + 300)) for own in revisions.values())
 
 
 def test_oversized_answer_fails_alone(client):

@@ -12,10 +12,9 @@ import libais
 from aisexec_ipc import kv as wire
 from aisexec_ipc.client import connect
 from aisexec_ipc.kv_codec import PART, pack_call
-from aisexec_tools.gateway.messages import CLASSES
 from libais import ckpt, cpg, evt, kv, lck, msg
 from tests.bench.systems import ETCD_PORT, LOOPBACK
-from tests.gateway.clients import GrpcClient, encode
+from tests.gateway.clients import GrpcClient, encode, watch_burst
 from tests.gateway.random_calls import b64
 from tests.harness import full_store
 from tests.harness.full_store import TIMEOUT, served
@@ -103,30 +102,8 @@ def watches(share):
     yield "end the client"
 
 
-def watch_through_gateway(url, count, puts):
-    """Return the seconds from the first put until each watch has had every put."""
-    request = {"create_request": {"key": b64(b"watched/"), "range_end": b64(b"watched0")}}
-    with closing(GrpcClient(url)) as watcher, closing(GrpcClient(url)) as writer:
-        stream = watcher.open("watch")
-        for _ in range(count):
-            watcher.write(stream, encode("watch", request))
-            assert watcher.read(stream, "watch")["created"]
-        began = time.monotonic()
-        for number in range(puts):
-            put = encode("kv/put", {"key": b64(b"watched/%d" % number)})
-            writer.write(writer.open("kv/put"), put, is_last=True)
-        data, events = watcher._data[stream], 0
-        while events < count * puts:
-            assert stream not in watcher._trailers, watcher._trailers[stream]
-            watcher.receive()
-            while len(data) >= 5 and len(data) >= (end := 5 + int.from_bytes(data[1:5])):
-                events += len(CLASSES["WatchResponse"].FromString(bytes(data[5:end])).events)
-                del data[:end]
-        return time.monotonic() - began
-
-
 def gateway(share):
-    watch_through_gateway(GATEWAY, int(share * 2000), 300)
+    watch_burst(GATEWAY, watches=int(share * 2000), puts=300)
     yield "fan out"
     with ExitStack() as stack:
         writers = [stack.enter_context(closing(GrpcClient(GATEWAY))) for _ in range(max(1, int(share * 9)))]
