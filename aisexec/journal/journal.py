@@ -16,7 +16,8 @@ segments of their own, which recovery ignores until the last commit is there. A 
 transaction by itself.
 
 The journal stores keys and sizes in memory, but no values. The owner of a value must report each change
-before the next take(): `value_of` must return the state after exactly the reported changes.
+before the next take(): `value_of` must return the state after exactly the reported changes. For a key
+that those have made obsolete, and that the owner deletes later, it may return an empty value.
 """
 
 from __future__ import annotations
@@ -492,6 +493,8 @@ class Journal:
                 self._index.forget(key)
                 room -= RECORD_OVERHEAD + len(key)
                 continue
+            if ahead and not len(value):
+                return  # it may stand for a value that only a waiting change of another key makes obsolete
             offset, segment = 0, self._current
             if self._copying is not None and self._copying.key == key:
                 _, offset, segment = self._copying
