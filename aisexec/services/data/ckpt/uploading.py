@@ -110,9 +110,23 @@ class Uploading:
         if demand is None:
             return None
         ((key, size),) = demand.ends
-        section = checkpoint.sections.get(key)
-        if (section is None) != (demand.function is CkptRequest.SECTION_CREATE):
-            return CsError.INVALID_PARAM if size > checkpoint.attributes.max_section_size else None
-        if (refusal := self._refusal(checkpoint, demand)) is not None and refusal[0] is CsError.NO_RESOURCES:
+        if size > checkpoint.attributes.max_section_size:
+            # Beyond ckpt.bytes, the first part would get NO_RESOURCES, which hides the program's mistake.
+            return CsError.INVALID_PARAM if self._registry.bytes + size <= self._limits().bytes else None
+        if _has_other_error(checkpoint, demand, key):
+            return None
+        if self._refusal(checkpoint, demand) is not None:
             return CsError.NO_RESOURCES
+        section = checkpoint.sections.get(key)
         return size_error(checkpoint, 0 if section is None else section.size, size)
+
+
+def _has_other_error(checkpoint: Checkpoint, demand: Demand, key: bytes) -> bool:
+    """Return True if a creation or an overwrite fails before its size is checked."""
+    if checkpoint.inactive or demand.expiration < 0:
+        return True
+    if demand.function is not CkptRequest.SECTION_CREATE:
+        return key not in checkpoint.sections
+    attributes = checkpoint.attributes
+    is_taken = attributes.max_sections == 1 or key in checkpoint.sections
+    return is_taken or len(key) > attributes.max_section_id_size

@@ -190,6 +190,35 @@ def test_cluster_that_fills_during_an_upload_refuses_its_commit(ring):
     assert commit(program)[0] == CsError.NO_RESOURCES
 
 
+COLLOCATED = layouts.CkptCreationFlag.COLLOCATED | layouts.CkptCreationFlag.WR_ACTIVE_REPLICA
+
+
+@pytest.mark.parametrize(
+    ("attributes", "expiration", "error"),
+    [
+        ({}, -1, CsError.INVALID_PARAM),
+        ({"creation_flags": COLLOCATED}, 0, CsError.NOT_EXIST),
+        ({"max_sections": 1}, 0, CsError.EXIST),
+        ({"max_section_id_size": 1}, 0, CsError.INVALID_PARAM),
+    ],
+)
+def test_lack_of_space_hides_no_other_error_of_an_upload(ring, attributes, expiration, error):
+    program = Program(ring, ring.nodes[0])
+    program.open(b"c", attributes=ATTRIBUTES._replace(checkpoint_size=len(NEW) - 1, **attributes))
+    assert program.create(HANDLE, b"ab", NEW, expiration)[0] == error
+    assert upload(program, create_request(HANDLE, b"ab", NEW, expiration))[0] == error
+
+
+def test_full_cluster_hides_no_section_beyond_its_attributes(ring):
+    program = Program(ring, ring.nodes[0])
+    program.open(b"c", attributes=ATTRIBUTES._replace(checkpoint_size=1000, max_section_size=len(NEW) - 1))
+    program.create(HANDLE, b"a")
+    ring.nodes[0].ckpt._requests.limits = Limits(bytes=10)
+    # After an early INVALID_PARAM, a library would send an ordinary request and get this error.
+    assert program.overwrite(HANDLE, b"a", NEW) == CsError.NO_RESOURCES
+    assert upload(program, overwrite_request(HANDLE, b"a", NEW))[0] == CsError.INVALID_PARAM
+
+
 @pytest.mark.parametrize("key", [b"a", b"missing"])
 @pytest.mark.parametrize("make_request", [overwrite_request, create_request])
 def test_section_beyond_its_attributes_is_refused_at_the_first_piece(ring, make_request, key):
