@@ -342,6 +342,11 @@ STORE: Final = (
         "The watch pauses, and later fetches the missed events from the store's history.",
     ),
     Limit("Unread answers per client", count(answers.UNSENT_MAX), DISCONNECTED),
+    Limit(
+        "Memory for a client's unread watch events, without keys and values",
+        size(answers.DELIVERY_BYTES_MAX),
+        DISCONNECTED,
+    ),
     Limit("Time for which a client reads none of its answers", seconds(answers.UNREAD_TIMEOUT), DISCONNECTED),
     Limit(
         "Data that all clients write to the store while one client leaves an answer unread",

@@ -26,6 +26,8 @@ SMALL_KEY_BYTES: Final = 4096
 """An answer with a key and value of this size is one event in the smallest ring."""
 UNSENT_MAX: Final = 100_000
 """The answers that may wait for one client. It is disconnected beyond that."""
+DELIVERY_BYTES_MAX: Final = 128 * 1024 * 1024
+"""The same for the memory of its deliveries, if it does not keep up. Each stands for many answers."""
 AHEAD_BYTES: Final = 2 * 1024 * 1024
 """No more is encoded for a client while this much waits for room in its ring."""
 POLL_MIN, POLL_MAX = 0.001, 0.02
@@ -77,6 +79,8 @@ class _Unsent:
     """The value of `Answers.written` at its time."""
     open_delivery: Delivery | None = None
     """Set while the delivery has not begun, and may take more events."""
+    memory: int = 0
+    """The `Delivery.memory` that it counts in its backlog."""
 
 
 @dataclass(slots=True)
@@ -93,6 +97,8 @@ class _Backlog:
     """The queue of which an answer is partly sent."""
     lead: int = 0
     """The bytes that the calls have had more than the watches, since both have been waiting."""
+    memory: int = 0
+    """The sum over its deliveries."""
     job: Job | None = None
 
     def next_queue(self) -> deque[_Unsent]:
@@ -142,7 +148,7 @@ class Answers:
         self._enqueue(client, self._backlog_of(client).of_watches, unsent)
 
     def open_delivery(self, client: int, header: Header) -> Delivery:
-        """Return the delivery that takes a client's next events. Call `flush` once it has them."""
+        """Return the delivery that takes a client's next events. Then call `on_delivery_grown`."""
         queue = self._backlog_of(client).of_watches
         if queue and (delivery := queue[-1].open_delivery) is not None:
             return delivery
@@ -150,7 +156,15 @@ class Answers:
         queue.append(_Unsent(delivery.parts(self._size_of_parts(client)), 0, self.written, delivery))
         return delivery
 
-    def flush(self, client: int) -> None:
+    def on_delivery_grown(self, client: int, delivery: Delivery) -> None:
+        """Count the new events of a client's open delivery, and send them."""
+        backlog = self._backlogs[client]
+        unsent = backlog.of_watches[-1]
+        backlog.memory += delivery.memory - unsent.memory
+        unsent.memory = delivery.memory
+        self._flush(client)
+
+    def _flush(self, client: int) -> None:
         """Begin to send a client's answers, unless that is under way or the client has to read first."""
         backlog = self._backlogs.get(client)
         if backlog is not None and client not in self._blocked and not (backlog.job and backlog.job.pending):
@@ -197,7 +211,7 @@ class Answers:
             return
         queue.append(unsent)
         self.keys += unsent.keys
-        self.flush(client)
+        self._flush(client)
 
     def _sending(self, client: int, backlog: _Backlog) -> Work:
         context = self._context
@@ -211,6 +225,7 @@ class Answers:
             event = next(unsent.parts, None)
             if event is None:
                 self.keys -= queue.popleft().keys
+                backlog.memory -= unsent.memory
                 continue
             if event:
                 context.event(client, event)
@@ -234,9 +249,11 @@ class Answers:
             oldest = min(queue[0].written for queue in (backlog.of_calls, backlog.of_watches) if queue)
             if self.written - oldest > LAG_BYTES_MAX:
                 context.close(client, f"is more than {LAG_BYTES_MAX} bytes behind the key-value store")
+            elif backlog.memory > DELIVERY_BYTES_MAX:
+                context.close(client, f"has unread watch events that take over {DELIVERY_BYTES_MAX} bytes")
             elif backlog.queued < AHEAD_BYTES:
                 del self._blocked[client]
-                self.flush(client)
+                self._flush(client)
             elif context.now - backlog.read_at > UNREAD_TIMEOUT:
                 context.close(client, f"has read no answer of the key-value store for {UNREAD_TIMEOUT:g} s")
         if self._blocked:

@@ -99,6 +99,12 @@ class BulkEvents(Sequence[Event]):
         ]
         return BulkEvents(parts, self)
 
+    def bounds(self) -> tuple[bytes, bytes]:
+        """Return the lowest and the highest key. There must be an event."""
+        keys = [one.entry.key for one in self.parts if not isinstance(one, Deletions)]
+        keys += (chunk.keys[place] for chunk in self.chunks() for place in (0, -1))
+        return min(keys), max(keys)
+
     def chunks(self) -> list[Chunk]:
         """Return the chunks of all deletions."""
         return [chunk for one in self.parts if isinstance(one, Deletions) for chunk in one.chunks]

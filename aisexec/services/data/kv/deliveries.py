@@ -21,6 +21,9 @@ BATCH_BYTES: Final = 256 * 1024
 EVENT_OVERHEAD: Final = 128
 SHARED_BYTES_MAX: Final = 2 * BATCH_BYTES
 """A longer answer is encoded for each watch in turn, because encoding it at once would be a long step."""
+RUN_BYTES: Final = 512
+"""The estimated memory of a run with one small event, or of a group in a delivery."""
+REFERENCE_BYTES: Final = 8
 
 Run: TypeAlias = Callable[[], Sequence[Event]]
 """Selects the events of one or more whole revisions that lie in a range."""
@@ -42,6 +45,9 @@ class Delivery:
     def __init__(self, header: Header) -> None:
         self._header = header
         self._runs: dict[Hashable, tuple[Sequence[Watcher], list[Run]]] = {}
+        self._last_run: Run | None = None
+        self.memory = 0
+        """An estimate of the bytes that `add` has taken, without keys and values."""
 
     def add(self, group: Hashable, watchers: Sequence[Watcher], run: Run) -> None:
         """Add later events for a group of watches. The group gains no watch during a delivery."""
@@ -49,9 +55,13 @@ class Delivery:
             self._runs[group][1].append(run)
         else:
             self._runs[group] = watchers, [run]
+            self.memory += RUN_BYTES + REFERENCE_BYTES * len(watchers)
+        self.memory += REFERENCE_BYTES if run is self._last_run else RUN_BYTES
+        self._last_run = run
 
     def parts(self, size: int) -> Iterator[bytes]:
         """Yield the IPC events of all answers. An empty one stands for work without a result."""
+        self._last_run = None
         for group in list(self._runs):
             watchers, runs = self._runs.pop(group)
             yield b""

@@ -119,14 +119,19 @@ class Watches:
                 if client not in deliveries:
                     deliveries[client] = self._answers.open_delivery(client, header)
                 deliveries[client].add(group, group.watchers, run)
-        for client in deliveries:
-            self._answers.flush(client)
+        for client, delivery in deliveries.items():
+            self._answers.on_delivery_grown(client, delivery)
 
     def _bulk_runs(self, events: BulkEvents) -> Iterator[tuple[_Groups, Run]]:
+        if not (self._groups and events):
+            return
+        lowest, highest = events.bounds()
         for key, groups in self._of_keys.items():
-            yield groups, partial(within, events, key, b"")
+            if lowest <= key <= highest:
+                yield groups, partial(within, events, key, b"")
         for (key, end), groups in self._of_ranges.items():
-            yield groups, partial(within, events, key, end)
+            if key <= highest and (end > lowest or end == TO_THE_END):
+                yield groups, partial(within, events, key, end)
 
     def _runs(self, events: Sequence[Event]) -> Iterator[tuple[_Groups, Run]]:
         found: dict[bytes, list[Event]] = {}
@@ -140,14 +145,17 @@ class Watches:
         # There may be thousands of events, so a range must not look at each.
         order = sorted(range(len(events)), key=lambda place: events[place].entry.key)
         keys = [events[place].entry.key for place in order]
+        shared: dict[range, Run] = {}
         for (key, end), groups in self._of_ranges.items():
             if key <= keys[-1] and (end > keys[0] or end == TO_THE_END):
                 stop = len(keys) if end == TO_THE_END else bisect_left(keys, end)
                 ranks = range(bisect_left(keys, key), stop)
-                if len(ranks) > SELECTED_AT_ONCE:
-                    yield groups, partial(_select, events, order, ranks)
-                elif ranks:
-                    yield groups, _select(events, order, ranks).copy
+                if not ranks:
+                    continue
+                if ranks not in shared:
+                    run = partial(_select, events, order, ranks)
+                    shared[ranks] = run if len(ranks) > SELECTED_AT_ONCE else run().copy
+                yield groups, shared[ranks]
 
 
 def _select(events: Sequence[Event], order: Sequence[int], ranks: Iterable[int]) -> list[Event]:

@@ -1,11 +1,15 @@
 """Many watches get their events in short steps and few answers, and delay no call."""
 
+import tracemalloc
+
 import pytest
 
 from aisexec.services.base.service import Client
 from aisexec.services.base.slices import Pace
 from aisexec.services.data.kv import answers
+from aisexec.services.data.kv.bulk_events import BulkEvents, Deletions
 from aisexec.services.data.kv.clients import Clients
+from aisexec.services.data.kv.entries import Chunk
 from aisexec.services.data.kv.messages import Function
 from aisexec.services.data.kv.replica import Outcome
 from aisexec.services.data.kv.sender import Sender
@@ -131,6 +135,61 @@ def test_client_that_does_not_read_has_one_entry_for_all_its_events():
     node.context.queued_bytes = lambda client: 0
     node.context.pass_time(1.0)
     assert len(received_answers(node.context)) == 100
+
+
+def test_overlapping_ranges_share_the_memory_of_an_unread_event():
+    node = Node()
+    for number in range(200):
+        node.call(WATCHER, number, kv.Watch(b"a", b"b%d" % number))
+    received_answers(node.context)
+    node.context.queued_bytes = lambda client: answers.AHEAD_BYTES
+    tracemalloc.start()
+    try:
+        for number in range(100):
+            node.put(b"a%d" % number)
+        assert tracemalloc.get_traced_memory()[0] < 200 * 100 * 30
+    finally:
+        tracemalloc.stop()
+    node.context.queued_bytes = lambda client: 0
+    node.context.pass_time(1.0)
+    revisions = revisions_by_watch(received_answers(node.context))
+    assert revisions == {number: list(range(2, 102)) for number in range(200)}
+
+
+def test_client_is_disconnected_if_its_unread_events_take_too_much_memory(monkeypatch):
+    monkeypatch.setattr(answers, "DELIVERY_BYTES_MAX", 100_000)
+    node = Node()
+    node.watch(1)
+
+    def put_unread(count):
+        node.context.queued_bytes = lambda client: answers.AHEAD_BYTES
+        for _ in range(count):
+            node.put(b"a")
+        node.context.pass_time(0.1)
+
+    for _ in range(5):
+        put_unread(100)
+        node.context.queued_bytes = lambda client: 0
+        node.context.pass_time(0.1)
+    assert not node.context.closed
+    put_unread(500)
+    assert node.context.closed[0][0] == WATCHER
+
+
+def test_bulk_deletion_is_not_kept_for_the_watches_of_other_keys():
+    node = Node()
+    inside = kv.Watch(b"b1"), kv.Watch(b"b3"), kv.Watch(b"a", b"b1\0"), kv.Watch(b"b3", kv.TO_THE_END)
+    for number, request in enumerate(inside):
+        node.call(WATCHER, number, request)
+    outside = kv.Watch(b"b"), kv.Watch(b"b4"), kv.Watch(b"a", b"b1"), kv.Watch(b"b4", kv.TO_THE_END)
+    for number, request in enumerate(outside):
+        node.call(BYSTANDER, number, request)
+    received_answers(node.context)
+    node.context.queued_bytes = lambda client: answers.AHEAD_BYTES * (client == BYSTANDER)
+    chunk = Chunk([kv.Entry(key, b"", 1, 1, 1, 0) for key in (b"b1", b"b2", b"b3")])
+    node.commit(kv.Done(), BulkEvents([Deletions(2, [chunk])]))
+    assert revisions_by_watch(received_answers(node.context)) == {number: [2] for number in range(4)}
+    assert not node.clients._answers._backlogs
 
 
 def test_applications_leave_a_reserve_of_watches(monkeypatch):
