@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter, OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from typing import Final
 
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
@@ -24,6 +25,9 @@ from aisexec_ipc.kv import (
     Request,
     Revoke,
 )
+
+RENEWAL_BYTES_MAX: Final = 64
+"""A request may have unknown bytes at its end. A renewal that is longer than this cannot use the reserve."""
 
 
 @dataclass(slots=True)
@@ -86,7 +90,7 @@ class Calls:
         """Queue a call. Raises RefusedError if too many are waiting."""
         requests = 1 if joined is None else len(joined.requests)
         queue = self.unsent
-        if type(request) is Renew:
+        if type(request) is Renew and len(body) <= RENEWAL_BYTES_MAX:
             is_full = self._requests >= CALLS_MAX + RESERVED_RENEWALS
             queue = self.unsent if request.lease in self._changing else self.urgent
         else:

@@ -210,3 +210,12 @@ def test_renewal_passes_a_full_backlog_but_not_the_revocation_of_its_lease():
     renewals = [node.submit(BYSTANDER, lease, kv.Renew(lease)) for lease in (1, 2)]
     Sender(node.context, node.clients, 4).send_calls(node.store)
     assert [call.is_sent for call in renewals] == [False, True]
+
+
+def test_padded_renewals_cannot_exceed_the_size_of_the_unanswered_calls():
+    calls, body = Node().clients.calls, bytes(kv.CALL_BYTES_MAX // 64)
+    for number in range(64):
+        calls.add(Caller(WATCHER, number), kv.Renew(1), Function.RENEW, body)
+    with pytest.raises(kv.RefusedError):
+        calls.add(Caller(WATCHER, CALL), kv.Renew(1), Function.RENEW, body)
+    calls.add(Caller(BYSTANDER, CALL), kv.Renew(2), Function.RENEW, bytes(10))
