@@ -315,7 +315,8 @@ class Checkpoint(Closing):
         """
         what = "saCkptCheckpointRead"
         reading = Reading(parts, what)
-        if batch := reading.next_batch():
+        # Parts that need several requests are read under a pin, which would repeat this request.
+        if (batch := reading.next_batch()) and len(batch.vectors) == len(parts):
             request = pack_vectors(CkptRequest.READ, self._number, batch.vectors)
             reading.take(batch, self._query(what, request))
         return reading.results() if reading.is_complete else self._long_calls().read(what, parts)

@@ -11,7 +11,7 @@ from tests.harness.inside import inside
 from tests.harness.released import BUILD_TIMEOUT, released
 from tests.harness.wait import wait_until
 
-pytestmark = pytest.mark.timeout(BUILD_TIMEOUT + 120)
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.timeout(BUILD_TIMEOUT + 120)]
 
 TIMEOUT = 60.0
 QUORUM = {"provider": "corosync_votequorum"}

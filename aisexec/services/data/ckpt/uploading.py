@@ -111,8 +111,7 @@ class Uploading:
             return None
         ((key, size),) = demand.ends
         if size > checkpoint.attributes.max_section_size:
-            # Beyond ckpt.bytes, the first part would get NO_RESOURCES, which hides the program's mistake.
-            return CsError.INVALID_PARAM if self._registry.bytes + size <= self._limits().bytes else None
+            return CsError.INVALID_PARAM
         if _has_other_error(checkpoint, demand, key):
             return None
         if self._refusal(checkpoint, demand) is not None:

@@ -209,14 +209,13 @@ def test_lack_of_space_hides_no_other_error_of_an_upload(ring, attributes, expir
     assert upload(program, create_request(HANDLE, b"ab", NEW, expiration))[0] == error
 
 
-def test_full_cluster_hides_no_section_beyond_its_attributes(ring):
+def test_full_cluster_collects_no_section_beyond_its_attributes(ring):
     program = Program(ring, ring.nodes[0])
     program.open(b"c", attributes=ATTRIBUTES._replace(checkpoint_size=1000, max_section_size=len(NEW) - 1))
     program.create(HANDLE, b"a")
     ring.nodes[0].ckpt._requests.limits = Limits(bytes=10)
-    # After an early INVALID_PARAM, a library would send an ordinary request and get this error.
-    assert program.overwrite(HANDLE, b"a", NEW) == CsError.NO_RESOURCES
-    assert upload(program, overwrite_request(HANDLE, b"a", NEW))[0] == CsError.INVALID_PARAM
+    assert send_piece(program, overwrite_request(HANDLE, b"a", NEW), 0) == CsError.INVALID_PARAM
+    assert unfinished(ring) == [0, 0]
 
 
 @pytest.mark.parametrize("key", [b"a", b"missing"])
