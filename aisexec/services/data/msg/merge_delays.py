@@ -6,12 +6,15 @@ moment after it has received the snapshot. A merge can therefore lengthen a dela
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import chain, islice
+from itertools import islice
 from math import ceil
+from typing import Final
 
 from aisexec.services.data.msg import messages as m
-from aisexec.services.data.msg.items import IDENT_SIZE, content_of, head_of
+from aisexec.services.data.msg._message_list import MessageList
+from aisexec.services.data.msg.items import HEAD_SIZE, IDENT, IDENT_SIZE, content_of
 from aisexec.services.data.msg.limits import MSG_HEADS_MAX
 from aisexec.services.data.msg.partitions import Partition
 from aisexec.services.data.msg.queue import DELAYED, Queue
@@ -19,25 +22,41 @@ from aisexec.services.data.msg.table import Moves, Table
 from aisexec.services.data.msg.work.jobs import delay_of, delayed, undelayed
 from aisexec_ipc.layouts.msg_work import DELAY_MAX
 
+_IDENT_OF_HEAD: Final = struct.Struct(f"{IDENT_SIZE}s{HEAD_SIZE - IDENT_SIZE}x")
+
+
+def _runs(items: MessageList) -> Iterator[tuple[int, list[bytes]]]:
+    """Yield the first index and the identities of each run of jobs that one step handles.
+
+    All services wait for the merge, so the code below avoids a function call for each job.
+    """
+    for start in range(0, len(items), MSG_HEADS_MAX):
+        yield (
+            start,
+            [ident for (ident,) in _IDENT_OF_HEAD.iter_unpack(items.heads(start, start + MSG_HEADS_MAX))],
+        )
+
 
 def delay_entries(table: Table, now: float) -> Iterator[m.Entry]:
     """Yield the snapshot entries about a table's delayed jobs."""
     if table.moves != Moves():
         yield m.MovesEntry(*table.moves)
     for queue in table.queues.values():
-        delays = _remaining(queue, now)
-        while queue.is_work_queue and (chunk := b"".join(islice(delays, MSG_HEADS_MAX))):
-            yield m.DelaysEntry(queue.key, chunk)
+        area = queue.areas[DELAYED]
+        for items in (MessageList(area.lost), area.messages) if queue.is_work_queue else ():
+            for start, idents in _runs(items):
+                if chunk := _packed_delays(queue, idents, items.between(start, start + len(idents)), now):
+                    yield m.DelaysEntry(queue.key, chunk)
 
 
-def _remaining(queue: Queue, now: float) -> Iterator[bytes]:
-    area = queue.areas[DELAYED]
-    for item in chain(area.lost, area.messages):
-        ident = head_of(item)[:IDENT_SIZE]
-        if ident in queue.due:
-            yield m.DELAY.pack(ident, max(0, ceil(1000 * (queue.due[ident] - now))))
+def _packed_delays(queue: Queue, idents: list[bytes], items: list[bytes], now: float) -> bytes:
+    pack, packed = m.DELAY.pack, []
+    for ident, due, item in zip(idents, map(queue.due.get, idents), items, strict=True):
+        if due is not None:
+            packed.append(pack(ident, ceil(1000 * (due - now)) if due > now else 0))
         elif content_of(item):
-            yield m.DELAY.pack(ident, delay_of(item))
+            packed.append(pack(ident, delay_of(item)))
+    return b"".join(packed)
 
 
 def merge_delays(
@@ -48,22 +67,32 @@ def merge_delays(
     The partitions count in the order in which `MessageMerge` has placed their jobs. `reused` are the local
     copies that it took without comparing them, and that may date from before their delay.
     """
-    remaining: dict[bytes, tuple[int, bool]] = {}
-    for partition in sorted(partitions, key=lambda partition: partition.moves, reverse=True):
-        for key, chunk in partition.delays:
+    reused_idents, unseen = set[bytes](), iter(reused)
+    while some := list(islice(unseen, MSG_HEADS_MAX)):
+        reused_idents.update(item[IDENT] for item in some)
+        yield
+    remaining: dict[bytes, int] = {}
+    outdated: set[bytes] = set()  # the reused jobs whose delay comes from another partition
+    by_precedence = sorted(partitions, key=lambda partition: partition.moves, reverse=True)
+    # The entry that counts is read last, and replaces the others.
+    for partition in reversed(by_precedence):
+        for key, chunk in reversed(partition.delays):
             if key not in partition.discarded:
-                for ident, left in m.DELAY.iter_unpack(chunk):
-                    remaining.setdefault(ident, (min(left, DELAY_MAX), partition is own))
+                listed = dict(reversed(list(m.DELAY.iter_unpack(chunk))))
+                remaining.update(listed)
+                update = outdated.difference_update if partition is own else outdated.update
+                update(reused_idents.intersection(listed))
                 yield
     for queue in queues if remaining else ():
         area = queue.areas[DELAYED]
-        if not queue.is_work_queue:
-            continue
-        for index, item in enumerate(chain(area.messages, area.lost)):
-            if found := remaining.get(ident := head_of(item)[:IDENT_SIZE]):
-                left, is_own = found
-                queue.due[ident] = now + left / 1000
-                if not is_own and item in reused:
-                    area.messages[index] = delayed(undelayed(item), left)
-            if index % MSG_HEADS_MAX == 0:
+        for items in (area.messages, MessageList(area.lost)) if queue.is_work_queue else ():
+            for start, idents in _runs(items):
+                for index, (ident, left) in enumerate(
+                    zip(idents, map(remaining.get, idents), strict=True), start
+                ):
+                    if left is not None:
+                        capped = left if left < DELAY_MAX else DELAY_MAX
+                        queue.due[ident] = now + capped / 1000
+                        if ident in outdated and items[index] in reused:
+                            items[index] = delayed(undelayed(items[index]), capped)
                 yield
