@@ -111,7 +111,8 @@ class TestWire:
 
 
 AMF_PARTS = (Part.SERVICES, Part.UNITS, Part.DEPLOYMENT, Part.SESSIONS, Part.ADDRESSES, Part.PATRONI)
-NO_RUNS = (*plan.PYTHON_PARTS, *AMF_PARTS, Part.COPIES, Part.LINES, Part.FAILOVER, Part.IDLE, Part.MEMORY)
+OWN_RUNS = (Part.COPIES, Part.LINES, Part.BYSTANDERS)
+NO_RUNS = (*plan.PYTHON_PARTS, *AMF_PARTS, *OWN_RUNS, Part.FAILOVER, Part.IDLE, Part.MEMORY)
 
 
 @pytest.fixture(autouse=True, scope="module")
@@ -121,6 +122,7 @@ def no_others() -> Iterator[None]:
         patch.setattr(systems, "missing", lambda kind: "a real cluster")
         patch.setattr("tests.bench.services.KINDS", {})
         patch.setattr("tests.bench.copies.RUNS", [])
+        patch.setattr("tests.bench.rounds.LOADS", {})
         patch.setattr("tests.bench.lines.LINES", {})
         patch.setattr("tests.bench.rounds.MOVES", {})
         patch.setattr("tests.bench.rounds.Bench._deployment", lambda bench: None)
