@@ -29,7 +29,7 @@ from aisexec_tools.gateway.errors import (
     unserved,
 )
 from aisexec_tools.gateway.log import log_rarely
-from aisexec_tools.gateway.long_answers import framed, packed_bytes, protobuf_plan
+from aisexec_tools.gateway.long_answers import SharedEvents, framed, packed_bytes, protobuf_plan
 from aisexec_tools.gateway.messages import CLASSES, Fields
 from aisexec_tools.gateway.peer import NEVER, Peer
 from aisexec_tools.gateway.pump import Pump
@@ -133,7 +133,10 @@ class GrpcCall:
             chunks = framed(protobuf_plan(self._method.response, answer), partial(_PREFIX.pack, 0))
             has_room = self.unsent.add_long(chunks, held)
         else:
-            data = CLASSES[self._method.response](**answer).SerializeToString()
+            tail = b""
+            if type(events := answer.get("events")) is SharedEvents:
+                answer, tail = {**answer, "events": ()}, events.protobuf
+            data = CLASSES[self._method.response](**answer).SerializeToString() + tail
             data = _PREFIX.pack(0, len(data)) + data
             if is_last and not self._method.is_stream and self._owner.finish_at_once(self.stream, data):
                 self._stop()

@@ -6,7 +6,7 @@ Both protocols announce an answer's size first. So it is encoded twice: to measu
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-from functools import partial
+from functools import cached_property, partial
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from aisexec_ipc.kv_codec import Packed
@@ -31,6 +31,15 @@ class Rows(NamedTuple):
     def encoded(self, encode: Callable[[list[Any]], bytes]) -> Iterator[bytes]:
         """Yield the encoding of one batch after the other."""
         return (encode(list(map(self.convert, batch))) for batch in self.items.batches(BATCH_BYTES))
+
+
+class SharedEvents(list[Fields]):
+    """The events in the answers of several watches, which gRPC encodes only once."""
+
+    @cached_property
+    def protobuf(self) -> bytes:
+        """The end of a WatchResponse."""
+        return _protobuf_field("WatchResponse", "events", self)
 
 
 def rows(convert: Callable[[Any], Any], items: Sequence[Any]) -> Rows | list[Any]:

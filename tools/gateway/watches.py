@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections import deque
 from collections.abc import Callable
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any, Final, NamedTuple
 
 import gevent
@@ -15,7 +15,7 @@ from aisexec_ipc.kv import Answer, Error, Failure
 from aisexec_tools.gateway.calls import Client
 from aisexec_tools.gateway.errors import OF_STORE, TOO_LARGE, TOO_MANY_REQUESTS, CallError, Status
 from aisexec_tools.gateway.limits import BODY_BYTES_MAX, STREAM_REQUESTS_MAX, STREAM_WATCHES_MAX
-from aisexec_tools.gateway.long_answers import pick, rows
+from aisexec_tools.gateway.long_answers import SharedEvents, pick, rows
 from aisexec_tools.gateway.messages import ONEOF, Fields
 from aisexec_tools.gateway.operations import entry_fields, header_fields
 from aisexec_tools.gateway.store import Store
@@ -170,7 +170,8 @@ class WatchStream:
                 kept = [place for place, one in enumerate(events) if int(one.is_deletion) not in dropped]
                 events = pick(events, kept)
             if events:
-                self._send(answer, {"watch_id": watch_id, "events": rows(_event_fields, events)})
+                converted = _shared_events(events) if type(events) is tuple else rows(_event_fields, events)
+                self._send(answer, {"watch_id": watch_id, "events": converted})
         elif not isinstance(result, Failure):
             self._watchers[watch_id] = self._watchers[watch_id]._replace(is_created=True)
             self._finish_request(answer, {"watch_id": watch_id, "created": True})
@@ -206,6 +207,12 @@ class WatchStream:
 
 def _refused(reason: str) -> Fields:
     return {"watch_id": NO_WATCH, "created": True, "canceled": True, "cancel_reason": reason}
+
+
+@lru_cache(maxsize=1)
+def _shared_events(events: tuple[kv.Event, ...]) -> SharedEvents:
+    """Convert events once for all watches of a range, whose answers the daemon sends in a row."""
+    return SharedEvents(map(_event_fields, events))
 
 
 def _event_fields(event: kv.Event) -> Fields:
