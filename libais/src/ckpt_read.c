@@ -109,14 +109,14 @@ static void restore(SaCkptIOVectorElementT *elements, const SaCkptIOVectorElemen
     }
 }
 
-/* Return the size of the vectors and ids that name all elements, or 0 if one request has no room for them. */
+/* Return the size of the vectors and ids that name all elements. The count ends beyond CKPT_DATA_MAX. */
 static size_t size_of_names(const struct ckpt_transfer *t)
 {
     size_t size = 0;
 
     for (uint32_t i = 0; i < t->count && size <= CKPT_DATA_MAX; i++)
         size += sizeof(struct ckpt_vector) + t->elements[i].sectionId.idLen;
-    return size <= CKPT_DATA_MAX ? size : 0;
+    return size;
 }
 
 /* Send a request, and free it even if the thread is cancelled. */
@@ -135,7 +135,8 @@ static SaAisErrorT call_and_free(struct ais_connection *connection, void *reques
 /* Pin the sections of the elements. If one request cannot name them all, pin every section. */
 static SaAisErrorT pin(const struct ckpt_transfer *t)
 {
-    size_t size = size_of_names(t);
+    size_t names = size_of_names(t);
+    size_t size = names <= CKPT_DATA_MAX ? names : 0;
     uint32_t count = size > 0 ? t->count : 0;
     struct ckpt_vectors_request *request = malloc(sizeof *request + size);
     struct ckpt_vector *vectors;
@@ -206,7 +207,9 @@ static SaAisErrorT read_all(struct ckpt_transfer *t, SaCkptIOVectorElementT *ele
 
     if (result == SA_AIS_OK) {
         memcpy(before, elements, t->count * sizeof *before);
-        result = read_some(t, elements, bad);
+        /* Elements that need several requests are read under a pin, which would repeat this request. */
+        if (size_of_names(t) <= CKPT_HEADS_MAX)
+            result = read_some(t, elements, bad);
         if (result == SA_AIS_OK && t->at < t->count)
             result = read_long(t, elements, before, bad);
         ckpt_transfer_end(t);
