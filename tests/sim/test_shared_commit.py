@@ -116,7 +116,7 @@ def test_ack_is_written_when_the_ring_breaks(monkeypatch):
 def test_only_acks_of_a_staying_node_wait_when_a_commit_ends(is_awaited, is_leaving, steps):
     context = Mock()
     writer = Writer(context, [], Mock(), Mock())
-    writer._journal = Mock(batch_is_full=False, failure="")
+    writer._journal = Mock(batch_is_full=False, failure="", take_sweeps=list)
     writer.writes = writer.complete = True
     if is_leaving:
         writer.stop_deferring()
