@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import sys
 import zlib
-from array import array
 from collections.abc import Iterable, Iterator
 from enum import IntEnum
 from struct import Struct
@@ -150,12 +148,9 @@ def _size_checksum(size: int) -> int:
 
 
 def pack_deletions(prefix: bytes, numbers: range) -> bytes:
-    """Return a DELETE record for each numbered key. It is twenty times faster than packing them singly."""
+    """Return a DELETE record for each numbered key. It is much faster than packing them singly."""
     record = _RECORD.pack(Kind.DELETE, len(prefix) + NUMBER.size, 0, 0) + prefix + NUMBER.pack(0)
-    packed, values = bytearray(record) * len(numbers), array("Q", numbers)
-    if sys.byteorder == "big":
-        values.byteswap()
-    digits = values.tobytes()
+    packed, digits = bytearray(record) * len(numbers), Struct(f"<{len(numbers)}Q").pack(*numbers)
     for place in range(NUMBER.size):
         packed[len(record) - NUMBER.size + place :: len(record)] = digits[place :: NUMBER.size]
     return bytes(packed)
