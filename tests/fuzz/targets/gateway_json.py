@@ -38,6 +38,10 @@ class Ends:
 
     needs_leader = is_local = True
 
+    @property
+    def watches(self) -> Ends:
+        return self
+
     def call(self, request: kv.Request, callback: object, *, is_local: bool = False) -> int:
         # The daemon would close the connection of all clients if it could not decode this.
         assert Reader(pack_request(request)).request() == request
