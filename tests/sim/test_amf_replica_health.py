@@ -9,7 +9,7 @@ from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec.totem.types import LOG_WARNING
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health
-from aisexec_tools.sim.cluster.agents import PROMOTED
+from aisexec_tools.sim.cluster.agents import PROMOTED, notification_of, variables_of
 from aisexec_tools.sim.cluster.software import Software
 from tests.harness.failover import NAMES
 from tests.harness.shared.sim.amf_promotion import DB, events, set_score
@@ -43,8 +43,7 @@ def test_replica_that_cannot_reach_the_new_primary_is_no_target(actions, stages)
     cluster, old, new = pair(DB.replace("standby", "timeouts = notify=15s\nstandby"))
 
     def notify(process):
-        kind = [process.env[f"OCF_RESKEY_CRM_meta_notify_{name}"] for name in ("type", "operation")]
-        if kind != ["post", "promote"]:
+        if notification_of(variables_of(process)) != "post-promote":
             process.exit(0)
 
     actions[old, "notify"] = notify

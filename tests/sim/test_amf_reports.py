@@ -5,12 +5,12 @@ from collections import defaultdict
 import pytest
 
 from aisexec import icmap
-from aisexec.config.types.cluster import META
 from aisexec.services.failover.amf.cluster.sync import FORCE_GATHER
 from aisexec.services.failover.amf.drivers.serial_actions import SerialActions
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.failover.amf.messages import NodeLeaving, RenewLease
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_tools.sim.cluster.agents import notification_of, variables_of
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.software import Software
 from tests.harness.failover import NAMES, Failover
@@ -39,8 +39,7 @@ class Scenario:
 
         def record_action(actions, number, component, command, timeout):
             if command.argv[-1] == "notify" and "safSu=beta" in component:
-                names = "notify_type", "notify_operation"
-                self.notifications.append(tuple(command.env[META + name] for name in names))
+                self.notifications.append(tuple(notification_of(variables_of(command)).split("-")))
             run_action(actions, number, component, command, timeout)
 
         def count_steps(engine, message):

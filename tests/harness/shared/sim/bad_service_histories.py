@@ -30,7 +30,7 @@ from aisexec_tools.sim.checkers import (
 from aisexec_tools.sim.checkers.guard_rules import CHECKERS as GUARD_CHECKERS
 from aisexec_tools.sim.checkers.registry import Checker
 from aisexec_tools.sim.cluster import notifier
-from aisexec_tools.sim.cluster.agents import OLD_PARAMETERS
+from aisexec_tools.sim.cluster.agents import DETACHED, FOLLOWS, OLD_PARAMETERS
 from aisexec_tools.sim.cluster.components import IN_MAINTENANCE
 from aisexec_tools.sim.cluster.history import (
     Answered,
@@ -176,6 +176,7 @@ PROMOTED, DEMOTED, REPLICA_ENDS, PROMOTED_NEXT = (
         (5.3, B, "promoted"),
     )
 )
+FOLLOWING = Notified(5.1, B, 0, FOLLOWS, (*PROMOTED_NEXT.content, "node1"))
 
 NOTHING_LEFT = {
     "amf": known(),
@@ -680,6 +681,9 @@ BAD: list[tuple[str, Checker, Corruption]] = [
      together(instead(HAS_STOPPED, HAS_STOPPED._replace(event="frozen")),
               instead(TOLD_NEXT, TOLD_NEXT, HAS_STOPPED._replace(event="thawed")))),
     ("two are promoted", amf.promoted.check, instead(DEMOTED)),
+    ("promoted with a relay log", amf.relay_log.check, instead(PROMOTED, PROMOTED, FOLLOWING)),
+    ("detached from a running primary", amf.relay_log.check,
+     instead(PROMOTED, PROMOTED, FOLLOWING, FOLLOWING._replace(event=DETACHED))),
     ("two actions at once", amf.one_action.check,
      instead(DEMOTED, DEMOTED, *[DEMOTED._replace(event="acted")] * 2)),
     ("promoted after it was off", amf.current.check,
