@@ -165,7 +165,7 @@ class Burst(NamedTuple):
     revisions: dict[int, list[int]]
 
 
-def watch_burst(url, *, watches, puts):
+def watch_burst(url, *, watches, puts, value=b""):
     """Watch one prefix many times on one stream, and send puts without waiting for their answers."""
     request = {"create_request": {"key": b64(b"watched/"), "range_end": b64(b"watched0")}}
     with closing(GrpcClient(url)) as watcher, closing(GrpcClient(url)) as writer:
@@ -175,7 +175,7 @@ def watch_burst(url, *, watches, puts):
             assert watcher.read(stream, "watch")["created"]
         began = time.monotonic()
         for number in range(puts):
-            put = encode("kv/put", {"key": b64(b"watched/%d" % number)})
+            put = encode("kv/put", {"key": b64(b"watched/%d" % number), "value": b64(value)})
             writer.write(writer.open("kv/put"), put, is_last=True)
         data, revisions, count = watcher._data[stream], defaultdict(list), 0
         while count < watches * puts:

@@ -7,6 +7,7 @@ import pytest
 
 from aisexec.services.data.kv.answers import ANSWER_BYTES_MAX
 from aisexec_ipc.limits import EVENT_QUEUE_BYTES_MAX
+from aisexec_tools.gateway.limits import STREAM_BYTES_MAX
 from tests.gateway.clients import JsonClient, watch_burst
 from tests.gateway.random_calls import b64
 
@@ -54,3 +55,10 @@ def test_oversized_answer_fails_alone(client):
     assert "too large" in json.dumps(client.call("kv/txn", {"success": [{"request_put": written}, *reads]}))
     assert "kvs" not in client.call("kv/range", written)
     assert len(client.call("kv/txn", {"success": reads[:2]})["responses"]) == 2
+
+
+@pytest.mark.usefixtures("client")
+def test_events_that_watches_share_count_once_against_their_stream(url):
+    watches = 2 * STREAM_BYTES_MAX // SIZE
+    burst = watch_burst(url, watches=watches, puts=2, value=bytes(SIZE))
+    assert [len(revisions) for revisions in burst.revisions.values()] == [2] * watches

@@ -132,11 +132,13 @@ class GrpcCall:
         if held := packed_bytes(answer):
             chunks = framed(protobuf_plan(self._method.response, answer), partial(_PREFIX.pack, 0))
             has_room = self.unsent.add_long(chunks, held)
+        elif type(events := answer.get("events")) is SharedEvents:
+            head = CLASSES[self._method.response](**{**answer, "events": ()}).SerializeToString()
+            has_room = self.unsent.add_shared(
+                _PREFIX.pack(0, len(head) + len(events.protobuf)) + head, events.protobuf
+            )
         else:
-            tail = b""
-            if type(events := answer.get("events")) is SharedEvents:
-                answer, tail = {**answer, "events": ()}, events.protobuf
-            data = CLASSES[self._method.response](**answer).SerializeToString() + tail
+            data = CLASSES[self._method.response](**answer).SerializeToString()
             data = _PREFIX.pack(0, len(data)) + data
             if is_last and not self._method.is_stream and self._owner.finish_at_once(self.stream, data):
                 self._stop()

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator
+from typing import Final
 
 from aisexec_tools.gateway import limits
+
+REFERENCE_BYTES: Final = 256
+"""The estimated memory of a queued answer without its shared tail."""
 
 
 class Unsent:
@@ -17,6 +21,8 @@ class Unsent:
         self._encoded = bytearray()
         self._later: deque[tuple[Iterator[bytes], int]] = deque()
         """The first long answer and all behind it, each with the memory that it holds until its end."""
+        self._last_tail = b""
+        """The newest shared tail, as long as `_later` has answers."""
 
     def __bool__(self) -> bool:
         return bool(self._encoded or self._later)
@@ -38,6 +44,16 @@ class Unsent:
         self._hold(len(data))
         return True
 
+    def add_shared(self, head: bytes, tail: bytes) -> bool:
+        """Like `add`, for an answer whose `tail` the next answers may have too. Its memory counts once."""
+        if len(tail) <= REFERENCE_BYTES:
+            return self.add(head + tail)
+        is_repeated = tail is self._last_tail
+        if not self.add_long(iter((head, tail)), REFERENCE_BYTES + (0 if is_repeated else len(tail))):
+            return False
+        self._last_tail = tail
+        return True
+
     def add_long(self, chunks: Iterator[bytes], held: int) -> bool:
         """Like `add`, for an answer that is encoded on demand from `held` bytes of memory."""
         if not self._has_room(held):
@@ -57,6 +73,8 @@ class Unsent:
             else:
                 self._encoded += chunk
                 self._hold(len(chunk))
+        if not self._later:
+            self._last_tail = b""
         data = bytes(self._encoded[:size])
         del self._encoded[:size]
         self._hold(-len(data))
@@ -66,4 +84,5 @@ class Unsent:
         """Drop everything."""
         self._encoded.clear()
         self._later.clear()
+        self._last_tail = b""
         self._hold(-self._held)
