@@ -20,7 +20,7 @@ from aisexec_tools.gateway.messages import CLASSES
 from tests.gateway.random_calls import b64
 from tests.gateway.servers import TIMEOUT, port_of
 
-METHODS = {one.json_path: one for one in api.METHODS}
+METHODS = {one.json_path: one for one in api.METHODS} | {"health": api.HEALTH}
 
 
 class JsonClient:
@@ -47,9 +47,18 @@ class JsonClient:
 
     def call(self, path, request):
         """Return the answer, or for an error its `code`, `message` and `http` status."""
-        status, answer = self.request("POST", f"/v3/{path}", json.dumps(request))
-        if status != 200:
-            return {"code": answer["code"], "message": answer["message"], "http": status}
+        return self.begin(path, request)()
+
+    def begin(self, path, request):
+        """Send a request, and return the function that waits for its answer."""
+        self._connection.request("POST", f"/v3/{path}", json.dumps(request))
+        return self._answer
+
+    def _answer(self):
+        response = self._connection.getresponse()
+        answer = json.loads(response.read())
+        if response.status != 200:
+            return {"code": answer["code"], "message": answer["message"], "http": response.status}
         return answer.get("result", answer)
 
     def watch(self, *requests):
@@ -72,9 +81,9 @@ def encode(path, request):
 
 
 def request_headers(path):
-    name = METHODS[path].grpc_path if path in METHODS else path
+    name = f"{METHODS[path].package}.{METHODS[path].grpc_path}" if path in METHODS else f"etcdserverpb.{path}"
     return [
-        (":method", "POST"), (":scheme", "http"), (":path", f"/etcdserverpb.{name}"),
+        (":method", "POST"), (":scheme", "http"), (":path", f"/{name}"),
         (":authority", "localhost"), ("content-type", "application/grpc"), ("te", "trailers"),
     ]  # fmt: skip
 
@@ -143,9 +152,13 @@ class GrpcClient:
         return json_format.MessageToDict(message, preserving_proto_field_name=True)
 
     def call(self, path, request):
-        stream = self.open(path)
+        return self.begin(path, request)()
+
+    def begin(self, path, request, *headers):
+        """Send a request, and return the function that waits for its answer."""
+        stream = self.open(path, *headers)
         self.write(stream, encode(path, request), is_last=True)
-        return self.read(stream, path)
+        return lambda: self.read(stream, path)
 
     def watch(self, *requests, headers=()):
         stream = self.open("watch", *headers)

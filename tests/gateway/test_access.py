@@ -77,12 +77,13 @@ def as_user(uid):
 def test_only_named_users_are_admitted_without_tls(node, tmp_path):
     with gateway(node, tmp_path, f"kv {{\nlisten: {LOOPBACK}\n}}\nrights {{\nstore: {NAMED}\n}}\n") as url:
         for kind in (JsonClient, GrpcClient):
-            with as_user(UNNAMED):
-                unnamed = kind(url)
-            with closing(unnamed):
-                answer = unnamed.call("kv/put", KEY)
-            assert answer["code"] == 7
-            assert f"uid {UNNAMED} may not use the store" in answer["message"]
+            for path in ("kv/put", "lock/lock", "lock/unlock", "health"):
+                with as_user(UNNAMED):
+                    unnamed = kind(url)
+                with closing(unnamed):
+                    answer = unnamed.call(path, KEY)
+                assert answer["code"] == 7
+                assert f"uid {UNNAMED} may not use the store" in answer["message"]
             with as_user(NAMED):
                 named = kind(url)
             with closing(named):

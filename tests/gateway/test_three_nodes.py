@@ -174,3 +174,30 @@ def test_leader_lease_ends_with_the_machine_of_its_client(cluster, gateways, tmp
     for _ in range(3):  # the confirmation and the end of the lease are ordered before the last write
         write(survivor)
     assert ("kvs" in survivor.call("kv/range", key)) != is_local
+
+
+@pytest.mark.tier("all")
+def test_waiter_without_quorum_fails_and_leaves_the_queue_afterwards(cluster, gateways):
+    majority, minority = gateways.connect(JsonClient, 2), gateways.connect(GrpcClient, 1)
+    write(majority)
+
+    def request():
+        return {"name": b64(b"lock"), "lease": majority.call("lease/grant", {"TTL": 600})["ID"]}
+
+    def wait_for_keys(count):
+        keys = {"key": b64(b"lock/"), "range_end": b64(b"lock0")}
+        wait_until(lambda: majority.call("kv/range", keys).get("count") == str(count), TIMEOUT, "the queue")
+
+    held = majority.call("lock/lock", request())
+    lost_answer = minority.begin("lock/lock", request())
+    wait_for_keys(2)
+    last_answer = gateways.connect(GrpcClient, 3).begin("lock/lock", request())
+    wait_for_keys(3)
+    cluster.partition([1], [2, 3])
+    assert lost_answer() == {"code": 14, "message": NO_LEADER}
+    assert minority.call("health", {}) == {"status": 2}
+    write(majority)
+    majority.call("lock/unlock", {"key": held["key"]})
+    cluster.heal()
+    assert "key" in last_answer()
+    wait_for_keys(1)

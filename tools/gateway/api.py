@@ -9,9 +9,10 @@ from typing import Any, Final, NamedTuple
 from aisexec_ipc import kv
 from aisexec_tools.gateway import operations
 from aisexec_tools.gateway.calls import Call, Client, Exchange
-from aisexec_tools.gateway.errors import NO_AUTHENTICATION, CallError
+from aisexec_tools.gateway.errors import NO_AUTHENTICATION, OF_LOCK, CallError
+from aisexec_tools.gateway.locking import LockCall
 from aisexec_tools.gateway.long_answers import rows
-from aisexec_tools.gateway.maintenance import SpaceCall, alarm_response, status_response
+from aisexec_tools.gateway.maintenance import HealthCall, SpaceCall, alarm_response, status_response
 from aisexec_tools.gateway.messages import Fields
 from aisexec_tools.gateway.store import Store
 from aisexec_tools.gateway.watches import WatchStream
@@ -28,6 +29,7 @@ class Method(NamedTuple):
     response: str
     begin: Callable[[Store, Client], Call]
     is_stream: bool = False
+    package: str = "etcdserverpb"
 
 
 def _no_fields(request: Any, result: Any) -> Fields:
@@ -36,7 +38,7 @@ def _no_fields(request: Any, result: Any) -> Fields:
 
 def _exchange(
     ask: Callable[[Any], kv.Request], respond: Callable[[Any, Any], Fields] = _no_fields
-) -> Callable[[Store, Client], Call]:
+) -> partial[Exchange]:
     return partial(Exchange, ask, lambda request, answer, client: respond(request, answer.result))
 
 
@@ -69,6 +71,11 @@ ALARM: Final = Method(
     partial(SpaceCall, alarm_response),
 )  # fmt: skip
 WATCH: Final = Method("Watch/Watch", "watch", "WatchRequest", "WatchResponse", WatchStream, is_stream=True)
+LOCK: Final = Method("Lock/Lock", "lock/lock", "LockRequest", "LockResponse", LockCall, package="v3lockpb")
+HEALTH: Final = Method(
+    "Health/Check", "", "HealthCheckRequest", "HealthCheckResponse", HealthCall, package="grpc.health.v1"
+)
+"""This call has no JSON form, so it is not among METHODS."""
 METHODS: Final = (
     Method(
         "KV/Range", "kv/range", "RangeRequest", "RangeResponse",
@@ -125,9 +132,14 @@ METHODS: Final = (
     Method("Auth/Authenticate", "auth/authenticate", "Empty", "HeaderResponse", _exchange(_authenticate)),
     ALARM,
     WATCH,
+    LOCK,
+    Method(
+        "Lock/Unlock", "lock/unlock", "UnlockRequest", "HeaderResponse",
+        partial(_exchange(lambda request: kv.Delete(request.key)), statuses=OF_LOCK), package="v3lockpb",
+    ),
 )  # fmt: skip
 
-BY_GRPC_PATH: Final = {f"/etcdserverpb.{one.grpc_path}".encode(): one for one in METHODS}
+BY_GRPC_PATH: Final = {f"/{one.package}.{one.grpc_path}".encode(): one for one in (*METHODS, HEALTH)}
 _ALSO_BELOW_KV: Final = ("lease/revoke", "lease/timetolive", "lease/leases")
 BY_JSON_PATH: Final = {
     f"/{version}/{below}{one.json_path}".encode(): one

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Protocol
 
@@ -54,8 +54,10 @@ class Exchange:
         respond: Callable[[Any, Any, Client], Fields],
         store: Store,
         client: Client,
+        statuses: Mapping[kv.Error, Status] = OF_STORE,
     ) -> None:
         self._ask, self._respond, self._store, self._client = ask, respond, store, client
+        self._statuses = statuses
         self._unanswered = 0
         self._has_all_requests = False
         self._is_closed = False
@@ -80,7 +82,7 @@ class Exchange:
         if self._is_closed:
             return
         if isinstance(answer.result, kv.Failure):
-            self._client.end(OF_STORE[answer.result.error])
+            self._client.end(self._statuses[answer.result.error])
             return
         fields = self._respond(request, answer, self._client)
         is_last = self._has_all_requests and not self._unanswered

@@ -11,6 +11,7 @@ from aisexec_ipc.kv import Error
 class Code(IntEnum):
     """The status codes of gRPC."""
 
+    UNKNOWN = 2
     INVALID_ARGUMENT = 3
     DEADLINE_EXCEEDED = 4
     NOT_FOUND = 5
@@ -65,6 +66,14 @@ OF_STORE: Final = {
     Error.TIMEOUT: _etcd(Code.UNAVAILABLE, "request timed out"),
     Error.UNSUPPORTED: Status(Code.UNAVAILABLE, "aisexec: the store needs a quorum provider"),
 }
+OF_LOCK: Final = {
+    error: status if status.code is Code.UNAVAILABLE else Status(Code.UNKNOWN, status.text)
+    for error, status in OF_STORE.items()
+}
+"""etcd's Lock service drops the codes of its errors. The code that sends clients to another node stays."""
+SESSION_EXPIRED: Final = Status(Code.UNKNOWN, "mutex: session is expired")
+UNKNOWN_SERVICE: Final = Status(Code.NOT_FOUND, "unknown service")
+HUNG_UP: Final = Status(Code.UNKNOWN, "context canceled")
 TOO_LARGE: Final = OF_STORE[Error.TOO_LARGE]
 TOO_MANY_REQUESTS: Final = OF_STORE[Error.TOO_MANY_REQUESTS]
 NO_AUTHENTICATION: Final = _etcd(Code.FAILED_PRECONDITION, "authentication is not enabled")

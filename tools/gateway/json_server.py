@@ -14,7 +14,8 @@ from gevent.event import Event
 from aisexec_tools.gateway import api, json_codec
 from aisexec_tools.gateway.access import FOREIGN_HOST, FROM_BROWSER, is_loopback_host
 from aisexec_tools.gateway.api import Method
-from aisexec_tools.gateway.errors import BACKLOG, CallError, Code, Status, unserved
+from aisexec_tools.gateway.calls import Call
+from aisexec_tools.gateway.errors import BACKLOG, HUNG_UP, CallError, Code, Status, unserved
 from aisexec_tools.gateway.http_reader import Head, Reader
 from aisexec_tools.gateway.json_codec import dumps
 from aisexec_tools.gateway.long_answers import framed, json_plan, packed_bytes
@@ -24,6 +25,7 @@ from aisexec_tools.gateway.peer import SEND_BYTES, Peer
 from aisexec_tools.gateway.unsent import Unsent
 
 _HTTP_STATUS: Final = {
+    Code.UNKNOWN: HTTPStatus.INTERNAL_SERVER_ERROR,
     Code.INVALID_ARGUMENT: HTTPStatus.BAD_REQUEST,
     Code.NOT_FOUND: HTTPStatus.NOT_FOUND,
     Code.PERMISSION_DENIED: HTTPStatus.FORBIDDEN,
@@ -124,6 +126,8 @@ class JsonCall:
                 self.end(error.status)
             if self._method is api.WATCH:
                 return self._stream()
+            if self._method is api.LOCK:
+                self._wait_for_lock(call)
             while not self._has_ended:
                 self._wait()
             if self._has_head and self._status is None:
@@ -139,6 +143,21 @@ class JsonCall:
     def _wait(self) -> None:
         self._has_news.wait()
         self._has_news.clear()
+
+    def _wait_for_lock(self, call: Call) -> None:
+        """Wait for the end of the call. A client that hangs up meanwhile must leave the queue."""
+
+        def listen() -> None:
+            self._await_hang_up(HUNG_UP)
+            call.close()
+            self._head = self._head._replace(is_last=True)
+
+        listener = gevent.spawn(listen)
+        try:
+            while not self._has_ended:
+                self._wait()
+        finally:
+            listener.kill()
 
     def _drain(self) -> None:
         while self._unsent:
@@ -186,10 +205,10 @@ class JsonCall:
         self._peer.send(_chunk(b""))
         return not is_last
 
-    def _await_hang_up(self) -> None:
+    def _await_hang_up(self, status: Status | None = None) -> None:
         with suppress(OSError):
             self._peer.receive()  # data is as wrong here as the end of the connection
-        self.end()
+        self.end(status)
 
 
 def _check_access(peer: Peer, head: Head) -> None:

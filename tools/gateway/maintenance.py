@@ -1,4 +1,7 @@
-"""etcd's Status and Alarm. The NOSPACE alarm is not stored: it is raised exactly while the store is full."""
+"""etcd's Status and Alarm, and gRPC's health check.
+
+The NOSPACE alarm is not stored: it is raised exactly while the store is full.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,7 @@ from typing import Any, Final
 
 from aisexec_ipc import kv
 from aisexec_tools.gateway.calls import Client
-from aisexec_tools.gateway.errors import OF_STORE, UNIMPLEMENTED, CallError
+from aisexec_tools.gateway.errors import OF_STORE, UNIMPLEMENTED, UNKNOWN_SERVICE, CallError
 from aisexec_tools.gateway.messages import ENUMS, Fields
 from aisexec_tools.gateway.operations import header_fields
 from aisexec_tools.gateway.store import Store
@@ -70,3 +73,26 @@ class SpaceCall:
             fields = self._respond(request, header, size, is_full)
             self._client.send({"header": header_fields(header), **fields})
             self._client.end()
+
+
+class HealthCall:
+    """gRPC's health check. The gateway counts as serving if the store answers."""
+
+    def __init__(self, store: Store, client: Client) -> None:
+        self._store, self._client = store, client
+
+    def on_request(self, request: Any) -> None:
+        if request.service:  # like etcd, the gateway reports only on the whole server
+            raise CallError(UNKNOWN_SERVICE)
+        self._store.call(kv.Status(), self._on_answer)
+
+    def on_last_request(self) -> None:
+        """Do nothing: the answer ends the call."""
+
+    def close(self) -> None:
+        """Do nothing: a client ignores answers after its end."""
+
+    def _on_answer(self, answer: kv.Answer) -> None:
+        status = "NOT_SERVING" if isinstance(answer.result, kv.Failure) else "SERVING"
+        self._client.send({"status": ENUMS["ServingStatus"].index(status)})
+        self._client.end()

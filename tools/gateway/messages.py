@@ -20,6 +20,7 @@ ENUMS: Final = {
     "FilterType": ("NOPUT", "NODELETE"),
     "AlarmAction": ("GET", "ACTIVATE", "DEACTIVATE"),
     "AlarmType": ("NONE", "NOSPACE", "CORRUPT"),
+    "ServingStatus": ("UNKNOWN", "SERVING", "NOT_SERVING"),
 }
 
 # A field is NAME:TYPE, with * behind a repeated type and ? behind a member of the message's oneof.
@@ -68,6 +69,11 @@ _DECLARED: Final = {
     "AlarmRequest": "action:AlarmAction",
     "AlarmMember": "memberID:uint64 alarm:AlarmType",
     "AlarmResponse": "header:Header alarms:AlarmMember*",
+    "LockRequest": "name:bytes lease:int64",
+    "LockResponse": "header:Header key:bytes",
+    "UnlockRequest": "key:bytes",
+    "HealthCheckRequest": "service:string",
+    "HealthCheckResponse": "status:ServingStatus",
 }
 ONEOF: Final = "choice"
 _PACKAGE: Final = "etcdserverpb"
