@@ -347,11 +347,16 @@ def pack_filters(filters: Sequence[tuple[int, bytes]]) -> bytes:
     return b"".join((*heads, *(pattern for _, pattern in filters)))
 
 
+def are_filters_within_limits(count: int, request_size: int) -> bool:
+    """Return whether a SUBSCRIBE request of this size, with `count` filters, is within the limits."""
+    pattern_bytes = request_size - EVT_SUBSCRIBE_REQUEST.size - count * EVT_FILTER.size
+    return count <= PATTERNS_MAX and pattern_bytes <= PATTERN_BYTES_MAX
+
+
 def unpack_filters(request: Buffer, count: int) -> list[tuple[int, bytes]]:
     """Decode the filters of a SUBSCRIBE request.  Raises BadMessageError if they contradict its size."""
+    assert count <= PATTERNS_MAX, "the caller checks are_filters_within_limits"
     start = EVT_SUBSCRIBE_REQUEST.size
-    if count > PATTERNS_MAX:
-        raise BadMessageError(f"{count} filters, limit {PATTERNS_MAX}")
     heads = [EVT_FILTER.unpack(request, start + n * EVT_FILTER.size) for n in range(count)]
     start += count * EVT_FILTER.size
     if start + sum(head.size for head in heads) != len(request):

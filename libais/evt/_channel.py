@@ -15,6 +15,8 @@ from aisexec_ipc.layouts.evt import (
     EVT_PUBLISH_RESPONSE,
     EVT_SUBSCRIBE_REQUEST,
     EVT_UNSUBSCRIBE_REQUEST,
+    PATTERN_BYTES_MAX,
+    PATTERNS_MAX,
     EvtChannelRequest,
     EvtClearRequest,
     EvtEvent,
@@ -23,6 +25,7 @@ from aisexec_ipc.layouts.evt import (
     EvtRequest,
     EvtSubscribeRequest,
     EvtUnsubscribeRequest,
+    are_filters_within_limits,
     pack_event_tail,
     pack_filters,
 )
@@ -30,7 +33,7 @@ from libais._common.call_thread import CallThread, awaitable
 from libais._common.closing import Closing
 from libais._common.handle import ServiceHandle
 from libais._common.sa_types import as_bytes, encode, to_time
-from libais.errors import BadHandleError, InvalidParamError, TooBigError
+from libais.errors import BadHandleError, InvalidParamError, NoResourcesError, TooBigError
 from libais.evt._fetched import EventBuffer
 from libais.evt._types import Pattern, to_filter, to_patterns
 
@@ -124,12 +127,18 @@ class Channel(Closing):
         Without patterns, every event matches.  Retained events are delivered first.
         subscription: a number to use instead of a generated one.
         Raises AccessError without OpenFlag.SUBSCRIBER, ExistError if the number is in use, and
-        NoResourcesError.
+        NoResourcesError, for example above 1,024 patterns or 65,536 bytes of them.
         """
         number = next(self._subscriptions) if subscription is None else subscription
         filters = [(f.type, f.pattern) for f in map(to_filter, patterns)]
         tail = pack_filters(filters)
         size = EVT_SUBSCRIBE_REQUEST.size + len(tail)
+        if not are_filters_within_limits(len(filters), size):  # a daemon before 1.12.0 would disconnect
+            pattern_bytes = sum(len(pattern) for _, pattern in filters)
+            raise NoResourcesError(
+                f"saEvtEventSubscribe: {len(filters)} filters of {pattern_bytes} bytes",
+                advice=f"use at most {PATTERNS_MAX} filters of {PATTERN_BYTES_MAX} bytes in total",
+            )
         head = EvtSubscribeRequest(EvtRequest.SUBSCRIBE, size, self.number, number, len(filters))
         self._request("saEvtEventSubscribe", (EVT_SUBSCRIBE_REQUEST.pack(head), tail))
         return number

@@ -249,6 +249,17 @@ def test_callbacks_and_asynchronous_open(ring: Cluster) -> None:
         assert sorted(event.data for event in delivered) == [b"1", b"3"]
 
 
+def test_too_many_filters_are_refused_and_the_handle_stays_usable(ring: Cluster) -> None:
+    with connect(ring[1]) as handle:
+        channel = handle.open("filters")
+        for patterns in (["*"] * 1025, ["x" * 65537], ["x" * 2_000_000]):
+            with pytest.raises(errors.NoResourcesError, match="at most 1024 filters of 65536 bytes"):
+                channel.subscribe(*patterns)
+        channel.subscribe(*["*"] * 1024)
+        channel.publish(b"data")
+        assert datas(handle, 1) == [b"data"]
+
+
 def test_asyncio_client_publishes_and_receives(ring: Cluster) -> None:
     with inside(ring[1]):
         handle = evt.Handle(retry_for=TIMEOUT)

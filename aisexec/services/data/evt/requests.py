@@ -42,6 +42,7 @@ from aisexec_ipc.layouts.evt import (
     EvtPriority,
     EvtPublishResponse,
     EvtRequest,
+    are_filters_within_limits,
     check_patterns,
     event_size,
     is_within_limits,
@@ -355,6 +356,8 @@ class EvtRequests:
             error = CsError.ACCESS
         elif request.subscription in channel.subscriptions:
             error = CsError.EXIST
+        elif not are_filters_within_limits(request.filters, len(message)):
+            error = CsError.NO_RESOURCES
         else:
             filters = unpack_filters(message, request.filters)
             if any(kind not in tuple(EvtFilterType) for kind, _ in filters):

@@ -160,6 +160,24 @@ def test_close_does_not_release_a_channel_that_another_client_is_opening() -> No
 # Events.
 
 
+@pytest.mark.parametrize(
+    ("count", "size", "expected"),
+    [
+        (1024, 64, CsError.OK),
+        (1025, 0, CsError.NO_RESOURCES),
+        (1, 65536, CsError.OK),
+        (1, 65537, CsError.NO_RESOURCES),
+        (1024, 65, CsError.NO_RESOURCES),
+    ],
+)
+def test_too_many_filters_are_refused_and_the_client_stays(count: int, size: int, expected: CsError) -> None:
+    cluster = Cluster(1)
+    client = cluster[1].client()
+    client.open(1, flags=EvtOpenFlag.SUBSCRIBER | EvtOpenFlag.CREATE)
+    assert client.subscribe(1, filters=[(EXACT, b"x" * size)] * count) is expected
+    assert client.subscribe(1, subscription=2) is CsError.OK
+
+
 def test_access_modes_and_bad_arguments() -> None:
     cluster = Cluster(1)
     client = cluster[1].client()
