@@ -26,6 +26,11 @@ class Signal:
     def __init__(self) -> None:
         self._wakers: set[Callable[[], object]] = set()
 
+    @property
+    def has_waiters(self) -> bool:
+        """True while a thread or task waits."""
+        return bool(self._wakers)
+
     def notify(self) -> None:
         """Make all waiters check their condition."""
         for wake in list(self._wakers):

@@ -89,6 +89,12 @@ class Watch(Source[Event]):
             self._unread.clear()
             self._unread_bytes = 0
 
+    def _end_as_compacted(self) -> None:
+        """End a watch whose first revision belongs to a replaced store, so that the program reads again."""
+        with self._lock:
+            self._end(Failure(Error.COMPACTED, 1))
+        self._signal.notify()
+
     # --- for the program -----------------------------------------------------------------------
 
     @property

@@ -8,16 +8,20 @@ from __future__ import annotations
 
 import contextlib
 import gc
+import time
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, Final
 
 from libais.connection.held_locks import held_locks
 from libais.connection.kv_background import Background
 from libais.connection.kv_leases import ENDED, Lease
 from libais.connection.kv_watches import Watch
-from libais.connection.session import Link, Session, all_sessions, close_unused_sessions
+from libais.connection.session import RETRY_PAUSE, Link, Session, all_sessions, close_unused_sessions
 from libais.connection.streams import Group
 from libais.errors import CsException
+
+REREAD_TIMEOUT: Final = 5.0
+"""The seconds that the program's watch loops get to read the empty store, and to watch it again."""
 
 
 def open_sessions() -> list[Session]:
@@ -41,9 +45,27 @@ def replacing_node(directory: str, timeout: float) -> Iterator[None]:
     for link in filter(_is_wanted, links):
         with contextlib.suppress(CsException):  # the object's next call raises the error
             link.call("reopening", lambda _: None, timeout)
+    _restart_watches([watch for watch in watches if not watch.closed], timeout)
+
+
+def _restart_watches(watches: list[Watch], timeout: float) -> None:
+    """Move the watches to the empty store.  A watch that continues a read of the old store ends instead."""
+    outdated = [watch for watch in watches if watch._request.revision > 0]
+    in_loops = [watch for watch in outdated if watch._signal.has_waiters]
     for watch in watches:
-        if not watch.closed:
+        if watch in outdated:
+            watch._end_as_compacted()
+        else:
             watch._open(timeout)
+    end = time.monotonic() + REREAD_TIMEOUT
+    while not _have_successors(in_loops, watches) and time.monotonic() < end:
+        time.sleep(RETRY_PAUSE)
+
+
+def _have_successors(ended: list[Watch], earlier: list[Watch]) -> bool:
+    """Return True once the program has begun as many new watches as have ended, on their connections."""
+    members = [member for owner in {watch._background for watch in ended} for member in list(owner._members)]
+    return sum(isinstance(member, Watch) and member not in earlier for member in members) >= len(ended)
 
 
 def _user_of(link: Link[Any, Any]) -> object:
