@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from contextvars import ContextVar
+from contextvars import ContextVar, copy_context
 from typing import Final
 
 from aisexec_ipc._cleanup import Override
@@ -32,6 +32,11 @@ _selected: Final[ContextVar[str | None]] = ContextVar("socket_directory")
 def socket_directory() -> str | None:
     """Return the directory that replaces the machine's socket addresses, or None."""
     return _selected.get(os.environ.get(DIRECTORY_VARIABLE) or None)
+
+
+def is_directory_selected() -> bool:
+    """Return True inside `using_directory`, where DIRECTORY_VARIABLE has no effect."""
+    return _selected in copy_context()
 
 
 def using_directory(directory: str | None) -> Override:

@@ -18,8 +18,8 @@ import contextlib
 import functools
 import os
 import weakref
-from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any, Unpack
+from collections.abc import Callable, Coroutine, Generator
+from typing import TYPE_CHECKING, Any, Literal, Self, Unpack, overload
 
 from libais import clm, lck, quorum
 from libais._common.closing import Closing
@@ -47,6 +47,7 @@ __all__ = [
     "Events",
     "Group",
     "Job",
+    "LazyAsyncConnection",
     "Leader",
     "Leadership",
     "Lock",
@@ -60,18 +61,23 @@ __all__ = [
 
 
 def connect(
-    *, timeout: float | None = CONNECTION_TIMEOUT, on_lost: Callable[[Loss], object] | None = None
+    *,
+    timeout: float | None = CONNECTION_TIMEOUT,
+    on_lost: Callable[[Loss], object] | None = None,
+    lazy: bool = False,
 ) -> Connection:
     """Connect to the daemon on this machine.
 
     timeout: the seconds for which this call waits for the daemon, and the default of every later call that
     waits only for the cluster.  None waits indefinitely.
     on_lost: called with each `Loss`, from any thread.  It must not block.  By default, losses are logged.
+    lazy: reach the daemon only at the first use.  The connection's queues, dictionaries and channels are then
+    opened by their own first call, which raises the errors of opening.
     Raises ConnectionError if no daemon runs, and PermissionError if the user may not connect.
     It also closes the connections that the program has dropped, unless they hold something.
     """
     close_unused_sessions()
-    session = Session(timeout, on_lost)
+    session = Session(timeout, on_lost, lazy)
     try:
         return Connection(session)
     except BaseException:
@@ -79,28 +85,62 @@ def connect(
         raise
 
 
+@overload
 def aconnect(
-    *, timeout: float | None = CONNECTION_TIMEOUT, on_lost: Callable[[Loss], object] | None = None
-) -> Opening[AsyncConnection]:
+    *, timeout: float | None = ..., on_lost: Callable[[Loss], object] | None = ..., lazy: Literal[False] = ...
+) -> Opening[AsyncConnection]: ...
+
+
+@overload
+def aconnect(
+    *, timeout: float | None = ..., on_lost: Callable[[Loss], object] | None = ..., lazy: Literal[True]
+) -> LazyAsyncConnection: ...
+
+
+@overload
+def aconnect(
+    *, timeout: float | None = ..., on_lost: Callable[[Loss], object] | None = ..., lazy: bool
+) -> Opening[AsyncConnection] | LazyAsyncConnection: ...
+
+
+def aconnect(
+    *,
+    timeout: float | None = CONNECTION_TIMEOUT,
+    on_lost: Callable[[Loss], object] | None = None,
+    lazy: bool = False,
+) -> Opening[AsyncConnection] | LazyAsyncConnection:
     """Connect from asyncio, with `await` or `async with`.  See `connect`.
 
     on_lost: a function or coroutine function, which runs in the current event loop.
+    lazy: return the connection itself, so that neither `await` nor an event loop is needed.  `on_lost` then
+    runs in the loop that has last used the connection.
     """
-    report = on_lost and _in_loop(asyncio.get_running_loop(), on_lost)
+    if lazy:
+        close_unused_sessions()
+        session: Session = Session(timeout, on_lost and _in_loop(lambda: session.loop, on_lost), is_lazy=True)
+        return LazyAsyncConnection(Connection(session))
+    report = on_lost and _in_loop(_current_loop(), on_lost)
     return Opening(lambda: AsyncConnection(connect(timeout=timeout, on_lost=report)))
 
 
-def _in_loop(loop: asyncio.AbstractEventLoop, on_lost: Callable[[Loss], object]) -> Callable[[Loss], None]:
+def _current_loop() -> Callable[[], asyncio.AbstractEventLoop | None]:
+    """Return a function that returns the current event loop, or None in a forked child."""
+    loop, pid = asyncio.get_running_loop(), os.getpid()
+    return lambda: loop if os.getpid() == pid else None
+
+
+def _in_loop(
+    find_loop: Callable[[], asyncio.AbstractEventLoop | None], on_lost: Callable[[Loss], object]
+) -> Callable[[Loss], None]:
     tasks: set[asyncio.Task[Any]] = set()  # the loop refers to tasks only weakly
-    pid = os.getpid()
 
     def run(loss: Loss) -> None:
         if isinstance(result := on_lost(loss), Coroutine):
-            tasks.add(task := loop.create_task(result))
+            tasks.add(task := asyncio.create_task(result))
             task.add_done_callback(tasks.discard)
 
     def report(loss: Loss) -> None:
-        if os.getpid() == pid:  # the loop does not run in a forked child
+        if (loop := find_loop()) is not None:
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 loop.call_soon_threadsafe(run, loss)
                 return
@@ -126,7 +166,8 @@ class Connection(Closing):
         self._session = session
         self._members: Link[clm.Handle, clm.Handle] = Link(session, clm.Handle, lambda handle: handle)
         session.user = weakref.ref(self)
-        self._connect()
+        if not session.is_lazy:
+            self._connect()
 
     def _connect(self) -> None:
         try:
@@ -221,7 +262,7 @@ class Connection(Closing):
         return Events(self._session, name, patterns, subscribe, timeout)
 
     def group(self, name: str, *, timeout: float | None = None) -> Group:
-        """Join a process group.  A process can be in a group only once."""
+        """Join a process group, at once even on a lazy connection.  A process can join it only once."""
         links: list[Link[Any, Any]] = []
         try:
             return Group(self._session, name, timeout, links.append)
@@ -330,3 +371,13 @@ class AsyncConnection(Closing):
         """See `Connection.has_quorum`."""
         link = self.blocking._session.quorum
         return await link.acall("quorum", quorum.Handle.getquorate, timeout, is_read=True)
+
+
+class LazyAsyncConnection(AsyncConnection):
+    """The result of `aconnect(lazy=True)`.  It is usable as it is, and `await` returns it unchanged.
+
+    Outside a coroutine, create its queues, dictionaries and channels through `blocking`.
+    """
+
+    def __await__(self) -> Generator[Any, Any, Self]:
+        return asyncio.sleep(0, self).__await__()

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import weakref
 from collections.abc import Awaitable, Callable, Generator
 from types import TracebackType
-from typing import Any, Generic, TypeVar
+from typing import Any, ClassVar, Generic, TypeVar
 
+from aisexec_ipc._cleanup import Override
 from libais._common.call_thread import Assignment
 from libais._common.closing import Closing
 from libais._common.threads import cancellable
 from libais.connection.changes import arun_change, run_change
-from libais.connection.session import H, Link, R
+from libais.connection.session import H, Link, R, calling_loop
 
 T = TypeVar("T")
 
@@ -23,6 +25,9 @@ class Named(Closing, Generic[H, R]):
     and a queue stays open while it holds a job that the program has got.
     """
 
+    _can_open_late: ClassVar[bool] = True
+    """True if a lazy connection leaves the opening to the object's first call."""
+
     def __init__(self, kind: str, name: str, link: Link[H, R], timeout: float | None) -> None:
         self.name = name
         self._what = f"{kind} {name!r}"
@@ -30,7 +35,10 @@ class Named(Closing, Generic[H, R]):
         link.user = weakref.ref(self)
         try:
             link.session.close_unused()
-            link.call(f"opening {self._what}", lambda _: None, timeout)
+            if link.session.is_lazy and self._can_open_late:
+                link.check_deferred(f"opening {self._what}", timeout)
+            else:
+                link.call(f"opening {self._what}", lambda _: None, timeout)
         except BaseException:
             link.close()
             raise
@@ -80,7 +88,13 @@ class Opening(Awaitable[C], Generic[C]):
         self._open = open
 
     def __await__(self) -> Generator[Any, Any, C]:
-        return cancellable(self._open, lambda opened: opened.close()).__await__()
+        loop = asyncio.get_running_loop()
+
+        def open_for_task() -> C:
+            with Override(calling_loop, loop):
+                return self._open()
+
+        return cancellable(open_for_task, lambda opened: opened.close()).__await__()
 
     async def __aenter__(self) -> C:
         self._opened = await self

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import functools
 import logging
@@ -11,13 +12,14 @@ import time
 import weakref
 from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import Future
+from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any, Final, Generic, Literal, NoReturn, TypeVar
 
 from aisexec_ipc import deadline
 from aisexec_ipc._cleanup import Finally, Override
 from aisexec_ipc._forks import after_fork, notice_fork
-from aisexec_ipc.addresses import socket_directory, using_directory
+from aisexec_ipc.addresses import is_directory_selected, socket_directory, using_directory
 from aisexec_ipc.waiting import Waiter, default_waiter
 from libais import lck, quorum
 from libais._common import send_check
@@ -58,6 +60,9 @@ DISCONNECTION: Final = (LibraryError, BadHandleError, InterruptError)
 """The errors of a call whose handle has broken or has been closed."""
 
 log: Final = logging.getLogger("libais")
+
+calling_loop: Final[ContextVar[asyncio.AbstractEventLoop | None]] = ContextVar("calling_loop", default=None)
+"""The event loop of the task for which this thread opens an object."""
 
 H = TypeVar("H", bound=ServiceHandle[Any])
 R = TypeVar("R")
@@ -161,6 +166,7 @@ class Link(Generic[H, R]):
     ) -> T:
         """Run an action as `call` does, in the link's thread.  The timeout includes the wait for it."""
         notice_fork()
+        self.session.note_caller()
         check_seconds(timeout)
         seconds = self.session.timeout if timeout is None else timeout
         run = functools.partial(self._run, what, action, None, 0.0, repeatable, is_read)
@@ -182,6 +188,7 @@ class Link(Generic[H, R]):
     async def aopened(self, what: str, timeout: float | None) -> R:
         """Return the object, and open it first if necessary.  None waits indefinitely for the daemon."""
         notice_fork()
+        self.session.note_caller()
         call = self._opening_thread.call(lambda: self.call(what, lambda opened: opened, math.inf), timeout)
         return await self._timed(what, call, timeout, True)
 
@@ -240,12 +247,12 @@ class Link(Generic[H, R]):
         self, what: str, action: Callable[[R, float | None], Awaitable[T]], timeout: float | None
     ) -> T:
         """Run a coroutine as `wait` runs an action.  Only reconnecting needs a thread."""
+        self.session.note_caller()
         countdown = Countdown(timeout)
         while True:
             ready = self._ready
             if ready is None or self._is_broken(ready):
-                left = countdown.left
-                await self.aopened(what, None if left is None else left + ANSWER_MARGIN)
+                await self._areopen(what, countdown.left, timeout)
                 continue
             try:
                 return await action(ready[1], countdown.left)
@@ -253,6 +260,24 @@ class Link(Generic[H, R]):
                 if not (isinstance(error, DISCONNECTION) and self._is_broken(ready)):
                     raise in_python_terms(error, what) from None
             send_check.before_retry()
+
+    async def _areopen(self, what: str, left: float | None, timeout: float | None) -> None:
+        """Open the object within the `left` seconds of a timeout.  Only a running daemon gets the margin."""
+        if left is None:
+            await self.aopened(what, None)
+            return
+        opening = asyncio.create_task(self.aopened(what, left + ANSWER_MARGIN))
+        try:
+            await asyncio.wait([opening], timeout=left)
+            if not opening.done() and await self.session.anode_state() is NodeState.NOT_RUNNING:
+                raise with_builtin(
+                    timeout_error(f"{what} timed out after {timeout:.3g} s", True, NodeState.NOT_RUNNING)
+                )
+            await opening
+        except (CsException, asyncio.CancelledError):
+            opening.cancel()  # this also keeps asyncio from logging an error that was not awaited
+            await asyncio.wait([opening])
+            raise
 
     def _run(
         self,
@@ -266,6 +291,7 @@ class Link(Generic[H, R]):
     ) -> T:
         spent = failed.seconds if failed else 0.0
         limit = deadline.Deadline(None if seconds is None else seconds + margin - spent)
+        end = math.inf if seconds is None else time.monotonic() + seconds - spent
         unreachable: CsException | None = None
         generation = notice_fork()
         with using_directory(self.session.directory):
@@ -294,6 +320,9 @@ class Link(Generic[H, R]):
                             if isinstance(error, NotSupportedError) and self._handle is not None:
                                 raise  # otherwise the daemon may be loading or unloading its services
                             unreachable = _as_disconnection(error)
+                            if not has_begun and time.monotonic() >= end:
+                                limit.cancel()  # the margin is only for the answer of a running daemon
+                                limit.check()
                         self.session.waiter.sleep(RETRY_PAUSE)
                         if notice_fork() != generation:
                             leave_to_parent(what)
@@ -309,6 +338,14 @@ class Link(Generic[H, R]):
                 raise with_builtin(timeout_error(what, is_read)) from None
             except CsException as error:
                 raise in_python_terms(error, what) from None
+
+    def check_deferred(self, what: str, timeout: float | None) -> None:
+        """Raise those errors of `call` that need no daemon."""
+        check_seconds(timeout)
+        try:
+            self._check_usable()
+        except CsException as error:
+            raise in_python_terms(error, what) from None
 
     def _check_usable(self) -> None:
         if self.closed or self.session.closed:
@@ -337,6 +374,7 @@ class Link(Generic[H, R]):
         if ready is not None and not self._is_broken(ready):
             return ready
         self._check_usable()
+        self.session.note_caller()
         self.drop_if_broken()
         if self is not self.session.locks:
             with contextlib.suppress(AccessError):  # the user may have a right only for this service
@@ -411,11 +449,20 @@ def in_python_terms(error: CsException, what: str) -> CsException:
 class Session:
     """The state of one connection, which its locks, queues, channels and groups refer to."""
 
-    def __init__(self, timeout: float | None, on_lost: Callable[[Loss], object] | None) -> None:
+    def __init__(
+        self, timeout: float | None, on_lost: Callable[[Loss], object] | None, is_lazy: bool = False
+    ) -> None:
         check_seconds(timeout)
         self.timeout = timeout
         self.closed = False
-        self.directory = socket_directory()
+        self.is_lazy = is_lazy
+        self.has_chosen_daemon = False
+        """False until the first use of a lazy connection, because a test runner starts after the imports."""
+        self._directory: str | None = None
+        if not is_lazy or is_directory_selected():
+            self.choose_daemon()
+        self.loop: asyncio.AbstractEventLoop | None = None
+        """The event loop that has last used a lazy connection in this process."""
         self._waiter: Waiter | None = None
         self.links: set[Link[Any, Any]] = set()
         self.lock_losses = Signal()
@@ -431,6 +478,28 @@ class Session:
         self.quorum: Link[quorum.Handle, quorum.Handle] = Link(self, quorum.Handle, lambda handle: handle)
         _sessions.add(weakref.ref(self, _sessions.discard))
 
+    def choose_daemon(self) -> None:
+        """Stay with the daemon that the caller would reach.  A second call has no effect."""
+        if not self.has_chosen_daemon:
+            self._directory = socket_directory()
+            self.has_chosen_daemon = True
+
+    @property
+    def directory(self) -> str | None:
+        """The socket directory of the connection's daemon.  Reading it counts as the first use."""
+        self.choose_daemon()
+        return self._directory
+
+    def note_caller(self) -> None:
+        """Take from the caller what a lazy connection could not know when it was created."""
+        if not self.is_lazy:
+            return
+        self.choose_daemon()
+        try:
+            self.loop = asyncio.get_running_loop()
+        except RuntimeError:
+            self.loop = calling_loop.get() or self.loop
+
     @property
     def waiter(self) -> Waiter:
         """The waiter is chosen on first use, because gunicorn applies gevent's patches after it forks."""
@@ -443,6 +512,7 @@ class Session:
         """Leave all handles to the parent.  The child's calls then open their own, and report no loss."""
         self._waiter = None
         self._state_query = None
+        self.loop = None
         self.lock_losses = Signal()
         for link in self.links:
             link.reset()

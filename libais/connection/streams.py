@@ -203,6 +203,8 @@ class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]
 class Group(Subscription[cpg.Handle, cpg.Handle, cpg.Deliver | cpg.ConfigChange]):
     """A process group.  All members get its messages and membership changes in the same order."""
 
+    _can_open_late = False  # the other members must see the join, even if this process makes no further call
+
     def __init__(
         self,
         session: Session,

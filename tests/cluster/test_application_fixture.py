@@ -14,12 +14,30 @@ pytestmark = pytest.mark.tier("ci")
 PLUGIN = "aisexec_tools.testing.application"
 
 APPLICATION = """
-import functools, libais
+import functools, threading, libais
 cluster = libais.connect(timeout=60)
 settings = cluster.settings("shop")
 settings["imported"] = b"yes"
 jobs, news, team = cluster.queue("mail"), cluster.events("news"), cluster.group("team")
 changes = cluster.kv.watch("order/", prefix=True)
+lazy = libais.connect(timeout=60, lazy=True)
+late_news = lazy.events("news")
+orders = {}
+
+def follow_orders():
+    global orders
+    while True:
+        found = cluster.kv.list("order/")
+        orders = {entry.key: entry.value for entry in found.entries}
+        try:
+            with cluster.kv.watch("order/", prefix=True, revision=found.revision + 1) as watch:
+                for event in watch:
+                    orders[event.entry.key] = event.entry.value
+                return
+        except libais.kv.CompactedError:
+            continue
+
+threading.Thread(target=follow_orders, daemon=True).start()
 
 @functools.cache
 def alerts():
@@ -27,7 +45,7 @@ def alerts():
 """
 
 TESTS = """
-import libais, pytest
+import libais, pytest, time
 import app
 from libais import lck
 
@@ -37,6 +55,7 @@ def seeded():
 
 @pytest.mark.parametrize("run", [b"first", b"second", b"third"])
 def test_node_is_empty(seeded, aisexec_node, run):
+    assert app.orders == {}
     assert dict(app.settings) == {"seed": b"1"}
     assert not app.cluster.kv.list("order/").entries
     alerts = app.alerts()
@@ -50,6 +69,9 @@ def test_node_is_empty(seeded, aisexec_node, run):
         app.team.send(run)
     assert app.news.get(60).data == alerts.get(60).data == app.jobs.get(60).data == run
     assert app.changes.get(60).entry.value == run
+    assert app.late_news.get(60).data == run
+    while app.orders != {b"order/1": run}:
+        time.sleep(0.01)
     assert len(app.team.get(60).members) == 1
     assert app.team.get(60).message == run
     app.cluster.lock(f"never released {run}", 60)

@@ -11,10 +11,11 @@ def paragraphs(text):
 
 
 def test_connect_has_lists():
-    _, timeout, on_lost, heading, exceptions, rest = paragraphs(inspect.getdoc(libais.connect))
+    _, timeout, on_lost, lazy, heading, exceptions, rest = paragraphs(inspect.getdoc(libais.connect))
     assert timeout.startswith("* **timeout**: ")
     assert timeout.endswith("None waits indefinitely.")
     assert on_lost.startswith("* **on_lost**: ")
+    assert lazy.startswith("* **lazy**: ")
     assert heading == "Raises:"
     assert [line.split()[1] for line in exceptions.splitlines()] == ["ConnectionError", "PermissionError"]
     assert rest.startswith("It also closes")

@@ -17,6 +17,7 @@ import pytest
 from aisexec_ipc.addresses import DIRECTORY_VARIABLE
 from aisexec_tools.testing.nodes import TIMEOUT, Node, dev_node, start_empty
 from libais.connection.replacing import open_sessions, replacing_node
+from libais.connection.session import all_sessions
 
 pytest_plugins = ["aisexec_tools.testing.fixtures"]
 
@@ -30,7 +31,7 @@ _NODE: Final = pytest.StashKey[Node]()
 
 def pytest_addoption(pluginmanager: pytest.PytestPluginManager) -> None:
     """Start the node. Unlike `pytest_configure`, this hook runs before pytest imports a conftest.py."""
-    if open_sessions():
+    if any(session.has_chosen_daemon for session in open_sessions()):
         raise pytest.UsageError(TOO_LATE)
     config = pluginmanager.get_plugin("pytestconfig")
     assert isinstance(config, pytest.Config)
@@ -45,6 +46,8 @@ def pytest_addoption(pluginmanager: pytest.PytestPluginManager) -> None:
 @pytest.fixture(autouse=True)
 def _aisexec_application(request: pytest.FixtureRequest) -> None:
     """Empty the node for a test that uses `aisexec_node`, before its other fixtures can write to it."""
+    for session in all_sessions():
+        session.choose_daemon()  # a lazy connection would otherwise stay with a test's `aisexec_cluster`
     if "aisexec_node" in request.fixturenames:
         request.getfixturevalue("_aisexec_application_node")
 
