@@ -31,6 +31,8 @@ struct tmr_timer {
     struct ais_object object;
     struct tmr_entry entry;
     const void *data;
+    int has_ended;        /* a one-shot timer whose callback runs; it then exists only for `dispatcher` */
+    pthread_t dispatcher; /* the thread that runs or last ran the callback */
 };
 
 /* ------------------------------------------------------------------ clocks */
@@ -195,26 +197,55 @@ static void remove_timer(struct tmr_service *service, struct tmr_timer *timer)
     (void)ais_handle_remove(timer);
 }
 
-/* Run the timer's callback with the lock released. The callback may cancel or reschedule the timer. */
-static void call_back(struct tmr_service *service, struct tmr_timer *timer)
-{
-    SaTmrTimerIdT id = timer->object.handle;
-    SaUint64T expirations = timer->entry.expirations;
-    unsigned armed = timer->entry.armed;
-    const void *data = timer->data;
+struct expiry {
+    struct tmr_timer *timer;
+    unsigned armed; /* the timer's count when its callback began */
+};
 
-    (void)ais_handle_get(id, AIS_KIND_TIMER);
-    wake_for_next(service);
-    pthread_mutex_unlock(&service->lock);
-    service->callbacks.saTmrTimerExpiredCallback(id, data, expirations);
+/* Lock the service again, and schedule or remove the timer unless that has happened during its callback. */
+static void end_callback(const struct expiry *expiry)
+{
+    struct tmr_timer *timer = expiry->timer;
+    struct tmr_service *service = timer->object.owner;
+
     pthread_mutex_lock(&service->lock);
-    if (!service->finalized && timer->entry.armed == armed) {
+    if (!service->finalized && timer->entry.armed == expiry->armed) {
         if (timer->entry.attributes.timerPeriodDuration > 0)
             tmr_put_back(&service->schedule, &timer->entry);
         else
             remove_timer(service, timer);
     }
     ais_handle_put(timer);
+}
+
+/* Keep a periodic timer running for other threads when this one is cancelled in its callback. */
+static void abandon_callback(void *abandoned)
+{
+    const struct expiry *expiry = abandoned;
+    struct tmr_service *service = expiry->timer->object.owner;
+
+    end_callback(expiry);
+    wake_for_next(service);
+    pthread_mutex_unlock(&service->lock);
+}
+
+/* Run the timer's callback with the lock released. The callback may cancel or reschedule the timer. */
+static void call_back(struct tmr_service *service, struct tmr_timer *timer)
+{
+    struct expiry expiry = {timer, timer->entry.armed};
+    SaTmrTimerIdT id = timer->object.handle;
+    SaUint64T expirations = timer->entry.expirations;
+    const void *data = timer->data;
+
+    (void)ais_handle_get(id, AIS_KIND_TIMER);
+    timer->has_ended = timer->entry.attributes.timerPeriodDuration == 0;
+    timer->dispatcher = pthread_self();
+    wake_for_next(service);
+    pthread_mutex_unlock(&service->lock);
+    pthread_cleanup_push(abandon_callback, &expiry);
+    service->callbacks.saTmrTimerExpiredCallback(id, data, expirations);
+    pthread_cleanup_pop(0);
+    end_callback(&expiry);
 }
 
 /* Run the callbacks of expired timers and return how many ran. Timers that expire meanwhile wait for the next
@@ -255,10 +286,12 @@ SaAisErrorT saTmrDispatch(SaTmrHandleT tmrHandle, SaDispatchFlagsT dispatchFlags
     service = lock_service(tmrHandle);
     if (service == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
+    pthread_cleanup_push(ais_handle_put, service); /* the lock is not held at any cancellation point */
     if (dispatchFlags == SA_DISPATCH_BLOCKING)
         dispatch_until_finalized(service);
     else
         (void)dispatch_expired(service, dispatchFlags == SA_DISPATCH_ONE ? 1 : TIMERS_MAX);
+    pthread_cleanup_pop(0);
     return unlock_service(service, SA_AIS_OK);
 }
 
@@ -272,6 +305,7 @@ static SaAisErrorT arm(struct tmr_service *service, struct tmr_timer *timer, con
     if (!tmr_are_valid(attributes, &now))
         return SA_AIS_ERR_INVALID_PARAM;
     tmr_arm(&service->schedule, &timer->entry, attributes, &now);
+    timer->has_ended = 0;
     wake_for_next(service);
     *call_time = now.by[TMR_REAL];
     return SA_AIS_OK;
@@ -325,11 +359,13 @@ SaAisErrorT saTmrTimerStart(SaTmrHandleT tmrHandle, const SaTmrTimerAttributesT 
     return result;
 }
 
-/* Return the started timer with this id, or NULL. The pointer is valid while the service is locked. */
+/* Return the started timer with this id, or NULL. The pointer is valid while the service is locked. Other
+ * threads do not find a one-shot timer during its callback, which may free the timer's data. */
 static struct tmr_timer *find(const struct tmr_service *service, SaTmrTimerIdT id)
 {
     struct tmr_timer *timer = ais_handle_get(id, AIS_KIND_TIMER);
-    int known = timer != NULL && timer->object.owner == service && timer->entry.armed > 0;
+    int known = timer != NULL && timer->object.owner == service && timer->entry.armed > 0 &&
+                (!timer->has_ended || pthread_equal(timer->dispatcher, pthread_self()));
 
     if (timer != NULL)
         ais_handle_put(timer);

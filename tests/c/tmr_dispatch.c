@@ -159,11 +159,61 @@ static void ended_inside(void)
 	EXPECT(saTmrFinalize(handle) == SA_AIS_ERR_BAD_HANDLE);
 }
 
+static void linger(SaTmrTimerIdT id, const void *data, SaUint64T expirations)
+{
+	(void)id;
+	(void)expirations;
+	wait_until(data, __atomic_add_fetch(&called, 1, __ATOMIC_RELEASE));
+}
+
+static void changed_from_outside(void)
+{
+	int may_return = 0;
+	pthread_t thread;
+	SaTmrTimerIdT id;
+	SaTimeT time;
+	void *back;
+
+	printf("during a callback, other threads can cancel only a periodic timer\n");
+	initialize(linger);
+	EXPECT(pthread_create(&thread, NULL, dispatch, NULL) == 0);
+	id = start(&soon, &may_return);
+	wait_until(&called, 1);
+	EXPECT(saTmrTimerReschedule(handle, id, &soon, &time) == SA_AIS_ERR_NOT_EXIST);
+	EXPECT(saTmrTimerCancel(handle, id, &back) == SA_AIS_ERR_NOT_EXIST);
+	id = start(&often, &may_return);
+	__atomic_store_n(&may_return, 1, __ATOMIC_RELEASE);
+	wait_until(&called, 2);
+	EXPECT(saTmrTimerCancel(handle, id, &back) == SA_AIS_OK);
+	__atomic_store_n(&may_return, 2, __ATOMIC_RELEASE);
+	EXPECT(saTmrFinalize(handle) == SA_AIS_OK && pthread_join(thread, NULL) == 0);
+}
+
+static void cancelled_inside(void)
+{
+	static const int never = 0;
+	SaSelectionObjectT object;
+	pthread_t thread;
+
+	printf("a periodic timer outlives a thread that is cancelled in its callback\n");
+	initialize(linger);
+	EXPECT(saTmrSelectionObjectGet(handle, &object) == SA_AIS_OK);
+	start(&often, &never);
+	for (int i = 1; i <= 2; i++) {
+		EXPECT(pthread_create(&thread, NULL, dispatch, NULL) == 0);
+		wait_until(&called, i);
+		EXPECT(pthread_cancel(thread) == 0 && pthread_join(thread, NULL) == 0);
+	}
+	EXPECT(saTmrFinalize(handle) == SA_AIS_OK && close((int)object) != 0);
+}
+
 int main(void)
 {
 	shared();
 	polled();
 	forked();
 	ended_inside();
+	changed_from_outside();
+	cancelled_inside();
 	return 0;
 }

@@ -31,4 +31,4 @@ def test_timers_expire_on_schedule(tmp_path: Path) -> None:
 
 
 def test_threads_callbacks_and_forks() -> None:
-    assert output(compiled("tmr_dispatch")).count("\n") == 4
+    assert output(compiled("tmr_dispatch")).count("\n") == 6
