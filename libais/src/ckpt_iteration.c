@@ -158,11 +158,30 @@ static SaAisErrorT next_section(struct ckpt_batch *batch, SaCkptSectionDescripto
     return SA_AIS_OK;
 }
 
+static SaAisErrorT advance(struct ckpt_iteration *iteration, SaCkptSectionDescriptorT *descriptor)
+{
+    SaAisErrorT result = SA_AIS_OK;
+
+    if (iteration->batches == NULL || iteration->batches->left == 0)
+        result = fetch(iteration);
+    if (result == SA_AIS_OK)
+        result = next_section(iteration->batches, descriptor);
+    if (result == SA_AIS_OK && ckpt_service_of(iteration->object.owner)->base.major > 1)
+        result = duplicate_id(&descriptor->sectionId);
+    return result;
+}
+
+static void end_step(void *iteration)
+{
+    pthread_mutex_unlock(&((struct ckpt_iteration *)iteration)->lock);
+    ais_handle_put(iteration);
+}
+
 SaAisErrorT saCkptSectionIterationNext(SaCkptSectionIterationHandleT sectionIterationHandle,
                                        SaCkptSectionDescriptorT *sectionDescriptor)
 {
     struct ckpt_iteration *iteration;
-    SaAisErrorT result = SA_AIS_OK;
+    SaAisErrorT result;
 
     if (sectionDescriptor == NULL)
         return SA_AIS_ERR_INVALID_PARAM;
@@ -170,14 +189,9 @@ SaAisErrorT saCkptSectionIterationNext(SaCkptSectionIterationHandleT sectionIter
     if (iteration == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
     pthread_mutex_lock(&iteration->lock);
-    if (iteration->batches == NULL || iteration->batches->left == 0)
-        result = fetch(iteration);
-    if (result == SA_AIS_OK)
-        result = next_section(iteration->batches, sectionDescriptor);
-    if (result == SA_AIS_OK && ckpt_service_of(iteration->object.owner)->base.major > 1)
-        result = duplicate_id(&sectionDescriptor->sectionId);
-    pthread_mutex_unlock(&iteration->lock);
-    ais_handle_put(iteration);
+    pthread_cleanup_push(end_step, iteration);
+    result = advance(iteration, sectionDescriptor);
+    pthread_cleanup_pop(1);
     return result;
 }
 

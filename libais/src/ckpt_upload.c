@@ -107,10 +107,11 @@ SaAisErrorT ckpt_upload(const struct ckpt_checkpoint *checkpoint, const struct i
     upload.parts = calloc(1 + count, sizeof *upload.parts);
     if (upload.parts == NULL)
         return SA_AIS_ERR_NO_MEMORY;
+    pthread_cleanup_push(free, upload.parts);
     pthread_mutex_lock(&service->long_call);
     pthread_cleanup_push(ckpt_end_long_call, service);
     result = send_until_answered(&upload, bad, generated);
     pthread_cleanup_pop(1);
-    free(upload.parts);
+    pthread_cleanup_pop(1);
     return result;
 }

@@ -220,7 +220,8 @@ cs_error_t cpg_dispatch(cpg_handle_t handle, cs_dispatch_flags_t dispatch_types)
 
     if (h == NULL)
         return CS_ERR_BAD_HANDLE;
+    pthread_cleanup_push(ais_handle_put, h);
     result = ais_dispatch_cs(h->connection, (int)dispatch_types, on_event, h);
-    cpg_handle_put(h);
+    pthread_cleanup_pop(1);
     return (cs_error_t)result;
 }

@@ -62,6 +62,26 @@ static cs_error_t send_long(struct cpg_handle *h, cpg_guarantee_t guarantee, con
     return result;
 }
 
+static void end_long(void *handle)
+{
+    pthread_mutex_unlock(&((struct cpg_handle *)handle)->long_lock);
+    cpg_handle_put(handle);
+}
+
+/* Send a long message and release the handle. If the thread is cancelled, receivers drop its fragments when
+ * the next long message begins. */
+static cs_error_t send_long_alone(struct cpg_handle *h, cpg_guarantee_t guarantee, const struct iovec *parts,
+                                  unsigned count, size_t size)
+{
+    cs_error_t result;
+
+    pthread_mutex_lock(&h->long_lock);
+    pthread_cleanup_push(end_long, h);
+    result = send_long(h, guarantee, parts, count, size);
+    pthread_cleanup_pop(1);
+    return result;
+}
+
 cs_error_t cpg_mcast_joined(cpg_handle_t handle, cpg_guarantee_t guarantee, const struct iovec *iovec,
                             unsigned int iov_len)
 {
@@ -74,13 +94,10 @@ cs_error_t cpg_mcast_joined(cpg_handle_t handle, cpg_guarantee_t guarantee, cons
     for (unsigned i = 0; i < iov_len; i++)
         if (__builtin_add_overflow(size, iovec[i].iov_len, &size) || size > UINT32_MAX)
             result = CS_ERR_TOO_BIG;
-    if (result == CS_OK && size <= CPG_ATOMIC_MESSAGE_MAX) {
+    if (result == CS_OK && size > CPG_ATOMIC_MESSAGE_MAX)
+        return send_long_alone(h, guarantee, iovec, iov_len, size);
+    if (result == CS_OK)
         result = send_whole(h, guarantee, iovec, iov_len, size);
-    } else if (result == CS_OK) {
-        pthread_mutex_lock(&h->long_lock);
-        result = send_long(h, guarantee, iovec, iov_len, size);
-        pthread_mutex_unlock(&h->long_lock);
-    }
     cpg_handle_put(h);
     return result;
 }

@@ -74,7 +74,7 @@ static cs_error_t register_buffer(struct cpg_handle *h, struct cpg_buffer *buffe
     return result;
 }
 
-cs_error_t cpg_zcb_alloc(cpg_handle_t handle, size_t size, void **buffer)
+static cs_error_t allocate(cpg_handle_t handle, size_t size, void **buffer)
 {
     char path[] = FOLDER CPG_ZERO_COPY_PREFIX "XXXXXX";
     struct cpg_handle *h = cpg_handle_get(handle);
@@ -106,6 +106,19 @@ cs_error_t cpg_zcb_alloc(cpg_handle_t handle, size_t size, void **buffer)
         pthread_mutex_unlock(&h->buffer_lock);
     }
     cpg_handle_put(h);
+    return result;
+}
+
+/* The thread cannot be cancelled meanwhile, because the file in /dev/shm would outlive the program. */
+cs_error_t cpg_zcb_alloc(cpg_handle_t handle, size_t size, void **buffer)
+{
+    cs_error_t result;
+    int cancel_state;
+
+    pthread_testcancel();
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state);
+    result = allocate(handle, size, buffer);
+    pthread_setcancelstate(cancel_state, NULL);
     return result;
 }
 

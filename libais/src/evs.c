@@ -263,8 +263,9 @@ cs_error_t evs_dispatch(evs_handle_t handle, cs_dispatch_flags_t dispatch_types)
 
     if (service == NULL)
         return CS_ERR_BAD_HANDLE;
+    pthread_cleanup_push(ais_handle_put, service);
     result = ais_dispatch_cs(service->base.connection, (int)dispatch_types, on_event, service);
-    ais_handle_put(service);
+    pthread_cleanup_pop(1);
     return (cs_error_t)result;
 }
 

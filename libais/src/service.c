@@ -1,5 +1,6 @@
 #include "service.h"
 
+#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -100,8 +101,9 @@ SaAisErrorT ais_service_dispatch(const struct ais_service_type *type, uint64_t h
 
     if (service == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
+    pthread_cleanup_push(ais_handle_put, service);
     result = ais_dispatch(service->connection, flags, type->on_event, service);
-    ais_handle_put(service);
+    pthread_cleanup_pop(1);
     return result;
 }
 

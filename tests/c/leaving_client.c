@@ -3,6 +3,7 @@
  *
  *     leaving_client finalized     uses a lock and a queue through another handle right after Finalize
  *     leaving_client cancelled     cancels threads that wait for a message, a reply or a lock
+ *     leaving_client interrupted   cancels threads inside calls that hold a mutex, and inside a dispatch
  *     leaving_client hung PID      finalizes while the daemon PID is stopped, and prints the milliseconds
  *
  * Libraries: ais pthread
@@ -14,6 +15,7 @@
 #include <time.h>
 
 #include <cpg.h>
+#include <saCkpt.h>
 #include <saLck.h>
 #include <saMsg.h>
 
@@ -178,6 +180,82 @@ static void cancelled(int milliseconds)
 	CHECK(descriptors() == before);
 }
 
+static void *(*next_call)(void *);
+
+static void *call_cancelled(void *argument)
+{
+	pthread_cancel(pthread_self());
+	return next_call(argument);
+}
+
+/* Return once a thread has been cancelled at the first cancellation point of `call`. */
+static void cancel_inside(void *(*call)(void *), void *argument)
+{
+	pthread_t thread;
+
+	next_call = call;
+	CHECK(pthread_create(&thread, NULL, call_cancelled, argument) == 0);
+	join_cancelled(thread);
+}
+
+static void *send_long(void *group)
+{
+	static char data[2 << 20];
+	const struct iovec part = {data, sizeof data};
+
+	NEED(cpg_mcast_joined(*(cpg_handle_t *)group, CPG_TYPE_AGREED, &part, 1));
+	return NULL;
+}
+
+static void *next_section(void *iteration)
+{
+	SaCkptSectionDescriptorT section;
+
+	NEED(saCkptSectionIterationNext(*(SaCkptSectionIterationHandleT *)iteration, &section));
+	return NULL;
+}
+
+static void *dispatch_locks(void *locker)
+{
+	NEED(saLckDispatch(((struct locker *)locker)->handle, SA_DISPATCH_BLOCKING));
+	return NULL;
+}
+
+static void interrupted(void)
+{
+	const SaCkptCheckpointCreationAttributesT one_section = {SA_CKPT_WR_ALL_REPLICAS, 99, 0, 1, 99, 9};
+	const struct cpg_name group_name = {7, "leaving"};
+	const int before = descriptors();
+	SaVersionT first = {'B', 1, 1};
+	SaCkptSectionIterationHandleT iteration;
+	SaCkptCheckpointHandleT checkpoint;
+	SaCkptHandleT checkpoints;
+	cpg_callbacks_t callbacks = {0};
+	cpg_handle_t group;
+	struct locker locker;
+
+	open_resource(&locker);
+	cancel_inside(dispatch_locks, &locker);
+	NEED(saLckFinalize(locker.handle));
+	CHECK(descriptors() == before);
+
+	NEED(saCkptInitialize(&checkpoints, NULL, &first));
+	NEED(saCkptCheckpointOpen(checkpoints, &name, &one_section, SA_CKPT_CHECKPOINT_CREATE | SA_CKPT_CHECKPOINT_READ,
+				  TIMEOUT, &checkpoint));
+	NEED(saCkptSectionIterationInitialize(checkpoint, SA_CKPT_SECTIONS_ANY, 0, &iteration));
+	cancel_inside(next_section, &iteration);
+	next_section(&iteration);
+	NEED(saCkptFinalize(checkpoints));
+	CHECK(descriptors() == before);
+
+	NEED(cpg_initialize(&group, &callbacks));
+	NEED(cpg_join(group, &group_name));
+	cancel_inside(send_long, &group);
+	send_long(&group);
+	NEED(cpg_finalize(group));
+	CHECK(descriptors() == before);
+}
+
 static long now_ms(void)
 {
 	struct timespec now;
@@ -210,6 +288,8 @@ int main(int argc, char **argv)
 	} else if (argc == 2 && strcmp(argv[1], "cancelled") == 0) {
 		cancelled(0);
 		cancelled(50);
+	} else if (argc == 2 && strcmp(argv[1], "interrupted") == 0) {
+		interrupted();
 	} else if (argc == 3 && strcmp(argv[1], "hung") == 0) {
 		executive = atoi(argv[2]);
 		hung();

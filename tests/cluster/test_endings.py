@@ -268,6 +268,10 @@ def test_cancelled_thread_takes_no_message_or_lock(alone):
     assert output_of(compiled("leaving_client"), "cancelled") == ""
 
 
+def test_cancelled_thread_leaves_no_mutex_locked(alone):
+    assert output_of(compiled("leaving_client"), "interrupted") == ""
+
+
 def test_own_signal_handler_runs_after_dlclose(alone):
     assert output_of(compiled("unloading_client"), Path(linking.get_library_dir(), "libais.so.1")) == ""
 
