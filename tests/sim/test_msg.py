@@ -4,13 +4,19 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
+from aisexec.services.base.exchange import Exchange
+from aisexec.services.base.messages import exec_id
+from aisexec.services.data.msg.codec import Function
+from aisexec.services.data.msg.engine import Msg
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
 from aisexec_tools.sim.services.msg import once
 from aisexec_tools.sim.services.msg.reads import read
+from tests.harness.failover import Failover
 from tests.sim.mutation_plans import SHOWS
 
 
@@ -29,3 +35,21 @@ def test_durable_message_read_during_isolation_is_redelivered_unless_removed_fir
     result = run(replace(plan, keys={**plan.keys, "msg.removal": removal}))
     assert not result.failed, result.what
     assert [len(reads) for reads in read(result.history).values()] == [times]
+
+
+def test_snapshot_that_was_queued_in_the_previous_ring_causes_no_warning() -> None:
+    cluster = Failover("service web {\nrun = x\n}").start()
+    send_next, stale = Exchange.send_next, []
+
+    def send_and_break_ring(exchange, members, multicast):
+        is_done = send_next(exchange, members, multicast)
+        if exchange._ident == exec_id(Msg.id, Function.STATE) and exchange._nodeid == 1 and not stale:
+            stale.append(exchange)
+            cluster.partition([1], [2], [3])
+        return is_done
+
+    with patch.object(Exchange, "send_next", send_and_break_ring):
+        cluster.node("gamma").restart(0.3)
+        assert cluster.wait(lambda: stale, 10.0)
+        cluster.pass_time(5)
+    assert not [line for line in cluster.log(1) if "Dropped from node" in line]

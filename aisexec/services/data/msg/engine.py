@@ -27,7 +27,7 @@ from aisexec.services.base.exchange import STATE_HEAD, Origin
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.replicas import Replicas
 from aisexec.services.base.serials import Key
-from aisexec.services.base.service import AnomalyError, Client, Context, Message, Pipeline, Request, Service
+from aisexec.services.base.service import Client, Context, Message, Pipeline, Request, Service
 from aisexec.services.data.evt.engine import Evt
 from aisexec.services.data.msg import codec
 from aisexec.services.data.msg.capacity import Capacity
@@ -300,13 +300,9 @@ class Msg(Service):
         return self._sync.process()
 
     def _on_state(self, nodeid: int, message: bytes) -> None:
-        if nodeid not in self.context.members_with(SERVICE):
-            raise AnomalyError("queue snapshot from a node that is not a member with the message service")
         self._sync.on_state(nodeid, message)
 
     def _on_block_list(self, nodeid: int, message: bytes) -> None:
-        if nodeid not in self.context.members_with(SERVICE):
-            raise AnomalyError("list of blocks from a node that is not a member with the message service")
         self._sync.on_block_list(nodeid, message)
 
     def sync_activate(self) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from enum import Enum, auto
 from typing import Final
 
-from aisexec.services.base.exchange import Exchange, Origin
+from aisexec.services.base.exchange import STATE_HEAD, Exchange, Origin
 from aisexec.services.base.messages import exec_id
 from aisexec.services.base.service import AnomalyError, Context
 from aisexec.services.data.msg import codec
@@ -80,6 +80,8 @@ class Sync:
 
     def on_state(self, nodeid: int, message: bytes) -> None:
         """Add a member's STATE message to the exchange."""
+        if not self._is_current(nodeid, STATE_HEAD.unpack(message).ring_seq, "queue snapshot"):
+            return
         try:
             self._exchange.on_state(nodeid, message)
         except AnomalyError:
@@ -88,8 +90,19 @@ class Sync:
 
     def on_block_list(self, nodeid: int, message: bytes) -> None:
         listed = codec.unpack_block_list(message)
-        if listed.ring_seq == self.ring_seq:
+        if self._is_current(nodeid, listed.ring_seq, "list of blocks"):
             self._blocks.on_list(nodeid, listed)
+
+    def _is_current(self, nodeid: int, ring_seq: int, what: str) -> bool:
+        """Return True for a message of this synchronisation. Raise AnomalyError if no member has sent it.
+
+        A message that was queued in an earlier ring arrives before the members' service lists.
+        """
+        if ring_seq != self.ring_seq:
+            return False
+        if nodeid not in self._context.members_with(SERVICE):
+            raise AnomalyError(f"{what} from a node that is not a member with the message service")
+        return True
 
     def process(self) -> bool:
         """Do the work for one visit of the token, and return True when this node has finished."""
