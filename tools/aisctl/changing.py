@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import difflib
 import os
+import re
 from collections.abc import Callable, Container, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from itertools import islice
 from typing import Any
 
 from aisexec.checking import read_configuration
+from aisexec.config.amf.secrets import shown_lines
 from aisexec.config.fence_plugs import REMEDY, shared_plugs
 from aisexec.config.load import Loaded, file_paths
 from aisexec.config.secrets import without_secrets
@@ -37,13 +40,11 @@ class Proposal:
         return Change(files, self.state.base, self.allows_missing, is_check)
 
     def diff(self) -> str:
-        """Return a unified diff from the loaded files. It hides the secrets of corosync.conf."""
-        lines = []
+        """Return a unified diff from the loaded files. It hides their secrets."""
+        lines: list[str] = []
         for name, text in self.texts.items():
-            old, new = (dict(self.state.files)[name] or "").splitlines(), (text or "").splitlines()
             labels = f"{name} (in use)", self.sources.get(name, f"{name} (new)")
-            for line in difflib.unified_diff(old, new, *labels, n=2, lineterm=""):
-                lines.append(line[0] + without_secrets(line[1:]) if name == COROSYNC_CONF else line)
+            lines += _diff(name, dict(self.state.files)[name] or "", text or "", *labels)
         return "\n".join(lines)
 
     def lines(self, by_node: Mapping[str, Findings]) -> list[str]:
@@ -102,6 +103,30 @@ class Proposal:
         if own:
             yield "\n".join(["The nodes' files differ, so these keys change on some nodes only:", *own])
         yield service_table(outcome) or "No service starts, stops or restarts."
+
+
+def _diff(name: str, old: str, new: str, old_label: str, new_label: str) -> Iterator[str]:
+    """Compare the whole lines, so that a changed secret appears as a changed line, and then hide secrets."""
+    lines = difflib.unified_diff(old.splitlines(), new.splitlines(), old_label, new_label, n=2, lineterm="")
+    yield from islice(lines, 2)
+    old_shown, new_shown = (
+        list(map(without_secrets, text.splitlines())) if name == COROSYNC_CONF else shown_lines(text)
+        for text in (old, new)
+    )
+    old_at = new_at = 0
+    for line in lines:
+        if hunk := re.match(r"@@ -(\d+)\S* \+(\d+)", line):
+            old_at, new_at = int(hunk[1]) - 1, int(hunk[2]) - 1
+            yield line
+            continue
+        mark = line[0]
+        if mark == " ":  # a change above an unchanged line can decide whether it is a secret
+            is_hidden = old_shown[old_at] != line[1:]
+            yield mark + (old_shown[old_at] if is_hidden else new_shown[new_at])
+        else:
+            yield mark + (old_shown[old_at] if mark == "-" else new_shown[new_at])
+        old_at += mark != "+"
+        new_at += mark != "-"
 
 
 def unlabelled(finding: Finding | str) -> str:

@@ -71,15 +71,20 @@ def parse(data: bytes, file: str, problems: Problems) -> Block:
         if len(problems.errors) >= SYNTAX_ERRORS_MAX:
             problems.error(Where(file, number), "too many errors, the rest of the file was not read")
             return root
-        found = _CODE.match(f" {line}")
-        assert found is not None
-        text = begun + found[0].strip()
+        text = begun + code_of(line).strip()
         begins = begins if begun else number
         begun = f"{text[:-1].rstrip()} " if text.endswith("\\") and number < len(lines) else ""
         if not begun:
             parser.line(text, Where(file, begins))
     parser.end()
     return root
+
+
+def code_of(line: str) -> str:
+    """Return a line without its comment."""
+    found = _CODE.match(f" {line}")
+    assert found is not None
+    return found[0][1:]
 
 
 class _Parser:
