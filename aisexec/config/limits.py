@@ -73,3 +73,6 @@ KEY_SIZE_MIN = 128
 
 KEY_SIZE_MAX = 4096
 """Maximum size of the shared key in bytes (corosync's TOTEM_PRIVATE_KEY_LEN_MAX)."""
+
+DISTINGUISHED_NAME_MAX = 256
+"""The most bytes in the name of an AMF entity that a request can carry (SA_MAX_NAME_LENGTH)."""

@@ -7,7 +7,12 @@ from collections.abc import Callable, Mapping, Sequence
 
 from aisexec.config.amf.grammar import Block
 from aisexec.config.files import advice_for, read_file
-from aisexec.config.limits import ADDRESSES_TESTED, SERVICES_TESTED, TOKEN_US_PER_SERVICE
+from aisexec.config.limits import (
+    ADDRESSES_TESTED,
+    DISTINGUISHED_NAME_MAX,
+    SERVICES_TESTED,
+    TOKEN_US_PER_SERVICE,
+)
 from aisexec.config.machine import Machine
 from aisexec.config.model import Node, Quorum
 from aisexec.config.problems import Problems, Where
@@ -122,6 +127,7 @@ def build_cluster(
     _warn_of_disk_conflicts(root, cluster, problems)
     check_prerequisites(cluster, builder)
     _warn_of_size(root, cluster, problems)
+    _warn_of_long_names(root, cluster, problems)
     return cluster
 
 
@@ -134,6 +140,34 @@ def _warn_of_size(root: Block, cluster: Cluster, problems: Problems) -> None:
         if count > tested:
             what = f"this file defines {count} {things}, but only {tested} are tested"
             problems.warning(root.where, what, "test a reload and a failover, or split the cluster")
+
+
+def _warn_of_long_names(root: Block, cluster: Cluster, problems: Problems) -> None:
+    """Warn of names that no request can carry. It is no error, because such a service does run."""
+    names = [group.name for group in cluster.groups] + [unit.name for unit in cluster.units]
+    names += [instance.name for instance in cluster.instances]
+    aware = [(unit, step) for unit in cluster.units for step in unit.components if step.aware]
+    names += [step.name for _, step in aware]
+    applications = {unit.name.rpartition("safApp=")[2] for unit, _ in aware}
+    parts = (part.name for instance in cluster.instances for part in instance.parts)
+    names += [name for name in parts if name.rpartition("safApp=")[2] in applications]
+    excesses: dict[str, int] = {}
+    for name in names:
+        application = name.rpartition("safApp=")[2]
+        excess = len(name.encode()) - DISTINGUISHED_NAME_MAX
+        excesses[application] = max(excesses.get(application, 0), excess)
+    places = {block.name: block.where for block in root.named("service")}
+    for application, excess in excesses.items():
+        if not excess:
+            continue
+        if application in places:  # a service's name occurs twice in each distinguished name
+            size = len(application.encode())
+            what = f"the name of this service has {size} bytes, so commands such as 'service stop' can fail"
+            write = f"use a name of at most {size - (excess + 1) // 2} bytes"
+        else:
+            what = f"a distinguished name in safApp={application} is too long for commands and components"
+            write = f"shorten it from {DISTINGUISHED_NAME_MAX + excess} to {DISTINGUISHED_NAME_MAX} bytes"
+        problems.warning(places.get(application, root.where), what, write)
 
 
 def _warn_of_disk_conflicts(root: Block, cluster: Cluster, problems: Problems) -> None:
