@@ -27,6 +27,8 @@ from typing import Any, Final, TypeVar
 import click
 
 from aisexec_tools.common.tables import aligned
+from aisexec_tools.common.tables import cell as cell
+from aisexec_tools.common.tables import plain as plain
 
 OK: Final = 0
 FAILED: Final = 1
@@ -87,18 +89,6 @@ def yes_option(command: F) -> F:
 def wants_json() -> bool:
     """Return True if the running command was given --json."""
     return bool(click.get_current_context().meta.get(JSON_KEY))
-
-
-def plain(text: str) -> str:
-    """Escape what a terminal would interpret. Line feeds and tabs stay."""
-    if text.isprintable():
-        return text
-    return "".join(one if one.isprintable() or one in "\n\t" else ascii(one)[1:-1] for one in text)
-
-
-def cell(text: str) -> str:
-    """Escape what a terminal would interpret, and keep the text on one line."""
-    return plain(text).replace("\n", "\\n").replace("\t", "\\t")
 
 
 def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:

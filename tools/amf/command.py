@@ -34,13 +34,13 @@ from aisexec_tools.amf.kills import Kills
 from aisexec_tools.amf.status import ago, as_json, as_text, exit_status, name_of_cluster, role_of
 from aisexec_tools.common.health import ClusterHealth, takeover_delay
 from aisexec_tools.common.running import advice
-from aisexec_tools.common.tables import print_table
+from aisexec_tools.common.tables import plain, print_table
 from libais import amf_admin
 from libais.amf_admin import Entity, Operation, RefusedError, Row
-from libais.errors import CsException, InvalidParamError, NotExistError, TryAgainError
+from libais.errors import AccessError, CsException, InvalidParamError, NotExistError, TryAgainError
 
-OK, FAILED, USAGE, UNAVAILABLE, TEMPORARY = 0, 1, 64, 69, 75
-"""Exit statuses. The last three come from sysexits.h."""
+OK, FAILED, USAGE, UNAVAILABLE, TEMPORARY, FORBIDDEN = 0, 1, 64, 69, 75, 77
+"""Exit statuses. The last four come from sysexits.h."""
 
 REFRESH = 1.0
 """Refresh interval of `status --watch`, in seconds."""
@@ -54,7 +54,8 @@ exit status:
   2   status only: a service has failed, or its state is unknown from this node
   64  usage error
   69  cannot connect to the daemon
-  75  the cluster is busy; try again"""
+  75  the cluster is busy; try again
+  77  permission denied"""
 
 
 class Parser(argparse.ArgumentParser):
@@ -135,6 +136,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
             return fail(problem) if problem else OK
         with amf_admin.Handle(retry_for=CONNECT_TIMEOUT) as amf:
             return HANDLERS.get(parsed.action, run_admin_command)(amf, parsed)
+    except AccessError as error:
+        return fail(str(error), FORBIDDEN)
     except NotExistError as error:
         named = error.what if " " in error.what else f"{parsed.entity!r} does not exist"
         return fail(f"{named}; run `aisexec-amf` to list services and nodes")
@@ -155,7 +158,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def fail(text: str, status: int = FAILED) -> int:
     """Print an error message and return the exit status."""
-    print(f"aisexec-amf: {text}{advice(VERSION)}", file=sys.stderr)
+    print(plain(f"aisexec-amf: {text}{advice(VERSION)}"), file=sys.stderr)
     return status
 
 
@@ -210,7 +213,7 @@ def of_entity(rows: Sequence[Row], entity: str) -> list[Row]:
 
 def why(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
     """Print the daemon's explanation of an entity's placement."""
-    print(amf.why(parsed.entity))
+    print(plain(amf.why(parsed.entity)))
     return OK
 
 
@@ -243,9 +246,9 @@ def show(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
     for row in rows:
         if row.entity in (Entity.CLUSTER, Entity.NODE) and parsed.entity not in (row.name, row.label):
             continue
-        print(f"{row.entity.name.lower()} {row.name}" + (f" of {row.of}" if row.of else ""))
+        print(plain(f"{row.entity.name.lower()} {row.name}" + (f" of {row.of}" if row.of else "")))
         for name, value in states(row, now):
-            print(f"    {name:<9}{value}")
+            print(f"    {name:<9}{plain(value)}")
     return OK
 
 
@@ -283,7 +286,7 @@ def check(file: str) -> int:
     effective(loaded, this_machine(()))
     found = [problem for problem in loaded.problems.found if problem.where.file == path]
     for problem in found:
-        print(problem)
+        print(plain(str(problem)))
     return OK if all(problem.warning for problem in found) else FAILED
 
 
@@ -310,7 +313,7 @@ def run_admin_command(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
     until = Deadline(amf, parsed.timeout)
     is_complete = wait_for(amf, lambda rows: is_done(operation, before, rows, entity, node), until)
     for warning in kills.warnings():
-        print(f"Warning: {warning}", file=sys.stderr)
+        print(f"Warning: {plain(warning)}", file=sys.stderr)
     if is_complete:
         return OK
     text = f"command accepted, but not complete after {parsed.timeout:g} s (--timeout)"

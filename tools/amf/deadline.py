@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from aisexec_ipc.status.health import REPEATED_CHECK, ServiceHealth
+from aisexec_tools.common.tables import plain
 from libais.amf_admin import Handle
 from libais.errors import InvalidParamError, TryAgainError
 
@@ -30,7 +31,7 @@ class SlowStops:
         for text in (f"{service.name}: {stop}" for service in services for stop in service.slow_stops):
             if text not in self._printed:
                 self._printed.add(text)
-                print(text, file=sys.stderr, flush=True)
+                print(plain(text), file=sys.stderr, flush=True)
 
 
 class Deadline:

@@ -9,7 +9,7 @@ import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from aisexec_tools.common.health import ClusterHealth, Health, NodeState, abbreviate
-from aisexec_tools.common.tables import aligned
+from aisexec_tools.common.tables import aligned, cell, plain
 from libais import cmap
 from libais.amf_admin import Admin, Entity, HaState, Operational, Presence, Row
 from libais.errors import CsException
@@ -64,11 +64,12 @@ def as_text(cluster: str, rows: Sequence[Row], now: float, model: ClusterHealth)
     warned += [f"{one.reason} {one.next_step}" for one in model.problems]
     if not any(row.entity is Entity.NODE for row in rows):
         head = f"{cluster}: no services are configured (amf.conf is missing or defines none)"
-        return "\n".join([head, *warned])
+        return plain("\n".join([head, *warned]))
     present = [node.is_member for node in model.nodes]
     head = f"{cluster}: {'quorate' if model.quorate else 'no quorum'}, {sum(present)} of {len(present)} nodes"
-    lines = aligned(HEAD, service_rows(rows, now, model))
-    return "\n".join([f"{head:<54}  {model.summary}", *warned, *_node_notes(model), *lines, *_advice(model)])
+    table = aligned(HEAD, (list(map(cell, row)) for row in service_rows(rows, now, model)))
+    lines = [f"{head:<54}  {model.summary}", *warned, *_node_notes(model), *table, *_advice(model)]
+    return plain("\n".join(lines))
 
 
 def _node_notes(model: ClusterHealth) -> Iterator[str]:

@@ -13,6 +13,18 @@ def shown(name: bytes) -> str:
     return text if text.isprintable() else repr(text)[1:-1]
 
 
+def plain(text: str) -> str:
+    """Escape what a terminal would interpret. Line feeds and tabs stay."""
+    if text.isprintable():
+        return text
+    return "".join(one if one.isprintable() or one in "\n\t" else ascii(one)[1:-1] for one in text)
+
+
+def cell(text: str) -> str:
+    """Escape what a terminal would interpret, and keep the text on one line."""
+    return plain(text).replace("\n", "\\n").replace("\t", "\\t")
+
+
 def aligned(
     head: Sequence[str],
     rows: Iterable[Sequence[str]],
@@ -25,11 +37,11 @@ def aligned(
     for column in zip(head, *rows, strict=True):
         room = max(map(width, column))
         pad = str.rjust if column[0] in right else str.ljust
-        columns.append([pad(cell, room + len(cell) - width(cell)) for cell in column])
+        columns.append([pad(text, room + len(text) - width(text)) for text in column])
     return ["  ".join(row).rstrip() for row in zip(*columns, strict=True)]
 
 
 def print_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
     """Print a table with aligned columns, or nothing if there are no rows."""
     if rows:
-        print(*aligned(head, rows), sep="\n")
+        print(*aligned(head, [list(map(cell, row)) for row in rows]), sep="\n")

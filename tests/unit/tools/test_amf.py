@@ -1,8 +1,10 @@
 """The status output of aisexec-amf, and its detection of completed administrative commands."""
 
 import json
+from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import MagicMock
 
 import pytest
 
@@ -11,7 +13,7 @@ from aisexec_tools.amf.command import main, of_entity
 from aisexec_tools.amf.command import status as show_status
 from aisexec_tools.amf.status import DEGRADED, DOWN, FINE, ago, as_json, as_text, exit_status
 from aisexec_tools.common.health import ClusterHealth, Health, NodeHealth, NodeState, ServiceHealth
-from libais.amf_admin import Admin, Entity, HaState, Operation, Operational, Presence, Row
+from libais.amf_admin import Admin, Entity, HaState, Operation, Operational, Presence, RefusedError, Row
 from libais.errors import NotExistError
 
 pytestmark = pytest.mark.tier("test")
@@ -53,6 +55,22 @@ MEMBERS = (NodeHealth("alpha", 1, NodeState.ONLINE), NodeHealth("beta", 2, NodeS
 @pytest.fixture(autouse=True)
 def cluster_name(monkeypatch):
     monkeypatch.setattr("aisexec_tools.amf.command.name_of_cluster", lambda: "demo")
+
+
+def test_escape_sequences_of_a_service_do_not_reach_the_terminal(monkeypatch, capsys):
+    text = "\x1b]0;title\x07"
+    rows = [*NODES, service("web"), unit("web", 1, OFF, note=text), place("web", 1, note=text)]
+    health = ClusterHealth("demo", "alpha", True, MEMBERS, (ServiceHealth("web", Health.FAILED, text),))
+    amf = MagicMock(**{"entities.return_value": rows, "health.return_value": health})
+    amf.why.return_value = text
+    amf.what_if.return_value = [place("web", 1, note=text)]
+    amf.order.side_effect = RefusedError(text)
+    monkeypatch.setattr("libais.amf_admin.Handle", lambda **_: nullcontext(amf))
+    for words in ("status", "why web", "show web", "what-if alpha", "lock web --no-wait"):
+        main(words.split())
+        printed = "".join(capsys.readouterr())
+        assert "\\x1b]0;title\\x07" in printed, words
+        assert "\x1b" not in printed, words
 
 
 def model(**states):
