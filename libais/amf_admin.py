@@ -40,7 +40,7 @@ from aisexec_ipc.layouts.calls import BadMessageError
 from aisexec_ipc.waiting import Waiter
 from libais._common.handle import ServiceHandle
 from libais._common.sa_types import packed_name
-from libais.errors import BadOperationError, CsError, NotExistError, from_code
+from libais.errors import AccessError, BadOperationError, CsError, NotExistError, from_code
 
 if TYPE_CHECKING:
     from aisexec_ipc.status.health import ClusterHealth
@@ -63,6 +63,12 @@ __all__ = [
 
 class RefusedError(BadOperationError):
     """The daemon refused an administrative command in the current state.  The message gives the reason."""
+
+
+class _ForbiddenError(AccessError, RefusedError):
+    """The user lacks the right `order`.  Programs may catch this as any other refusal."""
+
+    advice = "see section rights of corosync.conf"
 
 
 class Handle(ServiceHandle[Never]):
@@ -163,9 +169,12 @@ class Handle(ServiceHandle[Never]):
         """Submit an administrative command.  Return False if the entity is already in the requested state.
 
         The call returns once the command is stored, which may be before it has been carried out.  Raises
-        RefusedError with the reason, NotExistError or TryAgainError.
+        RefusedError with the reason, NotExistError or TryAgainError.  If the user lacks the right `order`,
+        the RefusedError is also an AccessError.
         """
         error, text = self._text("order", AmfRequest.ADMIN, operation, entity, node)
+        if error == CsError.ACCESS:
+            raise _ForbiddenError(text or "this command needs the right 'order'")
         if error == CsError.NOT_EXIST:
             raise NotExistError(text, code=error)
         if error not in (CsError.OK, NO_OP):

@@ -4,10 +4,10 @@
 # Users who may view nodes, votes, settings, services and lock holders. This is enough for aisctl status,
 # aisexec-top and the exporter.
 look = text(default='', change=reload)
-# Users who may take locks, as aisctl lock run does.
+# Users who may take locks, as aisctl lock run does. They cannot release a lock by force.
 lock = text(default='', change=reload)
-# Users who may run administrative commands, such as aisctl service move and aisctl node confirm-off. These
-# users also have the permission look.
+# Users who may run administrative commands, such as aisctl service move, aisctl lock release and aisctl node
+# confirm-off. These users also have the permission look.
 order = text(default='', change=reload)
 # Users who may read and write the key-value store, directly or through the etcd gateway on loopback. Also
 # list the user that runs aisexec-gateway.

@@ -62,8 +62,12 @@ DATA: Final[Mapping[str, frozenset[int] | None]] = {
 
 ALLOWED: Final[Mapping[Right, Mapping[str, frozenset[int] | None]]] = {
     Right.LOOK: LOOK,
-    Right.LOCK: {"lck": EVERYTHING},
-    Right.ORDER: {**LOOK, "amf": frozenset({AmfRequest.ADMIN, *(LOOK["amf"] or ())})},
+    Right.LOCK: {"lck": frozenset(LckRequest) - {LckRequest.FREE}},
+    Right.ORDER: {
+        **LOOK,
+        "amf": frozenset({AmfRequest.ADMIN, *(LOOK["amf"] or ())}),
+        "lck": frozenset({LckRequest.FREE, *(LOOK["lck"] or ())}),
+    },
     Right.STORE: STORE,
     Right.DATA: DATA,
 }

@@ -539,7 +539,8 @@ class Handle(WaitingHandle[Lost]):
     def free(self, name: Name, node: int, pid: int) -> None:
         """Revoke the locks that a process, such as a hung one, has on `name`.  The process is notified.
 
-        Raises NotExistError if the process has no lock on `name`.
+        Raises NotExistError if the process has no lock on `name`, and AccessError for a user whose rights
+        include neither `order` nor `data`.
         """
         what = "free"
         request = LckFreeRequest(LckRequest.FREE, LCK_FREE_REQUEST.size, node, pid, packed_name(what, name))

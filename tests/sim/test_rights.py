@@ -24,6 +24,7 @@ from aisexec_ipc.layouts.cmap import (
     TrackEvent,
 )
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
+from aisexec_ipc.layouts.lck import LCK_FREE_REQUEST, LckFreeRequest, LckRequest
 from aisexec_ipc.layouts.sa import pack_name
 from aisexec_ipc.state_keys import CATCHING_UP_KEY, DISK_KEY
 from tests.harness.failover import Failover
@@ -171,3 +172,12 @@ def test_only_applications_are_kept_from_the_reserves(executive):
     users = 0, ANNA, BEN, DORA, EMIL, FRED, GINA
     assert [uid for uid in users if executive.is_application(uid, 1)] == [ANNA, BEN, FRED]
     assert not executive.is_application(FRED, OPS)
+
+
+@pytest.mark.parametrize(
+    ("uid", "gid", "may_release"), [(ANNA, 1, False), (BEN, 1, False), (CARL, OPS, True), (FRED, 1, True)]
+)
+def test_forced_release_needs_order_or_data(executive, uid, gid, may_release):
+    request = LckFreeRequest(LckRequest.FREE, LCK_FREE_REQUEST.size, 1, 1, pack_name(b"job"))
+    answer = answer_to(executive, uid, gid, "lck", LCK_FREE_REQUEST.pack(request))
+    assert answer is (CsError.NOT_EXIST if may_release else CsError.ACCESS)

@@ -30,7 +30,7 @@ from aisexec_tools.amf.deadline import Deadline
 from aisexec_tools.common.health import NodeHealth, read_health
 from libais import amf_admin
 from libais.amf_admin import Admin, Entity, HaState, Operation, RefusedError, Row
-from libais.errors import CsError, CsException, InvalidParamError, NotExistError, TryAgainError
+from libais.errors import AccessError, CsError, CsException, InvalidParamError, NotExistError, TryAgainError
 
 COMPLETION_TIMEOUT: Final = 1.0
 """Seconds that a press of the tab key waits for the daemon."""
@@ -184,6 +184,8 @@ class Request:
         before = self._amf.entities()
         try:
             is_change = self._amf.order(operation, entity, node)
+        except AccessError:
+            raise
         except (RefusedError, NotExistError) as error:
             status = output.TEMPORARY if error.code == CsError.TRY_AGAIN else output.FAILED
             raise CommandError(f"{self._subject}: {error.what}", status) from None

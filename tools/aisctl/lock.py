@@ -16,7 +16,7 @@ from aisexec_tools.common.lck_exec import CONNECT_TIMEOUT, Job, JobError, run_jo
 from aisexec_tools.common.lck_list import print_locks, state_of
 from libais import lck
 from libais._common.sa_types import decode
-from libais.errors import NotExistError
+from libais.errors import AccessError, NotExistError
 
 
 def _connect() -> lck.Handle:
@@ -107,6 +107,8 @@ def release(name: str, node: str, pid: int) -> None:
     with _connect() as locks:
         try:
             locks.free(name, found.nodeid, pid)
+        except AccessError:
+            raise AccessError("this command needs the right 'order' or 'data'") from None
         except NotExistError:
             require_quorum()
             output.warn(f"{holder} does not hold the lock {name!r}")

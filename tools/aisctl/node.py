@@ -43,6 +43,7 @@ from aisexec_tools.common.health import (
     takeover_delay,
 )
 from libais.amf_admin import Admin, Entity, Handle, HaState, Operation, RefusedError, Row
+from libais.errors import AccessError
 
 MAINTENANCE_NOTE: Final = "maintenance"
 """The note that the daemon puts on the cluster, a node or a service in maintenance mode."""
@@ -222,6 +223,8 @@ def fence(node: str, timeout: float) -> None:
     with connect() as amf:
         try:
             problem = fence_commands.fence(amf, name, timeout)
+        except AccessError:
+            raise
         except RefusedError as error:
             problem = f"{name}: {error.what}"
     if problem:

@@ -12,7 +12,7 @@ from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.amf.admin_commands import POLL_INTERVAL
 from aisexec_tools.amf.deadline import Deadline
 from libais.amf_admin import Handle, Operation, RefusedError
-from libais.errors import TryAgainError
+from libais.errors import AccessError, TryAgainError
 
 
 class StepFailed(Exception):
@@ -304,6 +304,8 @@ class RollingRestart:
     def _order(self, operation: Operation, entity: str, node: str = "") -> None:
         try:
             self._changed |= self._amf.order(operation, entity, node)
+        except AccessError:
+            raise
         except RefusedError as error:
             raise StepFailed(error.what) from None
         except TryAgainError:

@@ -11,7 +11,7 @@ from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.amf.admin_commands import wait_for
 from aisexec_tools.amf.deadline import Deadline
 from libais.amf_admin import Handle, HaState, Operation, RefusedError, Row
-from libais.errors import TryAgainError
+from libais.errors import AccessError, TryAgainError
 
 
 def move_in_batches(amf: Handle, host: Row, timeout: float) -> None:
@@ -57,6 +57,8 @@ def _request(amf: Handle, moves: Sequence[Move]) -> Sequence[Move]:
     for move in (move for move in moves if not move.follows):
         try:
             amf.order(Operation.SI_SWAP, move.name, move.target)
+        except AccessError:
+            raise
         except (RefusedError, TryAgainError) as error:
             output.note(f"Leaving {move.label} to the final step: {error.what}")
             return accepted

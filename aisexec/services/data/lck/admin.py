@@ -10,6 +10,7 @@ from aisexec.services.data.lck.messages import ForceRelease
 from aisexec.services.data.lck.outbox import Outbox
 from aisexec.services.data.lck.sessions import Session
 from aisexec.services.data.lck.table import Lock, Table
+from aisexec.totem.types import LOG_NOTICE
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.calls import BadMessageError, pack_response
 from aisexec_ipc.layouts.lck import (
@@ -63,6 +64,12 @@ class AdminRequests:
             (lock.key.nodeid, lock.pid) == (request.nodeid, request.pid) for lock in resource.held.values()
         )
         if holds:
+            self._context.log(
+                LOG_NOTICE,
+                f"Command accepted from uid {session.client.uid}, pid {session.client.pid}: release lock"
+                f" {name.decode('utf-8', 'backslashreplace')!r} of process {request.pid}"
+                f" on node {request.nodeid} by force",
+            )
             self._outbox.send(ForceRelease(self._context.wall_time, name, request.nodeid, request.pid))
         error = CsError.OK if holds else CsError.NOT_EXIST
         self._context.respond(session.client.id, pack_response(LckRequest.FREE, error))
