@@ -35,6 +35,7 @@ from aisexec_guard._linux import (
     WDIOS_ENABLECARD,
 )
 from aisexec_guard.launch import AGENTS_COMMANDS, launch
+from aisexec_ipc.clocks import monotonic_offset
 
 if TYPE_CHECKING:
     from aisexec.config.types.cluster import Component
@@ -127,6 +128,7 @@ class LocalMachine:
         self._files = files or StoredFiles()
         self._watchdog: WatchdogDevice | None = None
         self.pace = Pace()
+        self.clock_offset = monotonic_offset(proc)
         self.state_dir = ""
         self.writers = [self._files.writer]
         """The writers of all files in the state directory except the journal."""

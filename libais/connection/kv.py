@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from typing import Final, SupportsInt
 
 from aisexec_ipc import deadline, kv
-from aisexec_ipc._cleanup import Override
+from aisexec_ipc._cleanup import Finally, Override
 from aisexec_ipc._forks import notice_fork
 from aisexec_ipc.kv import Answer, Branch, Compare, Entry, Found, Operation, Request
 from libais._common import send_check
@@ -19,12 +19,13 @@ from libais._common.timeouts import end_of
 from libais.connection.base import Opening
 from libais.connection.changes import ChangeLockLostError, arun_change, run_change, with_callers_locks
 from libais.connection.held_locks import held_locks, recorded
-from libais.connection.kv_background import Background, CompactPipeline
+from libais.connection.kv_background import Background, CompactPipeline, Dispatcher
 from libais.connection.kv_leases import RENEWALS_PER_TTL, Lease
+from libais.connection.kv_order import Place
 from libais.connection.kv_pause import TtlCheck
 from libais.connection.kv_watches import Watch
 from libais.connection.session import RETRY_PAUSE, H, Link, R, Session, leave_to_parent
-from libais.errors import CsException, LibraryError, TimedOutError, TryAgainError
+from libais.errors import CsException, LibraryError, TimedOutError, TryAgainError, with_builtin
 from libais.kv import _expiry
 from libais.kv._errors import OutcomeUnknownError, describe
 from libais.kv._operations import (
@@ -46,6 +47,7 @@ REPEATABLE: Final = (TryAgainError, TimedOutError, LibraryError)
 """The errors of a call that has had no effect.  A write that may have had one raises OutcomeUnknownError."""
 
 WATCH_IS_NO_CALL: Final = "a watch has many answers: use watch()"
+EARLIER_CALLS_UNSENT: Final = "the daemon has not read this program's earlier calls in time: try again"
 
 
 class StoreLockLostError(ChangeLockLostError, OutcomeUnknownError):
@@ -68,6 +70,19 @@ def _left(end: float) -> float:
 
 def _reopen(link: Link[H, R], request: Request, end: float) -> R:
     return link.call(describe(request), lambda opened: opened, _left(end), is_read=True)
+
+
+async def _open_in_turn(link: Link[H, Dispatcher], place: Place, request: Request, end: float) -> Dispatcher:
+    """Return the dispatcher once it is open and all earlier calls of this loop have sent their requests."""
+    place.join()
+    # Connecting comes first, so that the error of every call names a missing daemon.
+    dispatcher = link.current() or await link.aopened(describe(request), _left(end))
+    if place.is_first:
+        return dispatcher
+    if not await place.until_first(end):
+        raise with_builtin(TryAgainError(describe(request), advice=EARLIER_CALLS_UNSENT))
+    send_check.before_retry()
+    return link.current() or await link.aopened(describe(request), _left(end))
 
 
 class KeyValue(Operations, ProcessBound):
@@ -169,7 +184,7 @@ class KeyValue(Operations, ProcessBound):
 
     @with_callers_locks
     async def acall(self, request: Request, timeout: float | None = None) -> Answer:
-        """See `call`.  The write of a cancelled task may still take effect."""
+        """See `call`.  The write of a cancelled task may still take effect until its timeout ends."""
         if isinstance(request, kv.Watch):
             raise TypeError(WATCH_IS_NO_CALL)
         if not (held_locks.of_caller(self._session.waiter) and _is_change(request)):
@@ -179,14 +194,17 @@ class KeyValue(Operations, ProcessBound):
         return await arun_change(self._session, what, call, StoreLockLostError, _needs_lock(request))
 
     async def _acall(self, request: Request, timeout: float | None) -> Answer:
-        end, link = end_of(self._timeout(timeout)), self._background.link
+        end, background = end_of(self._timeout(timeout)), self._background
+        link, place = background.link, Place(background.unsent)
         while True:
-            dispatcher = link.current() or await link.aopened(describe(request), _left(end))
-            try:
-                return await dispatcher.acall(request, end)
-            except REPEATABLE:
-                if time.monotonic() + 2 * RETRY_PAUSE >= end:
-                    raise
+            with Finally(place.leave):
+                if background.unsent or (dispatcher := link.current()) is None:
+                    dispatcher = await _open_in_turn(link, place, request, end)
+                try:
+                    return await dispatcher.acall(request, end, place)
+                except REPEATABLE:
+                    if time.monotonic() + 2 * RETRY_PAUSE >= end:
+                        raise
             await asyncio.sleep(RETRY_PAUSE)
             deadline.check()
             send_check.before_retry()

@@ -26,6 +26,7 @@ from aisexec_ipc.ring_sizes import RingSizes
 from libais._common import send_check
 from libais._common.background import start_thread
 from libais._common.waking import until_ready
+from libais.connection.kv_order import Place, Queues
 from libais.connection.session import Link, Session
 from libais.errors import CsException, LibraryError, TimedOutError
 from libais.kv._errors import error_of, unanswered
@@ -71,8 +72,11 @@ class Dispatcher:
             raise
         return number
 
-    async def acall(self, request: Request, end: float) -> Answer:
-        """Send a request once, and wait until the monotonic time `end` for an answer that is no Failure."""
+    async def acall(self, request: Request, end: float, place: Place) -> Answer:
+        """Send a request once, and wait until the monotonic time `end` for an answer that is no Failure.
+
+        place: holds back the later calls while the ring is full.
+        """
         number, loop = next(self._pipeline._numbers), asyncio.get_running_loop()
         woken: asyncio.Future[None] = loop.create_future()
         answers: list[Answer | None] = []
@@ -88,7 +92,9 @@ class Dispatcher:
             self._receivers[number] = receive, False
             with LockGuard(self._pipeline._sending_parts) as turn:
                 for pause in self._pipeline._sending(number, request, end, turn, busy_loop):
+                    place.join()
                     await asyncio.sleep(pause)
+            place.leave()
             try:
                 await until_ready(woken, end - time.monotonic())
             except deadline.Expired:
@@ -182,6 +188,7 @@ class Background:
         self._pid = os.getpid()
         self.link: Link[Pipeline, Dispatcher] = Link(session, CompactPipeline, Dispatcher)
         self.link.user = weakref.ref(self)  # its thread keeps this object while there are members
+        self.unsent: Queues = {}
         self._members: dict[Member, OnProgress | None] = {}
         self._changing = threading.Lock()
         self._thread: object | None = None

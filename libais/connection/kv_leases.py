@@ -91,6 +91,8 @@ class Lease(Closing):
 
     def close(self) -> None:
         """Revoke the lease.  If the store does not answer promptly, the lease is left to expire."""
+        with contextlib.suppress(deadline.Expired):
+            deadline.check()  # once it has been raised, a `libais.timeout` leaves some time for cleaning up
         with contextlib.suppress(CsException, deadline.Expired):
             self.revoke(ANSWER_MARGIN)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import itertools
+import math
 import struct
 import threading
 import time
@@ -12,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from aisexec_ipc import deadline, kv
 from aisexec_ipc._cleanup import Finally, LockGuard
+from aisexec_ipc.clocks import monotonic_offset
 from aisexec_ipc.connection import IpcError
 from aisexec_ipc.kv import Answer, Failure, Request
 from aisexec_ipc.kv_codec import PART, Assembler, join_answer, pack_call, split_call
@@ -64,6 +66,7 @@ class Pipeline(ServiceHandle[Answer]):
         self._assembler = Assembler()
         self._sending_parts = threading.Lock()
         """The daemon keeps one incomplete request of a connection.  Nothing blocks on this lock."""
+        self._clock_offset = monotonic_offset()
         super().__init__(kv.SERVICE_NAME, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
 
     def send(self, request: Request) -> int:
@@ -80,6 +83,16 @@ class Pipeline(ServiceHandle[Answer]):
             for pause in self._sending(number, request, end, turn):
                 self._waiter.sleep(pause)
 
+    def _deadline(self, request: Request, end: float | None) -> float:
+        """Return the machine's time at which the caller of a write stops waiting.  Raises `Expired`."""
+        if end is None or self._clock_offset is None or not kv.may_write(request):
+            return math.inf
+        # Tests of programs often replace time.monotonic.  This clock is read first, so that a pause between
+        # the readings can only make the deadline earlier.
+        now = time.clock_gettime(time.CLOCK_MONOTONIC) - self._clock_offset
+        left = end - time.monotonic()
+        return now + (left if deadline.current.get() is None else min(left, deadline.seconds_left()))
+
     def _sending(
         self,
         number: int,
@@ -95,7 +108,8 @@ class Pipeline(ServiceHandle[Answer]):
         loop: see `Connection.send`.
         """
         try:
-            parts = split_call(pack_call(number, request, is_local=True), self._connection.max_msg_size)
+            message = pack_call(number, request, is_local=True, deadline=self._deadline(request, end))
+            parts = split_call(message, self._connection.max_msg_size)
             if len(parts) > 1:
                 pause = RING_FULL_PAUSE
                 while not turn.acquire(False):

@@ -6,13 +6,10 @@ import asyncio
 import itertools
 import os
 import queue
-import signal
 import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
-from pathlib import Path
 
 import pytest
 
@@ -22,6 +19,7 @@ from aisexec_tools.testing import Cluster, dev_node, why_no_cluster
 from libais import kv
 from libais.connection import kv_watches
 from tests.harness.config_file import Settings
+from tests.harness.shared.cluster.kv import frozen
 from tests.harness.shared.cluster.users import AS_NOBODY
 from tests.harness.wait import wait_until
 
@@ -52,18 +50,6 @@ def changes(watch, count):
 
 def keys(found):
     return [entry.key for entry in found.entries]
-
-
-@contextmanager
-def frozen(node):
-    pid = node._daemon.pid
-    os.kill(pid, signal.SIGSTOP)
-    try:
-        wait_until(lambda: ") T " in Path(f"/proc/{pid}/stat").read_text(), TIMEOUT, "the daemon has stopped")
-        yield
-    finally:
-        with suppress(ProcessLookupError):
-            os.kill(pid, signal.SIGCONT)
 
 
 def test_reads_and_writes(store):
@@ -246,9 +232,9 @@ def test_asyncio(node, store):
         asyncio.run(main())
 
 
-def test_a_write_without_an_answer_is_in_doubt_and_is_sent_once(node, store):
+def test_a_write_without_an_answer_is_in_doubt_and_is_not_repeated(node, store):
     asyncio.run(store.aget("k"))
-    with frozen(node):
+    with frozen(node._daemon.pid):
         with pytest.raises(kv.OutcomeUnknownError, match=r"^kv put 'k': .*may or may not") as caught:
             store.put("k", "1", timeout=0.2)
         assert not isinstance(caught.value, TimeoutError)
@@ -259,7 +245,7 @@ def test_a_write_without_an_answer_is_in_doubt_and_is_sent_once(node, store):
         with pytest.raises(TimeoutError, match="no answer"):
             store.get("k", timeout=0.05)
     asyncio.run(store.aget("k"))
-    assert store.get("k").version == 3
+    assert store.get("k") is None
 
 
 def test_closing_ends_waiting_calls(node):
@@ -281,7 +267,7 @@ def test_a_crash_of_the_daemon_under_a_watch_a_lease_and_calls(node, store):
         watch = store.watch("w/", prefix=True, revision=store.get("w/1").mod_revision)
         wait_until(lambda: watch._unread and behind._unread, TIMEOUT, "the watches have the event")
         calls = store._link.current()
-        with frozen(node):
+        with frozen(node._daemon.pid):
             write, read = pool.submit(store.put, "w/2", "lost"), pool.submit(store.get, "w/1")
             wait_until(lambda: len(calls._unanswered) == 2, TIMEOUT, "both calls are under way")
             node.kill()

@@ -212,6 +212,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         *SHARED,
     },
     "aisexec.host": {
+        "aisexec_ipc.clocks",
         "aisexec_ipc.shared_memory",
         "aisexec.config.secrets",
         "aisexec.config.certificates",

@@ -148,6 +148,10 @@ class Machine(Protocol):
         """The command that checks the prerequisites of services. It is empty if the machine has no files."""
 
     @property
+    def clock_offset(self) -> float | None:
+        """The seconds that the daemon's time namespace adds to the monotonic clock, or None if unknown."""
+
+    @property
     def is_restarting(self) -> bool:
         """True if the daemon is stopping in order to be restarted at once."""
 
@@ -259,6 +263,7 @@ class NoMachine:
         self.state_dir = "/var/lib/corosync"
         self.stored: dict[str, bytes] = {}
         self.pace = Pace()
+        self.clock_offset: float | None = 0.0
 
     def load(self, name: str) -> bytes:
         return self.stored.get(name, b"")

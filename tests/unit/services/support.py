@@ -197,6 +197,7 @@ def mock_context():
     """Return a mock with real slices. A test runs the next one by calling what `call_later` got last."""
     context = Mock(nodeid=1, now=0.0)
     context.queued_bytes.return_value = 0
+    context.machine.clock_offset = 0.0
     context.call_later.return_value.pending = False
     context.slices = Slices(lambda: context.now, context.call_later)
     return context

@@ -162,6 +162,10 @@ class Network(Agenda):
         node = self.nodes[nodeid]
         return node.machine.wall_time(node.local(self.now))
 
+    def local_time(self, nodeid: int, at: float) -> float:
+        """Convert simulator time to a node's monotonic clock."""
+        return self.nodes[nodeid].local(at)
+
     def connect(self, nodeid: int, pid: int, service: str, begin: Callable[[Program], None]) -> None:
         """Connect a client that is not in the plan, and then call `begin` with it."""
         clients = self.nodes[nodeid].clients

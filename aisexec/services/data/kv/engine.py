@@ -52,7 +52,17 @@ from aisexec.services.ledger.fences import Fences
 from aisexec.totem.types import LOG_NOTICE, Configuration
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Error, Header, RefusedError
-from aisexec_ipc.kv_codec import CALL, CALL_ID, CALL_PART, CALL_PART_ID, LOCAL_CLIENT, Reader, check_size
+from aisexec_ipc.kv_codec import (
+    CALL,
+    CALL_ID,
+    CALL_PART,
+    CALL_PART_ID,
+    LOCAL_CLIENT,
+    TIMED_CALL,
+    Reader,
+    check_size,
+    is_late,
+)
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.calls import BadMessageError
 
@@ -97,6 +107,7 @@ class KeyValueSocket(Service):
         self._long_requests = LongRequests(context)
         self._applications: set[int] = set()
         """The clients that cannot use the reserve."""
+        self._clock_offset = context.machine.clock_offset
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
@@ -131,13 +142,21 @@ class KeyValueSocket(Service):
         self._long_requests.forget(client.id)
         self._applications.discard(client.id)
 
+    def _machine_time(self) -> float:
+        """Return the time on the clock of the clients' deadlines. If it is unknown, no deadline passes."""
+        return 0.0 if self._clock_offset is None else self.context.now - self._clock_offset
+
     def _on_request(self, client: Client, message: bytes) -> None:
-        kind, size, number = CALL.unpack_from(message)
+        kind, high, size, low, number = TIMED_CALL.unpack_from(message)
         caller = tuple.__new__(Caller, (client.id, number))
         try:
             body = bytes(message[CALL.size : size]) if kind == CALL_ID else self._add_part(caller, message)
             if body is None:
                 return
+            # Calls keep their order from here on, but connections are read in any order. After its deadline,
+            # a write could follow the read with which its client has checked it (promise kv-outcome).
+            if is_late(high, low, self._machine_time()):
+                raise RefusedError(Error.TIMEOUT)
             request = Reader(body).request()
             check_size(request, len(body))
             validate(request)
@@ -262,7 +281,7 @@ class KeyValue(KeyValueSocket):
         """Implements `Request.join`. Requests that are refused, or have to wait for a view, stay single."""
         if not (self.context.quorate and self._durable.is_writable):
             return 0
-        joined = join(messages, first)
+        joined = join(messages, first, self._machine_time())
         if joined is None:
             return 0
         caller, request = Caller(client.id, joined.numbers[0]), joined.requests[0]

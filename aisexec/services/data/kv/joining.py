@@ -2,7 +2,7 @@
 
 The bookkeeping of a call costs more than a put or a get itself. Only requests that have already arrived are
 joined, and only neighbours, so none waits and all keep their order. They are of one client and one moment, so
-they have the same rights and the same deadline. Each has its own revision, event and answer.
+they have the same rights and time out together. Each has its own revision, event and answer.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from aisexec_ipc import kv
-from aisexec_ipc.kv_codec import CALL, CALL_ID, PUT_TAG, RANGE_TAG, Reader
+from aisexec_ipc.kv_codec import CALL, CALL_ID, PUT_TAG, RANGE_TAG, TIMED_CALL, Reader, is_late
 from aisexec_ipc.layouts.calls import BadMessageError
 
 JOINED_CALLS_MAX: Final = 128
@@ -37,8 +37,11 @@ class Results(NamedTuple):
     each: list[tuple[int, kv.Result]]
 
 
-def join(messages: list[bytes], first: int) -> Joined | None:
-    """Return the requests from `messages[first]` on that can be joined, if there are at least two."""
+def join(messages: list[bytes], first: int, now: float = 0.0) -> Joined | None:
+    """Return the requests from `messages[first]` on that can be joined, if there are at least two.
+
+    now: the machine's monotonic time. A request whose deadline has passed stays single, and is refused.
+    """
     start = CALL.size
     tag = messages[first][start : start + 1]
     if tag not in (PUT_TAG, RANGE_TAG) or messages[first + 1][start : start + 1] != tag:
@@ -48,7 +51,9 @@ def join(messages: list[bytes], first: int) -> Joined | None:
     for message in islice(messages, first, first + JOINED_CALLS_MAX):
         if len(message) > JOINED_BYTES_MAX or message[start : start + 1] != tag:
             break
-        kind, size, number = CALL.unpack_from(message)
+        kind, high, size, low, number = TIMED_CALL.unpack_from(message)
+        if is_late(high, low, now):
+            break
         body = message[start:]
         reader = Reader(body)
         try:

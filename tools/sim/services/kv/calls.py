@@ -43,6 +43,8 @@ class Call:
     evidence: tuple[Record, ...] = ()
     is_local: bool = False
     """True if the client is known to run on the machine of `node`."""
+    deadline: float = inf
+    """The time at which a real client would report a timeout of this write. Later answers are recorded."""
 
     @property
     def ended(self) -> float:

@@ -22,6 +22,9 @@ class _Lowest:
         self.places = [place for place, _ in ordered]
         self.values = list(accumulate((value for _, value in reversed(ordered)), min, initial=inf))[::-1]
 
+    def after(self, place: float) -> float:
+        return self.values[bisect_right(self.places, place)]
+
 
 class Clues:
     """Rules out explanations of a revision early, which keeps the search for one short."""
@@ -48,7 +51,7 @@ class Clues:
             for node in nodes
         }
         self._unknown = [
-            (call, settled[call.node].values[bisect_right(settled[call.node].places, call.ended)])
+            (call, settled[call.node].after(min(call.ended, call.deadline)))
             for call in observed.calls
             if call.is_unknown
             and any(isinstance(one, kv.Put | kv.Delete) for one in operations(call.request))

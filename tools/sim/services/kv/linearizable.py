@@ -23,12 +23,25 @@ def judge(seen: Observed) -> None:
         if earlier is not None and call.header.revision - has_written(call) < earlier[0]:
             text = f"{call} has revision {call.header.revision}, after {earlier[1]} has shown {earlier[0]}"
             raise violation(PROPERTY, text, earlier[1], call)
+    _judge_deadlines(seen)
     replay = Replay(seen)
     if replay.mismatch is not None:
         raise violation(PROPERTY, replay.mismatch.text, *replay.mismatch.calls)
     if sum(len(one.events) for one in replay.log) < kv.HISTORY_EVENTS_MAX and _is_small(replay):
         _judge_refusals(seen)
     _judge_old_reads(seen)
+
+
+def _judge_deadlines(seen: Observed) -> None:
+    """A call that begins after a write's deadline, on any connection of its node, shows its outcome."""
+    served = seen.served
+    for write in served:
+        if write.deadline < write.ended and has_written(write):
+            for call in served:
+                is_later = call.node == write.node and call.began > write.deadline
+                if is_later and call.header.revision < write.header.revision:
+                    text = f"{write} takes effect after {call} which began after the write's deadline"
+                    raise violation(PROPERTY, text, write, call)
 
 
 def _is_small(replay: Replay) -> bool:

@@ -94,6 +94,11 @@ def _refused_but_done() -> Patches:
     return [(Calls, "end", lambda self, call, error: end(self, call, kv.Error.NO_QUORUM))]
 
 
+@MUTATIONS.add("kv-late-write", "a write that is read after its deadline is applied", "store linearizable")
+def _late_write() -> Patches:
+    return [(engine.KeyValueSocket, "_machine_time", lambda self: 0.0)]
+
+
 @MUTATIONS.add("kv-renewal-ignored", "a renewal does not start a lease's time again", "store leases")
 def _renewal_ignored() -> Patches:
     renew = LeaseTimers.renew

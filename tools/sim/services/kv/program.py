@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from math import inf
 from typing import ClassVar, Final
 
 from aisexec_ipc import kv
@@ -33,6 +34,7 @@ class KvProgram(Caller):
         "lead": "NODE PID KEY NAME TTL LEASE: write the value NAME with a new lease that has the id LEASE",
         "renew": "NODE PID LEASE: renew the lease with this id",
         "forward": "NODE PID: from now on, act as a gateway for a client on another machine",
+        "timeout": "NODE PID SECONDS: from now on, give each write a deadline that is SECONDS away",
     }
     unanswered: ClassVar[frozenset[str]] = frozenset({"call"})
 
@@ -46,6 +48,7 @@ class KvProgram(Caller):
         """The key and the number of renewals for each grant of the verb `lease`, by call number."""
         self._has_ended = False
         self._is_local = True
+        self._timeout = inf
         self.has_thread = True
 
     def _send(self, request: kv.Request) -> int:
@@ -53,10 +56,13 @@ class KvProgram(Caller):
         number = len(self._requests)
         if not self._has_ended:
             self._under_way.add(number)
-            *parts, last = split_call(pack_call(number, request, is_local=self._is_local), MESSAGE_SIZE)
+            deadline = self.recorder.now + self._timeout if kv.may_write(request) else inf
+            local = self.recorder.local_time(self.incarnation[0], deadline) if deadline < inf else inf
+            message = pack_call(number, request, is_local=self._is_local, deadline=local)
+            *parts, last = split_call(message, MESSAGE_SIZE)
             for part in parts:
                 self.want(Pending("part", part, answered=False))
-            self.call("call", last, request, self._is_local, answered=False)
+            self.call("call", last, request, self._is_local, deadline, answered=False)
         return number
 
     def on_request_read(self, pending: Pending) -> None:
@@ -101,6 +107,9 @@ class KvProgram(Caller):
 
     def want_forward(self) -> None:
         self._is_local = False
+
+    def want_timeout(self, seconds: str) -> None:
+        self._timeout = float(seconds)
 
     def _renew(self, lease: kv.Lease, count: int) -> None:
         def renew() -> None:

@@ -27,7 +27,7 @@ def observed(history: History) -> Observed:
             for number, call in program.calls.items()
         }
         for number, call in own.items():
-            call.is_local = program.calls[number].about[1]
+            _, call.is_local, call.deadline = program.calls[number].about
         for event in program.events:
             if event.event == "behind":
                 behind.setdefault(str(program), []).append((event.at, event.content[0]))

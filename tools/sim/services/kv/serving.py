@@ -32,5 +32,6 @@ def judge(seen: Observed) -> None:
             raise violation(PROPERTY, f"{call} has no answer by {due:.6f}", call)
         if len(call.answers) > 1 and not isinstance(call.request, kv.Watch):
             raise violation(PROPERTY, f"{call} is answered twice", call)
-        if call.began >= seen.serves_from and call.error is not None and call.error in UNAVAILABLE:
+        is_due = seen.serves_from <= call.began < call.deadline
+        if is_due and call.error is not None and call.error in UNAVAILABLE:
             raise violation(PROPERTY, f"{call} gets {call.error.name} after the faults have ended", call)

@@ -45,6 +45,12 @@ def test_other_request_ends_a_series(request_, name):
     assert [join(messages, index) for index in (1, 2, 3)] == [None] * 3
 
 
+def test_put_whose_deadline_has_passed_ends_a_series():
+    messages = [pack_call(number, PUT, deadline=due) for number, due in enumerate((9001, 1e300, 9000, 9001))]
+    assert join(messages, 0, 8999.999).numbers == [0, 1, 2, 3]
+    assert join(messages, 0, 9000.0).numbers == [0, 1]
+
+
 def test_puts_and_gets_are_not_mixed():
     assert join([pack_call(1, PUT), pack_call(2, GET)], 0) is None
 

@@ -46,6 +46,16 @@ def test_parts_fit_the_ring(size):
     assert (daemon.requests, len(daemon.service._long_requests)) == (puts, 0)
 
 
+def test_request_whose_last_part_comes_after_its_deadline_is_refused():
+    daemon = Daemon()
+    *parts, last = split_call(pack_call(1, PUT, deadline=9000.0), MESSAGE_SIZE_MIN)
+    daemon.take(parts)
+    daemon.context.now = 9000.0
+    daemon.take([last])
+    assert [(one.call, one.result.error) for _, one in daemon.answers] == [(1, kv.Error.TIMEOUT)]
+    assert (daemon.requests, len(daemon.service._long_requests)) == ([], 0)
+
+
 def test_only_keys_and_values_count_towards_the_limit():
     share = kv.REQUEST_BYTES_MAX // kv.OPERATIONS_MAX
     puts = tuple(kv.Put(b"%03d" % number, bytes(share - 3)) for number in range(kv.OPERATIONS_MAX))
