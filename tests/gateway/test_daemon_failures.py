@@ -129,3 +129,22 @@ def test_idle_watch_is_told_of_progress(url):
         assert next(watch)["created"]
         header = client.call("kv/put", {"key": "Yg=="})["header"]
         assert {"header": header} in watch
+
+
+@pytest.mark.parametrize("value", ["QUFB", "QUFB" * 400_000], ids=["short", "in parts"])
+def test_read_of_another_client_shows_a_write_that_was_given_up_during_a_stall(node, url, value):
+    """Promise kv-outcome. The gateway answers an unserved call itself, after it has taken the earlier one."""
+    key = {"key": "c3RhbGw="}
+    wait_healthy(url)
+    with closing(GrpcClient(url)) as writer, closing(GrpcClient(url)) as reader:
+        reader.call("kv/deleterange", key)
+        node._daemon.send_signal(signal.SIGSTOP)
+        try:
+            writer.begin("kv/put", {**key, "value": value})
+            assert writer.read(writer.open("Unserved/Call"), "")["code"] == 12
+            writer.close()
+            answer = reader.begin("kv/range", {**key, "count_only": True})
+            assert reader.read(reader.open("Unserved/Call"), "")["code"] == 12
+        finally:
+            node._daemon.send_signal(signal.SIGCONT)
+        assert answer()["count"] == "1"
