@@ -427,6 +427,15 @@ def test_protection_group_tracking_reports_changes(pair):
     assert y.take_callbacks()[0] == [(X, "STANDBY", "REMOVED")]
 
 
+def test_protection_group_tracking_reports_a_takeover_as_one_change(pair):
+    cluster, _, y = pair
+    assert y.track(CSI, TrackFlag.CHANGES_ONLY) == (CsError.OK, [])
+    cluster.node("alpha").end("crash")
+    cluster.pass_time(10)
+    changes = [change for told in y.take_callbacks() if isinstance(told, list) for change in told]
+    assert sorted(changes) == [(X, "ACTIVE", "REMOVED"), (Y, "ACTIVE", "STATE_CHANGE")]
+
+
 @pytest.mark.parametrize("removed", ["itself", "another"])
 def test_components_keep_working_when_a_reload_renumbers_instances(removed):
     first = RAID.replace("testamf {", "first {").replace("/opt/testamf1", "/opt/first")

@@ -61,7 +61,7 @@ class Tracking:
         request = AMF_TRACK_REQUEST.unpack(message)
         csi = decode_name(request.csi)
         both = TrackFlag.CHANGES | TrackFlag.CHANGES_ONLY
-        members = self._members(csi)
+        members = self._members(csi, {})
         error = CsError.OK
         if members is None:
             error = CsError.NOT_EXIST
@@ -89,8 +89,11 @@ class Tracking:
         answer = AmfTrackStopResponse(AmfRequest.TRACK_STOP, size, error, self._number)
         self._context.respond(client.id, AMF_TRACK_STOP_RESPONSE.pack(answer))
 
-    def _members(self, csi: str) -> Members | None:
-        """Return the members of a CSI's protection group, or None if the CSI does not exist."""
+    def _members(self, csi: str, known: Members) -> Members | None:
+        """Return the members of a CSI's protection group, or None if the CSI does not exist.
+
+        A member keeps the role that it has in `known` until it has confirmed its next one.
+        """
         table = self._status.table
         for instance in table.cluster.instances:
             part = next((part for part in instance.parts if part.name == csi), None)
@@ -100,16 +103,19 @@ class Tracking:
             rank = 0
             for number, assignment in table.assignments[instance.number].items():
                 component = component_for(table.cluster.units[number], part)
-                if component is not None and assignment.done and assignment.role is not HaState.NONE:
-                    rank += assignment.role is HaState.STANDBY
-                    found[component.name] = assignment.role, rank if assignment.role is HaState.STANDBY else 0
+                if component is None:
+                    continue
+                role = assignment.role if assignment.done else known.get(component.name, (HaState.NONE, 0))[0]
+                if role is not HaState.NONE:
+                    rank += role is HaState.STANDBY
+                    found[component.name] = role, rank if role is HaState.STANDBY else 0
             return found
         return None
 
     def notify_changes(self) -> None:
         """Notify each subscriber whose protection group has changed."""
         for (client, csi), track in list(self._tracks.items()):
-            members = self._members(csi)
+            members = self._members(csi, track.known)
             if members is None:
                 del self._tracks[client, csi]
                 self._notify(client, csi, [], 0, CsError.NOT_EXIST)
