@@ -95,3 +95,9 @@ LOG_INTERVAL: Final = 5.0
 
 # The number of causes that are rate-limited separately.  Each misbehaving process is a cause.
 CAUSES_MAX: Final = 256
+
+STANDSTILL_MAX: Final = 120.0
+"""The most seconds for which a health check or a SAM heartbeat is excused while the ring stands still.
+
+That covers a new ring with a token timeout of 30 s, followed by a slow fence device.
+"""

@@ -236,6 +236,8 @@ class Driver:
         yield from derived(
             self._executive.totem, self.clock(), self._transport.stats.continuous_send_failures
         )
+        now = self.clock()
+        yield "stats.srp.time_since_standstill", round((now - self._executive.standstill.last_at(now)) * 1000)
         yield from flatten("stats.loop", self._timing.loop)
         yield "stats.loop.waits_for_readers", self.runner.polling.waits_for_readers
         yield from flatten("stats.gc", self._garbage.stats)

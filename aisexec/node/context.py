@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence, Set
-from typing import Protocol, cast
+from typing import Protocol
 
 from aisexec.config.types.cluster import Cluster
 from aisexec.config.types.options import ConfigResult, ExecutiveOptions, FileTask, Reconfiguration
@@ -19,6 +19,7 @@ from aisexec.node.effects import (
     Shutdown,
     StoreExpectedVotes,
 )
+from aisexec.node.standstill import Standstill
 from aisexec.node.sync import Sync
 from aisexec.services.base.links import Links
 from aisexec.services.base.machine import Machine
@@ -26,7 +27,6 @@ from aisexec.services.base.newest_quorum import NewestQuorum
 from aisexec.services.base.service import Service
 from aisexec.services.base.slices import Slices
 from aisexec.services.base.timers import Alarm
-from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.stack import Totem
 from aisexec.totem.types import Log, Stall
 from aisexec_ipc._event_batch import Batches
@@ -60,6 +60,7 @@ class Node(Protocol):
     link_up: bool
     totem: Totem
     sync: Sync
+    standstill: Standstill
     buffers: Buffers
     machine: Machine
     links: Links | None
@@ -139,13 +140,12 @@ class ServiceContext:
     def check_stall(self, *, at_once: bool = False) -> Stall | None:
         stalls = self._executive.totem.stalls
         stall = stalls.suspect() if at_once else stalls.check()
-        return stall._replace(blocks_sync=True) if stall and self._is_ring_unsettled else stall
+        blocks_sync = stall and self._executive.standstill.is_ring_unsettled
+        return stall._replace(blocks_sync=True) if stall and blocks_sync else stall
 
     @property
-    def _is_ring_unsettled(self) -> bool:
-        """True until the ledger has decided on the ring. It waits for the slowest member."""
-        ledger = cast("Ledger | None", self._executive.services.get(Ledger.id))
-        return self._executive.sync.running or (ledger is not None and ledger.decision.is_deciding)
+    def standstill_at(self) -> float:
+        return self._executive.standstill.last_at(self._executive.now)
 
     @property
     def rotation_began_at(self) -> float:

@@ -43,6 +43,7 @@ from aisexec.node.effects import (
 from aisexec.node.held_events import HeldEvents
 from aisexec.node.key_changes import KeyChanges
 from aisexec.node.rights import Rights, are_of_application, rights_of
+from aisexec.node.standstill import Standstill
 from aisexec.node.sync import Sync
 from aisexec.services._admission import MulticastAdmission
 from aisexec.services.base.links import Links
@@ -135,6 +136,7 @@ class Executive(NodeState):
         self._restricted = access.RestrictedTables(self._requests, self._deny)
         self._messages: dict[int, Mapping[int, Message]] = {n: s.messages() for n, s in self.services.items()}
         self.sync = Sync(self, list(self.services.values()))
+        self.standstill = Standstill(self.totem, self.sync, self.services)
         ledger = cast("Ledger | None", self.services.get(Ledger.id))
         self._offers = Offers(self.totem, ledger, links, self.call_later)
         self._key_changes = KeyChanges(self.map, self.emit)
@@ -656,6 +658,7 @@ class Executive(NodeState):
 
     def on_synchronised(self) -> None:
         """Resume serving clients, because all services are synchronised."""
+        self.standstill.synchronised_at = self.now
         self._behind_barrier.submit()
         self.totem.synchronised()
         self.core.widen(self.sync.all_run_aisexec)

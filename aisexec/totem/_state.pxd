@@ -78,6 +78,7 @@ cdef class CoreState:
     cdef public object last_token_frame
     cdef public double now
     cdef public double last_token_at
+    cdef public double token_resumed_at
     cdef public double rotation_began_at
     cdef public double last_pause_check
     cdef public uint64_t global_seqno

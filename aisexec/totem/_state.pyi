@@ -64,6 +64,8 @@ class CoreState:
     last_token_frame: bytes
     now: float
     last_token_at: float
+    token_resumed_at: float
+    """When the token last returned after more than the retransmission timeout."""
     rotation_began_at: float
     """When this node forwarded the token that has since returned through all other members."""
     last_pause_check: float

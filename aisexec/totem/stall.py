@@ -29,6 +29,11 @@ class StallDetector:
         self._is_always_requested = True
         """True if the predecessor lacks the message. Under flow control, a holder can leave a request."""
 
+    @property
+    def is_suspected(self) -> bool:
+        """True if the retransmissions of a message have failed so often that delivery counts as stalled."""
+        return self._core.aru_count >= self._core.settings.miss_count_const + STALL_REQUESTS
+
     def check(self) -> Stall | None:
         """Take a sample, and return the stall if there is one."""
         stall = self.suspect()
@@ -46,7 +51,7 @@ class StallDetector:
         if (core.ring_id, core.state, seq) != self._message:
             self._begin((core.ring_id, core.state, seq))
         self._has_received_copy |= (core.ring_id.seq, seq) in core.retransmitted
-        if core.aru_count < core.settings.miss_count_const + STALL_REQUESTS:
+        if not self.is_suspected:
             return None
         self._is_always_requested &= core.retransmits.arrived_with_request(core.my_token_seq, seq)
         return self._diagnose(token.aru_addr, core.sort_queue().get(seq))

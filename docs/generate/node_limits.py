@@ -179,6 +179,11 @@ FAILOVER: Final = (
         "Further ones wait, and their timeouts begin when they run. Stops do not wait.",
     ),
     Limit(
+        "Time for which a program's health check or SAM heartbeat is excused while the ring stands still",
+        f"{ipc.STANDSTILL_MAX:g} s",
+        "The program counts as hung.",
+    ),
+    Limit(
         "Unanswered D-Bus calls to systemd",
         count(bus.OPEN_CALLS_MAX),
         "Further calls wait, and stops go first.",

@@ -1,4 +1,4 @@
-"""The SAM supervisor's connections to the daemon: its cmap keys and quorum tracking."""
+"""The SAM supervisor's connections to the daemon: its cmap keys, quorum tracking and the ring's state."""
 
 from __future__ import annotations
 
@@ -8,7 +8,21 @@ from enum import StrEnum
 
 from libais import cmap, quorum
 from libais._common.types import Dispatch
-from libais.errors import CsException, LibraryError
+from libais.errors import CsException, LibraryError, TimedOutError, TryAgainError
+
+CONNECT_TIMEOUT = 1.0
+"""Seconds after which a daemon that does not accept a connection counts as paused."""
+
+
+def has_ring_stood_still(seconds: float) -> bool:
+    """Return True if calls may have waited for the cluster during the last `seconds`."""
+    try:
+        with cmap.Handle(cmap.Map.STATS, connect_timeout=CONNECT_TIMEOUT) as statistics:
+            return statistics.get_uint64("stats.srp.time_since_standstill") < seconds * 1000
+    except (TryAgainError, TimedOutError):  # the daemon is synchronising, or is paused
+        return True
+    except CsException:  # no daemon runs, or it is corosync or an older release, or this user has no access
+        return False
 
 
 class State(StrEnum):

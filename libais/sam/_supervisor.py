@@ -6,13 +6,16 @@ import contextlib
 import os
 import select
 import signal
+import time
 from enum import Enum, auto
+from math import inf
 from typing import Final
 
 from aisexec_ipc.errors import CsError
+from aisexec_ipc.limits import STANDSTILL_MAX
 from aisexec_ipc.waiting import original
 from libais.errors import CsException
-from libais.sam._executive import Keys, Quorum, State
+from libais.sam._executive import Keys, Quorum, State, has_ring_stood_still
 from libais.sam._pipe import Command, Pipes
 
 GONE: Final = select.POLLHUP | select.POLLERR | select.POLLNVAL
@@ -57,6 +60,8 @@ class Watch:
         self._quorum = quorum
         self._watched = False
         self._warned = False
+        self._excused_until = -inf
+        """Until this time, a missed heartbeat does not count if the ring has stood still."""
         self._end: End | None = None
 
     def run(self) -> End:
@@ -64,7 +69,8 @@ class Watch:
         while self._end is None:
             ready = self._poll(select.POLLIN, self._period if self._watched and self._period else None)
             if not ready:
-                self._escalate()
+                if not self._may_wait_for_ring():
+                    self._escalate()
                 continue
             if self._pipes.reading in ready:
                 self._take_command()
@@ -73,6 +79,10 @@ class Watch:
                 if self._watched and not self._quorum.quorate:
                     self._escalate()
         return self._end
+
+    def _may_wait_for_ring(self) -> bool:
+        """Return True if a blocked call can explain the missed heartbeat. The watchdog makes no exception."""
+        return time.monotonic() < self._excused_until and has_ring_stood_still(self._period / 1000)
 
     def _poll(self, events: int, timeout: int | None) -> dict[int, int]:
         """Return the ready descriptors with their events, or nothing after `timeout` milliseconds."""
@@ -93,6 +103,7 @@ class Watch:
         # If the process has exited meanwhile, the next poll detects that.
         with contextlib.suppress(BrokenPipeError):
             self._on_command(byte[0])
+        self._excused_until = time.monotonic() + STANDSTILL_MAX
 
     def _on_command(self, command: int) -> None:
         match command:
@@ -156,6 +167,7 @@ class Watch:
 
     def _escalate(self) -> None:
         """Send the warning signal on the first failure, and SIGKILL on the next."""
+        self._excused_until = -inf  # the time until SIGKILL is a stop timeout, which never pauses
         if not self._warned:
             self._warned = True
             self._kill(self.warn_signal)

@@ -197,3 +197,20 @@ def test_supervision_follows_quorum_and_survives_a_daemon_restart(
     assert program.keys()["poll_period"] == 20_000
     program.process.kill()
     program.close()
+
+
+def test_silent_process_is_restarted_on_a_sound_ring(node: Node, tmp_path: Path) -> None:
+    program = Program(
+        node,
+        tmp_path / "out",
+        """
+        handle = sam.Handle(0.5, RecoveryPolicy.RESTART)
+        if handle.register() == 1:
+            handle.start()
+            signal.pause()
+        say("restarted")
+        """,
+    )
+    program.wait_line("restarted")
+    assert program.wait() == 0
+    program.close()

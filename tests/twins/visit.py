@@ -321,6 +321,8 @@ def _pass_on(core: Core, token: wire.OrfToken, holding: bool, behind: list[bytes
     if behind:
         core.effects.append(Broadcasts(behind))
     core.delivery_due = True
+    if core.now - core.last_token_at > core.settings.token_retransmit:
+        core.token_resumed_at = core.now
     core.last_token_at = core.now
     core.arm_token_timers()
     if core.settings.heartbeat_failures_allowed:

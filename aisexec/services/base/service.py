@@ -115,6 +115,15 @@ class Context(Protocol):
         """
 
     @property
+    def standstill_at(self) -> float:
+        """When the ring last stood still, so that clients' calls waited. It is `now` meanwhile.
+
+        The ring stands still while its token is overdue, a message cannot be delivered, or a new ring forms,
+        and then until durable writes resume. An idle ring that has only just lost its token shows that after
+        `want_token`.
+        """
+
+    @property
     def rotation_began_at(self) -> float:
         """The start of the last complete token rotation: every other member has held the token since.
 

@@ -18,6 +18,7 @@ partition can resume without it. See docs/protocol/services.md.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from math import inf
 from typing import ClassVar, Final, TypeVar, cast
 
 from aisexec.config.types.options import ExecutiveOptions
@@ -95,6 +96,7 @@ class Durable(Service):
         """A description of the journal's write that hangs, if there is one."""
         self.reporter = Reporter(context, ledger)
         self._writable_until = 0.0
+        self._resumed_at = 0.0
         self._synchronised = False
         self._is_leaving = False
 
@@ -119,6 +121,11 @@ class Durable(Service):
     def is_writable(self) -> bool:
         """True if durable state may change. All nodes agree on this at each point in the total order."""
         return self._agreement.view is not None
+
+    @property
+    def paused_until(self) -> float:
+        """When durable writes last resumed: infinity while they are interrupted, and 0 if none ever ran."""
+        return inf if self._resumed_at and not self.is_writable else self._resumed_at
 
     @property
     def _present_owners(self) -> list[Owner]:
@@ -569,6 +576,7 @@ class Durable(Service):
                 self._reply_to(view, has_waited=False)
         self._publish_catching_up()
         if resumes:
+            self._resumed_at = self.context.now
             self._pause_retention()
             for owner in self._present_owners:
                 owner.on_resumed()

@@ -60,6 +60,7 @@ class StageContext:
         self.ring_ended_at = self.last_rotation_at = 0.0
         self.away_since: float | None = None
         """The time since which this node has been cut off from the others, or None."""
+        self.standstill_at = 0.0
         self.is_up_to_date = True
         self.early_token = 0.0
         self.others_are_stopping_processes = False

@@ -143,6 +143,12 @@ STATISTICS: Final = (
         MILLI,
     ),
     Statistic(
+        "stats.srp.time_since_standstill",
+        "* milliseconds since the ring last stood still, so that calls waited; 0 while it does",
+        "totem_standstill_age_seconds",
+        MILLI,
+    ),
+    Statistic(
         "stats.srp.mtt_rx_token",
         "mean time in milliseconds of the token's last 100 rotations (u32)",
         "totem_token_interval_seconds",

@@ -79,6 +79,7 @@ STATES = frozenset(
     {
         *TYPES,
         "stats.srp.time_since_token_last_received",
+        "stats.srp.time_since_standstill",
         "stats.srp.excluded",
         "stats.net.continuous_send_failures",
         "stats.ipcs.global.active",

@@ -29,6 +29,7 @@ from aisexec_tools.sim.guard.machine import MANNERS, OPERATIONS
 from aisexec_tools.sim.guard.processes import KILLED
 from aisexec_tools.sim.programs.caller import Caller
 from aisexec_tools.sim.programs.program import Pending, Recorder, pack
+from aisexec_tools.sim.services.amf.blocking_calls import BLOCKS, BlockingCalls
 from aisexec_tools.sim.services.amf.cluster import (
     DISK_STEPS,
     EDITED,
@@ -79,6 +80,7 @@ class AmfProgram(Caller):
         "silent": "NODE PID TIME: for TIME, answer no callbacks",
         "spoil": "NODE PID SERVICE CALLBACK HOW TIME: for TIME, its components crash, hang or are slow here"
         " in this callback: start, active, standby, quiesced, quiescing, remove, healthcheck or terminate",
+        "block": "NODE PID SERVICE TIME: for TIME, its components write a checkpoint before each callback",
         "outlets": "NODE PID HOW TIME: for TIME, fence commands fail (fails) or falsely succeed (lies)",
         "guard": "NODE PID: kill the guard of this node",
         "new_guard": "NODE PID: have the guard of this node upgrade itself in place",
@@ -101,6 +103,7 @@ class AmfProgram(Caller):
         self._busy = 0.0
         """The time until which the client is occupied with an earlier callback."""
         self._hangs = self._dead = False
+        self._calls_first = BlockingCalls(recorder, incarnation[0], pid)
 
     def begin(self, component: str) -> None:
         """Start acting for a component: register it, or set its score if an agent controls it."""
@@ -137,6 +140,8 @@ class AmfProgram(Caller):
             self.record_event("hangs", component)
         elif crashes:
             software.end(component, KILLED)
+        elif self._calls_first.is_blocked or software.has_fault(BLOCKS, component):
+            self._calls_first.write_then(lambda: None if self._hangs or self._dead else then())
         elif now >= self._busy and not software.has_fault(f"slow {what}", component):
             then()
         else:
@@ -221,6 +226,9 @@ class AmfProgram(Caller):
 
     def want_spoil(self, service: str, callback: str, how: str, time: str) -> None:
         self._programs.inject(f"{how} {callback}", service, float(time))
+
+    def want_block(self, service: str, time: str) -> None:
+        self._programs.inject(BLOCKS, service, float(time))
 
     def want_outlets(self, how: str, time: str) -> None:
         self._programs.software.break_fence_devices(how, float(time))

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from math import inf
-from typing import Any
 
 from aisexec.config.types.cluster import HEARTBEAT, HEARTBEAT_TIMEOUT, Check, Component, Recovery
-from aisexec.services.failover.amf.drivers.dispatcher import TimerFired
+from aisexec.services.failover.amf.drivers.dispatcher import Answered, TimerFired
 from aisexec.services.failover.amf.drivers.environment import Host
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import AmfNotice, Invoked
+from aisexec_ipc.limits import STANDSTILL_MAX
 
 INVOCATION_DELAY = 0.02
 """Seconds added to the period before AMF invokes a healthcheck.
@@ -25,6 +25,9 @@ PAUSE_MIN = 0.01
 
 TIME_AFTER_PAUSE = 0.1
 """The seconds that a component then still gets. Its answer may be unread, or the callback unsent."""
+
+RING_TEST_TIME = 0.1
+"""Seconds before the timeout at which the daemon asks for the token, to see whether the ring still moves."""
 
 
 @dataclass(slots=True, eq=False)
@@ -44,6 +47,12 @@ class Healthcheck:
     invocation: int = 0
     fails_at: float = inf
     """When the running timer fails the check, unless a pause extends it. That happens only once."""
+    _awaited_since: float = 0.0
+    """When the wait for the outstanding answer or confirmation began."""
+    _counted_since: float = 0.0
+    """When the component last got its whole time."""
+    _began_in_standstill: bool = False
+    """True if the ring stood still at `_counted_since`. The end of a short standstill has no record."""
 
     @property
     def timeout(self) -> float:
@@ -52,13 +61,18 @@ class Healthcheck:
         is_implicit = self.check == HEARTBEAT and not self.component.name.startswith("safComp=")
         return HEARTBEAT_TIMEOUT if is_implicit else self.check.duration
 
+    @property
+    def _allowed(self) -> float:
+        """The seconds for which AMF waits for an answer or a confirmation."""
+        return self.timeout if self.invoked is Invoked.BY_AMF else self.check.period
+
     def start(self) -> None:
         """Start the next period."""
-        asks = self.invoked is Invoked.BY_AMF
-        self.fails_at = inf if asks else self.host.context.now + self.check.period
-        self.timer = self.host.dispatcher.call_later(
-            self._on_event, self.check.period + (INVOCATION_DELAY if asks else 0)
-        )
+        if self.invoked is Invoked.BY_AMF:
+            delay = self.check.period + INVOCATION_DELAY
+            self.timer = self.host.dispatcher.call_later(self._on_period, delay)
+        else:
+            self._await_component()
 
     def confirm(self, error: int) -> None:
         """Handle the result that the component has reported."""
@@ -72,33 +86,55 @@ class Healthcheck:
         """Cancel the healthcheck's timer and any outstanding invocation."""
         self.host.dispatcher.cancel(self.timer)
         self.host.dispatcher.cancel(self.invocation)
+        self.invocation = 0
 
-    def _on_event(self, event: Any) -> None:
-        """Handle the end of a period, a timeout or the component's answer."""
-        error = getattr(event, "error", None)
-        if isinstance(event, TimerFired) and self.host.context.now > self.fails_at + PAUSE_MIN:
-            self.fails_at = inf
-            self.timer = self.host.dispatcher.call_later(self._on_event, TIME_AFTER_PAUSE)
-        elif self.invoked is Invoked.BY_COMPONENT:
-            self.on_failed(
-                f"sent no healthcheck confirmation for {self.check.period:g} s ({self.check.key})",
-                self.recovery,
-            )
-        elif not self.is_due():
-            self.stop()
-            self.invocation = 0
+    def _on_period(self, event: TimerFired) -> None:
+        """Invoke the component's callback."""
+        if not self.is_due():
             self.start()
-        elif self.invocation and error is None:
-            self.stop()
-            late = f"has not answered healthcheck {self.check.key} in {self.timeout:g} s"
-            self.on_failed(late, self.recovery)
-        elif self.invocation:
-            self.invocation = 0
-            self.confirm(error if error is not None else CsError.OK)
+            return
+        self.invocation = self.host.dispatcher.register(self._on_answer)
+        self._await_component()
+        self.host.registry.invoke(
+            AmfNotice.HEALTHCHECK, self.component.name, self.invocation, key=self.check.key
+        )
+
+    def _on_answer(self, event: Answered) -> None:
+        self.confirm(event.error if self.is_due() else CsError.OK)
+
+    def _await_component(self) -> None:
+        self._awaited_since = self._counted_since = now = self.host.context.now
+        self._began_in_standstill = False
+        self.fails_at = now + self._allowed
+        until_test = max(self._allowed - RING_TEST_TIME, self._allowed / 2)
+        self.timer = self.host.dispatcher.call_later(self._test_ring, until_test)
+
+    def _test_ring(self, event: TimerFired) -> None:
+        """Ask for the token. A call can wait for other nodes although this node has nothing left to send."""
+        context = self.host.context
+        context.want_token()
+        self.timer = self.host.dispatcher.call_later(self._on_timeout, max(self.fails_at - context.now, 0.0))
+
+    def _on_timeout(self, event: TimerFired) -> None:
+        """Fail the check, unless the ring or the daemon may have held up the component."""
+        now = self.host.context.now
+        standstill_at = self.host.context.standstill_at
+        has_stood_still = self._began_in_standstill or standstill_at > self._counted_since
+        if not self.is_due():
+            self.confirm(CsError.OK)
+        elif has_stood_still and now < self._awaited_since + STANDSTILL_MAX:
+            self._counted_since = now
+            self._began_in_standstill = standstill_at == now
+            self.fails_at = now + self._allowed
+            self.timer = self.host.dispatcher.call_later(self._on_timeout, self._allowed)
+        elif now > self.fails_at + PAUSE_MIN:
+            self.fails_at = inf
+            self.timer = self.host.dispatcher.call_later(self._on_timeout, TIME_AFTER_PAUSE)
         else:
-            self.invocation = self.host.dispatcher.register(self._on_event)
-            self.fails_at = self.host.context.now + self.timeout
-            self.timer = self.host.dispatcher.call_later(self._on_event, self.timeout)
-            self.host.registry.invoke(
-                AmfNotice.HEALTHCHECK, self.component.name, self.invocation, key=self.check.key
-            )
+            self.stop()
+            self.on_failed(self._describe_timeout(), self.recovery)
+
+    def _describe_timeout(self) -> str:
+        if self.invoked is Invoked.BY_COMPONENT:
+            return f"sent no healthcheck confirmation for {self.check.period:g} s ({self.check.key})"
+        return f"has not answered healthcheck {self.check.key} in {self.timeout:g} s"

@@ -25,6 +25,7 @@ from aisexec.services.failover.amf.runner import own_checks
 from aisexec.services.failover.amf.runner.disk_probes import DiskProbes
 from aisexec.services.failover.amf.runner.mount_probes import MountProbes
 from aisexec.totem.types import LOG_NOTICE
+from aisexec_ipc.limits import STANDSTILL_MAX
 
 
 class Checks:
@@ -59,6 +60,10 @@ class Checks:
         """The components that need no polling, because systemd notifies the guard when they exit."""
         self._end_queries: dict[str, int] = {}
         """The request number of each component's latest `end_query`, by the component's name."""
+        self._began_at: dict[str, float] = {}
+        """When each component's latest check began."""
+        self._failing_since: dict[str, float] = {}
+        """When the first of an AMF-aware component's consecutive failed checks began, counted or not."""
 
     def __contains__(self, number: int) -> bool:
         return number in self._pending
@@ -74,6 +79,8 @@ class Checks:
         self._watched.clear()
         self._end_queries.clear()
         self._failures.clear()
+        self._began_at.clear()
+        self._failing_since.clear()
         self.problems.clear()
 
     def start(self, component: Component) -> None:
@@ -129,6 +136,8 @@ class Checks:
         self.mounts.stop(component.name)
         self._watched.discard(component.name)
         self._end_queries.pop(component.name, None)
+        self._began_at.pop(component.name, None)
+        self._failing_since.pop(component.name, None)
         self._failures.pop(component.name, None)
         self.problems.pop(component.name, None)
         self.pause(component)
@@ -200,6 +209,11 @@ class Checks:
             self.schedule(component)
             return None
         problem = driver.check_problem(component, event)
+        if not problem:
+            self._failing_since.pop(component.name, None)
+        elif component.aware and self._may_have_waited_for_ring(component):
+            self.schedule(component)
+            return None
         if self.count(component, problem):
             return Fault(component, problem)
         if not problem and self._could_end_unnoticed(component):
@@ -207,6 +221,13 @@ class Checks:
         else:
             self.schedule(component)
         return None
+
+    def _may_have_waited_for_ring(self, component: Component) -> bool:
+        """Return True if the ring stood still during a failed check, so that the program's calls blocked."""
+        context = self._env.host.context
+        began_at = self._began_at[component.name]
+        failing_since = self._failing_since.setdefault(component.name, began_at)
+        return context.standstill_at > began_at and context.now < failing_since + STANDSTILL_MAX
 
     def count(self, component: Component, problem: str) -> bool:
         """Count the result of a check. Return True if the check has now failed `fall` times in a row."""
@@ -231,6 +252,7 @@ class Checks:
         host = self._env.host
         number = host.dispatcher.register(self._env.waiter)
         self._pending[number] = component
+        self._began_at[component.name] = host.context.now
         command = self._drivers[component.kind].check_command(component, check)
         # In another directory, the process could keep an operator from unmounting it during maintenance.
         may_repeat &= command.directory == "/" and not self._could_end_unnoticed(component)

@@ -1,0 +1,51 @@
+"""Tells when the ring last stood still. Clients' calls wait then, so a silent client need not be hung."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, cast
+
+from aisexec.node.sync import Sync
+from aisexec.services.base.service import Service
+from aisexec.services.durable.engine import Durable
+from aisexec.services.ledger.engine import Ledger
+from aisexec.totem.core import State
+from aisexec.totem.stack import Totem
+from aisexec_ipc.limits import STANDSTILL_MAX
+
+TOKEN_WAIT: Final = 0.05
+"""Seconds since the token's last visit after which a node that has something to send counts as waiting."""
+
+
+class Standstill:
+    """Reads the state of Totem and of the services. It sends nothing and has no timer."""
+
+    def __init__(self, totem: Totem, sync: Sync, services: Mapping[int, Service]) -> None:
+        self._totem = totem
+        self._sync = sync
+        self._services = services
+        self.synchronised_at = 0.0
+
+    @property
+    def is_ring_unsettled(self) -> bool:
+        """True until the ledger has decided on the ring. It waits for the slowest member."""
+        ledger = cast("Ledger | None", self._services.get(Ledger.id))
+        return self._sync.running or (ledger is not None and ledger.decision.is_deciding)
+
+    def last_at(self, now: float) -> float:
+        """Implements `Context.standstill_at`."""
+        core = self._totem.core
+        is_token_wanted = bool(core.send_queue) or core.token_callback_wanted
+        # An idle ring holds its token for less than the retransmission timeout.
+        idle_time = core.settings.token_retransmit
+        is_token_late = now - core.last_token_at > (TOKEN_WAIT if is_token_wanted else idle_time)
+        is_blocked = core.state is not State.OPERATIONAL or self._totem.stalls.is_suspected
+        if is_token_late or is_blocked or self.is_ring_unsettled:
+            return now
+        # Durable writes wait longer than the ring if a lost node has to be fenced first. They can also wait
+        # for an operator, and hung programs must not be safe for all that time.
+        durable = cast("Durable | None", self._services.get(Durable.id))
+        paused_until = 0.0 if durable is None else min(now, durable.paused_until)
+        if paused_until > self.synchronised_at + STANDSTILL_MAX:
+            paused_until = 0.0
+        return max(core.token_resumed_at, self.synchronised_at, paused_until)

@@ -1,0 +1,82 @@
+/* A component with one thread, which answers health checks between its writes of a durable checkpoint.
+ * It appends "started" and then a line for each hundred writes to the file in its argument. */
+#include <poll.h>
+#include <saAmf.h>
+#include <saCkpt.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#pragma GCC diagnostic ignored "-Wunused-parameter"
+
+static SaAmfHandleT amf;
+
+static void check(SaInvocationT invocation, const SaNameT *component, SaAmfHealthcheckKeyT *key)
+{
+    saAmfResponse(amf, invocation, SA_AIS_OK);
+}
+
+static void set(SaInvocationT invocation, const SaNameT *component, SaAmfHAStateT state, SaAmfCSIDescriptorT work)
+{
+    saAmfResponse(amf, invocation, SA_AIS_OK);
+}
+
+static void take_away(SaInvocationT invocation, const SaNameT *component, const SaNameT *work, SaAmfCSIFlagsT flags)
+{
+    saAmfResponse(amf, invocation, SA_AIS_OK);
+}
+
+static void end(SaInvocationT invocation, const SaNameT *component)
+{
+    saAmfResponse(amf, invocation, SA_AIS_OK);
+    exit(0);
+}
+
+#define RETRY(call) \
+    do { \
+        SaAisErrorT result; \
+        while ((result = (call)) == SA_AIS_ERR_TRY_AGAIN) \
+            poll(NULL, 0, 10); \
+        if (result != SA_AIS_OK) { \
+            fprintf(notes, "%s: error %d\n", #call, result); \
+            exit(1); \
+        } \
+    } while (0)
+
+int main(int argc, char **argv)
+{
+    const SaAmfCallbacksT callbacks = {
+        .saAmfHealthcheckCallback = check,
+        .saAmfCSISetCallback = set,
+        .saAmfCSIRemoveCallback = take_away,
+        .saAmfComponentTerminateCallback = end,
+    };
+    const SaCkptCheckpointCreationAttributesT attributes = {SA_CKPT_WR_ALL_REPLICAS, 8, SA_TIME_END, 1, 8, 8};
+    const SaCkptCheckpointOpenFlagsT flags =
+        SA_CKPT_CHECKPOINT_CREATE | SA_CKPT_CHECKPOINT_WRITE | SA_CKPT_CHECKPOINT_DURABLE;
+    const SaNameT checkpoint_name = {5, "count"};
+    const SaAmfHealthcheckKeyT key = {"alive", 5};
+    SaCkptSectionIdT section = SA_CKPT_DEFAULT_SECTION_ID;
+    SaVersionT version = {'B', 1, 1};
+    SaCkptHandleT service;
+    SaCkptCheckpointHandleT checkpoint;
+    SaNameT name;
+    FILE *notes = argc > 1 ? fopen(argv[1], "a") : NULL;
+
+    if (!notes)
+        return 2;
+    setlinebuf(notes);
+    fprintf(notes, "started\n");
+    RETRY(saCkptInitialize(&service, NULL, &version));
+    RETRY(saCkptCheckpointOpen(service, &checkpoint_name, &attributes, flags, SA_TIME_END, &checkpoint));
+    RETRY(saAmfInitialize(&amf, &callbacks, &version));
+    RETRY(saAmfComponentNameGet(amf, &name));
+    RETRY(saAmfComponentRegister(amf, &name, NULL));
+    RETRY(saAmfHealthcheckStart(amf, &name, &key, SA_AMF_HEALTHCHECK_AMF_INVOKED, SA_AMF_COMPONENT_RESTART));
+    for (long long count = 1; saAmfDispatch(amf, SA_DISPATCH_ALL) == SA_AIS_OK; count++) {
+        RETRY(saCkptSectionOverwrite(checkpoint, &section, &count, sizeof count));
+        if (count % 100 == 0)
+            fprintf(notes, "%lld\n", count);
+        poll(NULL, 0, 20);
+    }
+    return 1;
+}

@@ -1,0 +1,170 @@
+"""A component whose calls wait for the ring keeps running, and one that hangs is still replaced."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from aisexec.config.types.quorum import QuorumOptions
+from aisexec.icmap import text
+from aisexec.node.standstill import Standstill
+from aisexec.services.failover.amf.api import healthchecks
+from aisexec_ipc.layouts.amf import Invoked
+from aisexec_tools.sim.cluster.history import Notified
+from aisexec_tools.sim.cluster.network import Network
+from aisexec_tools.sim.cluster.software import SA_AWARE_COMMAND
+from aisexec_tools.sim.services.amf.blocking_calls import BLOCKS
+from tests.harness.failover import Failover
+from tests.harness.shared.sim.configurations import FENCE
+from tests.harness.simulated import FAST
+
+COROSYNC = replace(FAST, token=3.65, token_retransmit=0.869, hold=0.685, consensus=4.38)
+PERIOD, DURATION = 2.0, 0.5
+SERVER = f"""
+safAmfCluster = demo {{
+    safApp = server {{
+        safSg = server {{
+            saAmfCompInstantiateCmd = {SA_AWARE_COMMAND}
+            safHealthcheckKey = alive {{
+                saAmfHealthcheckPeriod = 2s
+                saAmfHealthcheckMaxDuration = 500ms
+            }}
+            safSu = x {{
+                saAmfSUHostedByNode = alpha
+                safComp = program {{ }}
+            }}
+        }}
+    }}
+}}
+"""
+DURABLE = {"ckpt.durable": text("*")}
+
+
+class Blocking(Failover):
+    connect = Network.connect  # The simulator's own components connect to the checkpoint service.
+
+
+def serving(nodes=3, keys=DURABLE, **options):
+    cluster = Blocking(SERVER, nodes, keys, COROSYNC, **options).start()
+    assert cluster.runs("server", "alpha")
+    cluster.node("alpha").guard.inject(BLOCKS, "server", 1000)
+    cluster.pass_time(3 * PERIOD)
+    return cluster
+
+
+def ends(cluster):
+    records = cluster.history.records
+    return [one.at for one in records if isinstance(one, Notified) and one.event == "ended"]
+
+
+@pytest.mark.parametrize("phase", [0.0, 0.5, 1.0, 1.5, 1.9])
+@pytest.mark.parametrize("keys", [{}, DURABLE], ids=["volatile", "durable"])
+def test_blocked_component_survives_the_loss_of_an_idle_node(keys, phase):
+    cluster = serving(keys=keys)
+    cluster.pass_time(phase)
+    cluster.node("gamma").end("lost")
+    cluster.pass_time(30)
+    assert (cluster.running("server"), ends(cluster)) == (["alpha"], [])
+
+
+def test_component_is_killed_if_the_standstill_is_not_noticed(monkeypatch):
+    """This planted fault shows that the simulated component really blocks."""
+    monkeypatch.setattr(Standstill, "last_at", lambda self, now: 0.0)
+    cluster = serving()
+    cluster.node("gamma").end("lost")
+    assert cluster.wait(lambda: ends(cluster), 30)
+
+
+def test_blocked_component_survives_until_its_only_peer_is_fenced():
+    cluster = serving(2, {**DURABLE, **FENCE}, quorum=QuorumOptions(two_node=True))
+    cluster.fence_devices.delay = 9.0
+    cluster.node("beta").end("lost")
+    cluster.pass_time(40)
+    assert (cluster.fence_devices.switched, ends(cluster)) == ([("2", "off")], [])
+
+
+@pytest.mark.parametrize("seconds", [0.55, 0.7, 1.0, 2.02, 3.0])
+def test_blocked_component_survives_the_pause_of_another_node(seconds):
+    """The pause begins just before a callback, and causes no new ring."""
+    cluster = serving()
+    (check,) = cluster.engine()._requests._healthchecks.values()
+    assert cluster.wait(lambda: check.invocation, 2 * PERIOD)
+    cluster.pass_time(PERIOD)
+    cluster.node("gamma").pause()
+    cluster.pass_time(seconds)
+    cluster.node("gamma").resume()
+    cluster.pass_time(10)
+    assert ends(cluster) == []
+
+
+def hang(cluster):
+    """Let the component hang in its next health check, and return the time of that callback."""
+    (check,) = cluster.engine()._requests._healthchecks.values()
+    assert cluster.wait(lambda: not check.invocation, PERIOD)
+    cluster.node("alpha").guard.inject("hang healthcheck", "server", 2 * PERIOD)
+    assert cluster.wait(lambda: check.invocation, 2 * PERIOD)
+    return cluster.now
+
+
+@pytest.mark.parametrize("idle", [0.0, 0.3, 0.6])
+def test_hung_component_gets_no_extra_time_on_a_sound_ring(idle):
+    cluster = serving()
+    cluster.pass_time(idle)
+    asked_at = hang(cluster)
+    assert cluster.wait(lambda: cluster.engine()._requests.healthchecks_late, 10)
+    assert cluster.now - asked_at == pytest.approx(DURATION, abs=0.001)
+
+
+def test_hung_component_is_replaced_soon_after_the_new_ring():
+    cluster = serving()
+    hang(cluster)
+    cluster.node("gamma").end("lost")
+    cluster.settle([1, 2])
+    formed_at = cluster.now
+    assert cluster.wait(lambda: ends(cluster), 10)
+    assert DURATION <= cluster.now - formed_at < 2 * DURATION + 0.2
+
+
+def test_extra_time_has_a_limit(monkeypatch):
+    monkeypatch.setattr(healthchecks, "STANDSTILL_MAX", 2.0)
+    cluster = serving()
+    asked_at = hang(cluster)
+    cluster.node("gamma").end("lost")
+    assert cluster.wait(lambda: cluster.engine()._requests.healthchecks_late, 10)
+    assert 2.0 <= cluster.now - asked_at <= 2.0 + DURATION + 0.001
+
+
+def test_missing_confirmation_counts_only_after_the_new_ring():
+    cluster = Failover(SERVER.replace(SA_AWARE_COMMAND, "/opt/server"), settings=COROSYNC).start()
+    assert cluster.runs("server", "alpha")
+    component = cluster.component("safComp=program,safSu=x,safSg=server,safApp=server", "alpha")
+    cluster.pass_time(3)
+    component.healthcheck("alive", Invoked.BY_COMPONENT)
+    cluster.node("gamma").end("lost")
+    cluster.settle([1, 2])
+    cluster.pass_time(PERIOD)
+    assert ends(cluster) == []
+    assert cluster.wait(lambda: ends(cluster), PERIOD + 0.2)
+
+
+@pytest.mark.parametrize("is_node_lost", [True, False])
+def test_check_command_of_an_aware_service_counts_only_while_the_ring_moves(is_node_lost):
+    conf = f"""
+    service server {{
+        run = {SA_AWARE_COMMAND}
+        check = /bin/check
+        every = 1s
+        amf_aware = yes
+    }}
+    """
+    cluster = Failover(conf, settings=COROSYNC).start()
+    assert cluster.runs("server", "alpha", "beta", "gamma")
+    cluster.pass_time(10)
+    if is_node_lost:
+        cluster.node("gamma").end("lost")
+    cluster.pass_time(1)
+    before = ends(cluster)
+    cluster.node("alpha").guard.inject("ill", "server", 6.5)
+    cluster.pass_time(30)
+    assert (ends(cluster) == before) == is_node_lost
