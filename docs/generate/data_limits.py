@@ -157,7 +157,11 @@ CHECKPOINTS: Final = (
         size(ckpt.CKPT_PINNED_BYTES_MAX),
         "As for large writes.",
     ),
-    Limit("Size of a section id", size(ckpt_layout.SECTION_ID_MAX), NO_RESOURCES),
+    Limit(
+        "Size of a section id",
+        size(ckpt_layout.SECTION_ID_MAX),
+        f"{NO_RESOURCES} Python raises `NotExistError` for a longer id.",
+    ),
     Limit(
         "Open iterations (listings of sections) per client",
         count(ckpt.CKPT_ITERATIONS_PER_CLIENT_MAX),

@@ -267,8 +267,8 @@ CLIENTS: Final = (
     Limit(
         "Size of one request, with its headers",
         size(totem.EXECUTIVE_MESSAGE_MAX),
-        "The call returns `INVALID_PARAM`. If it is a call that never gets a reply, the client is"
-        " disconnected instead.",
+        "The call returns `INVALID_PARAM`, or `TOO_BIG` if the library notices it first. If it is a call that"
+        " never gets a reply, the client is disconnected instead.",
     ),
     Limit("Name of a checkpoint, channel, lock or queue", size(sa.NAME_MAX), returns("INVALID_PARAM")),
     Limit("Send queue of a node", size(totem.SEND_QUEUE_BYTES), returns("TRY_AGAIN")),
