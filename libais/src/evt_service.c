@@ -68,6 +68,15 @@ SaAisErrorT saEvtSelectionObjectGet(SaEvtHandleT evtHandle, SaSelectionObjectT *
     return ais_service_selection_object(&TYPE, evtHandle, selectionObject);
 }
 
+/* This also runs if the thread is cancelled in its dispatch. */
+static void end_dispatch(void *argument)
+{
+    struct evt_service *service = argument;
+
+    __atomic_sub_fetch(&service->dispatching, 1, __ATOMIC_RELAXED);
+    ais_handle_put(service);
+}
+
 SaAisErrorT saEvtDispatch(SaEvtHandleT evtHandle, SaDispatchFlagsT dispatchFlags)
 {
     struct evt_service *service = ais_handle_get(evtHandle, AIS_KIND_EVT);
@@ -76,10 +85,10 @@ SaAisErrorT saEvtDispatch(SaEvtHandleT evtHandle, SaDispatchFlagsT dispatchFlags
     if (service == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
     __atomic_add_fetch(&service->dispatching, 1, __ATOMIC_RELAXED);
+    pthread_cleanup_push(end_dispatch, service);
     result = ais_dispatch(service->base.connection, dispatchFlags,
                           dispatchFlags == SA_DISPATCH_ONE ? on_notice : on_notice_batched, service);
-    __atomic_sub_fetch(&service->dispatching, 1, __ATOMIC_RELAXED);
-    ais_handle_put(service);
+    pthread_cleanup_pop(1);
     return result;
 }
 
