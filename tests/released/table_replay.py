@@ -9,6 +9,7 @@ from aisexec.services.base.messages import LEVEL_1_11_0
 from aisexec.services.configuration.definitions.document import _from_json
 from aisexec.services.failover.amf import codec
 from aisexec.services.failover.amf.admin.operations import apply_command
+from aisexec.services.failover.amf.header import AMF_OP, Function
 from aisexec.services.failover.amf.messages import AdminCommand, AdminState
 from aisexec.services.failover.amf.table import events
 from aisexec.services.failover.amf.table.admin_state import restore_admin_state
@@ -36,8 +37,8 @@ def traces():
 def decoded(text):
     """Return a recorded message and its time."""
     data = bytes.fromhex(text)
-    operation = codec.AMF_OP.unpack(data)
-    return codec.decode(codec.Function(operation.header.id & 0xFFFF), data), operation.time
+    operation = AMF_OP.unpack(data)
+    return codec.decode(Function(operation.header.id & 0xFFFF), data, LEVEL_1_11_0), operation.time
 
 
 class Replay:
@@ -65,7 +66,7 @@ class Replay:
         present, mismatched = frozenset(facts["present"]), frozenset(facts["mismatched"])
         events.on_members(table, present, mismatched, all_have_ledger=facts["all_have_ledger"])
         if facts["snapshot"] is not None:
-            restore(table, codec.unpack_entries(bytes.fromhex(facts["snapshot"])))
+            restore(table, codec.unpack_entries(bytes.fromhex(facts["snapshot"]), LEVEL_1_11_0))
         if facts["merged"]:
             events.on_merge(table)
         events.on_protocol_level(table, LEVEL_1_11_0)

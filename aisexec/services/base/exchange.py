@@ -130,8 +130,8 @@ class Exchange(Generic[E]):
     def on_state(self, nodeid: int, message: bytes) -> None:
         """Record a delivered state message. Messages from another ring are ignored."""
         state, packed = unpack_state(message)
-        entries = list(self._unpack(packed))
-        if state.ring_seq == self._own.ring_seq:
+        if state.ring_seq == self._own.ring_seq:  # another ring may have had another encoding
+            entries = list(self._unpack(packed))
             self._states.setdefault(nodeid, state)
             self._received.setdefault(state.origin, []).extend(entries)
 

@@ -13,9 +13,10 @@ from aisexec.config.model import Node
 from aisexec.config.problems import Problems
 from aisexec.config.types.cluster import Cluster
 from aisexec.services.base.exchange import STATE_HEAD, Origin, State, pack_state
-from aisexec.services.base.messages import EXEC_HEADER, exec_id
+from aisexec.services.base.messages import EXEC_HEADER, OLDEST_LEVEL, PROTOCOL_LEVEL, exec_id
 from aisexec.services.base.programs import Clean, Ended, Ran, Started, Stopped
-from aisexec.services.failover.amf.codec import AMF_ENTRY, AMF_OP, Function, encode, pack_entry
+from aisexec.services.failover.amf.codec import encode, pack_entry
+from aisexec.services.failover.amf.header import AMF_OP, Function
 from aisexec.services.failover.amf.messages import (
     SERVICE,
     AdminCommand,
@@ -30,9 +31,14 @@ from aisexec.services.failover.amf.messages import (
     Keep,
     LeftoversStopped,
     NodeIdle,
+    RecordStatus,
     ReleaseNode,
     RenewLease,
+    ReplicaReport,
+    TroubleCause,
+    TroubleReport,
     UnitFailed,
+    UnitPresence,
 )
 from aisexec.services.failover.amf.names import EntityRef
 from aisexec.services.failover.amf.table.snapshot import snapshot
@@ -95,7 +101,7 @@ def _guard(stage: Stage, step: Step) -> None:
 def _layouts(function: int) -> tuple[Layout[Any], ...]:
     """Return the layouts that a message with this function number begins with."""
     if function == Function.STATE:
-        return (STATE_HEAD, AMF_ENTRY)
+        return (STATE_HEAD,)
     return (AMF_OP,) if function in tuple(Function) else (EXEC_HEADER,)
 
 
@@ -146,10 +152,16 @@ def _messages() -> list[bytes]:
         RenewLease(4),
         Keep(4, (0, 1)),
     ]
-    state = b"".join(map(pack_entry, snapshot(Table(cluster()))))
+    named = [
+        TroubleReport(0, "why", has_failed=True, cause=TroubleCause.STOP_HELD_UP),
+        UnitPresence(0, amf.Presence.RESTARTING, "why", is_planned_restart=True),
+        ReplicaReport(4, 2, (RecordStatus(0, 4, is_certain=True, remembers=False),)),
+    ]
+    state = b"".join(pack_entry(entry, PROTOCOL_LEVEL) for entry in snapshot(Table(cluster())))
     ident = exec_id(SERVICE, Function.STATE)
     return [
-        *(encode(message, 5, digest) for message in sent),
+        *(encode(message, 5, digest, PROTOCOL_LEVEL) for message in (*sent, *named)),
+        *(encode(message, 5, digest, OLDEST_LEVEL) for message in named),
         pack_state(ident, State(8, 4, digest, Origin(4, 2)), state),
     ]
 

@@ -32,8 +32,9 @@ Each layer imports only layers that are listed before it:
 
     names, limits                        entity names and limits
     messages                             one type for each message between nodes
-    cause_codec                          the sentences by which messages carry a cause
     table/                               the replicated table and the placement of services
+    header, named_fields                 the two encodings of messages
+    previous_release                     the encodings for a ring with a member of release 1.11.0
     codec                                the wire format of messages and table snapshots
     reports                              sends this node's reports, also after a reload or a new ring
     drivers/                             how each kind of component is started, checked and stopped

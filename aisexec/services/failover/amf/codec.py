@@ -1,7 +1,8 @@
 """The wire format of AMF's messages and table snapshots.
 
-All messages except STATE share one header with four general-purpose fields, and several message types share a
-function number. This module is the only one that knows which field carries what.
+Snapshots and each `NamedReport` have named fields (named_fields.py). The other messages use the four
+general-purpose fields of the header, and several of them share a function number. This module is the only one
+that knows which field carries what.
 """
 
 from __future__ import annotations
@@ -10,13 +11,14 @@ import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import IntEnum
 from itertools import starmap
-from typing import Annotated, Any, Final, NamedTuple
+from typing import Any, Final, get_args
 
 from aisexec.config.types.mount_units import MountKind
 from aisexec.config.types.resources import KEY_SIZE, unpack_key
-from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
+from aisexec.services.base.messages import LEVEL_1_12_0, ExecHeader, exec_id
 from aisexec.services.base.service import AnomalyError
-from aisexec.services.failover.amf.cause_codec import decode_finding, decode_trouble, is_planned_restart
+from aisexec.services.failover.amf import named_fields, previous_release
+from aisexec.services.failover.amf.header import AMF_OP, AmfOp, Function, Slots, pack_text, unpack_text
 from aisexec.services.failover.amf.limits import ATTRIBUTE_BYTES_MAX, TEXT_MAX
 from aisexec.services.failover.amf.messages import (
     NOTIFY_OPERATIONS,
@@ -33,7 +35,6 @@ from aisexec.services.failover.amf.messages import (
     DiskClaims,
     DisksFree,
     EnterPhase,
-    EntryKind,
     ErrorCleared,
     ErrorReported,
     FailbackDue,
@@ -51,19 +52,18 @@ from aisexec.services.failover.amf.messages import (
     MismatchIdle,
     MountSource,
     MountSources,
+    NamedReport,
     NodeIdle,
     NodeLeaving,
     NodeRunning,
     NodeStopping,
     NotifyAgents,
     OldGuardMounts,
-    RecordStatus,
     ReleaseNode,
     ReleaseUnit,
     ReloadApplied,
     ReloadPosition,
     RenewLease,
-    ReplicaReport,
     RestoreAttribute,
     RunningUnit,
     SetAttribute,
@@ -71,9 +71,7 @@ from aisexec.services.failover.amf.messages import (
     SnapshotEntry,
     StepPending,
     StrayReport,
-    SwitchoverRole,
     TableChecksum,
-    TroubleReport,
     UnitFailed,
     UnitPresence,
     Wait,
@@ -82,32 +80,7 @@ from aisexec.services.failover.amf.messages import (
 )
 from aisexec.services.failover.amf.names import EntityRef
 from aisexec.services.ledger.decision import Claim
-from aisexec_ipc.layout import I64, U8, U16, U32, U64, Layout, Nested
 from aisexec_ipc.layouts.amf import Entity, Operation, Presence
-
-
-class Function(IntEnum):
-    """The function numbers in the executive message header."""
-
-    GO = 0
-    RENEW = 1
-    ABANDON = 2
-    CLEAN = 3
-    BEGIN = 4
-    DONE = 5
-    PRESENCE = 6
-    FAILED = 7
-    CONTINUE = 8
-    ADMIN = 9
-    GONE = 10
-    ERROR = 11
-    ORDERS = 12
-    STATE = 13
-    ATTRIBUTE = 14
-    NOTIFY = 15
-    NOTIFIED = 16
-    HOLDS = 17
-    RETURNS = 18
 
 
 class Kind(IntEnum):
@@ -121,8 +94,6 @@ class Kind(IntEnum):
     FAILBACK_DUE = 5
     FITNESS = 16
     DRAINED_FITNESS = 17
-    REPLICA_REPORT = 24
-    TROUBLE = 40
     KEEP = 48
     STOPPING = 49
     DISKS_FREE = 56
@@ -135,41 +106,10 @@ class Kind(IntEnum):
     MOUNT_SOURCES = 81
     CHECKSUM = 90
     RELOAD_POSITION = 91
+    # previous_release.py uses 24 and 40.
 
 
-class AmfOp(NamedTuple):
-    """The header of every message except STATE. A payload may follow it."""
-
-    header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
-    time: I64
-    """The sender's clock, in nanoseconds since 1970."""
-    digest: U64
-    """The digest of the sender's amf.conf."""
-    number: U64
-    detail: U32
-    unit: U32
-    instance: U32
-
-
-class AmfEntry(NamedTuple):
-    """The header of a snapshot entry, followed by `text_size` bytes of text."""
-
-    number: U64
-    since: I64
-    unit: U32
-    instance: U32
-    text_size: U16
-    kind: U8
-    detail: U8
-    flags: U8
-
-
-AMF_OP = Layout(AmfOp, align=0)
-AMF_ENTRY = Layout(AmfEntry, align=0)
-
-# The payload of a replica report: the term, and then one entry for each group.
-_TERM = struct.Struct("<q")
-_RECORD_STATUS = struct.Struct("<Iq?B")
+_NAMED_REPORTS: Final = {kind.__name__.encode(): kind for kind in get_args(NamedReport)}
 _TEXT_SEPARATOR = b"\xff"  # UTF-8 never has this byte
 _WITHOUT_DRAIN = struct.Struct("<BI")
 _DISK_CLAIM = struct.Struct("<II?")
@@ -193,103 +133,103 @@ _DELETED = 2
 _IF_NEWER = 4
 
 
-class _Fields(NamedTuple):
-    function: Function
-    number: int = 0
-    detail: int = 0
-    unit: int = 0
-    instance: int = 0
-    payload: bytes = b""
-
-
-_ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
-    Go: lambda m: _Fields(Function.GO, m.ring, m.claim),
-    EnterPhase: lambda m: _Fields(Function.BEGIN, detail=m.phase),
-    ReleaseNode: lambda m: _Fields(Function.ABANDON, m.ring, m.nodeid),
-    ReleaseUnit: lambda m: _Fields(Function.ABANDON, m.ring, unit=m.unit),
-    Continue: lambda m: _Fields(Function.CONTINUE, detail=Kind.PLAIN),
-    Keep: lambda m: _Fields(Function.CONTINUE, m.ring, Kind.KEEP, payload=_pack_numbers(m.instances)),
-    Hello: lambda m: _Fields(Function.CONTINUE, _TRACKS_CONFLICTS, Kind.HELLO, _hello_flags(m), m.ring),
-    LeaseConfirmed: lambda m: _Fields(
+_ENCODERS: Final[Mapping[type, Callable[[Any], Slots]]] = {
+    Go: lambda m: Slots(Function.GO, m.ring, m.claim),
+    EnterPhase: lambda m: Slots(Function.BEGIN, detail=m.phase),
+    ReleaseNode: lambda m: Slots(Function.ABANDON, m.ring, m.nodeid),
+    ReleaseUnit: lambda m: Slots(Function.ABANDON, m.ring, unit=m.unit),
+    Continue: lambda m: Slots(Function.CONTINUE, detail=Kind.PLAIN),
+    Keep: lambda m: Slots(Function.CONTINUE, m.ring, Kind.KEEP, payload=_pack_numbers(m.instances)),
+    Hello: lambda m: Slots(Function.CONTINUE, _TRACKS_CONFLICTS, Kind.HELLO, _hello_flags(m), m.ring),
+    LeaseConfirmed: lambda m: Slots(
         Function.CONTINUE, m.ring, Kind.LEASE_CONFIRMED, m.nodeid, m.admin_time
     ),
-    MismatchIdle: lambda m: _Fields(Function.CONTINUE, m.ring, Kind.MISMATCH_IDLE),
-    NodeStopping: lambda m: _Fields(Function.CONTINUE, m.ring, Kind.STOPPING),
-    DiskClaims: lambda m: _Fields(
+    MismatchIdle: lambda m: Slots(Function.CONTINUE, m.ring, Kind.MISMATCH_IDLE),
+    NodeStopping: lambda m: Slots(Function.CONTINUE, m.ring, Kind.STOPPING),
+    DiskClaims: lambda m: Slots(
         Function.CONTINUE, m.ring, Kind.DISK_CLAIMS, payload=b"".join(starmap(_DISK_CLAIM.pack, m.claims))
     ),
-    MountSources: lambda m: _Fields(Function.CONTINUE, detail=Kind.MOUNT_SOURCES, payload=_pack_sources(m)),
-    DisksFree: lambda m: _Fields(
+    MountSources: lambda m: Slots(Function.CONTINUE, detail=Kind.MOUNT_SOURCES, payload=_pack_sources(m)),
+    DisksFree: lambda m: Slots(
         Function.CONTINUE, m.term, Kind.DISKS_FREE, m.nodeid, payload=_pack_numbers(m.instances)
     ),
-    OldGuardMounts: lambda m: _Fields(
+    OldGuardMounts: lambda m: Slots(
         Function.CONTINUE, m.ring, Kind.OLD_GUARD, payload=_pack_numbers(m.groups)
     ),
-    StrayReport: lambda m: _Fields(
+    StrayReport: lambda m: Slots(
         Function.CONTINUE, m.ring, Kind.STRAYS, len(m.unchecked), *_pack_strays(m)
     ),
-    LeftoverReport: lambda m: _Fields(
+    LeftoverReport: lambda m: Slots(
         Function.CONTINUE, m.ring, Kind.LEFTOVERS, len(m.new or ()), m.new is not None, _pack_leftovers(m)
     ),
-    WaitReport: lambda m: _Fields(Function.CONTINUE, m.ring, Kind.WAITS, payload=_pack_waits(m)),
-    ReloadApplied: lambda m: _Fields(Function.CONTINUE, detail=Kind.RELOAD_APPLIED),
-    ReloadPosition: lambda m: _Fields(Function.CONTINUE, m.ring, Kind.RELOAD_POSITION, m.checksum),
-    ReplicaReport: lambda m: _Fields(Function.CONTINUE, m.ring, Kind.REPLICA_REPORT, payload=_pack_report(m)),
+    WaitReport: lambda m: Slots(Function.CONTINUE, m.ring, Kind.WAITS, payload=_pack_waits(m)),
+    ReloadApplied: lambda m: Slots(Function.CONTINUE, detail=Kind.RELOAD_APPLIED),
+    ReloadPosition: lambda m: Slots(Function.CONTINUE, m.ring, Kind.RELOAD_POSITION, m.checksum),
     FitnessReport: lambda m: _fitness_fields(m.unit, m.fitness),
-    TroubleReport: lambda m: _Fields(
-        Function.CONTINUE, m.has_failed, Kind.TROUBLE, m.unit, m.is_unknown, _pack_text(m.reason)
-    ),
-    NodeIdle: lambda m: _Fields(Function.CLEAN, m.ring, payload=_pack_text(m.reason)),
-    NodeLeaving: lambda m: _Fields(Function.CLEAN, m.ring, _LEAVING, payload=_pack_text(m.reason)),
-    NodeRunning: lambda m: _Fields(
+    NodeIdle: lambda m: Slots(Function.CLEAN, m.ring, payload=pack_text(m.reason)),
+    NodeLeaving: lambda m: Slots(Function.CLEAN, m.ring, _LEAVING, payload=pack_text(m.reason)),
+    NodeRunning: lambda m: Slots(
         Function.HOLDS, m.ring, _TRACKS_CONFLICTS, m.is_stuck, payload=_pack_units(m.units)
     ),
-    DaemonRestarting: lambda m: _Fields(Function.RETURNS),
-    TableChecksum: lambda m: _Fields(Function.CONTINUE, m.position, Kind.CHECKSUM, m.epoch, m.checksum),
-    RenewLease: lambda m: _Fields(Function.RENEW, m.serial),
-    LeftoversStopped: lambda m: _Fields(Function.GONE, instance=m.instance),
-    AssignmentDone: lambda m: _Fields(Function.DONE, m.serial, 0, m.unit, m.instance),
-    StepPending: lambda m: _Fields(Function.DONE, 0, m.component << 1 | m.stopping, m.unit, m.instance),
-    UnitPresence: lambda m: _Fields(Function.PRESENCE, 0, m.presence, m.unit, 0, _pack_text(m.note)),
-    ComponentPresence: lambda m: _Fields(
+    DaemonRestarting: lambda m: Slots(Function.RETURNS),
+    TableChecksum: lambda m: Slots(Function.CONTINUE, m.position, Kind.CHECKSUM, m.epoch, m.checksum),
+    RenewLease: lambda m: Slots(Function.RENEW, m.serial),
+    LeftoversStopped: lambda m: Slots(Function.GONE, instance=m.instance),
+    AssignmentDone: lambda m: Slots(Function.DONE, m.serial, 0, m.unit, m.instance),
+    StepPending: lambda m: Slots(Function.DONE, 0, m.component << 1 | m.stopping, m.unit, m.instance),
+    UnitPresence: lambda m: Slots(Function.PRESENCE, 0, m.presence, m.unit),
+    ComponentPresence: lambda m: Slots(
         Function.PRESENCE,
         detail=Presence.INSTANTIATED if m.registered else Presence.UNINSTANTIATED,
         unit=m.unit,
         instance=m.component + 1,
     ),
-    UnitFailed: lambda m: _Fields(
+    UnitFailed: lambda m: Slots(
         Function.FAILED,
         number=m.serial,
         detail=_AUTO_REPAIR * m.auto_repair | _NODE_FAILED * m.node_failed,
         unit=m.unit,
-        payload=_pack_text(m.reason),
+        payload=pack_text(m.reason),
     ),
-    ErrorReported: lambda m: _Fields(
-        Function.ERROR, 0, m.recovery, m.unit, m.component, _pack_text(m.reason)
+    ErrorReported: lambda m: Slots(
+        Function.ERROR, 0, m.recovery, m.unit, m.component, pack_text(m.reason)
     ),
-    ErrorCleared: lambda m: _Fields(Function.ERROR, unit=m.unit, instance=m.component),
-    FailbackDue: lambda m: _Fields(Function.CONTINUE, detail=Kind.FAILBACK_DUE, unit=m.unit),
-    FailuresCounted: lambda m: _Fields(
-        Function.CONTINUE, m.failures, Kind.FAILURES, m.unit, payload=_pack_text(m.start_failure)
+    ErrorCleared: lambda m: Slots(Function.ERROR, unit=m.unit, instance=m.component),
+    FailbackDue: lambda m: Slots(Function.CONTINUE, detail=Kind.FAILBACK_DUE, unit=m.unit),
+    FailuresCounted: lambda m: Slots(
+        Function.CONTINUE, m.failures, Kind.FAILURES, m.unit, payload=pack_text(m.start_failure)
     ),
-    AdminCommand: lambda m: _Fields(
+    AdminCommand: lambda m: Slots(
         Function.ADMIN, m.destination, m.operation, m.target.number, m.target.entity
     ),
-    AdminState: lambda m: _Fields(Function.ORDERS, payload=m.content),
+    AdminState: lambda m: Slots(Function.ORDERS, payload=m.content),
     SetAttribute: lambda m: _attribute_fields(m, m.request, 0),
     RestoreAttribute: lambda m: _attribute_fields(m, m.time, _IF_NEWER),
-    NotifyAgents: lambda m: _Fields(
+    NotifyAgents: lambda m: Slots(
         Function.NOTIFY, m.request, NOTIFY_OPERATIONS.index(m.operation), m.unit, m.after
     ),
-    AgentNotified: lambda m: _Fields(Function.NOTIFIED, m.request, unit=m.unit),
+    AgentNotified: lambda m: Slots(Function.NOTIFIED, m.request, unit=m.unit),
 }
 
 
-def encode(message: AmfMessage, time: int, digest: int) -> bytes:
-    """Return the bytes of a message. Its header carries the sender's clock and configuration digest."""
-    function, number, detail, unit, instance, payload = _ENCODERS[type(message)](message)
-    header = ExecHeader(exec_id(SERVICE, function), AMF_OP.size + len(payload))
-    return AMF_OP.pack(AmfOp(header, time, digest, number, detail, unit, instance)) + payload
+def encode(message: AmfMessage, time: int, digest: int, level: int) -> bytes:
+    """Return the bytes of a message, for a ring of this protocol level.
+
+    Its header carries the sender's clock and configuration digest.
+    """
+    named = b""
+    is_plain_presence = isinstance(message, UnitPresence) and not message.note
+    if is_plain_presence or not isinstance(message, NamedReport):
+        slots = _ENCODERS[type(message)](message)
+    elif level < LEVEL_1_12_0:
+        slots = previous_release.encode(message)
+    else:
+        slots = previous_release.carrier_of(message)
+        named = type(message).__name__.encode() + b" " + named_fields.pack(message, TEXT_MAX)
+    function, number, detail, unit, instance, payload = slots
+    header = ExecHeader(exec_id(SERVICE, function), AMF_OP.size + len(payload) + len(named))
+    op = AmfOp(header, time, digest, number, detail, unit, instance, len(named))
+    return AMF_OP.pack(op) + payload + named
 
 
 def decode_stamp(data: bytes) -> tuple[int, int]:
@@ -298,20 +238,33 @@ def decode_stamp(data: bytes) -> tuple[int, int]:
     return op.time, op.digest
 
 
-def decode(function: Function, data: bytes) -> AmfMessage:
+def decode(function: Function, data: bytes, level: int) -> AmfMessage:
     """Return the message in `data`. Raise AnomalyError if a field has an impossible value."""
+    op = AMF_OP.unpack(data)
+    payload = data[AMF_OP.size :]
     try:
-        return _DECODERS[function](AMF_OP.unpack(data), data[AMF_OP.size :])
+        if op.named_size and level >= LEVEL_1_12_0:
+            return _decode_named(bytes(payload[-op.named_size :]))
+        report = previous_release.decode(function, op, payload)
+        return _DECODERS[function](op, payload) if report is None else report
     except ValueError as error:
         raise AnomalyError(f"{function.name}: {error}") from None
 
 
 def check_kind(function: Function, data: bytes) -> None:
     """Raise AnomalyError if `decode` returns `Continue` in place of a message that this release lacks."""
-    if function is Function.CONTINUE and (kind := AMF_OP.unpack(data).detail) not in _KIND_DECODERS:
+    if function is Function.CONTINUE and (kind := AMF_OP.unpack(data).detail) not in _KNOWN_KINDS:
         raise AnomalyError(f"the content of the unknown kind {kind}; the message counts as Continue")
     if function is Function.NOTIFY and (operation := AMF_OP.unpack(data).detail) >= len(NOTIFY_OPERATIONS):
         raise AnomalyError(f"the unknown agent operation {operation}; the message counts as Continue")
+
+
+def _decode_named(named: bytes) -> AmfMessage:
+    name, _, fields = named.partition(b" ")
+    if name not in _NAMED_REPORTS:
+        raise ValueError(f"the report {name[:TEXT_MAX]!r} is unknown")
+    report: AmfMessage = named_fields.unpack(_NAMED_REPORTS[name], fields, TEXT_MAX)
+    return report
 
 
 def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
@@ -327,7 +280,7 @@ def _decode_hello(op: AmfOp, payload: bytes) -> AmfMessage:
 
 def _decode_fitness(op: AmfOp, payload: bytes) -> FitnessReport:
     texts = [*payload.split(_TEXT_SEPARATOR, 2), b"", b""]  # the sender omits empty texts at the end
-    reason, not_leading, not_ready = map(_unpack_text, texts[:3])
+    reason, not_leading, not_ready = map(unpack_text, texts[:3])
     return FitnessReport(op.unit, Fitness(Shortfall(op.instance), op.number, reason, not_leading, not_ready))
 
 
@@ -339,15 +292,8 @@ def _decode_drained_fitness(op: AmfOp, payload: bytes) -> AmfMessage:
     return FitnessReport(unit, fitness._replace(without_drain=(Shortfall(shortfall), weight)))
 
 
-def _decode_trouble_report(op: AmfOp, payload: bytes) -> AmfMessage:
-    reason = _unpack_text(payload)
-    cause = decode_trouble(reason)
-    parts = decode_finding(reason) if cause.is_finding else ("", "")
-    return TroubleReport(op.unit, reason, bool(op.number), bool(op.instance), cause, *parts)
-
-
 def _decode_clean(op: AmfOp, payload: bytes) -> AmfMessage:
-    return (NodeLeaving if op.detail == _LEAVING else NodeIdle)(op.number, _unpack_text(payload))
+    return (NodeLeaving if op.detail == _LEAVING else NodeIdle)(op.number, unpack_text(payload))
 
 
 def _decode_done(op: AmfOp, payload: bytes) -> AmfMessage:
@@ -360,13 +306,12 @@ def _decode_presence(op: AmfOp, payload: bytes) -> AmfMessage:
     presence = Presence(op.detail)
     if op.instance:
         return ComponentPresence(op.unit, op.instance - 1, presence is Presence.INSTANTIATED)
-    note = _unpack_text(payload)
-    return UnitPresence(op.unit, presence, note, is_planned_restart(note))
+    return UnitPresence(op.unit, presence)
 
 
 def _decode_error(op: AmfOp, payload: bytes) -> AmfMessage:
     if op.detail:
-        return ErrorReported(op.unit, op.instance, op.detail, _unpack_text(payload))
+        return ErrorReported(op.unit, op.instance, op.detail, unpack_text(payload))
     return ErrorCleared(op.unit, op.instance)
 
 
@@ -395,7 +340,7 @@ _DECODERS: Final[Mapping[Function, Callable[[AmfOp, bytes], AmfMessage]]] = {
     Function.DONE: _decode_done,
     Function.PRESENCE: _decode_presence,
     Function.FAILED: lambda op, text: UnitFailed(
-        op.unit, op.number, _unpack_text(text), bool(op.detail & _AUTO_REPAIR), bool(op.detail & _NODE_FAILED)
+        op.unit, op.number, unpack_text(text), bool(op.detail & _AUTO_REPAIR), bool(op.detail & _NODE_FAILED)
     ),
     Function.CONTINUE: _decode_continue,
     Function.ADMIN: lambda op, _: AdminCommand(
@@ -416,60 +361,23 @@ def _hello_flags(hello: Hello) -> int:
     return _HELLO_CAPABILITIES | _UNSURE * hello.unsure
 
 
-def _fitness_fields(unit: int, fitness: Fitness) -> _Fields:
+def _fitness_fields(unit: int, fitness: Fitness) -> Slots:
     kind, payload = Kind.FITNESS, _pack_reasons(fitness)
     if fitness.without_drain is not None:
         kind, payload = Kind.DRAINED_FITNESS, _WITHOUT_DRAIN.pack(*fitness.without_drain) + payload
-    return _Fields(Function.CONTINUE, fitness.weight, kind, unit, fitness.shortfall, payload)
+    return Slots(Function.CONTINUE, fitness.weight, kind, unit, fitness.shortfall, payload)
 
 
-def _attribute_fields(message: SetAttribute | RestoreAttribute, number: int, flags: int) -> _Fields:
+def _attribute_fields(message: SetAttribute | RestoreAttribute, number: int, flags: int) -> Slots:
     flags |= _PERSISTENT * message.persistent | _DELETED * (message.value is None)
     payload = f"{message.name}\0{message.value or ''}".encode("utf-8", "replace")
-    return _Fields(Function.ATTRIBUTE, number, flags, message.nodeid, payload=payload)
-
-
-def _pack_text(text: str, limit: int = TEXT_MAX) -> bytes:
-    return text.encode("utf-8", "backslashreplace")[:limit]
-
-
-def _unpack_text(payload: bytes) -> str:
-    return payload[:TEXT_MAX].decode("utf-8", "replace")
+    return Slots(Function.ATTRIBUTE, number, flags, message.nodeid, payload=payload)
 
 
 def _pack_reasons(fitness: Fitness) -> bytes:
     """Encode a fitness report's texts."""
     texts = fitness.reason, fitness.not_leading, fitness.not_ready
-    return _TEXT_SEPARATOR.join(map(_pack_text, texts)).rstrip(_TEXT_SEPARATOR)
-
-
-def _pack_report(report: ReplicaReport) -> bytes:
-    return _TERM.pack(report.term) + b"".join(map(_pack_record_status, report.records))
-
-
-def _pack_record_status(status: RecordStatus) -> bytes:
-    # The format has no field for `can_store`, so the sign of the version carries it.
-    stored = status.stored if status.can_store else ~status.stored
-    flags = status.remembers | status.switchover << 1
-    return _RECORD_STATUS.pack(status.group, stored, status.is_certain, flags)
-
-
-def _unpack_record_status(group: int, stored: int, is_certain: bool, flags: int) -> RecordStatus:
-    return RecordStatus(
-        group,
-        max(stored, ~stored),
-        is_certain,
-        remembers=bool(flags & 1),
-        can_store=stored >= 0,
-        switchover=SwitchoverRole(flags >> 1),
-    )
-
-
-def _unpack_report(ring: int, payload: bytes) -> ReplicaReport:
-    if len(payload) % _RECORD_STATUS.size != _TERM.size:
-        raise ValueError(f"a replica report cannot have {len(payload)} bytes")
-    records = (_unpack_record_status(*row) for row in _RECORD_STATUS.iter_unpack(payload[_TERM.size :]))
-    return ReplicaReport(ring, _TERM.unpack_from(payload)[0], tuple(records))
+    return _TEXT_SEPARATOR.join(map(pack_text, texts)).rstrip(_TEXT_SEPARATOR)
 
 
 def _unpack_claims(payload: bytes) -> tuple[DiskClaim, ...]:
@@ -529,7 +437,7 @@ def _unpack_waits(op: AmfOp, payload: bytes) -> AmfMessage:
 def _pack_named(head: struct.Struct, fields: Iterable[object], service: str, text: str) -> bytes:
     """Encode an entry. Receivers compare the service's name, so only the text is truncated."""
     name = service.encode("utf-8", "surrogateescape")
-    rest = _pack_text(text)
+    rest = pack_text(text)
     return head.pack(*fields, len(name), len(rest)) + name + rest
 
 
@@ -540,7 +448,7 @@ def _unpack_named(head: struct.Struct, payload: bytes) -> Iterator[tuple[Any, ..
         middle = at + head.size + name_size
         name = payload[at + head.size : middle]
         at = middle + text_size
-        yield *fields, name.decode("utf-8", "surrogateescape"), _unpack_text(payload[middle:at])
+        yield *fields, name.decode("utf-8", "surrogateescape"), unpack_text(payload[middle:at])
     if at != len(payload):
         raise ValueError("the last entry of a report is truncated")
 
@@ -570,13 +478,11 @@ _KIND_DECODERS: Final[Mapping[int, Callable[[AmfOp, bytes], AmfMessage]]] = {
     Kind.FAILBACK_DUE: lambda op, _: FailbackDue(op.unit),
     Kind.FITNESS: _decode_fitness,
     Kind.DRAINED_FITNESS: _decode_drained_fitness,
-    Kind.REPLICA_REPORT: lambda op, payload: _unpack_report(op.number, payload),
-    Kind.TROUBLE: _decode_trouble_report,
     Kind.KEEP: lambda op, payload: Keep(op.number, _unpack_numbers(payload)),
     Kind.STOPPING: lambda op, _: NodeStopping(op.number),
     Kind.DISKS_FREE: lambda op, payload: DisksFree(op.number, op.unit, _unpack_numbers(payload)),
     Kind.OLD_GUARD: lambda op, payload: OldGuardMounts(op.number, _unpack_numbers(payload)),
-    Kind.FAILURES: lambda op, payload: FailuresCounted(op.unit, op.number, _unpack_text(payload)),
+    Kind.FAILURES: lambda op, payload: FailuresCounted(op.unit, op.number, unpack_text(payload)),
     Kind.STRAYS: _unpack_strays,
     Kind.LEFTOVERS: _unpack_leftovers,
     Kind.WAITS: _unpack_waits,
@@ -585,29 +491,24 @@ _KIND_DECODERS: Final[Mapping[int, Callable[[AmfOp, bytes], AmfMessage]]] = {
     Kind.CHECKSUM: lambda op, _: TableChecksum(op.unit, op.number, op.instance),
     Kind.RELOAD_POSITION: lambda op, _: ReloadPosition(op.number, op.unit),
 }
+_KNOWN_KINDS: Final = frozenset((*_KIND_DECODERS, *previous_release.KINDS))
 
 
 # Snapshots.
 
 
-def pack_entry(entry: SnapshotEntry) -> bytes:
-    """Return the bytes of one snapshot entry."""
-    text = _pack_text(entry.text, ATTRIBUTE_BYTES_MAX if entry.kind is EntryKind.ATTRIBUTE else TEXT_MAX)
-    kind, unit, instance, detail, flags, number, since, _ = entry
-    return AMF_ENTRY.pack(AmfEntry(number, since, unit, instance, len(text), kind, detail, flags)) + text
+def pack_entry(entry: SnapshotEntry, level: int) -> bytes:
+    """Return the bytes of one snapshot entry, for a ring of this protocol level."""
+    if level < LEVEL_1_12_0:
+        return previous_release.pack_entry(entry)
+    return named_fields.pack(entry, ATTRIBUTE_BYTES_MAX) + b"\n"
 
 
-def unpack_entries(packed: bytes) -> Iterator[SnapshotEntry]:
-    """Yield the snapshot entries of a STATE message. Raise AnomalyError if it is malformed."""
-    at = 0
-    kinds = {int(kind): kind for kind in EntryKind}
-    while at < len(packed):
-        number, since, unit, instance, text_size, kind, detail, flags = AMF_ENTRY.unpack(packed, at)
-        at += AMF_ENTRY.size
-        if kind not in kinds or at + text_size > len(packed):
-            raise AnomalyError(
-                f"AMF snapshot entry has an unknown kind ({kind}) or truncated text ({text_size} bytes)"
-            )
-        text = packed[at : at + text_size].decode("utf-8", "replace")
-        at += text_size
-        yield SnapshotEntry(kinds[kind], unit, instance, detail, flags, number, since, text)
+def unpack_entries(packed: bytes, level: int) -> list[SnapshotEntry]:
+    """Return the snapshot entries of a STATE message. Raise AnomalyError if it is malformed."""
+    if level < LEVEL_1_12_0:
+        return list(previous_release.unpack_entries(packed))
+    try:
+        return [named_fields.unpack(SnapshotEntry, line, ATTRIBUTE_BYTES_MAX) for line in packed.splitlines()]
+    except ValueError as error:
+        raise AnomalyError(f"AMF snapshot entry: {error}") from None

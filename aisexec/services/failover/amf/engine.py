@@ -44,7 +44,7 @@ from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.supervisor import Supervisor
 from aisexec.services.failover.amf.cluster.sync import Agreement, TableSync
 from aisexec.services.failover.amf.cluster.takeover import Takeover
-from aisexec.services.failover.amf.codec import Function
+from aisexec.services.failover.amf.header import AMF_OP, Function
 from aisexec.services.failover.amf.health.observer import Observer
 from aisexec.services.failover.amf.limits import AMF_UNSENT_BYTES_MAX, AMF_UNSENT_MAX
 from aisexec.services.failover.amf.messages import (
@@ -371,7 +371,8 @@ class Amf(Service):
 
     def _multicast(self, message: AmfMessage) -> bytes:
         """Queue a message for safe delivery, stamped with the time and this node's digest."""
-        data = codec.encode(message, self.context.wall_time, self.table.cluster.digest)
+        table = self.table
+        data = codec.encode(message, self.context.wall_time, table.cluster.digest, table.protocol_level)
         self._outbox.submit([data], safe=True)
         return data
 
@@ -386,7 +387,7 @@ class Amf(Service):
     # Delivered messages.
 
     def messages(self) -> Mapping[int, Message]:
-        size = codec.AMF_OP.size
+        size = AMF_OP.size
         handlers = {int(kind): Message(partial(self._on_message, kind), size) for kind in Function}
         return handlers | {Function.STATE: Message(self.sync.on_state, STATE_HEAD.size)}
 
@@ -402,10 +403,11 @@ class Amf(Service):
             self._reports.on_delivered(bytes(data))
         has_own_digest = self.sync.on_delivered(digest)
         sender_participates = sender in self.table.present
+        level = self.table.protocol_level
         if function is Function.CLEAN and not (self.status.participates and sender_participates):
-            self._on_report_across_mismatch(sender, codec.decode(function, data))
+            self._on_report_across_mismatch(sender, codec.decode(function, data, level))
         if self.status.participates and has_own_digest:
-            self._on_own_file_message(sender, codec.decode(function, data), time)
+            self._on_own_file_message(sender, codec.decode(function, data, level), time)
             return
         if not self.status.participates:
             if has_own_digest and sender_participates:
@@ -414,11 +416,11 @@ class Amf(Service):
                 self.sync.request_comparison()
         elif sender_participates:
             # A reload has overtaken the message, or this node has yet to make the sender's reload.
-            message = codec.decode(function, data)
+            message = codec.decode(function, data, level)
             if isinstance(message, ReloadPosition):
                 self.sync.on_reload_position(sender, message)
         else:
-            self._on_mismatched_sender(sender, codec.decode(function, data))
+            self._on_mismatched_sender(sender, codec.decode(function, data, level))
         self.settle()
 
     def _on_mismatched_sender(self, sender: int, message: AmfMessage) -> None:

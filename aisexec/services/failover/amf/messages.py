@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from aisexec.config.types.mount_units import MountKind
 from aisexec.config.types.resources import ResourceKey
 from aisexec.services.failover.amf.names import EntityRef
+from aisexec_ipc.layout import I64, U8, U32, U64
 from aisexec_ipc.layouts.amf import Operation, Presence
 
 SERVICE: Final = 23
@@ -351,11 +352,11 @@ class StepPending(NamedTuple):
 class UnitPresence(NamedTuple):
     """The presence state of a unit has changed. A non-empty `note` is added to the history."""
 
-    unit: int
+    unit: U32
     presence: Presence
     note: str = ""
     is_planned_restart: bool = False
-    """True if the note describes no failure. The decoder derives this from `note` (see cause_codec.py)."""
+    """True if the note describes no failure."""
 
 
 class ComponentPresence(NamedTuple):
@@ -401,7 +402,7 @@ class FailbackDue(NamedTuple):
 
 
 class TroubleCause(Enum):
-    """The kinds of trouble that a decision depends on. cause_codec.py has their encodings."""
+    """The kinds of trouble that a decision depends on."""
 
     OTHER = auto()
     STOP_HELD_UP = auto()
@@ -445,17 +446,21 @@ class TroubleReport(NamedTuple):
     Only the health model and the status output read this report. It does not affect placement.
     """
 
-    unit: int
+    unit: U32
     reason: str = ""
+    """A text for people. It can quote any output, so no decision may depend on it."""
     has_failed: bool = False
     """True if a component has failed or is not running. False if the unit works despite the problem."""
     is_unknown: bool = False
     """True if the sender's guard has not reported what runs."""
     cause: TroubleCause = TroubleCause.OTHER
-    """The decoder derives this from `reason` (see cause_codec.py)."""
     description: str = ""
     remedy: str = ""
-    """The decoder splits the `reason` of a finding into these two."""
+    """The two parts of a finding's `reason`."""
+
+
+NO_TROUBLE: Final = TroubleReport(0)
+"""The runner keeps troubles in this form. It fills in the unit's number when it sends one."""
 
 
 class FailuresCounted(NamedTuple):
@@ -487,8 +492,8 @@ class SwitchoverRole(IntEnum):
 class RecordStatus(NamedTuple):
     """What a node knows about the record of a group's current replicas."""
 
-    group: int
-    stored: int
+    group: U32
+    stored: I64
     """The version of the record on the node's disk."""
     is_certain: bool
     """True if no absent node can have a newer record than the members have."""
@@ -497,7 +502,7 @@ class RecordStatus(NamedTuple):
     can_store: bool = True
     """False if a promotion on the node needs a write, and its state directory is full, fails or hangs."""
     switchover: SwitchoverRole = SwitchoverRole.NONE
-    """This is NONE beside a member of release 1.11.0, which would take it for `remembers`."""
+    """This is NONE beside a member of release 1.11.0, whose encoding lacks the field."""
 
 
 class ReplicaReport(NamedTuple):
@@ -507,8 +512,8 @@ class ReplicaReport(NamedTuple):
     already have its records when this report arrives.
     """
 
-    ring: int
-    term: int
+    ring: U64
+    term: I64
     """The timestamp that identifies the ledger's current term within the ring, or 0 if there is no term."""
     records: tuple[RecordStatus, ...]
 
@@ -635,6 +640,9 @@ UnitReport = (
     | ErrorCleared | FailbackDue | TroubleReport | FailuresCounted
 )  # fmt: skip
 
+NamedReport = TroubleReport | UnitPresence | ReplicaReport
+"""The reports that travel with named fields. A new field needs only a default (see named_fields.py)."""
+
 AmfMessage = (
     Go | EnterPhase | ReleaseNode | Continue | Hello | NodeIdle | NodeLeaving | NodeRunning | DaemonRestarting
     | RenewLease | LeaseConfirmed | MismatchIdle | ReloadApplied | LeftoversStopped | UnitReport
@@ -669,13 +677,17 @@ class EntryKind(IntEnum):
 
 
 class SnapshotEntry(NamedTuple):
-    """One entry of a table snapshot. Only table/snapshot.py interprets the fields, which depend on `kind`."""
+    """One entry of a table snapshot. Only table/snapshot.py interprets the fields, which depend on `kind`.
+
+    An entry travels with named fields, so new information gets a field of its own.
+    """
 
     kind: EntryKind
-    unit: int = 0
-    instance: int = 0
-    detail: int = 0
-    flags: int = 0
-    number: int = 0
-    since: int = 0
+    unit: U32 = 0
+    instance: U32 = 0
+    detail: U8 = 0
+    flags: U8 = 0
+    number: U64 = 0
+    since: I64 = 0
     text: str = ""
+    is_stuck: bool = False

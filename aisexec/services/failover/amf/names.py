@@ -127,3 +127,8 @@ def describe_entity(cluster: Cluster, named: EntityRef) -> str:
         case Entity.NODE:
             return next(node.name for node in cluster.nodes if node.nodeid == named.number)
     return "the cluster"
+
+
+def cut_text(text: str, size: int) -> str:
+    """Return the beginning of a text that has at most `size` bytes, as a message would deliver it."""
+    return text.encode("utf-8", "backslashreplace")[:size].decode("utf-8", "ignore")

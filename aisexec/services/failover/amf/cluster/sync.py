@@ -34,7 +34,8 @@ from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.corosync.cmap.runtime_keys import FORCE_GATHER
 from aisexec.services.failover.amf.cluster.status import NodeStatus
-from aisexec.services.failover.amf.codec import Function, pack_entry, unpack_entries
+from aisexec.services.failover.amf.codec import pack_entry, unpack_entries
+from aisexec.services.failover.amf.header import Function
 from aisexec.services.failover.amf.messages import LOW_32_BITS, SERVICE, ReloadPosition, SnapshotEntry
 from aisexec.services.failover.amf.table import events
 from aisexec.services.failover.amf.table.snapshot import snapshot
@@ -95,12 +96,15 @@ class TableSync:
 
     def _new_exchange(self, ring_seq: int, origin: Origin) -> Exchange[SnapshotEntry]:
         def entries() -> Iterator[bytes]:
-            return map(pack_entry, snapshot(self._status.table))
+            return (pack_entry(entry, self._context.protocol_level) for entry in snapshot(self._status.table))
+
+        def unpack(packed: bytes) -> list[SnapshotEntry]:
+            return unpack_entries(packed, self._context.protocol_level)
 
         self._sent_digest = self._digest  # lets `finish` notice a reload during the exchange
         announcement = State(ring_seq, self.quorate_ring, self._digest, origin)
         message_id = exec_id(SERVICE, Function.STATE)
-        return Exchange(self._context.nodeid, message_id, announcement, entries, unpack_entries)
+        return Exchange(self._context.nodeid, message_id, announcement, entries, unpack)
 
     # During synchronisation.
 

@@ -11,10 +11,9 @@ from typing import Final
 from aisexec.config.types.cluster import Component
 from aisexec.config.types.disks import may_be_disk, mount_unit_of, source_of
 from aisexec.services.base.programs import MountsProbed
-from aisexec.services.failover.amf.cause_codec import encode_trouble
 from aisexec.services.failover.amf.drivers.dispatcher import TimerFired
 from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
-from aisexec.services.failover.amf.messages import TroubleCause
+from aisexec.services.failover.amf.messages import NO_TROUBLE, TroubleCause, TroubleReport
 from aisexec.services.failover.amf.names import short_name
 from aisexec_guard.protocol import UNRESTORED_BIND
 
@@ -43,15 +42,15 @@ class MountProbes:
         return any(number in (probe.timer, probe.request) for probe in self._probes.values())
 
     @property
-    def warning(self) -> str:
-        """The trouble of the first disk that has such a mount, or an empty string."""
+    def warning(self) -> TroubleReport | None:
+        """The trouble of the first disk that has such a mount."""
         for probe in self._probes.values():
             if probe.obstacle.endswith(UNRESTORED_BIND):
-                directory = probe.obstacle.removesuffix(UNRESTORED_BIND)
-                return encode_trouble(TroubleCause.UNRESTORED_BIND, directory)
+                return NO_TROUBLE._replace(reason=probe.obstacle, cause=TroubleCause.UNRESTORED_BIND)
             if probe.obstacle:
-                return encode_trouble(TroubleCause.MOUNT_IN_THE_WAY, short_name(probe.step), probe.obstacle)
-        return ""
+                reason = f"{short_name(probe.step)} would fail to stop, because {probe.obstacle}"
+                return NO_TROUBLE._replace(reason=reason, cause=TroubleCause.MOUNT_IN_THE_WAY)
+        return None
 
     def start(self, component: Component) -> None:
         """Begin probing a running step, if it may mount a disk."""

@@ -9,7 +9,7 @@ from aisexec.config.types.cluster import LINK_CHECK, Group, Kind, NodeCheck, Uni
 from aisexec.config.types.wrappers import DRAIN
 from aisexec.services.failover.amf.drivers.systemd import MISSING_STATES
 from aisexec.services.failover.amf.limits import TEXT_MAX
-from aisexec.services.failover.amf.messages import FIT, Fitness, FitnessReport, Shortfall
+from aisexec.services.failover.amf.messages import FIT, NO_TROUBLE, Fitness, FitnessReport, Shortfall
 from aisexec.services.failover.amf.names import service_of
 from aisexec.services.failover.amf.runner.former_leaders import FormerLeaders
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
@@ -102,7 +102,7 @@ class NodeFitness:
     def _update_warning(self, number: int) -> None:
         runner = self._local.runners[number]
         warnings = (self._probes[check].warning for check in self._checks[number])
-        if (warning := next(filter(None, warnings), "")) != runner.unit.check_warning:
+        if (warning := next(filter(None, warnings), NO_TROUBLE)) != runner.unit.check_warning:
             runner.unit.check_warning = warning
             runner.report_trouble()
 

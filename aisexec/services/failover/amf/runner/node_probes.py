@@ -16,10 +16,9 @@ from aisexec.services.base.programs import (
     Watched,
     describe_failure,
 )
-from aisexec.services.failover.amf.cause_codec import encode_trouble
 from aisexec.services.failover.amf.drivers.environment import Host
 from aisexec.services.failover.amf.drivers.systemd import MISSING_STATES, SHOW_LOAD_STATE
-from aisexec.services.failover.amf.messages import TroubleCause
+from aisexec.services.failover.amf.messages import NO_TROUBLE, TroubleCause, TroubleReport
 from aisexec.services.failover.amf.runner import own_checks
 from aisexec.services.failover.amf.runner.prober import PROBE_TIMEOUT, UNITS_PER_QUERY
 from aisexec.services.failover.amf.table.records import MAKE_IT_A_STEP
@@ -69,11 +68,12 @@ class Probe:
         """The number of consecutive runs after which the guard has killed processes."""
 
     @property
-    def warning(self) -> str:
-        """A text for the status while the check keeps leaving processes running, and otherwise ""."""
+    def warning(self) -> TroubleReport | None:
+        """The trouble of a check that keeps leaving processes running."""
         if self._kills < KILLS_REPORTED_AFTER:
-            return ""
-        return encode_trouble(TroubleCause.CHECK_STARTS_PROCESSES, f"node check {self._check.name}")
+            return None
+        reason = f"node check {self._check.name} starts processes, which are killed after each check"
+        return NO_TROUBLE._replace(reason=reason, cause=TroubleCause.CHECK_STARTS_PROCESSES)
 
     @property
     def is_settled(self) -> bool:
@@ -179,9 +179,9 @@ class Probe:
 
     def _count_run(self, result: Ran) -> None:
         self._kills = self._kills + 1 if result.output.startswith(SURVIVORS_KILLED) else 0
-        if self._kills == KILLS_REPORTED_AFTER:
+        if self._kills == KILLS_REPORTED_AFTER and (warning := self.warning) is not None:
             names = result.output.removeprefix(SURVIVORS_KILLED)
-            self._host.context.log(LOG_WARNING, f"The {self.warning}: {names}; {MAKE_IT_A_STEP}")
+            self._host.context.log(LOG_WARNING, f"The {warning.reason}: {names}; {MAKE_IT_A_STEP}")
         self._count(describe_failure(result) if result.status or result.timed_out else "")
 
     def _on_link(self, event: Watched) -> None:

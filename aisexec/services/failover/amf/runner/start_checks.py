@@ -26,11 +26,11 @@ from aisexec.config.types.prerequisites import (
 )
 from aisexec.services.base.accepted import load_accepted, prerequisite_of
 from aisexec.services.base.programs import Command, Ran, Stopped, describe_failure
-from aisexec.services.failover.amf.cause_codec import encode_finding
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.limits import TEXT_MAX
-from aisexec.services.failover.amf.messages import TroubleCause
+from aisexec.services.failover.amf.messages import NO_TROUBLE, TroubleCause, TroubleReport
+from aisexec.services.failover.amf.names import cut_text
 from aisexec.services.failover.amf.runner.action_results import without_secrets
 from aisexec.services.failover.amf.runner.local_units import START_CHECKS, LocalUnits
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
@@ -45,6 +45,12 @@ REQUEST_MAX: Final = 30_000
 LOW_PRIORITY: Final = ("nice", "-n", "10")
 
 _LOOK_FOR_HANG: Final = "look for a hung file system or an overload"
+
+_HEADINGS: Final = {
+    TroubleCause.MAY_NOT_START: "its start may fail",
+    TroubleCause.STARTS_AT_BOOT: "a boot would start it outside cluster control",
+    TroubleCause.UNCHECKED: "its start checks have no result",
+}
 
 
 class StartChecks:
@@ -258,18 +264,26 @@ class StartChecks:
         for number in numbers:
             runner = self._local.runners[number]
             unit = runner.unit
-            finding = ""
+            finding = NO_TROUBLE
             if first := next(filter(None, map(self._unmet.get, self._prerequisites.get(number, ()))), None):
                 cause, unmet = first
                 # The status names the node, and is also read on the others.
                 problem = without_secrets(unit, unmet.problem).removesuffix(" on this node")
-                finding = encode_finding(cause, problem, unmet.remedy, TEXT_MAX)
+                finding = describe_finding(cause, problem, unmet.remedy)
             if finding == unit.finding:
                 continue
-            text = f"Start checks of {unit.group.label}: {finding or 'the finding has ended'}"
-            self._host.context.log(LOG_WARNING if finding else LOG_NOTICE, text)
+            text = f"Start checks of {unit.group.label}: {finding.reason or 'the finding has ended'}"
+            self._host.context.log(LOG_WARNING if finding.reason else LOG_NOTICE, text)
             unit.finding = finding
             runner.report_trouble()
+
+
+def describe_finding(cause: TroubleCause, problem: str, remedy: str) -> TroubleReport:
+    """Return a finding whose reason fits into a message. A long problem is cut, to keep the remedy."""
+    remedy = cut_text(remedy, TEXT_MAX // 2 - len("; "))
+    description = cut_text(f"{_HEADINGS[cause]}: {problem}", TEXT_MAX - len(f"; {remedy}".encode()))
+    reason = f"{description}; {remedy}"
+    return NO_TROUBLE._replace(reason=reason, cause=cause, description=description, remedy=remedy)
 
 
 def _parse_answers(result: Ran) -> list[Unmet | None]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import shlex
 from typing import Final
 
-from aisexec.services.failover.amf.cause_codec import encode_trouble
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import TroubleCause, TroubleReport
 from aisexec.services.failover.amf.names import short_name
@@ -16,6 +15,7 @@ from aisexec_ipc.layouts.amf import Presence
 from aisexec_ipc.status.advice import abbreviate
 
 NO_REPORT: Final = "the guard has not reported what runs"
+_HELD: Final = "a failed stop holds all of the node's services"
 
 
 def trouble_of(unit: LocalUnit) -> TroubleReport:
@@ -26,8 +26,9 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
         cause = "" if host.guard_stop_failure is None else ", because a stop has failed"
         return TroubleReport(number, NO_REPORT + cause, is_unknown=True)
     if unit.stop_obstacle and unit.subject is not None:
-        reason = encode_trouble(TroubleCause.STOP_HELD_UP, short_name(unit.subject.name), unit.stop_obstacle)
-        return TroubleReport(number, reason, has_failed=bool(failure_of(unit) or _served(unit)))
+        reason = f"{short_name(unit.subject.name)} is still busy: {unit.stop_obstacle}"
+        has_failed = bool(failure_of(unit) or _served(unit))
+        return TroubleReport(number, reason, has_failed, cause=TroubleCause.STOP_HELD_UP)
     problem = host.guard_stop_failure or ""
     for step in unit.components:
         if step.name in problem:
@@ -36,40 +37,48 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
         # The stop has failed in another partition, whose table a merge has replaced.
         return TroubleReport(number, unit.stop_failure, has_failed=True)
     if _is_held_by_failed_stop(unit) and not unit.stop_failure:
-        return TroubleReport(number, encode_trouble(TroubleCause.HELD_BY_FAILED_STOP), has_failed=True)
+        return TroubleReport(number, _HELD, has_failed=True, cause=TroubleCause.HELD_BY_FAILED_STOP)
     if unit.env.slow_stop is not None and not failure_of(unit):
         reason = _describe_slow_stop(*unit.env.slow_stop)
-        return TroubleReport(number, reason, has_failed=bool(_served(unit)))
+        return TroubleReport(number, reason, has_failed=bool(_served(unit)), cause=TroubleCause.SLOW_STOP)
     reason = failure_of(unit) or (interruption_of(unit) if _served(unit) else "")
+    is_held = reason and not failure_of(unit) and _is_held_by_failed_stop(unit)
+    failure_cause = TroubleCause.HELD_BY_FAILED_STOP if is_held else TroubleCause.OTHER
     if unit.is_left_to_owner:  # a recorded fault may be the owner's restart
         if unit.checks.is_promoted_by_hand:
-            reason = encode_trouble(TroubleCause.PROMOTED_BY_HAND)
-        return TroubleReport(number, reason, is_unknown=bool(reason))
+            reason = "its replica has been promoted outside cluster control"
+            return TroubleReport(number, reason, is_unknown=True, cause=TroubleCause.PROMOTED_BY_HAND)
+        return TroubleReport(number, reason, is_unknown=bool(reason), cause=failure_cause)
     if reason:
-        return TroubleReport(number, reason, has_failed=True)
+        return TroubleReport(number, reason, has_failed=True, cause=failure_cause)
     if host.unfencing_problem and not unit.running:  # a takeover would fail
         return TroubleReport(number, f"the node is not unfenced: {host.unfencing_problem}", has_failed=True)
     if unit.agent.may_not_follow and unit.running:
-        return TroubleReport(number, encode_trouble(TroubleCause.NOT_FOLLOWING))
+        reason = "its replica may not follow the primary: the agent's notify action has not finished"
+        return TroubleReport(number, reason, cause=TroubleCause.NOT_FOLLOWING)
     for problem in unit.checks.disks.problems():
         return TroubleReport(number, problem)
     for name, problem in unit.checks.problems.items():
         return TroubleReport(number, f"{short_name(name)} {problem}")
     loop = unit.escalation.loop
     if loop.seconds_left(host.context.now):
-        reason = encode_trouble(TroubleCause.RESTART_LOOP, details=f" (last: {loop.reason})")
-        return TroubleReport(number, reason)
-    if reason := unit.checks.mounts.warning or _unsupervised_parts(unit) or _stray_members(unit):
-        return TroubleReport(number, reason)
+        reason = f"it has failed repeatedly (last: {loop.reason})"
+        return TroubleReport(number, reason, cause=TroubleCause.RESTART_LOOP)
+    if (warning := unit.checks.mounts.warning) is not None:
+        return warning._replace(unit=number)
+    if reason := _unsupervised_parts(unit):
+        return TroubleReport(number, reason, cause=TroubleCause.ONLY_GROUPS_UNITS)
+    if reason := _stray_members(unit):
+        return TroubleReport(number, reason, cause=TroubleCause.ACTIVE_MEMBERS)
     if (unit.config.replica or unit.config.is_sa_aware) and not unit.is_active:
         return TroubleReport(number)  # any trouble would count as an obstacle to this standby's takeover
-    return TroubleReport(number, unit.check_warning)
+    return unit.check_warning._replace(unit=number)
 
 
 def _describe_slow_stop(systemd_unit: str, seconds: float) -> str:
     limit = f"{seconds:g} s" if seconds % 60 else f"{seconds / 60:g} min"
     command = f"systemctl kill --signal=KILL {shlex.quote(systemd_unit)}"
-    return encode_trouble(TroubleCause.SLOW_STOP, details=f"{limit}; if it hangs, run `{command}` there")
+    return f"its planned stop may take up to {limit}; if it hangs, run `{command}` there"
 
 
 def _unsupervised_parts(unit: LocalUnit) -> str:
@@ -78,7 +87,8 @@ def _unsupervised_parts(unit: LocalUnit) -> str:
         return ""
     for step in unit.components:
         if step.name in unit.running and (parts := unit.neighbours.parts.get(step.systemd_unit)):
-            return encode_trouble(TroubleCause.ONLY_GROUPS_UNITS, step.systemd_unit, abbreviate(parts))
+            names = abbreviate(parts)
+            return f"{step.systemd_unit} only groups units that the cluster does not supervise: {names}"
     return ""
 
 
@@ -90,7 +100,7 @@ def _stray_members(unit: LocalUnit) -> str:
     for record in unit.records.configured.values():
         is_stray = record.state in (State.RUNNING, State.STUCK) and not record.policy.is_owned
         if is_stray and (active := active_members.get(record.component.systemd_unit)):
-            return encode_trouble(TroubleCause.ACTIVE_MEMBERS, details=abbreviate(active))
+            return f"these of its systemd units are active: {abbreviate(active)}"
     return ""
 
 
@@ -104,7 +114,7 @@ def failure_of(unit: LocalUnit) -> str:
 def interruption_of(unit: LocalUnit) -> str:
     """Describe the first component of an active unit that is not doing its work, or return "" if all are."""
     if _is_held_by_failed_stop(unit):
-        return encode_trouble(TroubleCause.HELD_BY_FAILED_STOP)
+        return _HELD
     served = {"", *_served(unit)}
     for component in unit.components:
         if component.instance not in served or not unit.controls(component):

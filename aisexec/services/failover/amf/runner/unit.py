@@ -13,7 +13,6 @@ from typing import Any, Final
 from aisexec.config.types.canonical import key_of
 from aisexec.config.types.cluster import Component, Kind, Recovery, Unit
 from aisexec.services.base.programs import Busy, Ended, Held, Watched, describe_exit
-from aisexec.services.failover.amf.cause_codec import encode_planned_restart
 from aisexec.services.failover.amf.drivers.dispatcher import NoAnswer, Task, Waiter
 from aisexec.services.failover.amf.drivers.environment import Host, Mode, UnitEnvironment
 from aisexec.services.failover.amf.limits import TASKS_AT_ONCE_MAX
@@ -441,7 +440,7 @@ class UnitRunner:
 
     def request_restart(self, why: str) -> None:
         """Have a later task restart the running components. `why` completes the note for the history."""
-        self.unit.restart_note = encode_planned_restart(why) if self.unit.has_controlled_running else ""
+        self.unit.restart_note = f"restarting {why}" if self.unit.has_controlled_running else ""
 
     def reconfigure(self, config: Unit) -> None:
         """Switch to the unit's configuration in a reloaded amf.conf."""

@@ -16,11 +16,12 @@ from aisexec.services.failover.amf.messages import (
     ErrorCleared,
     FailuresCounted,
     StepPending,
+    TroubleCause,
     TroubleReport,
     UnitFailed,
     UnitPresence,
 )
-from aisexec.services.failover.amf.names import short_name
+from aisexec.services.failover.amf.names import cut_text, short_name
 from aisexec.services.failover.amf.reports import Current
 from aisexec.services.failover.amf.runner.action_results import without_secrets
 from aisexec.services.failover.amf.runner.trouble import trouble_of
@@ -86,11 +87,12 @@ class UnitReporter:
         self._state(UnitFailed, self._failure)
         self.report_trouble()
 
-    def send_presence(self, presence: Presence, note: str = "") -> None:
+    def send_presence(self, presence: Presence, note: str = "", *, is_planned_restart: bool = False) -> None:
         """Report the unit's presence state, with an optional note for the history."""
         note = without_secrets(self._unit, note)
         self._env.host.restarts += presence is Presence.RESTARTING
-        self._post(UnitPresence, lambda: UnitPresence(self._unit.config.number, presence, note))
+        unit = self._unit
+        self._post(UnitPresence, lambda: UnitPresence(unit.config.number, presence, note, is_planned_restart))
 
     def send_restart(self, note: str) -> None:
         """Report a restart that `restart_with` concerns, unless the task has reported it already."""
@@ -101,7 +103,7 @@ class UnitReporter:
         if actives == {config.number}:
             self._restarted_serials = {has.serial for has in remote_dependents(table, config)}
         if self._known_presence() is not Presence.RESTARTING:
-            self.send_presence(Presence.RESTARTING, note)
+            self.send_presence(Presence.RESTARTING, note, is_planned_restart=bool(note))
 
     def _unmarked_serials(self) -> set[int]:
         dependents = remote_dependents(self._env.host.table, self._unit.config)
@@ -150,8 +152,7 @@ class UnitReporter:
 
     def _as_delivered(self, reason: str) -> str:
         """Return a reason without secrets, and cut so that the table will have exactly this text."""
-        reason = without_secrets(self._unit, reason)
-        return reason.encode("utf-8", "backslashreplace")[:TEXT_MAX].decode("utf-8", "ignore")
+        return cut_text(without_secrets(self._unit, reason), TEXT_MAX)
 
     def report_trouble(self) -> None:
         """Send a `TroubleReport` if the unit's current problem differs from the one in the table.
@@ -179,7 +180,7 @@ class UnitReporter:
         is_current = False
         if known is not None:
             has_same_flags = report.has_failed == known.has_failed and report.is_unknown == known.is_unknown
-            is_current = has_same_flags and reason == known.reason
+            is_current = has_same_flags and reason == known.reason and report.cause is known.cause
         if is_current or not config.nodeid:
             return None
         if known or loop_left or self._has_trouble_lasted:
@@ -194,7 +195,8 @@ class UnitReporter:
         number = self._unit.config.number
         finding = self._unit.finding
         known = host.table.troubles.get(number) or host.table.findings.get(number)
-        return None if finding == (known.reason if known else "") else TroubleReport(number, finding)
+        shown = (known.reason, known.cause) if known else ("", TroubleCause.OTHER)
+        return None if (finding.reason, finding.cause) == shown else finding._replace(unit=number)
 
     def _on_trouble_lasted(self) -> None:
         self._has_trouble_lasted = True

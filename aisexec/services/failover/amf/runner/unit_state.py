@@ -20,7 +20,7 @@ from aisexec.services.failover.amf.drivers.mount import MountDriver
 from aisexec.services.failover.amf.drivers.process import ProcessDriver
 from aisexec.services.failover.amf.drivers.program import ProgramDriver
 from aisexec.services.failover.amf.drivers.proxied import ProxiedDriver
-from aisexec.services.failover.amf.messages import RunningUnit, Wait
+from aisexec.services.failover.amf.messages import NO_TROUBLE, RunningUnit, Wait
 from aisexec.services.failover.amf.runner.checks import Checks
 from aisexec.services.failover.amf.runner.inventory import (
     Input,
@@ -114,9 +114,9 @@ class LocalUnit:
         """When a start or a running component has last failed."""
         self.lacks_device = False
         """True if the latest start has failed for lack of a network device, and no link has come up since."""
-        self.finding = ""
+        self.finding = NO_TROUBLE
         """What the start checks have found, as the reason of a `TroubleReport`."""
-        self.check_warning = ""
+        self.check_warning = NO_TROUBLE
         """The first `Probe.warning` of the unit's node checks."""
         self.reset()
 

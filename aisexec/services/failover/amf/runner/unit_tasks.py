@@ -10,7 +10,6 @@ from aisexec.config.types.canonical import key_of
 from aisexec.config.types.cluster import Component, Kind, Recovery
 from aisexec.config.types.step_changes import consecutive_addresses
 from aisexec.services.base.programs import NO_DEVICE
-from aisexec.services.failover.amf.cause_codec import encode_planned_restart
 from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import Fault, Mode
 from aisexec.services.failover.amf.limits import STOP_RETRY_INTERVAL
@@ -97,7 +96,7 @@ class UnitTasks:
         causes = [group.label for group in missing if group.number in unit.group.restarts_with]
         if causes or unit.restarting_groups:
             unit.is_restarting = True
-            self._reporter.send_restart(encode_planned_restart(f"with {causes[0]}") if causes else "")
+            self._reporter.send_restart(f"restarting with {causes[0]}" if causes else "")
             self._on_availability()
 
     def _end_restart(self) -> None:
@@ -370,7 +369,7 @@ class UnitTasks:
         if following.is_follower(unit):
             yield from following.await_demotion(unit)
             self._postpone_in_maintenance()
-        self._reporter.send_presence(Presence.RESTARTING, note)
+        self._reporter.send_presence(Presence.RESTARTING, note, is_planned_restart=True)
         if replica and replica.takes_node_list and replica.name in unit.running - unit.inherited:
             yield from unit.agent.update_stop_command(replica)  # the guard's may have a node's old name
         unit.restart_note = ""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from aisexec.services.failover.amf.cause_codec import STUCK_NODE_FAULT
 from aisexec.services.failover.amf.messages import (
     EntryKind,
     SnapshotEntry,
@@ -55,7 +54,7 @@ def snapshot(table: Table) -> Iterator[SnapshotEntry]:
         if node.ready or node.fault or node.unleased:
             unleased = _UNLEASED * node.unleased
             detail = _READY | unleased if node.ready else 0
-            yield entry(kind.NODE, unit=nodeid, detail=detail, flags=unleased, text=node.fault)
+            yield entry(kind.NODE, nodeid, 0, detail, unleased, text=node.fault, is_stuck=node.is_stuck)
     for number, unit in enumerate(table.units):
         marks = unit.failback | _HAS_FAILED * unit.has_failed | _IS_CHOSEN * unit.is_chosen
         flags = _MAINTAINED * (table.cluster.units[number].group in table.maintained)
@@ -97,7 +96,8 @@ def restore(table: Table, entries: Iterable[SnapshotEntry]) -> None:
     table.reset()
     floor: int | None = None
     recent: dict[Setting, int] = {}
-    for kind, unit, instance, detail, flags, number, since, text in entries:
+    for entry in entries:
+        kind, unit, instance, detail, flags, number, since, text, *_ = entry
         match kind:
             case EntryKind.CLUSTER if flags == _FLOOR:
                 floor = since
@@ -115,7 +115,7 @@ def restore(table: Table, entries: Iterable[SnapshotEntry]) -> None:
                     ready=bool(detail & _READY),
                     fault=text,
                     unleased=bool((detail | flags) & _UNLEASED),
-                    is_stuck=text == STUCK_NODE_FAULT,
+                    is_stuck=entry.is_stuck,
                 )
             case EntryKind.UNIT:
                 table.units[unit] = state = UnitState(Presence(detail), text, since=since)

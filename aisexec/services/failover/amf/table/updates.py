@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from aisexec.config.types.cluster import Kind
-from aisexec.services.failover.amf.cause_codec import STUCK_NODE_FAULT
 from aisexec.services.failover.amf.messages import (
     AssignmentDone,
     ComponentPresence,
@@ -139,7 +138,7 @@ def set_node_stuck(table: Table, nodeid: int, units: Iterable[RunningUnit], time
     had_leftovers = nodeid in table.leftover_nodes
     waiting = [instance for instance, nodes in table.awaited_leftovers.items() if nodeid in nodes]
     set_node_idle(table, nodeid, time, "stopped by the guard")
-    set_node_fault(table, nodeid, STUCK_NODE_FAULT, is_stuck=True)
+    set_node_fault(table, nodeid, "it cannot stop a service", is_stuck=True)
     # The node's leftovers may be stuck too, and have reports of their own.
     if had_leftovers:
         table.leftover_nodes.add(nodeid)
@@ -279,18 +278,18 @@ def apply_report(table: Table, report: UnitReport, sender: int, time: int) -> No
 
 
 def _set_presence(table: Table, report: UnitPresence, time: int) -> None:
-    unit, presence, note, is_planned_restart = report
+    unit, presence, note, *_ = report
     state = table.units[unit]
     if note:
         table.record(HistoryEvent(time, Entity.UNIT, unit, unit, note))
-        state.last_failure = "" if is_planned_restart else note
+        state.last_failure = "" if report.is_planned_restart else note
     if presence is not state.presence or note:
         state.presence = presence
         state.since = time
         state.note = note or state.note
         table.mark_group(table.cluster.units[unit].group)
         enter_phase(table, table.phase)
-    has_failed = bool(note) and not is_planned_restart
+    has_failed = bool(note) and not report.is_planned_restart
     stop_causes.on_presence(table, table.cluster.units[unit], presence, has_failed=has_failed)
     if presence is Presence.RESTARTING:
         on_restart(table, table.cluster.units[unit])

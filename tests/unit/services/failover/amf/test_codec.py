@@ -1,21 +1,17 @@
 """AMF's encodings, compared with bytes that the encoder of release 1.3.4 produced."""
 
+from functools import partial
 from typing import get_args
 
 import pytest
 
 from aisexec.config.types.mount_units import MountKind
 from aisexec.config.types.resources import UNKNOWN_KEY
+from aisexec.services.base.messages import LEVEL_1_11_0, LEVEL_1_12_0
 from aisexec.services.base.service import AnomalyError
-from aisexec.services.failover.amf.codec import (
-    AMF_OP,
-    Function,
-    decode,
-    decode_stamp,
-    encode,
-    pack_entry,
-    unpack_entries,
-)
+from aisexec.services.failover.amf import codec
+from aisexec.services.failover.amf.codec import decode_stamp
+from aisexec.services.failover.amf.header import AMF_OP, Function
 from aisexec.services.failover.amf.messages import (
     AdminCommand,
     AdminState,
@@ -81,6 +77,11 @@ from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.ledger.decision import Claim
 from aisexec_ipc.layouts.amf import Entity, Operation, Presence
 from tests.harness.failover import described
+
+encode, decode, pack_entry, unpack_entries = (
+    partial(function, level=LEVEL_1_11_0)
+    for function in (codec.encode, codec.decode, codec.pack_entry, codec.unpack_entries)
+)
 
 TIME, DIGEST = 1, 2
 STAMP = "0100000000000000 0200000000000000"
@@ -225,9 +226,10 @@ NEW_MESSAGES += [TableChecksum(8, 2**40, 2**32 - 1), ReloadPosition(8, 2**32 - 1
 
 @pytest.mark.parametrize("role", SwitchoverRole)
 @pytest.mark.parametrize("remembers", [False, True])
-def test_role_in_a_switchover_shares_a_byte_with_another_field(role, remembers):
+def test_role_in_a_switchover_is_sent_once_all_members_know_it(role, remembers):
     message = ReplicaReport(7, 2, (RecordStatus(3, 4, True, remembers, switchover=role),))
-    assert decode(Function.CONTINUE, encode(message, TIME, DIGEST)) == message
+    data = codec.encode(message, TIME, DIGEST, LEVEL_1_12_0)
+    assert codec.decode(Function.CONTINUE, data, LEVEL_1_12_0) == message
 
 
 def test_unused_flag_in_a_hello_of_the_previous_release_is_ignored():
@@ -259,6 +261,15 @@ def test_snapshot_round_trips_through_the_released_encoding():
     assert {entry.kind for entry in snapshot(table)} == set(EntryKind)
     assert b"".join(map(pack_entry, snapshot(table))) == SNAPSHOT
     assert (table.actives(0), table.unleased, table.maintenance, table.admin_time) == ([0], {2}, {2}, 9)
+
+
+def test_snapshot_round_trips_through_named_fields():
+    entries = unpack_entries(SNAPSHOT)
+    packed = b"".join(codec.pack_entry(entry, LEVEL_1_12_0) for entry in entries)
+    assert packed.startswith(b'{"kind":"CLUSTER","detail":2,"number":1,"since":9}\n')
+    assert codec.unpack_entries(packed, LEVEL_1_12_0) == entries
+    with pytest.raises(AnomalyError):
+        codec.unpack_entries(packed[:-2], LEVEL_1_12_0)
 
 
 def test_truncated_snapshot_is_an_anomaly():

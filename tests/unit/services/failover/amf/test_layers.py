@@ -14,19 +14,24 @@ MAY_IMPORT = {
     "limits": set(),
     "names": {"model"},
     "messages": {"names"},
-    "cause_codec": {"messages"},
-    "table": {*BASE, "cause_codec"},
-    "codec": {*BASE, "cause_codec", "table"},
+    "table": BASE,
+    "header": {"limits"},
+    "named_fields": {"names"},
+    "previous_release": {*BASE, "header"},
+    "codec": {*BASE, "header", "named_fields", "previous_release"},
     "reports": {"messages"},
     "drivers": {*BASE, "table", "reports"},
-    "runner": {*BASE, "cause_codec", "table", "reports", "drivers"},
-    "cluster": {*BASE, "table", "reports", "codec", "drivers", "runner"},
+    "runner": {*BASE, "table", "reports", "drivers"},
+    "cluster": {*BASE, "table", "reports", "header", "codec", "drivers", "runner"},
     "api": {*BASE, "table", "drivers", "runner", "cluster"},
     "health": {*BASE, "table", "runner", "cluster"},
     "admin": {*BASE, "table", "cluster", "health"},
     "routing": {*BASE, "table", "runner", "cluster", "api", "admin"},
-    "engine": {*BASE, "table", "reports", "codec", "runner", "cluster", "api", "health", "admin", "routing"},
-}
+    "engine": {
+        *BASE, "table", "reports", "header", "codec", "runner", "cluster", "api", "health", "admin",
+        "routing",
+    },
+}  # fmt: skip
 
 each_source = pytest.mark.parametrize("path", SOURCES, ids=lambda path: str(path.relative_to(ROOT)))
 
