@@ -11,6 +11,8 @@ from aisexec_tools.sim.cluster.software import Software
 from aisexec_tools.sim.guard.network import Network
 from tests.harness.failover import NAMES, Failover
 from tests.harness.shared.sim.nodes import software
+from tests.harness.shared.sim.providers import has_provider as has_provider
+from tests.harness.shared.sim.providers import needs_provider
 from tests.harness.shared.sim.records import starts
 
 WEB = """
@@ -125,6 +127,7 @@ def test_if_all_fail_stop_leaves_the_service_stopped_until_a_node_recovers():
     assert cluster.runs("web", "gamma", within=3)
 
 
+@needs_provider
 def test_check_of_a_follower_moves_the_service_that_it_runs_with():
     cluster = started(
         GATEWAY.replace("node_checks", "with = db\n node_checks") + "service db { run = /bin/db }"

@@ -11,6 +11,8 @@ from aisexec_ipc.layouts.amf import Admin, Entity, HaState, Operation
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import NAMES, Failover, described
 from tests.harness.shared.sim.configurations import conf
+from tests.harness.shared.sim.providers import has_provider as has_provider
+from tests.harness.shared.sim.providers import needs_provider
 
 
 def changes(cluster, *services):
@@ -50,6 +52,7 @@ def move(cluster, service, node):
 # Followers.
 
 
+@needs_provider
 def test_broken_follower_takes_the_whole_chain_along():
     cluster = Failover(conf(db="", app="with = db;after = db", shop="with = app")).start()
     assert cluster.runs("shop", "alpha")
@@ -63,6 +66,7 @@ def test_broken_follower_takes_the_whole_chain_along():
 
 
 @pytest.mark.tier("all")
+@needs_provider
 def test_follower_that_is_broken_everywhere_tries_each_node_once():
     cluster = Failover(conf(db="", app="with = db")).start()
     assert cluster.runs("app", "alpha")
@@ -90,6 +94,7 @@ def test_leader_stays_for_an_optional_follower_and_for_one_that_it_would_lose(se
     assert changes(cluster, "db") == ["alpha+db"]
 
 
+@needs_provider
 def test_replicated_leader_is_promoted_where_its_follower_can_run():
     db = "service db {\nagent = ocf:heartbeat:redis\nstandby = all\n}\n"
     cluster = Failover(db + conf(app="with = db")).start()
@@ -112,6 +117,7 @@ def test_failure_after_a_long_run_gives_the_other_nodes_another_try(minutes, rem
     assert [one.has_failed for one in table.units[2:]] == [remembered, True]
 
 
+@needs_provider
 def test_leaders_start_where_their_follower_can_run():
     cluster = Failover(conf(db="", cache="", app="with = db cache;nodes = gamma beta")).start()
     assert cluster.runs("app", "beta")
@@ -240,6 +246,7 @@ def test_copies_fail_back_too():
     assert cluster.runs("web", "alpha", "beta")
 
 
+@needs_provider
 def test_disabled_service_stays_stopped_and_moves_nothing():
     cluster = Failover(conf(db="", app="with = db;nodes = beta;enabled = no")).start()
     assert cluster.runs("db", "alpha")

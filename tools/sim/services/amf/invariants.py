@@ -52,8 +52,10 @@ def _in_table(table: Table) -> Iterator[str]:
     yield from _in_assignments(table)
     if not all(table.awaited_leftovers.values()):
         yield "an instance waits for the leftovers of no node"
-    if not table.all_have_ledger and (table.leftover_nodes or table.fitness):
-        yield "the table has leftovers or fitness reports, although a member has no ledger"
+    if not table.all_have_ledger and table.leftover_nodes:
+        yield "the table has leftovers, although a member has no ledger"
+    if not all(table.heeds_checks(table.cluster.units[unit].group) for unit in table.fitness):
+        yield "the table has fitness reports of a service whose checks are ignored"
     if Admin.UNLOCKED in table.admin.values():
         yield "the table stores the default administrative state"
     if table.present & table.mismatched:

@@ -93,7 +93,7 @@ def hold(engine: Amf, pids: Mapping[int, int]) -> AmfSnapshot:
             for group in cluster.groups
         },
         without_data=frozenset(group.label for group in cluster.groups if _lacks_data(table, group)),
-        follows_fitness=table.all_have_ledger,
+        follows_fitness=not table.has_basic_placement,
         quorate=engine.context.quorate or not engine.context.options.votequorum,
         health=tuple(service_health(view, instance) for instance in cluster.instances),
         history=tuple(engine.history.store.entries),

@@ -182,7 +182,7 @@ def _follower_left_behind(table: Table, source: Unit, destination: Unit) -> str:
 
     The scheduler would undo such a move at once.
     """
-    if not table.all_have_ledger:
+    if not table.pulling(source.group):
         return ""
     able = {follower.number for follower, problem in follower_problems(table, source) if not problem}
     for follower, problem in follower_problems(table, destination, is_retry=True):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.failover.amf.health.ignored_rules import ignored_rules
 from aisexec.services.failover.amf.health.service_facts import see_why
 from aisexec.services.failover.amf.health.service_stopped import switch_on
 from aisexec.services.failover.amf.health.targets import clear_unit
@@ -27,6 +28,7 @@ def why_placed(table: Table, group: Group) -> Iterator[str]:
             yield f"It fails back to {unit.label} once that node has been usable for {group.failback:g} s."
     if group.optional:
         yield "It is optional: if it cannot run, the services that it runs with stay where they are."
+    yield from ignored_rules(table, [group])
     if has_preferences(table, group):
         for unit in units:
             yield from _why_unit(table, group, unit)
@@ -42,7 +44,7 @@ def _why_unit(table: Table, group: Group, unit: Unit) -> Iterator[str]:
     if not (is_planned or table.is_in_service(unit)):
         return
     for follower, problem in follower_problems(table, unit):
-        if problem:
+        if problem and (table.pulling(group.number) or not is_planned):
             effect = "No usable node is better" if is_planned else f"It avoids {unit.label}"
             what = f"{follower.label} runs with it and cannot run on {unit.label} ({problem})"
             yield f"{what}. {effect}; {see_why(follower.label).clause}"

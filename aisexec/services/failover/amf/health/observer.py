@@ -19,6 +19,7 @@ from aisexec.services.failover.amf.cluster.restarts import restart_warnings
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.agent_attributes import AgentAttributes
+from aisexec.services.failover.amf.health.ignored_rules import ignored_rules
 from aisexec.services.failover.amf.health.nodes import node_health
 from aisexec.services.failover.amf.health.notices import notice_problems, notice_warnings
 from aisexec.services.failover.amf.health.pending import pending_work
@@ -311,5 +312,7 @@ class Observer:
                 f"If {' or '.join(view.names[host] for host in manual)} crashes, its services fail over only"
                 " after `aisctl node confirm-off`. Configure fencing to make that automatic."
             )
-        if not table.all_have_ledger and ledger.has_provider:
+        if not table.has_basic_placement:
+            yield from ignored_rules(table, table.cluster.groups)
+        elif ledger.has_provider:
             yield "A member has no quorum provider, so links and failing checks may go unreported."

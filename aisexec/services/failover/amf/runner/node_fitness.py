@@ -150,13 +150,16 @@ class NodeFitness:
             self._update_warning(number)
 
     def _report_some(self, units: Iterable[int]) -> None:
-        if self._host.table.all_have_ledger and self._may_report():
+        if self._may_report():
             for number in units:
                 if number in self._checks and self._reports.in_flight((self, number)) is None:
                     self._report(self._host.table.cluster.units[number])
 
     def _report(self, unit: Unit) -> None:
         table = self._host.table
+        if not table.heeds_checks(unit.group):
+            self._asked.pop(unit.number, None)
+            return
         number = unit.number
         group = table.cluster.groups[unit.group]
         # A failover may wait for this report, so the report never waits for the takeover check.

@@ -37,8 +37,8 @@ from aisexec.services.failover.amf.table.assignments import (
     restart_checksum,
 )
 from aisexec.services.failover.amf.table.attributes import AttributeKey
-from aisexec.services.failover.amf.table.fitness import apply_fitness, forget_fitness
-from aisexec.services.failover.amf.table.preferences import forget_preferences
+from aisexec.services.failover.amf.table.fitness import apply_fitness, forget_fitness, forget_ignored_fitness
+from aisexec.services.failover.amf.table.preferences import forget_ignored_preferences
 from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.failover.amf.table.stamps import Stamps
 from aisexec.services.failover.amf.table.state import Table, has_one_primary
@@ -183,8 +183,8 @@ def on_new_ring(table: Table, *, all_report: bool) -> None:
     if not table.all_have_ledger:
         table.admin_stamps = Stamps(table.admin_time)
         table.leftover_nodes.clear()
-        forget_preferences(table)
-        forget_fitness(table)
+        forget_ignored_preferences(table)
+        forget_ignored_fitness(table)
     table.may_assign = False
     table.stopping = frozenset()
     table.newcomers = frozenset()

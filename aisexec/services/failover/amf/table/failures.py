@@ -83,7 +83,7 @@ def _could_take_over(table: Table, unit: Unit) -> bool:
             continue
         # These are the conditions under which preferences.py moves a leader for its follower.
         own = table.ties.units.get((leader.number, unit.nodeid))
-        if own is None or not table.all_have_ledger or unit.group not in table.ties.followers[leader.number]:
+        if own is None or unit.group not in table.pulling(leader.number):
             return False
         has_failed = table.units[unit.number].has_failed or table.units[own.number].has_failed
         if has_failed or not _could_take_over(table, own):

@@ -33,7 +33,7 @@ class Choice(NamedTuple):
 def apply_fitness(table: Table, report: FitnessReport, sender: int, time: int) -> None:
     """Record a node's report. Raise LookupError if the unit does not exist."""
     unit = table.cluster.units[report.unit]
-    if unit.nodeid != sender or not table.all_have_ledger:
+    if unit.nodeid != sender or not table.heeds_checks(unit.group):
         return
     is_first = is_unreported(table, unit)
     before = table.fitness.get(unit.number, FIT)
@@ -58,6 +58,14 @@ def forget_fitness(table: Table) -> None:
     """Drop all fitness reports. Snapshots omit them, so each node sends its own again after a merge."""
     table.fitness.clear()
     table.rechecking.clear()
+
+
+def forget_ignored_fitness(table: Table) -> None:
+    """Drop the reports of the groups whose checks a new ring or a new amf.conf ignores."""
+    for unit in table.cluster.units:
+        if not table.heeds_checks(unit.group):
+            table.fitness.pop(unit.number, None)
+            table.rechecking.discard(unit.number)
 
 
 def by_leader(table: Table, group: Group, choice: Choice) -> Choice:
@@ -184,7 +192,7 @@ def assess(table: Table, unit: Unit) -> Assessment:
 def is_unreported(table: Table, unit: Unit) -> bool:
     """Return True if the unit's service has node checks whose first results are still to come."""
     has_checks = bool(table.cluster.groups[unit.group].node_checks)
-    return has_checks and table.all_have_ledger and unit.number not in table.fitness
+    return has_checks and table.heeds_checks(unit.group) and unit.number not in table.fitness
 
 
 def shortfalls(table: Table, unit: Unit) -> Iterator[str]:
@@ -203,11 +211,11 @@ def shortfalls(table: Table, unit: Unit) -> Iterator[str]:
 
 
 def _followers(table: Table, unit: Unit) -> Iterator[Group]:
-    """Yield the followers of the unit's group (see `Ties.followers`) that are neither disabled nor locked.
+    """Yield the followers of the unit's group (see `Table.pulling`) that are neither disabled nor locked.
 
     A follower that is tied to an elected leader is left out, because it could not move to a fitter node.
     """
-    for number in table.ties.followers[unit.group]:
+    for number in table.pulling(unit.group):
         group = table.cluster.groups[number]
         if number in table.ties.elected or not group.enabled:
             continue

@@ -82,18 +82,21 @@ class Decision(NamedTuple):
 
 def has_preferences(table: Table, group: Group) -> bool:
     """Return True if followers, separation or failback influence where a group runs."""
-    followers = table.ties.followers[group.number]
-    return table.all_have_ledger and (bool(followers) or _has_soft_rules(table, group))
+    return bool(table.pulling(group.number)) or _has_soft_rules(table, group)
 
 
 def is_pinned_by_move(table: Table, group: Group) -> bool:
     """Return True if an operator's move of a group overrules its failback or separation."""
-    return table.all_have_ledger and _has_soft_rules(table, group)
+    return _has_soft_rules(table, group)
 
 
 def _has_soft_rules(table: Table, group: Group) -> bool:
-    kept_apart = (member.avoided or table.ties.yielding[member.number] for member in _family(table, group))
-    return group.failback is not None or any(kept_apart)
+    kept_apart = (one.avoided or table.ties.yielding[one.number] for one in _with_pulling(table, group))
+    return table.heeds_checks(group.number) and (group.failback is not None or any(kept_apart))
+
+
+def _with_pulling(table: Table, group: Group) -> list[Group]:
+    return [group, *(table.cluster.groups[number] for number in table.pulling(group.number))]
 
 
 def _family(table: Table, group: Group) -> list[Group]:
@@ -141,7 +144,8 @@ def _decide_among(table: Table, group: Group, units: Sequence[int], before: Plan
         is_last = is_exhausted(table, unit)
         has_failed = table.units[unit].has_failed
         cannot_start = bool(start_failure(table, unit))
-        return is_last, -len(followers), len(obstructs), len(displaces), cannot_start, has_failed, is_spare
+        pull = len(followers) if table.pulling(group.number) else 0
+        return is_last, -pull, len(obstructs), len(displaces), cannot_start, has_failed, is_spare
 
     ranked = sorted(units, key=rank)
     sources = [unit for unit in reversed(units) if roles.get(unit) is ACTIVE] if instances else []
@@ -183,13 +187,13 @@ def _is_reachable(table: Table, unit: int) -> bool:
 def _compare(table: Table, source: int, target: int, merits: dict[int, Merit]) -> Move | None:
     """Return the move from `source` to `target` if there is a reason for it."""
     here, there = merits[source], merits[target]
-    if there.followers > here.followers:
+    group = table.cluster.groups[table.cluster.units[source].group]
+    if there.followers > here.followers and table.pulling(group.number):
         return Move(Reason.FOLLOWER, source, target, there.followers - here.followers)
-    if there.followers != here.followers or table.units[source].is_chosen:
+    if not there.followers >= here.followers or table.units[source].is_chosen:
         return None
     if len(there.obstructs) < len(here.obstructs):
         return Move(Reason.SEPARATION, source, target, here.obstructs - there.obstructs)
-    group = table.cluster.groups[table.cluster.units[source].group]
     is_preferred = group.failback is not None and group.units.index(target) < group.units.index(source)
     is_harmless = len(there.obstructs) == len(here.obstructs)
     return Move(Reason.FAILBACK, source, target) if is_preferred and is_harmless else None
@@ -222,7 +226,7 @@ def merit(table: Table, unit: Unit) -> Merit:
     groups = table.cluster.groups
     obstructs: set[int] = set()
     displaces: set[int] = set()
-    for member in _family(table, group):
+    for member in _with_pulling(table, group):
         obstructs.update(
             avoided for avoided in member.avoided if table.occupies(groups[avoided], unit.nodeid)
         )
@@ -320,9 +324,11 @@ def note_failure(table: Table, unit: Unit, time: int) -> None:
             table.units[number].has_failed = False
     # `has_failed` is read only for groups that run `with` another group or that have preferences, so it stays
     # False in all other groups.
-    table.units[unit.number].has_failed = table.all_have_ledger and (
-        bool(group.beside) or has_preferences(table, group)
-    )
+    table.units[unit.number].has_failed = _remembers_failures(table, group)
+
+
+def _remembers_failures(table: Table, group: Group) -> bool:
+    return (table.all_have_ledger and bool(group.beside)) or has_preferences(table, group)
 
 
 def note_operator_move(table: Table, unit: Unit) -> None:
@@ -338,9 +344,12 @@ def note_operator_move(table: Table, unit: Unit) -> None:
             table.units[own.number].has_failed = False
 
 
-def forget_preferences(table: Table) -> None:
-    """Clear the units' preference state. Called when preferences are off (see `Table.all_have_ledger`)."""
-    for state in table.units:
-        state.has_failed = False
-        state.is_chosen = False
-        state.failback = Failback.NONE
+def forget_ignored_preferences(table: Table) -> None:
+    """Clear the preference state of the groups that have no preferences without the ledger."""
+    for group in table.cluster.groups:
+        if not (table.all_have_ledger or has_preferences(table, group)):
+            for number in group.units:
+                state = table.units[number]
+                state.has_failed = False
+                state.is_chosen = False
+                state.failback = Failback.NONE

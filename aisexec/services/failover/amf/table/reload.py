@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from aisexec.config.types.cluster import Cluster, Group, Instance
+from aisexec.services.failover.amf.table.fitness import forget_ignored_fitness
+from aisexec.services.failover.amf.table.preferences import forget_ignored_preferences
 from aisexec.services.failover.amf.table.records import NodeState
 from aisexec.services.failover.amf.table.renaming import match_units, with_component_names
 from aisexec.services.failover.amf.table.stamps import Stamps
@@ -40,10 +42,12 @@ def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
     new.newcomers = (old.newcomers | (old.present - old.nodes.keys())).intersection(new.nodes)
     if cluster.any_node:
         new.nodes |= {nodeid: node for nodeid, node in old.nodes.items() if node.ready}
-    units = match_units(old.cluster.units, cluster.units, by_nodeid=old.all_have_ledger)
+    units = match_units(old.cluster.units, cluster.units, by_nodeid=not old.has_basic_placement)
     instances = _renumbering(old.cluster.instances, cluster.instances)
     groups = _renumbering(old.cluster.groups, cluster.groups)
     _copy_states(old, new, units, instances, groups)
+    forget_ignored_fitness(new)
+    forget_ignored_preferences(new)
     for before, after in instances.items():
         new.plan[after] = {units[unit]: role for unit, role in old.plan[before].items() if unit in units}
         for unit, assignment in old.assignments[before].items():
@@ -147,9 +151,7 @@ def _copy_states(
     new.admin_stamps = Stamps(old.admin_stamps.floor, recent)
 
 
-def _renumbering(
-    old: Iterable[Instance | Group], new: Iterable[Instance | Group]
-) -> dict[int, int]:
+def _renumbering(old: Iterable[Instance | Group], new: Iterable[Instance | Group]) -> dict[int, int]:
     """Map the old numbers to the new ones, for the entities that are in both configurations."""
     numbers = {entity.name: entity.number for entity in new}
     return {entity.number: numbers[entity.name] for entity in old if entity.name in numbers}

@@ -24,7 +24,9 @@ def leader_problem(table: Table, unit: Unit) -> str:
     is_planned = table.plan[group.instances[0]].get(unit.number) is ACTIVE
     if is_planned and table.may_be_active(unit.number):
         return ""
-    return no_result(group.leader_check.name) if table.all_have_ledger else "checks need a quorum provider"
+    if not table.heeds_checks(group.number):
+        return "checks need a quorum provider"
+    return no_result(group.leader_check.name)
 
 
 def leaders(table: Table, group: Group) -> list[Unit]:
@@ -36,7 +38,7 @@ def leaders(table: Table, group: Group) -> list[Unit]:
 def takeover_doubt(table: Table, unit: Unit) -> str:
     """Return why a unit is not ready to take over: its `takeover_check`, or a foreign mount. Else ""."""
     check = table.cluster.groups[unit.group].takeover_check
-    if not table.all_have_ledger:
+    if not table.heeds_checks(unit.group):
         return ""
     fitness = table.fitness.get(unit.number)
     if check is None:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from aisexec.config.types.cluster import Cluster, Group, Redundancy, Unit
-from aisexec.services.base.messages import PROTOCOL_LEVEL
+from aisexec.services.base.messages import LEVEL_1_12_0, PROTOCOL_LEVEL
 from aisexec.services.failover.amf.messages import FIT, Fitness, RecordStatus, ReplicaReport, TroubleReport
 from aisexec.services.failover.amf.names import in_words, resource_name
 from aisexec.services.failover.amf.table.attributes import AttributeKey, Attributes
@@ -92,8 +92,8 @@ class Table:
     all_have_ledger: bool = True
     """False if some member has no quorum provider, and therefore no ledger.
 
-    In that case node fitness, placement preferences and replica records are disabled. Administrative state
-    files are not merged setting by setting either: the newest file replaces all others.
+    In that case there are no replica records, followers move no service, and nobody waits for absent nodes.
+    Administrative state files are not merged setting by setting either: the newest file replaces all others.
     """
     protocol_level: int = PROTOCOL_LEVEL
     """The ring's `Context.protocol_level`. All members must place services as that level's release does."""
@@ -127,7 +127,7 @@ class Table:
     Snapshots omit these, because members report again in each ring.
     """
     fitness: dict[int, Fitness] = field(default_factory=dict)
-    """The latest fitness that each unit's node has reported. It is empty unless `all_have_ledger`."""
+    """The latest fitness that each unit's node has reported. It has only groups that `heeds_checks`."""
     rechecking: set[int] = field(default_factory=set)
     """The units whose nodes must repeat their checks and send a new `FitnessReport`.
 
@@ -198,7 +198,7 @@ class Table:
     def mark_related(self, group: int) -> None:
         """Queue for scheduling the groups that `with`, `after`, `apart` or `prefer_apart` ties to `group`."""
         self.dirty_groups.update(dict.fromkeys(self._related.get(group, ())))
-        if self.all_have_ledger:
+        if not self.has_basic_placement:
             self.dirty_groups.update(dict.fromkeys(self.ties.affected[group]))
 
     def mark_all_groups(self) -> None:
@@ -428,7 +428,7 @@ class Table:
         if unit.replica is None:
             return None
         resource = resource_name(unit.replica.name)
-        score = self.attributes.score(unit.nodeid, resource, or_persistent=self.all_have_ledger)
+        score = self.attributes.score(unit.nodeid, resource, or_persistent=not self.has_basic_placement)
         return score if score is not None and score >= 0 else None
 
     def scores(self, group: Group) -> Mapping[int, int] | None:
@@ -466,6 +466,26 @@ class Table:
     def has_replicas(self, group: Group) -> bool:
         """Return True if a group's units run replicas, which keep running during a demotion."""
         return bool(group.units) and self.cluster.units[group.units[0]].replica is not None
+
+    @property
+    def has_basic_placement(self) -> bool:
+        """True if some member runs 1.11.0, and some member has no quorum provider.
+
+        That release then ignores fitness, preferences, persistent scores and the renaming of nodes. The other
+        members must do the same to keep the tables equal.
+        """
+        return not self.all_have_ledger and self.protocol_level < LEVEL_1_12_0
+
+    def heeds_checks(self, group: int) -> bool:
+        """Return True if node checks, links, `failback` and `prefer_apart` influence where a group runs.
+
+        Without the ledger no replica is known to be stale, so none of these may cause a promotion.
+        """
+        return self.all_have_ledger or not (self.has_basic_placement or group in self.ties.under_primaries)
+
+    def pulling(self, group: int) -> tuple[int, ...]:
+        """Return the followers for whose sake a group moves. Without the ledger there are none."""
+        return self.ties.followers[group] if self.all_have_ledger else ()
 
     def guards_replicas(self, group: Group) -> bool:
         """Return True if promotion is limited to the replicas that the group's record lists as current."""

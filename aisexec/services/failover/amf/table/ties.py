@@ -35,6 +35,11 @@ class Ties(NamedTuple):
     """For each group in `needed`, the groups that run directly `after` it, in ascending order."""
     replicas: tuple[Unit, ...]
     """The units that have a replica."""
+    under_primaries: frozenset[int]
+    """The groups whose move could move a primary.
+
+    These are the groups with replicas, and all that they run `with` or `after`, or must leave a node to.
+    """
     has_node_checks: bool
 
 
@@ -72,6 +77,11 @@ def index_ties(cluster: Cluster) -> Ties:
         found = partners.union(*(leaders[number] for number in near)) - {group.number}
         affected[group.number] = sorted(found)
     checked = {group.number for group in groups if group.leader_check}
+    replicas = tuple(unit for unit in cluster.units if unit.replica is not None)
+    replicated = {unit.group for unit in replicas}
+    under_primaries = replicated | _reachable(
+        replicated, lambda number: (*groups[number].beside, *groups[number].needs, *groups[number].apart)
+    )
     return Ties(
         order={group.number: place for place, group in enumerate(ordered)},
         followers=_frozen(followers),
@@ -82,7 +92,8 @@ def index_ties(cluster: Cluster) -> Ties:
         needed=frozenset(dependents),
         elected=frozenset(number for number in leaders if number in checked or leaders[number] & checked),
         dependents=_frozen(dependents),
-        replicas=tuple(unit for unit in cluster.units if unit.replica is not None),
+        replicas=replicas,
+        under_primaries=frozenset(under_primaries),
         has_node_checks=any(group.node_checks for group in groups),
     )
 
