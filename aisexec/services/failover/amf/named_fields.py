@@ -72,7 +72,7 @@ def _form(hint: Any, text_max: int) -> _Form:
 
 def _write_record(text_max: int, record: Any) -> dict[str, Any]:
     defaults = record._field_defaults
-    fields = zip(_forms(type(record), text_max).items(), record, strict=True)
+    fields = zip(_forms(record.__class__, text_max).items(), record, strict=True)
     return {name: form.write(value) for (name, form), value in fields if value != defaults.get(name)}
 
 
