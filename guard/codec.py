@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from typing import Any
 
+from aisexec_guard.older_reports import CAUSE_FIELDS, with_causes, without_causes
 from aisexec_guard.protocol import LINE_MAX, REPORTS, REQUESTS, AddAddress, Report, Request
 
 
@@ -13,7 +15,16 @@ def encode(message: Request | Report) -> bytes:
     members = message._asdict()
     if isinstance(message, AddAddress) and message.probes:
         del members["probes"]  # a guard of release 1.4.0 rejects unknown members
-    line = json.dumps({"do": type(message).__name__, **members}).encode() + b"\n"
+    return _line(type(message), members)
+
+
+def encode_without_causes(report: Report) -> bytes:
+    """Like `encode`, for an executive that has not sent ReportCauses."""
+    return _line(type(report), without_causes(report))
+
+
+def _line(kind: type, members: dict[str, Any]) -> bytes:
+    line = json.dumps({"do": kind.__name__, **members}).encode() + b"\n"
     if len(line) > LINE_MAX:
         raise ValueError(f"the message has {len(line)} bytes; the guard's limit is {LINE_MAX}")
     return line
@@ -21,19 +32,21 @@ def encode(message: Request | Report) -> bytes:
 
 def decode_request(line: bytes) -> Request:
     """Parse a line from the executive. Raises ValueError if it is malformed."""
-    return _decode(line, REQUESTS)  # type: ignore[return-value]
+    return _decode(line, REQUESTS)  # type: ignore[no-any-return]
 
 
 def decode_report(line: bytes) -> Report:
     """Parse a line from the guard. Raises ValueError if it is malformed."""
-    return _decode(line, REPORTS)  # type: ignore[return-value]
+    return _decode(line, REPORTS)  # type: ignore[no-any-return]
 
 
-def _decode(line: bytes, kinds: Sequence[type]) -> object:
+def _decode(line: bytes, kinds: Sequence[type]) -> Any:
     members = json.loads(line)
     try:
         name = members.pop("do")
-        return next(kind for kind in kinds if kind.__name__ == name)(**members)
+        message = next(kind for kind in kinds if kind.__name__ == name)(**members)
+        has_causes = all(field in members for field in CAUSE_FIELDS.get(type(message), ()))
+        return message if has_causes else with_causes(message)
     except (AttributeError, KeyError, StopIteration, TypeError) as error:
         raise ValueError(f"malformed message {line[:100]!r}: {error!r}") from None
 

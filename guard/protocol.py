@@ -1,12 +1,14 @@
 """The messages between the executive and the guard, sent as one JSON object per line over a Unix socket.
 
 Class and field names appear in the JSON. They must not change, because a running guard survives an upgrade.
+Texts are for people. older_reports.py has the exceptions that releases before 1.12.0 need.
 
 Times are seconds on CLOCK_BOOTTIME, so a lease also expires during system suspend. Durations are seconds.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 LINE_MAX: Final = 64 * 1024
@@ -24,24 +26,20 @@ UNKNOWN_STATUS: Final = 256
 SOCKET_SUFFIX: Final = ".socket"
 """Replaces the suffix of the record file's name to give the path of the guard's listening socket."""
 NOT_UNDERSTOOD: Final = "does not understand the executive"
-"""Part of the Notice that answers an unknown request. The executive matches it, so it must not change."""
+"""Part of the Notice that answers an unknown request. Older executives match it, so it must not change."""
 KILLED_FOR_DISK: Final = ": killed to release its disk: "
 """Separates a component from the names of processes in a Notice, which executives of all releases can log."""
 UNMOUNTED_FOR_DISK: Final = ": unmounted to release its disk: "
 """Separates a component from the directory of a foreign mount in a Notice, since release 1.10.0."""
 UNRESTORED_BIND: Final = " is a bind mount that a stop removes and no start restores: make it a mount step"
-"""Follows a directory in `MountsProbed.obstacle`. A 1.10.0 executive would reject a new member."""
+"""Follows a directory in `MountsProbed.obstacle`."""
 HUNG_BEFORE_EXEC: Final = (
     "the process hung before the program was executed; check that the user database and the file systems of"
     " its directory and its program respond"
 )
 """The output of a command that has timed out without having been executed."""
-NO_DEVICE: Final = "no network device"
-"""Part of the problem of an address whose device is missing. The executive matches it."""
 NODE_CHECK_PREFIX: Final = "node_check="
 """Begins the component name under which a node check runs."""
-SURVIVORS_KILLED: Final = "aisexec-guard has killed: "
-"""With the processes' names, this replaces the output of a node check that passes and leaves some running."""
 DECLARED_TIMEOUT: Final = "OCF_RESKEY_CRM_meta_timeout"
 """The variable that tells an OCF agent, and the guard, how many milliseconds a stop command may take."""
 HANDOVER_TIMEOUT: Final = 30.0
@@ -310,6 +308,13 @@ class Recall(NamedTuple):
     """Ask for the text of HandOver. It is a reconnected executive's first request. The reply is Recalled."""
 
 
+class ReportCauses(NamedTuple):
+    """Asks for reports with all their fields, until the connection ends or the guard is upgraded.
+
+    There is no reply. A guard before release 1.12.0 rejects this request.
+    """
+
+
 class Upgrade(NamedTuple):
     """Execute another build of the guard in place, as soon as that is safe. Recalled reports the success.
 
@@ -326,12 +331,12 @@ class Upgrade(NamedTuple):
 REQUESTS: Final = (
     Run, Start, Stop, Watch, WatchUnit, Unwatch, AddAddress, RemoveAddress, Mount, Unmount, Announce, Keep,
     Lease, AllowPause, Heard, WatchLink, HandOver, Recall, StartTimeout, StopPlan, Upgrade, NameUnits,
-    ProbeDisk, ProbeMounts, ExtendStart,
+    ProbeDisk, ProbeMounts, ExtendStart, ReportCauses,
 )  # fmt: skip
 Request = (
     Run | Start | Stop | Watch | WatchUnit | Unwatch | AddAddress | RemoveAddress | Mount
     | Unmount | Announce | Keep | Lease | AllowPause | Heard | WatchLink | HandOver | Recall | StartTimeout
-    | StopPlan | Upgrade | NameUnits | ProbeDisk | ProbeMounts | ExtendStart
+    | StopPlan | Upgrade | NameUnits | ProbeDisk | ProbeMounts | ExtendStart | ReportCauses
 )  # fmt: skip
 
 
@@ -410,6 +415,8 @@ class Ran(NamedTuple):
     timed_out: bool
     output: str
     """The command's last lines of output, or the reason why it could not be started."""
+    survivors: str = ""
+    """The names of the processes that a passing node check has left running. The guard kills them."""
 
 
 class Started(NamedTuple):
@@ -451,6 +458,8 @@ class Addressed(NamedTuple):
 
     number: int
     problem: str
+    lacks_device: bool = False
+    """True if the problem is that the node has no network device for the address."""
 
 
 class Mounted(NamedTuple):
@@ -470,13 +479,12 @@ class DiskProbed(NamedTuple):
 
 
 class MountsProbed(NamedTuple):
-    """The reply to ProbeMounts.
-
-    `obstacle` describes a mount that the guard would leave, or ends in UNRESTORED_BIND, or is empty.
-    """
+    """The reply to ProbeMounts. `obstacle` describes a mount that the guard would leave, or is empty."""
 
     number: int
     obstacle: str
+    is_unrestored_bind: bool = False
+    """True if `obstacle` instead describes a bind mount that a stop removes and no start restores."""
 
 
 class Busy(NamedTuple):
@@ -506,6 +514,8 @@ class StopFailed(NamedTuple):
     """
 
     problem: str
+    components: Sequence[str] = ()
+    """The components that `problem` describes. Its length is limited, so others may remain too."""
 
 
 class Held(NamedTuple):
@@ -547,6 +557,14 @@ class Notice(NamedTuple):
     """A line for the executive's log."""
 
     text: str
+    is_rejection: bool = False
+    """True if the guard has not understood a request."""
+    component: str = ""
+    """The component for whose disk the guard has killed processes or removed a mount."""
+    killed: str = ""
+    """The names of those processes."""
+    unmounted: str = ""
+    """The directory of that mount."""
 
 
 Report = (

@@ -31,7 +31,7 @@ from aisexec_guard.codec import decode_report, encode, release_with_leftovers
 from aisexec_guard.kernel.executives import find_guard
 from aisexec_guard.kernel.handles import ProcessHandle
 from aisexec_guard.launch import AGENTS_COMMANDS, build, launch
-from aisexec_guard.protocol import LINE_MAX, NOT_UNDERSTOOD, NOTIFIER, STOPPER, UNMOUNTER, Request
+from aisexec_guard.protocol import LINE_MAX, NOTIFIER, STOPPER, UNMOUNTER, Request
 
 ANSWER_TIMEOUT: Final = 5.0
 """A guard that does not answer for this many seconds is considered hung and is replaced within the lease.
@@ -190,7 +190,7 @@ class GuardedPrograms(GuardRequests):
                 for report in map(decode_report, lines):
                     if isinstance(report, protocol.Recalled):
                         return report
-                    if isinstance(report, protocol.Notice) and NOT_UNDERSTOOD in report.text:
+                    if isinstance(report, protocol.Notice) and report.is_rejection:
                         return protocol.Recalled("", RELEASE_WITHOUT_HANDOVER, is_busy=True)
         return protocol.Recalled("", "", is_busy=True, is_late=True)
 
@@ -221,6 +221,7 @@ class GuardedPrograms(GuardRequests):
         self._reader = self._loop.io(self._socket.fileno(), READ)
         self._writer = self._loop.io(self._socket.fileno(), WRITE)
         self._reader.start(self._receive)
+        self._send(protocol.ReportCauses())
         guard = self._process
 
         def look() -> None:
@@ -315,7 +316,7 @@ class GuardedPrograms(GuardRequests):
             return
         if isinstance(report, protocol.Notice):
             # An older guard rejects newer requests, which is harmless because nothing waits for its answer.
-            priority = LOG_DEBUG if NOT_UNDERSTOOD in report.text else LOG_NOTICE
+            priority = LOG_DEBUG if report.is_rejection else LOG_NOTICE
             self._log(priority, _readable(report.text))
             return
         self._unanswered = None
@@ -324,6 +325,7 @@ class GuardedPrograms(GuardRequests):
             self._on_alive(self._deliver)
             return
         if isinstance(report, protocol.Recalled):  # after an upgrade, or too late for its text to count
+            self._send(protocol.ReportCauses())
             self._on_recalled(report)
             return
         if isinstance(report, protocol.Held):

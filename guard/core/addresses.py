@@ -64,10 +64,10 @@ class Address(Resource):
             self.number = event.request.number
         context.send(Addressed(event.request.number, "" if is_held else f"{self.address} is not removed yet"))
 
-    def _answer(self, context: Context, problem: str) -> None:
+    def _answer(self, context: Context, problem: str, *, lacks_device: bool = False) -> None:
         if not self.is_answered:
             self.is_answered = True
-            context.answer(Addressed(self.number, problem))
+            context.answer(Addressed(self.number, problem, lacks_device))
         elif problem:
             context.report_end(self.component, Ended(self.number, UNKNOWN_STATUS, problem))
 
@@ -77,7 +77,7 @@ class Address(Resource):
     def _on_probed(self, context: Context, event: AddressProbed) -> None:
         if event.problem:
             self.state = ABSENT
-            self._answer(context, event.problem)
+            self._answer(context, event.problem, lacks_device=event.lacks_device)
         elif context.now >= context.lease:
             context.set_deadline(self, context.now + LEASE_POLL_INTERVAL)
         else:

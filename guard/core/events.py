@@ -131,6 +131,7 @@ class AddressProbed(NamedTuple):
     resource: int
     interface: int
     problem: str = ""
+    lacks_device: bool = False
 
 
 class AddressSeen(NamedTuple):

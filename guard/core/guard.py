@@ -81,7 +81,6 @@ from aisexec_guard.protocol import (
     Request,
     Run,
     Stop,
-    StopFailed,
     StopPlan,
     Upgrade,
     Watch,
@@ -438,13 +437,13 @@ class Guard:
             assert not any(map(_is_leased, context.resources.values())), "Clean would be a lie"
             context.emit(ResetDropIns())  # not earlier: systemd stops nothing while it reloads
             context.send(Clean(self._reason))
-        elif context.failures != self._reported_failures and (problem := self._stops.problem):
+        elif context.failures != self._reported_failures and self._stops.problem:
             self._reported_failures = context.failures
             # The processes that an earlier guard has left may belong to any component.
             if LEFTOVERS not in self._stops:
                 for component in self._stops.components:
                     context.send(Held(component, "", 0))
-            context.send(StopFailed(problem))
+            context.send(self._stops.failure)
 
     def _on_heard(self, request: Heard) -> None:
         if self.mode is Mode.CLEAN and not self._is_exiting:

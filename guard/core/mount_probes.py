@@ -12,18 +12,19 @@ from aisexec_guard.protocol import TEXT_MAX, UNRESTORED_BIND, MountsProbed, Prob
 def probe_mounts(context: Context, request: ProbeMounts) -> None:
     """Answer from the latest mount table, without touching a file system."""
     disk = context.find(request.component, FileSystem)
-    obstacle = ""
+    obstacle = bind = ""
     if disk is not None and disk.state is HELD and disk.is_disk and disk.is_own and disk.mount_id >= 0:
-        obstacle = _obstacle(context, disk, request.earlier)
-    context.send(MountsProbed(request.number, obstacle[:TEXT_MAX]))
+        obstacle, bind = _obstacle_or_bind(context, disk, request.earlier)
+    context.send(MountsProbed(request.number, bind or obstacle[:TEXT_MAX], is_unrestored_bind=bool(bind)))
 
 
-def _obstacle(context: Context, disk: FileSystem, earlier: list[str]) -> str:
+def _obstacle_or_bind(context: Context, disk: FileSystem, earlier: list[str]) -> tuple[str, str]:
+    """Describe a mount that the stop would leave, or else a bind mount that it would lose."""
     table = context.mount_table
     if not disk.has_other_mounts(table):
-        return ""
+        return "", ""
     if any(sibling.component not in earlier for sibling in disk.siblings(context, disk.device)):
-        return ""  # the last step releases the disk
+        return "", ""  # the last step releases the disk
     tree = MountTree(table)
     steps = [step for name in earlier if (step := context.find(name, FileSystem)) is not None]
     leaving = {entry: step for step in steps for entry in table if step.holds(entry)}
@@ -35,9 +36,11 @@ def _obstacle(context: Context, disk: FileSystem, earlier: list[str]) -> str:
         for mount in filter(tree.__contains__, reversed([entry, *tree.descendants(entry)])):
             is_tested = tests_propagation and mount != entry
             if is_tested and (problem := propagation_problem(tree, mount, disk.device)):
-                return problem
+                return problem, ""
             tree.unmount(mount)
-    return disk.clearing(context, list(tree.mounts.values())).obstacle() or _unrestored_bind(tree, disk)
+    if obstacle := disk.clearing(context, list(tree.mounts.values())).obstacle():
+        return obstacle, ""
+    return "", _unrestored_bind(tree, disk)
 
 
 def _unrestored_bind(tree: MountTree, disk: FileSystem) -> str:

@@ -44,7 +44,6 @@ from aisexec_guard.core.resource import (
 from aisexec_guard.protocol import (
     HUNG_BEFORE_EXEC,
     NODE_CHECK_PREFIX,
-    SURVIVORS_KILLED,
     TEXT_MAX,
     Ended,
     Ran,
@@ -166,14 +165,15 @@ class Processes(Resource):
                 context.report_end(self.component, Ended(self.number, event.status, event.output))
             return
         output = self.exec_problem or event.output
-        if event.survivors and self.component.startswith(NODE_CHECK_PREFIX):
-            output = SURVIVORS_KILLED + event.survivors  # an older executive would reject a new member of Ran
-        self._answer(context, event.status, output, timed_out=False)
+        survivors = event.survivors if self.component.startswith(NODE_CHECK_PREFIX) else ""
+        self._answer(context, event.status, output, timed_out=False, survivors=survivors)
         if event.status or not self.keeps:
             self._kill(context)
 
-    def _answer(self, context: Context, status: int, output: str, *, timed_out: bool) -> None:
-        context.answer(Ran(self.number, status, timed_out, output))
+    def _answer(
+        self, context: Context, status: int, output: str, *, timed_out: bool, survivors: str = ""
+    ) -> None:
+        context.answer(Ran(self.number, status, timed_out, output, survivors))
         if self.owner:
             context.events.append(Finished(self.owner, self.id, status, timed_out, output))
         self.mute()

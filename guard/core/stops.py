@@ -20,6 +20,7 @@ from aisexec_guard.protocol import (
     RemoveAddress,
     Stop,
     Stopped,
+    StopFailed,
     StopPlan,
     Unmount,
 )
@@ -289,10 +290,23 @@ class Stops:
     @property
     def problem(self) -> str:
         """The problems of the remaining stops if every one of them has failed, and otherwise ""."""
+        return self.failure.problem
+
+    @property
+    def failure(self) -> StopFailed:
+        """The report of `problem`."""
         problems = {name: self._failure(stop, self.resources(name)) for name, stop in self._stops.items()}
         if not all(problems.values()):
-            return ""
-        return "; ".join(f"{name} cannot be stopped: {why}" for name, why in problems.items())[:TEXT_MAX]
+            return StopFailed("")
+        text = ""
+        described = []
+        for name, why in problems.items():
+            text += f"; {name}" if text else name
+            if len(text) > TEXT_MAX:
+                break
+            described.append(name)
+            text += f" cannot be stopped: {why}"
+        return StopFailed(text[:TEXT_MAX], described)
 
     @property
     def is_trying(self) -> bool:

@@ -132,6 +132,10 @@ class VirtualIp:
         self.announced, self.timers = None, []
 
 
+class NoDeviceError(ValueError):
+    """The node has no network device for an address."""
+
+
 class Probe(NamedTuple):
     """A duplicate address check in progress."""
 
@@ -166,7 +170,7 @@ class Addresses:
                 held = VirtualIp(text, configured, probes=asks_neighbours, resource=resource)
                 device = state.describe(self._first_link(held, state), held.family)
             except (OSError, ValueError) as error:
-                self._emit(AddressProbed(resource, 0, _error_text(text, error)))
+                self._emit(AddressProbed(resource, 0, _error_text(text, error), isinstance(error, NoDeviceError)))
                 continue
             if held.probes and device.link_address:  # only Ethernet can be probed
                 probes.append(Probe(held, device, is_first=True))
@@ -309,9 +313,9 @@ class Addresses:
         if link is not None:
             return link
         if held.configured:
-            raise ValueError(f"there is no network device {held.configured}")
+            raise NoDeviceError(f"there is no network device {held.configured}")
         advice = f"name the device, as in address = {held.text} eth0"
-        raise ValueError(f"no network device has an address in this subnet; {advice}")
+        raise NoDeviceError(f"no network device has an address in this subnet; {advice}")
 
     def _set_link(self, held: VirtualIp, link: Link | None) -> None:
         """Note an address's device, and keep the counts that spare each address a search of all others."""
@@ -448,11 +452,12 @@ class Addresses:
                 if probe.is_first:
                     self._emit(AddressProbed(probe.held.resource, self._first_link(probe.held, state).number))
             except (OSError, ValueError) as error:
-                self._fail_probe(probe, _error_text(probe.held.text, error))
+                problem = _error_text(probe.held.text, error)
+                self._fail_probe(probe, problem, lacks_device=isinstance(error, NoDeviceError))
 
-    def _fail_probe(self, probe: Probe, problem: str) -> None:
+    def _fail_probe(self, probe: Probe, problem: str, *, lacks_device: bool = False) -> None:
         if probe.is_first:
-            self._emit(AddressProbed(probe.held.resource, 0, problem))
+            self._emit(AddressProbed(probe.held.resource, 0, problem, lacks_device))
 
     def _on_claim(self, probe: Probe, owner: bytes, is_probe: bool) -> None:
         text, device = probe.held.text, probe.device

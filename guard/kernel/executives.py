@@ -14,11 +14,11 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from aisexec_guard.codec import decode_request, encode
+from aisexec_guard.codec import decode_request, encode, encode_without_causes
 from aisexec_guard.core.events import Connected, Disconnected, Event
 from aisexec_guard.kernel.loop import Loop
 from aisexec_guard.kernel.processes import parent_of
-from aisexec_guard.protocol import LINE_MAX, NOT_UNDERSTOOD, SOCKET_SUFFIX, Notice, Report, Request
+from aisexec_guard.protocol import LINE_MAX, NOT_UNDERSTOOD, SOCKET_SUFFIX, Notice, Report, ReportCauses, Request
 
 SEND_BUFFER_MAX: Final = 4 * 1024 * 1024
 """The connection is closed when more than this many bytes are waiting to be sent to the executive."""
@@ -46,12 +46,13 @@ class Channel:
         self._incoming = b""
         self._send_buffer = bytearray()
         self._blocked = False
+        self._reports_causes = False
         sock.setblocking(False)
         loop.watch(sock.fileno(), self._receive)
 
     def send(self, report: Report) -> None:
         """Queue a report for the executive without blocking."""
-        self._send_buffer += encode(report)
+        self._send_buffer += encode(report) if self._reports_causes else encode_without_causes(report)
         if not self._blocked:
             self._flush()
 
@@ -91,9 +92,13 @@ class Channel:
         *lines, self._incoming = (self._incoming + data).split(b"\n")
         for line in lines:
             try:
-                self._handle(decode_request(line))
+                request = decode_request(line)
+                if isinstance(request, ReportCauses):
+                    self._reports_causes = True
+                else:
+                    self._handle(request)
             except ValueError as error:
-                self.send(Notice(f"The guard {NOT_UNDERSTOOD}: {error}"))
+                self.send(Notice(f"The guard {NOT_UNDERSTOOD}: {error}", is_rejection=True))
 
     def close(self) -> None:
         """Close the connection if it is open, and call the `closed` callback."""

@@ -4,7 +4,7 @@ import pytest
 
 from aisexec.services.failover.amf.runner.node_probes import MissingUnits
 from aisexec_guard.core.events import AddressProbed
-from aisexec_guard.protocol import NO_DEVICE
+from aisexec_guard.older_reports import NO_DEVICE
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.health import Health
 from aisexec_tools.sim.cluster.software import Software
@@ -241,7 +241,8 @@ def without_device(monkeypatch, is_missing, text=WEB):
 
     def probe(network, effect):
         if is_missing(network._machine):
-            network._post(AddressProbed(effect.resource, interface=0, problem=f"there is {NO_DEVICE} eth1"))
+            problem = f"there is {NO_DEVICE} eth1"
+            network._post(AddressProbed(effect.resource, interface=0, problem=problem, lacks_device=True))
         else:
             usual(network, effect)
 

@@ -187,11 +187,9 @@ class GuardRequests(ABC):
 
 def disk_event(notice: protocol.Notice) -> KilledForDisk | UnmountedForDisk | None:
     """Return the event for a line of the guard that says what it has done to release a disk."""
-    component, found, names = notice.text.partition(protocol.KILLED_FOR_DISK)
-    if found:
-        return KilledForDisk(component, names)
-    component, found, directory = notice.text.partition(protocol.UNMOUNTED_FOR_DISK)
-    return UnmountedForDisk(component, directory) if found else None
+    if notice.killed:
+        return KilledForDisk(notice.component, notice.killed)
+    return UnmountedForDisk(notice.component, notice.unmounted) if notice.unmounted else None
 
 
 def _identity(command: Command) -> tuple[str, str, dict[str, list[int]]]:

@@ -15,11 +15,9 @@ from typing import Final, NamedTuple, Protocol
 from aisexec_guard.protocol import DECLARED_TIMEOUT as DECLARED_TIMEOUT
 from aisexec_guard.protocol import HANDOVER_TIMEOUT as HANDOVER_TIMEOUT
 from aisexec_guard.protocol import HUNG_BEFORE_EXEC as HUNG_BEFORE_EXEC
-from aisexec_guard.protocol import NO_DEVICE as NO_DEVICE
 from aisexec_guard.protocol import NODE_CHECK_PREFIX as NODE_CHECK_PREFIX
 from aisexec_guard.protocol import STOP_SETTINGS as STOP_SETTINGS
 from aisexec_guard.protocol import STOPPER as STOPPER
-from aisexec_guard.protocol import SURVIVORS_KILLED as SURVIVORS_KILLED
 from aisexec_guard.protocol import UNKNOWN_STATUS as UNKNOWN_STATUS
 from aisexec_guard.protocol import Addressed as Addressed
 from aisexec_guard.protocol import Busy as Busy

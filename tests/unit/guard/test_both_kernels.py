@@ -233,7 +233,7 @@ def test_failed_stop_command_is_reported_and_can_be_repeated(machine):
     problem = "stop-workload vm failed with status 5: cannot"
     assert stop(machine) == problem
     machine.expire()
-    assert machine.guard.expect(StopFailed) == StopFailed(f"web cannot be stopped: {problem}")
+    assert machine.guard.expect(StopFailed) == StopFailed(f"web cannot be stopped: {problem}", ["web"])
     machine.has(workloads=["vm"])
     machine.set_broken(is_broken=False)
     machine.guard.reconnect()  # a new executive does not wait for the next retry

@@ -101,7 +101,7 @@ def test_process_watches_and_addresses(service):
     assert service.next() == Ended(2, -signal.SIGTERM, "")
     assert service.next() == Stopped(3, "")
     programs.add_address(3, "web", "192.0.2.1/24", "no-such")
-    assert service.next() == Addressed(3, "192.0.2.1/24: there is no network device no-such")
+    assert service.next() == Addressed(3, "192.0.2.1/24: there is no network device no-such", True)
     programs.remove_address(4, "web", "192.0.2.1/24")
     assert service.next() == Addressed(4, "")
     programs.announce()

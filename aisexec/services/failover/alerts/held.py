@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+import re
+from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Instance
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.trouble import failure_of, interruption_of
 from aisexec.services.failover.amf.table.records import PreviousActive
+
+_RETRY_DELAY: Final = re.compile(r"; retrying after \S+ s$")
+"""The end of a failure's note. It is cut off, because a ring that may assign nothing retries nothing."""
 
 
 class Held(NamedTuple):
@@ -32,4 +36,4 @@ def held_here(local: LocalUnits, instance: Instance) -> Held | None:
     number = unit.config.number
     was_last = table.previous_active.get(instance.number) == PreviousActive(number, quiesced=False)
     note = table.units[number].note
-    return Held(note.partition("; retrying")[0]) if was_last and note else None
+    return Held(_RETRY_DELAY.sub("", note)) if was_last and note else None

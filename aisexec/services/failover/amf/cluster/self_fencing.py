@@ -32,6 +32,7 @@ class SelfFencing:
             )
         if isinstance(event, StopFailed | Clean):
             host.guard_stop_failure = event.problem if isinstance(event, StopFailed) else None
+            host.unstopped_steps = frozenset(event.components if isinstance(event, StopFailed) else ())
             self._local.report_troubles()
         has_guard_failed = host.guard_stop_failure is not None
         self._takeover.has_failed_stop = has_guard_failed or self._local.has_failed_stop

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from aisexec.config.types.cluster import Component
-from aisexec.services.base.programs import Ended
+from aisexec.services.base.programs import Addressed, Ended
 from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.process import ProcessDriver
 
@@ -20,6 +20,7 @@ class AddressDriver(ProcessDriver):
         """
         env = self._env
         for number, step in zip(env.waiter.expect_all(len(batch)), batch, strict=True):
+            env.without_device.discard(step.name)
             env.exit_requests[step.name] = number
             env.host.programs.add_address(number, step.name, step.address, step.device, probes=step.probes)
         results = (yield).results
@@ -27,6 +28,8 @@ class AddressDriver(ProcessDriver):
         for step, result in zip(batch, results, strict=True):
             # An address can be lost again while the others are still being probed.
             problem = result.output if isinstance(result, Ended) else result.problem
+            if isinstance(result, Addressed) and result.lacks_device:
+                env.without_device.add(step.name)
             if problem or step.check is None:
                 problems[step.name] = problem
         for step in batch:

@@ -76,6 +76,8 @@ class Host:
     """For a systemd unit with other members, those that its last probe has found running."""
     guard_stop_failure: str | None = None
     """Why the guard cannot stop all services, while it keeps trying. The text names the components."""
+    unstopped_steps: frozenset[str] = frozenset()
+    """The components that `guard_stop_failure` describes."""
     reports_stuck_units: bool = False
     """True if the node tells the table what the guard cannot stop, which frees its other units."""
     unfencing_problem: str = ""
@@ -121,6 +123,8 @@ class UnitEnvironment:
     """The plan that the guard has got for each running component, by component name."""
     first_check_problem: str = ""
     """The latest result of the starting component's check, while that check fails."""
+    without_device: set[str] = field(default_factory=set)
+    """The addresses whose latest start has found no network device, by component name."""
     is_stop_urgent: bool = False
     """True once a stop is urgent whatever the table says, until the unit starts a step or is idle."""
     rechecked_step: str = ""
