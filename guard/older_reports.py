@@ -16,11 +16,14 @@ from aisexec_guard.protocol import (
     UNMOUNTED_FOR_DISK,
     UNRESTORED_BIND,
     Addressed,
+    Mounted,
     MountsProbed,
     Notice,
     Ran,
     Report,
+    Started,
     StopFailed,
+    Stopped,
 )
 
 NO_DEVICE: Final = "no network device"
@@ -28,9 +31,13 @@ NO_DEVICE: Final = "no network device"
 SURVIVORS_KILLED: Final = "aisexec-guard has killed: "
 """With the processes' names, this replaces the output of a node check that passes and leaves some running."""
 _UNSTOPPED: Final = re.compile(r"(?:^|; )([^;]+?) cannot be stopped")
+_TIMEOUT: Final = re.compile(r"timed out|has not stopped")
 
 CAUSE_FIELDS: Final[Mapping[type, tuple[str, ...]]] = {
     Ran: ("survivors",),
+    Started: ("timed_out",),
+    Stopped: ("timed_out",),
+    Mounted: ("timed_out",),
     Addressed: ("lacks_device",),
     MountsProbed: ("is_unrestored_bind",),
     StopFailed: ("components",),
@@ -52,6 +59,9 @@ def with_causes(report: Report) -> Report:
     match report:
         case Ran(status=0, timed_out=False, output=output) if output.startswith(SURVIVORS_KILLED):
             return report._replace(survivors=output.removeprefix(SURVIVORS_KILLED))
+        case Started() | Stopped() | Mounted():
+            own_words = report.problem.partition(": ")[0]
+            return report._replace(timed_out=_TIMEOUT.search(own_words) is not None)
         case Addressed(problem=problem):
             return report._replace(lacks_device=NO_DEVICE in problem)
         case MountsProbed(obstacle=obstacle):

@@ -424,6 +424,7 @@ class Started(NamedTuple):
 
     number: int
     problem: str
+    timed_out: bool = False
 
 
 class Ended(NamedTuple):
@@ -451,6 +452,7 @@ class Stopped(NamedTuple):
 
     number: int
     problem: str
+    timed_out: bool = False
 
 
 class Addressed(NamedTuple):
@@ -467,6 +469,7 @@ class Mounted(NamedTuple):
 
     number: int
     problem: str
+    timed_out: bool = False
 
 
 class DiskProbed(NamedTuple):

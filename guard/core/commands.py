@@ -58,7 +58,7 @@ class StopCommand(Resource):
 
     def _on_finished(self, context: Context, event: Finished) -> None:
         if event.status:
-            self.fail(context, describe_failure(self.argv, event))
+            self.fail(context, describe_failure(self.argv, event), timed_out=event.timed_out)
         else:
             self.state = ABSENT
             context.is_dirty = True

@@ -36,9 +36,11 @@ class DiskLog:
         self._log(notice, has_executive=has_executive)
 
     def on_cleared(self, event: MountCleared, *, has_executive: bool) -> None:
-        directory = "".join(letter if letter.isprintable() else "?" for letter in event.directory[:DETAILS_MAX])
+        letters = event.directory[:DETAILS_MAX]
+        directory = "".join(letter if letter.isprintable() else "?" for letter in letters)
         if event.is_made_by_start:  # nothing is lost, so neither the history nor a command gets it
-            notice = Notice(f"{event.component}: unmounted what a start had mounted on its disk: {directory}")
+            text = f"{event.component}: unmounted what a start had mounted on its disk: {directory}"
+            notice = Notice(text)
         else:
             text = event.component + UNMOUNTED_FOR_DISK + directory
             notice = Notice(text, component=event.component, unmounted=directory)

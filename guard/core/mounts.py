@@ -250,15 +250,15 @@ class FileSystem(Resource):
 
     def _on_acquire_timeout(self, context: Context, event: object = None) -> None:
         if context.now >= self.give_up_at:
-            self._refuse(context, f"looking up {self.source} and {self.directory} timed out")
+            self._refuse(context, f"looking up {self.source} and {self.directory} timed out", timed_out=True)
         else:
             context.emit(ResolveMount(self.id, self.source, self.directory))
             context.set_deadline(self, self.give_up_at)
 
-    def _refuse(self, context: Context, problem: str) -> None:
+    def _refuse(self, context: Context, problem: str, *, timed_out: bool = False) -> None:
         self.state = ABSENT
         context.is_dirty = True
-        context.answer(Mounted(self.number, problem[:TEXT_MAX]))
+        context.answer(Mounted(self.number, problem[:TEXT_MAX], timed_out))
 
     def _on_resolved(self, context: Context, event: MountResolved) -> None:
         is_shared = self._sibling(context, event.number, event.node, self.source) is not None
@@ -281,8 +281,8 @@ class FileSystem(Resource):
 
     def _on_mount_finished(self, context: Context, event: Finished) -> None:
         if event.timed_out:  # the system call may still succeed
-            self.fail(context, f"mounting {self.directory} timed out after {self.timeout:g} s")
-            context.answer(Mounted(self.number, self.problem))
+            self.fail(context, f"mounting {self.directory} timed out", timed_out=True)
+            context.answer(Mounted(self.number, self.problem, timed_out=True))
             return
         if event.status:
             self.reason = event.output.strip()[:TEXT_MAX] or f"mount exited with status {event.status}"
@@ -361,7 +361,8 @@ class FileSystem(Resource):
 
     def _continue(self, context: Context, event: object = None) -> None:
         if context.now >= self.give_up_at:
-            self.fail(context, self.reason or f"flushing and unmounting {self.directory} timed out")
+            problem = self.reason or f"flushing and unmounting {self.directory} timed out"
+            self.fail(context, problem, timed_out=not self.reason)
             return
         if context.now >= self.retry_at and self.helpers < HELPERS_MAX:
             self._begin_attempt(context)

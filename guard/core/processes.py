@@ -202,7 +202,8 @@ class Processes(Resource):
             output = event.output if self.is_executed else HUNG_BEFORE_EXEC
             self._answer(context, KILLED, output, timed_out=True)
         elif self.number:
-            context.send(Started(self.number, f"{self.program} timed out: {HUNG_BEFORE_EXEC}"))
+            problem = f"{self.program} timed out: {HUNG_BEFORE_EXEC}"
+            context.send(Started(self.number, problem, timed_out=True))
         self.mute()
         self._kill(context)
 

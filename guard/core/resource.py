@@ -142,13 +142,17 @@ class Resource:
     def on_command_queued(self, context: Context) -> None:
         """Learn that a command of this resource is waiting behind those of others."""
 
-    def fail(self, context: Context, problem: str) -> None:
+    def fail(self, context: Context, problem: str, *, timed_out: bool = False) -> None:
         """Report that the release has failed."""
         assert problem
         self.state = STUCK
         self.problem = problem[:TEXT_MAX]
         self.deadline = inf
         context.failures += 1
+        if timed_out:
+            context.timed_out.add(self.id)
+        else:
+            context.timed_out.discard(self.id)
 
 
 R = TypeVar("R", bound=Resource)
@@ -172,6 +176,8 @@ class Context:
         """The components that have had an event or a stop request since the stops last advanced."""
         self.ended: dict[str, Ended] = {}
         """Unexpected exits, to be reported again in case the executive died before acting on them."""
+        self.timed_out: set[int] = set()
+        """The resources whose `problem` is a timeout. No field says so, because the record would have it."""
         self.named_units: dict[str, int] = {}
         """The service of each systemd unit in amf.conf, from NameUnits."""
         self.mount_table: Sequence[Entry] = ()
@@ -211,6 +217,7 @@ class Context:
         handler(resource, self, event)
         if resource.state is ABSENT:
             del self.resources[resource.id]
+            self.timed_out.discard(resource.id)
             self.components[resource.component].remove(resource)
             if not self.components[resource.component]:
                 del self.components[resource.component]

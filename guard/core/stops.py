@@ -19,8 +19,8 @@ from aisexec_guard.protocol import (
     Mounted,
     RemoveAddress,
     Stop,
-    Stopped,
     StopFailed,
+    Stopped,
     StopPlan,
     Unmount,
 )
@@ -33,7 +33,6 @@ LOG_LINES_MAX: Final = 20
 """The most different problems that are logged about one stop."""
 
 StopRequest = Stop | RemoveAddress | Unmount
-_REPLIES: Final = {Stop: Stopped, RemoveAddress: Addressed, Unmount: Mounted}
 
 
 @dataclass(slots=True)
@@ -218,8 +217,13 @@ class Stops:
         if resources and not problem:
             self._report_busy(stop, resources)
             return False
+        first_failed = next((held.id for held in resources if held.problem), 0)
         for request in stop.requests:
-            context.answer(_REPLIES[type(request)](request.number, problem))  # type: ignore[arg-type]
+            if isinstance(request, RemoveAddress):
+                context.answer(Addressed(request.number, problem))
+            else:
+                reply = Stopped if isinstance(request, Stop) else Mounted
+                context.answer(reply(request.number, problem, timed_out=first_failed in context.timed_out))
         stop.requests.clear()
         if problem and stop.is_urgent:
             self._log_once(stop, f"{component}: {problem}")

@@ -224,7 +224,7 @@ class Unit(Resource):
         if self._is_killed and self._cgroups:
             context.emit(KillCgroup(self.id, self._cgroups))
         if self.state is RELEASING and context.now >= self.give_up_at:
-            self.fail(context, f"{self.name} has not stopped: {self.reason}")
+            self.fail(context, f"{self.name} has not stopped: {self.reason}", timed_out=True)
         elif self.is_inactive:
             self.look_at_processes(context)
         elif self.state is RELEASING and not self.command and context.now >= self.ask_at and not is_starting:

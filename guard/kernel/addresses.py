@@ -170,7 +170,8 @@ class Addresses:
                 held = VirtualIp(text, configured, probes=asks_neighbours, resource=resource)
                 device = state.describe(self._first_link(held, state), held.family)
             except (OSError, ValueError) as error:
-                self._emit(AddressProbed(resource, 0, _error_text(text, error), isinstance(error, NoDeviceError)))
+                lacks_device = isinstance(error, NoDeviceError)
+                self._emit(AddressProbed(resource, 0, _error_text(text, error), lacks_device))
                 continue
             if held.probes and device.link_address:  # only Ethernet can be probed
                 probes.append(Probe(held, device, is_first=True))

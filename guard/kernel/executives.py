@@ -18,7 +18,15 @@ from aisexec_guard.codec import decode_request, encode, encode_without_causes
 from aisexec_guard.core.events import Connected, Disconnected, Event
 from aisexec_guard.kernel.loop import Loop
 from aisexec_guard.kernel.processes import parent_of
-from aisexec_guard.protocol import LINE_MAX, NOT_UNDERSTOOD, SOCKET_SUFFIX, Notice, Report, ReportCauses, Request
+from aisexec_guard.protocol import (
+    LINE_MAX,
+    NOT_UNDERSTOOD,
+    SOCKET_SUFFIX,
+    Notice,
+    Report,
+    ReportCauses,
+    Request,
+)
 
 SEND_BUFFER_MAX: Final = 4 * 1024 * 1024
 """The connection is closed when more than this many bytes are waiting to be sent to the executive."""

@@ -80,4 +80,4 @@ def test_timeout_names_the_action_the_time_and_the_key(monkeypatch, lines, hangs
 def test_timeout_in_the_output_of_a_command_is_left_as_it_is():
     env = alone("run = /bin/a").start().engine().local.runners[0].unit.env
     problem = "curl exited with status 28: Connection timed out"
-    assert env.explain_timeout(problem, "the check", 5, "check_timeout") == problem
+    assert env.explain_timeout(problem, "the check", 5, "check_timeout", timed_out=False) == problem

@@ -85,6 +85,11 @@ def _states(rows: Sequence[Row]) -> list[Row]:
 def _unmounts(amf: Handle) -> set[Event] | None:
     """Return the unmounts in the history, or None if it cannot be read, which must not fail the command."""
     try:
-        return {event for event in amf.full_history() if REMOVED_MOUNT in event.text}
+        return set(filter(_is_unmount, amf.full_history()))
     except CsException:
         return None
+
+
+def _is_unmount(event: Event) -> bool:
+    # The public event has no field for this. The whole text is compared, because output can have any words.
+    return event.text == f"{event.action} of step {event.step} {REMOVED_MOUNT}: {event.output}"

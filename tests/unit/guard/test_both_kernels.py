@@ -82,7 +82,7 @@ def machine(request, tmp_path):
 
 
 def run(machine, *argv, component="web", ending=(), timeout=NEVER, keeps=True):
-    return machine.guard.call(Run, component, [*argv], {}, [*ending], timeout, keeps, answer=Ran)[1:]
+    return machine.guard.call(Run, component, [*argv], {}, [*ending], timeout, keeps, answer=Ran)[1:4]
 
 
 def start(machine, *argv, component="web"):

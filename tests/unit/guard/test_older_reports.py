@@ -5,7 +5,7 @@ import json
 import pytest
 
 from aisexec_guard.codec import decode_report, encode, encode_without_causes
-from aisexec_guard.protocol import Addressed, MountsProbed, Notice, Ran, StopFailed
+from aisexec_guard.protocol import Addressed, Mounted, MountsProbed, Notice, Ran, StopFailed, Stopped
 
 KILLED = "db: killed to release its disk: sh (7)"
 UNMOUNTED = "db: unmounted to release its disk: /mnt/a: b"
@@ -23,6 +23,8 @@ CASES = [
     (Notice(f"web: stop failed: {REJECTED}"), {"text": f"web: stop failed: {REJECTED}"}),
     (MountsProbed(1, BIND, is_unrestored_bind=True), {"number": 1, "obstacle": BIND}),
     (Addressed(1, NO_DEVICE, lacks_device=True), {"number": 1, "problem": NO_DEVICE}),
+    (Stopped(1, "a.service has not stopped", True), {"number": 1, "problem": "a.service has not stopped"}),
+    (Mounted(1, "mount.nfs: timed out"), {"number": 1, "problem": "mount.nfs: timed out"}),
     (StopFailed(UNSTOPPED, ["db", "my app"]), {"problem": UNSTOPPED}),
     (
         Ran(1, 0, False, SURVIVORS, "sleep"),

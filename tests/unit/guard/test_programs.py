@@ -91,7 +91,7 @@ def background(guard, script):
 
 
 def test_run_reports_exit_status_and_output(guard):
-    assert run(guard, "echo one; echo two >&2; exit 3")[1:] == (3, False, "one\ntwo")
+    assert run(guard, "echo one; echo two >&2; exit 3")[1:4] == (3, False, "one\ntwo")
     assert run(guard, "kill -USR1 $$").status == -signal.SIGUSR1
 
 

@@ -201,7 +201,7 @@ def flush(guard):
 def test_more_jobs_than_the_bus_allows_all_succeed(guard, systemd, bus, called, verb):
     with backlog(guard, systemd, bus, verb):
         assert not systemd.calls
-    assert {guard.expect(Ran)[1:] for _ in MANY} == {(0, False, "")}
+    assert {guard.expect(Ran)[1:4] for _ in MANY} == {(0, False, "")}
     assert not called.read_text()
 
 

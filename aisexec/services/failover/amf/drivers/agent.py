@@ -231,7 +231,8 @@ class AgentDriver(ProcessDriver):
         expected = ocf.PROMOTED if component.name == self.promoted else ocf.RUNNING
         if result.status in expected:
             return ""
-        return "failed: " + self._check_timeout(component, ocf.describe_result(result), "action monitor")
+        problem = ocf.describe_result(result)
+        return "failed: " + self._check_timeout(component, result, problem, "action monitor")
 
     def check_now(self, component: Component) -> Task:
         check = self._monitor(component)
@@ -331,7 +332,8 @@ class AgentDriver(ProcessDriver):
         return self._env.run(component, self.action_command(component, action, keeps=keeps), action.timeout)
 
     def _describe(self, result: Ran, action: str, timeout: float, key: str) -> str:
-        return self._env.explain_timeout(ocf.describe_result(result), f"action {action}", timeout, key)
+        problem, name = ocf.describe_result(result), f"action {action}"
+        return self._env.explain_timeout(problem, name, timeout, key, timed_out=result.timed_out)
 
     def _probe(self, component: Component) -> Task:
         return self._act(component, Action("monitor", self._monitor(component).duration))

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from aisexec.config.types.cluster import Component, Recovery, Unit, is_service_block
 from aisexec.services.base.programs import Command, Programs, StopPlan
@@ -17,9 +16,6 @@ from aisexec.services.failover.amf.drivers.slots import Slots
 from aisexec.services.failover.amf.reports import Reports
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import AmfNotice
-
-_TIMEOUT: Final = re.compile(r".*(timed out|has not stopped)")
-"""Matches the words in which the guard reports that an action has reached its timeout."""
 
 
 class Mode(Enum):
@@ -146,15 +142,12 @@ class UnitEnvironment:
         """Return a timeout with the key that sets it. The OpenAIS formats have other keys."""
         return f"{seconds:g} s ('{key}' in amf.conf)" if self.is_service_block else f"{seconds:g} s"
 
-    def explain_timeout(self, problem: str, action: str, seconds: float, key: str) -> str:
-        """Return a problem, with the action, the time and the key added if the problem is a timeout.
-
-        What follows the first colon is a command's output, which may speak of timeouts of its own.
-        """
-        head, _, output = problem.partition(": ")
-        if (timeout := _TIMEOUT.match(head)) is None:
+    def explain_timeout(self, problem: str, action: str, seconds: float, key: str, *, timed_out: bool) -> str:
+        """Return a problem. If it is a timeout, insert the action, the time and the key before any output."""
+        if not timed_out:
             return problem
-        text = f"{timeout[0]}: {action} took more than {self.describe_limit(seconds, key)}"
+        head, _, output = problem.partition(": ")
+        text = f"{head}: {action} took more than {self.describe_limit(seconds, key)}"
         return f"{text}: {output}" if output else text
 
     def plan_stop(self, plan: StopPlan) -> None:

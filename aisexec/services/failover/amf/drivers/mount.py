@@ -50,6 +50,6 @@ class MountDriver(ProcessDriver):
         timeout = component.times.terminate
         number = self._env.waiter.expect()
         self._env.host.programs.unmount(number, component.name, directory, timeout)
-        problem = (yield).problem
+        _, problem, timed_out = yield
         self._env.host.dispatcher.cancel(number)
-        return self._env.explain_timeout(problem, "the stop", timeout, "stop")
+        return self._env.explain_timeout(problem, "the stop", timeout, "stop", timed_out=timed_out)

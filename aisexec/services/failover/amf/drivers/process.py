@@ -14,7 +14,7 @@ from aisexec.config.types.canonical import key_of
 from aisexec.config.types.cluster import Check, Component, Kind, Times
 from aisexec.config.types.stop_time import command_timeout
 from aisexec.config.types.wrappers import UNLESS_MISSING
-from aisexec.services.base.programs import DECLARED_TIMEOUT, Command, Ran, describe_failure
+from aisexec.services.base.programs import DECLARED_TIMEOUT, Command, Mounted, Ran, Started, describe_failure
 from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import Mode, UnitEnvironment
 from aisexec.services.failover.amf.drivers.extended_start import StartExtension
@@ -178,7 +178,8 @@ class ProcessDriver:
             return ""
         if component.check is not None and is_inconclusive(component.check.argv, result):
             return ""
-        return "failed: " + self._check_timeout(component, f"its check {describe_failure(result)}", "it")
+        problem = f"its check {describe_failure(result)}"
+        return "failed: " + self._check_timeout(component, result, problem, "it")
 
     def check_now(self, component: Component) -> Task:
         """Run a component's check at once. A component without a check counts as failed."""
@@ -186,15 +187,18 @@ class ProcessDriver:
         if check is None:
             return "no check"
         result = yield from self._env.run(component, self.check_command(component, check), check.duration)
-        return self._check_timeout(component, _problem(check.argv, result))
+        return self._check_timeout(component, result, _problem(check.argv, result))
 
     def check_repaired(self, component: Component) -> Task:
         """Test whether an operator has repaired a component that failed during maintenance."""
         return self.check_now(component)
 
-    def _check_timeout(self, component: Component, problem: str, action: str = "the check") -> str:
+    def _check_timeout(
+        self, component: Component, result: Ran, problem: str, action: str = "the check"
+    ) -> str:
         check = self.effective(component).check
-        return self._env.explain_timeout(problem, action, check.duration if check else 0.0, "check_timeout")
+        limit = check.duration if check else 0.0
+        return self._env.explain_timeout(problem, action, limit, "check_timeout", timed_out=result.timed_out)
 
     def _prepare(self, component: Component) -> Task:
         if not component.prepare:
@@ -202,7 +206,7 @@ class ProcessDriver:
         timeout = self.effective(component).times.instantiate
         result = yield from self._env.run(component, self._prepare_command(component), timeout)
         if problem := _problem(component.prepare, result):
-            problem = self._env.explain_timeout(problem, "prepare", timeout, "start")
+            problem = self._explain_start(problem, timeout, result, "prepare")
             text = f"Cannot prepare {resource_name(component.name)}: {problem}"
             self._env.host.context.log(LOG_WARNING, text)
         return problem
@@ -224,8 +228,14 @@ class ProcessDriver:
             command = self._command(component, component.instantiate)._replace(start_timeout=timeout)
             env.host.programs.start(number, component.name, command)
             return (yield from self._await_start(component, number))
-        problem = yield from self._run(component, component.instantiate, timeout, keeps=True)
-        return env.explain_timeout(problem, "the start", timeout, "start")
+        command = self._command(component, component.instantiate, keeps=True)
+        result = yield from env.run(component, command, timeout)
+        return self._explain_start(_problem(command.argv, result), timeout, result)
+
+    def _explain_start(
+        self, problem: str, timeout: float, result: Ran | Started | Mounted, action: str = "the start"
+    ) -> str:
+        return self._env.explain_timeout(problem, action, timeout, "start", timed_out=result.timed_out)
 
     def _launch_unit(self, component: Component, own_timeout: float) -> Task:
         """Start a systemd unit whose own timeout applies, and may be extended."""
@@ -243,16 +253,17 @@ class ProcessDriver:
         extension.on_start_ended()
         if result.timed_out and env.host.context.now >= exhausted_at:
             return f"it has extended its start timeout by more than {START_EXTENSION_MAX / 60:g} min"
-        return env.explain_timeout(_problem(command.argv, result), "the start", timeout, "start")
+        return self._explain_start(_problem(command.argv, result), timeout, result)
 
     def _await_start(self, component: Component, number: int) -> Task:
         """Wait for the result of a start request.
 
         On success, remember `number`, because the guard will report the component's exit under that number.
         """
-        if not (problem := (yield).problem):
+        reply = yield
+        if not reply.problem:
             self._env.exit_requests[component.name] = number
-        return self._env.explain_timeout(problem, "the start", component.times.instantiate, "start")
+        return self._explain_start(reply.problem, component.times.instantiate, reply)
 
     def _await_registration(self, component: Component) -> Task:
         waited = 0.0
@@ -317,10 +328,12 @@ class ProcessDriver:
 
     def _stop_by_guard(self, component: Component, times: Times, *, asked: bool = False) -> Task:
         self._env.host.programs.stop(self._env.waiter.expect(), component.name, times.terminate, asked=asked)
-        problem = (yield).problem
-        if component.kind is Kind.CLEANUP:  # no key sets its timeout
-            return problem
-        return self._env.explain_timeout(problem, "the stop", times.terminate, "stop")
+        reply = yield
+        has_key = component.kind is not Kind.CLEANUP  # no key sets the timeout of a cleanup step
+        timed_out = reply.timed_out and has_key
+        return self._env.explain_timeout(
+            reply.problem, "the stop", times.terminate, "stop", timed_out=timed_out
+        )
 
     def _command(self, component: Component, argv: tuple[str, ...], *, keeps: bool = False) -> Command:
         """Build a command for a component.
@@ -341,10 +354,8 @@ class ProcessDriver:
         identity = component.user, component.directory, component.limits
         return Command(argv, variables, stop, keeps, True, *identity, last=keeps and component.carries)
 
-    def _run(
-        self, component: Component, argv: tuple[str, ...], timeout: float, *, keeps: bool = False
-    ) -> Task:
-        result = yield from self._env.run(component, self._command(component, argv, keeps=keeps), timeout)
+    def _run(self, component: Component, argv: tuple[str, ...], timeout: float) -> Task:
+        result = yield from self._env.run(component, self._command(component, argv), timeout)
         return _problem(argv, result)
 
 

@@ -48,7 +48,8 @@ class ProgramDriver(ProcessDriver):
                 result = yield from self._env.run(component, command, component.times.terminate)
             if result.timed_out:
                 problem = "its stop command, which runs before each start, timed out"
-                return self._env.explain_timeout(problem, "it", component.times.terminate, "stop")
+                timeout = component.times.terminate
+                return self._env.explain_timeout(problem, "it", timeout, "stop", timed_out=True)
             self._is_strict[component.name] = not result.status
             if result.status:
                 text = (

@@ -15,7 +15,6 @@ from aisexec.services.failover.amf.drivers.dispatcher import TimerFired
 from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
 from aisexec.services.failover.amf.messages import NO_TROUBLE, TroubleCause, TroubleReport
 from aisexec.services.failover.amf.names import short_name
-from aisexec_guard.protocol import UNRESTORED_BIND
 
 INTERVAL: Final = 10.0
 """The seconds between two probes of a step."""
@@ -29,6 +28,7 @@ class _Probe:
     timer: int = 0
     request: int = 0
     obstacle: str = ""
+    is_unrestored_bind: bool = False
 
 
 class MountProbes:
@@ -45,7 +45,7 @@ class MountProbes:
     def warning(self) -> TroubleReport | None:
         """The trouble of the first disk that has such a mount."""
         for probe in self._probes.values():
-            if probe.obstacle.endswith(UNRESTORED_BIND):
+            if probe.is_unrestored_bind:
                 return NO_TROUBLE._replace(reason=probe.obstacle, cause=TroubleCause.UNRESTORED_BIND)
             if probe.obstacle:
                 reason = f"{short_name(probe.step)} would fail to stop, because {probe.obstacle}"
@@ -75,6 +75,7 @@ class MountProbes:
         probe = next(one for one in self._probes.values() if event.number in (one.timer, one.request))
         if isinstance(event, MountsProbed):
             probe.obstacle = event.obstacle
+            probe.is_unrestored_bind = event.is_unrestored_bind
             return
         host.dispatcher.cancel(probe.request)
         probe.timer = host.dispatcher.call_later(self._env.waiter, INTERVAL)

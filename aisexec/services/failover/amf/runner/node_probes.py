@@ -10,7 +10,6 @@ from typing import Final
 from aisexec.config.types.cluster import NodeCheck
 from aisexec.services.base.programs import (
     NODE_CHECK_PREFIX,
-    SURVIVORS_KILLED,
     Command,
     Ran,
     Watched,
@@ -178,9 +177,9 @@ class Probe:
             self._host.context.log(LOG_WARNING, text)
 
     def _count_run(self, result: Ran) -> None:
-        self._kills = self._kills + 1 if result.output.startswith(SURVIVORS_KILLED) else 0
+        self._kills = self._kills + 1 if result.survivors else 0
         if self._kills == KILLS_REPORTED_AFTER and (warning := self.warning) is not None:
-            names = result.output.removeprefix(SURVIVORS_KILLED)
+            names = result.survivors
             self._host.context.log(LOG_WARNING, f"The {warning.reason}: {names}; {MAKE_IT_A_STEP}")
         self._count(describe_failure(result) if result.status or result.timed_out else "")
 

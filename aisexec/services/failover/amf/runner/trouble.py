@@ -31,7 +31,7 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
         return TroubleReport(number, reason, has_failed, cause=TroubleCause.STOP_HELD_UP)
     problem = host.guard_stop_failure or ""
     for step in unit.components:
-        if step.name in problem:
+        if step.name in host.unstopped_steps:
             return TroubleReport(number, problem.replace(step.name, short_name(step.name)), has_failed=True)
     if unit.stop_failure and host.table.units[number].presence is not Presence.TERMINATION_FAILED:
         # The stop has failed in another partition, whose table a merge has replaced.

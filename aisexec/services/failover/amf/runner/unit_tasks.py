@@ -9,7 +9,6 @@ from typing import Final
 from aisexec.config.types.canonical import key_of
 from aisexec.config.types.cluster import Component, Kind, Recovery
 from aisexec.config.types.step_changes import consecutive_addresses
-from aisexec.services.base.programs import NO_DEVICE
 from aisexec.services.failover.amf.drivers.dispatcher import Task
 from aisexec.services.failover.amf.drivers.environment import Fault, Mode
 from aisexec.services.failover.amf.limits import STOP_RETRY_INTERVAL
@@ -198,7 +197,7 @@ class UnitTasks:
             return
         # A missing device is no fault of the service. The start is tried all the same, because an earlier
         # step may create the device.
-        unit.lacks_device = first.kind is Kind.ADDRESS and NO_DEVICE in problems[first.name]
+        unit.lacks_device = first.name in unit.env.without_device
         if not unit.lacks_device:
             self._count_failure(first)
         # A step without a problem was stopped only with its batch, so this attempt does not count for it.
