@@ -41,6 +41,7 @@ ENVIRONMENT = pytest.StashKey[dict[str, str]]()
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--tier", choices=TIERS, default="test", help="run this tier and the ones before it")
+    parser.addoption("--from-tier", choices=TIERS, default=TIERS[0], help="skip the tiers before this one")
     parser.addoption("--only-tier", action="store_true", help="do not run a named file or folder whole")
     parser.addoption("--seeds-below", type=int, help="skip cases whose parameter `seed` is this or higher")
     parser.addoption("--all-abilities", action="store_true", help="fail if the machine lacks an ability")
@@ -124,13 +125,14 @@ def pytest_pyfunc_call(pyfuncitem):
 def pytest_collection_modifyitems(config, items):
     """Deselect the tests of higher tiers unless they were named, and group the rest for the workers."""
     highest = _highest_rank(config)
+    lowest = TIERS.index(config.getoption("--from-tier"))
     limit = config.getoption("--seeds-below")
     wanted, others = [], []
     for item, rank in zip(items, ranks(items), strict=True):
         item.user_properties.append(("tier", TIERS[rank]))  # for --junitxml
         if TIERS[rank] == "all" and not (config.getoption("--timeout") or item.get_closest_marker("timeout")):
             item.add_marker(pytest.mark.timeout(SLOW_TIMEOUT))
-        is_wanted = rank <= highest and (limit is None or seed_of(item) < limit)
+        is_wanted = lowest <= rank <= highest and (limit is None or seed_of(item) < limit)
         (wanted if is_wanted else others).append(item)
     config.hook.pytest_deselected(items=others)
     items[:] = wanted
