@@ -20,6 +20,9 @@ TIMEOUT = 90.0
 
 LOOP = re.compile(r"^\s*(while|(async )?for) ", re.M)
 
+PLACEHOLDER = re.compile(r"^(async )?def (work|publish)\(data\):\n    print\(.*\n", re.M)
+"""An example's stand-in for real work. PRELUDE replaces it with work that the test can hold up."""
+
 NOT_RUN = (
     # These loops end by themselves.
     "in parts:", "handle.iteration(", ").links:", ".sections()", '"orders/last"', "in changes.changed:",
@@ -88,7 +91,7 @@ class Example:
         """The manual says that the other loops end with LibraryError."""
         self.is_worker = "cluster.queue(" in block.text
         self.shows_progress = self.reconnects and "wait_lost" not in block.text
-        command = python(block, directory, PRELUDE)
+        command = python(block._replace(text=PLACEHOLDER.sub("", block.text)), directory, PRELUDE)
         self._log = command[-1].with_suffix(".log")
         with self._log.open("w") as log:
             self.process = node.popen(command, stdout=log, stderr=log)

@@ -41,6 +41,7 @@ ELSEWHERE = {
     "postgresql": "tests/drop_in/test_replica.py and test_paf.py",
     "programming/application": "tests/cluster/test_example_application.py",
     "programming/c": "tests/cluster/test_quick_start.py",
+    "programming/python": "tests/cluster/test_first_program.py",
     "programming/testing": "tests/cluster/test_dev.py",
     "programming/work-queues": "tests/cluster/test_job_delays.py",
     "rdma": "tests/vm/test_rdma.py",
