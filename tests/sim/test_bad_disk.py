@@ -104,15 +104,16 @@ def test_second_node_records_a_view_that_its_peer_has_committed_with_most_votes(
 
 
 @cache
-def time_of_first(handler, plan, until):
-    """Return the time in a plan at which a handler of the agreement first runs."""
+def time_of_first(handler, plan, until, *, promotes=False):
+    """Return the time in a plan at which a handler of the agreement first runs, or first promotes a node."""
     usual, times = getattr(Agreement, handler), []
     simulation = Simulation(parse(f"{HEAD}heal {until}\n{plan}"), trace=False)
     began = simulation.network.now
 
-    def spy(*arguments):
-        times.append(simulation.network.now - began)
-        usual(*arguments)
+    def spy(agreement, *arguments):
+        usual(agreement, *arguments)
+        if agreement.promoted or not promotes:
+            times.append(simulation.network.now - began)
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Agreement, handler, spy)
@@ -124,8 +125,24 @@ def time_of_first(handler, plan, until):
 @pytest.mark.parametrize("delay", [0, 0.002, 0.004, 0.01, 0.5, 1.5])
 @pytest.mark.parametrize("nodes", [(1, 2, 3), (3,)], ids=["all", "full disk"])
 def test_power_loss_during_a_promotion_needs_no_operator(nodes, delay):
-    at = time_of_first("on_ready", FULL, 20) + delay
+    at = time_of_first("on_ready", FULL, 20, promotes=True) + delay
     assert Run(FULL + each(at, "unplug", nodes) + each(25, "start", nodes) + put(45, 2), 47).has_served(45)
+
+
+@pytest.mark.tier("all")
+def test_power_loss_of_all_nodes_just_before_a_promotion_needs_no_operator():
+    at = time_of_first("on_ready", FULL, 20)
+    assert Run(FULL + each(at, "unplug") + each(25, "start") + put(30, 2), 32).has_served(30)
+
+
+@pytest.mark.tier("all")
+def test_go_on_loses_nothing_if_the_only_member_loses_power_just_before_a_promotion():
+    # The first READY promotes nobody, so the others lose the node from which they copy.
+    plan = FULL + each(time_of_first("on_ready", FULL, 20), "unplug", (3,)) + "25 start 3\n"
+    waiting = Run(plan, 30)
+    assert (waiting.members, {one.state for one in waiting.health.values()}) == (None, {Health.FAILED})
+    run = Run(plan + "30 go-on 2\n" + put(40, 2), 42)
+    assert (run.has_served(40), run.keys) == (True, {3})
 
 
 @pytest.mark.tier("all", after=1)
