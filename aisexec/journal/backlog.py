@@ -11,13 +11,14 @@ from aisexec.journal.records import Fields
 class Backlog:
     """A queue of batches of records. New records go into the last batch, which is open."""
 
-    __slots__ = ("_closed", "_open", "bytes", "count", "filled", "is_provisional")
+    __slots__ = ("_closed", "_open", "_open_long", "bytes", "count", "filled", "is_provisional")
 
     def __init__(self, *, is_provisional: bool = False) -> None:
-        self._closed: deque[tuple[list[Fields], LongChange | None, int, bool]] = deque()
-        """The records of each batch, the long change that follows them, its size, and if it is provisional.
+        self._closed: deque[tuple[list[Fields], list[LongChange], int, bool]] = deque()
+        """The records of each batch, the long changes that follow them, its size, and if it is provisional.
         """
         self._open: list[Fields] = []
+        self._open_long: list[LongChange] = []
         self.filled = 0
         """Size of the open batch in bytes."""
         self.count = self.bytes = 0
@@ -33,20 +34,18 @@ class Backlog:
         self.bytes += size
 
     def add_long(self, change: LongChange) -> None:
-        """End the open batch with a long change. It counts only together with a later batch."""
+        """Add a long change to the open batch. It is written last, so no later record may have its keys."""
+        self._open_long.append(change)
         self.filled += change.size
         self.count += 1
         self.bytes += change.size
-        self._close(change, is_provisional=True)
 
     def close(self, *, is_consistent: bool = True) -> None:
         """Close the open batch, so that later records start a new one."""
-        if self._open:
-            self._close(None, is_provisional=self.is_provisional or not is_consistent)
-
-    def _close(self, last: LongChange | None, *, is_provisional: bool) -> None:
-        self._closed.append((self._open, last, self.filled, is_provisional))
-        self._open, self.filled = [], 0
+        if self._open or self._open_long:
+            is_provisional = self.is_provisional or not is_consistent
+            self._closed.append((self._open, self._open_long, self.filled, is_provisional))
+            self._open, self._open_long, self.filled = [], [], 0
 
     @property
     def next_bytes(self) -> int:
@@ -60,22 +59,22 @@ class Backlog:
 
     def changed_keys(self) -> set[bytes] | None:
         """Return the keys of all batches, or None if `Deletions` make them too many."""
-        keys = {record[1] for record in self._open}
-        for records, last, _, _ in self._closed:
-            if isinstance(last, Deletions):
-                return None
+        keys: set[bytes] = set()
+        for records, long_changes in (*(batch[:2] for batch in self._closed), (self._open, self._open_long)):
             keys.update(record[1] for record in records)
-            if last is not None:
-                keys.add(last.key)
+            for change in long_changes:
+                if isinstance(change, Deletions):
+                    return None
+                keys.add(change.key)
         return keys
 
-    def take(self) -> tuple[list[Fields], LongChange | None]:
+    def take(self) -> tuple[list[Fields], list[LongChange]]:
         """Remove and return the oldest batch, which is empty if nothing is queued."""
         if self._closed:
-            records, last, size, _ = self._closed.popleft()
+            records, long_changes, size, _ = self._closed.popleft()
         else:
-            records, last, size = self._open, None, self.filled
-            self._open, self.filled = [], 0
-        self.count -= len(records) + (last is not None)
+            records, long_changes, size = self._open, self._open_long, self.filled
+            self._open, self._open_long, self.filled = [], [], 0
+        self.count -= len(records) + len(long_changes)
         self.bytes -= size
-        return records, last
+        return records, long_changes

@@ -172,6 +172,7 @@ class Journal:
         for offsets in split(range(len(value)), PIECE_BYTES):
             self.lsn += 1
             self._backlog.add_long(Piece(key, value, offsets))
+            self._backlog.close(is_consistent=False)
         self._after_long_change()
 
     def patch(self, key: bytes, offset: int, data: Buffer) -> None:
@@ -189,6 +190,9 @@ class Journal:
         These keys must never be written again, because they leave the index later: see `take_sweeps`.
         """
         for some in split(numbers, max(1, PIECE_BYTES // Deletions(prefix, numbers).record_size)):
+            # A run that fits into its commit is no transaction, which would cost a new segment.
+            if self._backlog.filled >= PIECE_BYTES or some.start != numbers.start:
+                self._backlog.close(is_consistent=False)
             run = Deletions(prefix, some)
             self.lsn += 1
             self._backlog.add_long(run)
@@ -456,11 +460,12 @@ class Journal:
 
     def _commit(self, copy_bytes: int) -> Commit:
         backlog, current, salt = self._backlog, self._current, self._segment_salt
-        (records, last), deletions = backlog.take(), b""
-        if isinstance(last, Piece):
-            records.append(last.record())
-        elif last is not None:
-            deletions = pack_deletions(*last)
+        (records, long_changes), deletions = backlog.take(), b""
+        for change in long_changes:
+            if isinstance(change, Piece):
+                records.append(change.record())
+            else:
+                deletions += pack_deletions(*change)
         self.batch_is_full = backlog.filled >= COMMIT_BYTES_MAX
         self._index.on_written(records, current)
         if self._copying is not None and _is_replaced(self._copying.key, records):

@@ -116,6 +116,16 @@ def test_run_of_deletions_takes_short_steps_and_frees_its_segments(count):
     assert (owner.journal.keys, len(owner.disk.files)) == (1, 1)
 
 
+def test_short_run_of_deletions_shares_one_commit_and_needs_no_segment():
+    owner = Owner()
+    fill(owner, range(20))
+    owner.sync()
+    delete_run(owner, range(20))
+    owner.put(b"position", b"1")
+    assert [type(step) for step in steps_until_synced(owner)] == [Commit]
+    assert Owner(owner.disk).values == {b"position": b"1"}
+
+
 class Trial:
     """Makes random changes, and checks what a power cut would leave in and after each disk step."""
 

@@ -57,7 +57,7 @@ MSG_WRITTEN_MAX: Final = 256
 """Number of records after which a step of the comparison with the journal ends."""
 
 MSG_DELETED_SINGLY_MAX: Final = 4096
-"""Beyond this many messages, the journal gets their deletions as one run, which costs it a new segment."""
+"""Beyond this many messages, the journal gets their deletions as one run, whose keys it frees later."""
 
 MSG_LISTED_MAX: Final = 128
 """Maximum number of queues or group members in one response to LIST or LIST_GROUPS."""
