@@ -48,6 +48,11 @@ class Clients:
         self._pause: Alarm | None = None
         self._unpublished: list[kv.Event] = []
         """The events up to `_header` that the current `release` has yet to give to the watches."""
+        self._unanswered: list[tuple[int, Answer]] = []
+        """The answers that follow those events, each with its client.
+
+        A program that has written a key can then see its event at once, unless the watches are behind.
+        """
 
     @property
     def is_backlogged(self) -> bool:
@@ -60,7 +65,13 @@ class Clients:
         return self._uncommitted_keys + self._answers.keys >= HELD_KEYS_MAX
 
     def _answer(self, caller: Caller, result: Result) -> None:
-        self._answers.send(caller.client, tuple.__new__(Answer, (caller.number, self._header, result)))
+        self._send(caller.client, tuple.__new__(Answer, (caller.number, self._header, result)))
+
+    def _send(self, client: int, answer: Answer) -> None:
+        if self._unpublished:
+            self._unanswered.append((client, answer))
+        else:
+            self._answers.send(client, answer)
 
     def _answer_behind_events(self, caller: Caller, result: Result) -> None:
         self._publish()
@@ -70,6 +81,9 @@ class Clients:
         if self._unpublished:
             events, self._unpublished = self._unpublished, []
             self.watches.publish(events, self._header)
+            answers, self._unanswered = self._unanswered, []
+            for client, answer in answers:
+                self._answers.send(client, answer)
 
     def fail(self, caller: Caller, error: Error) -> None:
         """Answer a call that the store has not answered."""
@@ -145,7 +159,7 @@ class Clients:
         """Send the answers that the requests would have had singly."""
         assert call.joined is not None
         cluster, nodeid, _, term = self._header
-        client, send = call.caller.client, self._answers.send
+        client, send = call.caller.client, self._send
         for number, (revision, result) in zip(call.joined.numbers, results.each, strict=True):
             header = tuple.__new__(Header, (cluster, nodeid, revision, term))
             send(client, tuple.__new__(Answer, (number, header, result)))

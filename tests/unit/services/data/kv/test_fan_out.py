@@ -96,6 +96,14 @@ def test_call_does_not_wait_for_the_events_of_many_watches(client):
     assert any(CALL.to_bytes(8, "little") in event[:40] for event in sent)
 
 
+def test_events_precede_the_answer_to_their_write_while_the_watches_keep_up():
+    node = Node()
+    node.watch(2)
+    node.store.put(b"a", b"value", 0)
+    node.commit(kv.Done(), node.store.commit(), node.submit(WATCHER, CALL, kv.Put(b"a", b"value")))
+    assert [answer.call for answer in received_answers(node.context)] == [0, 1, CALL]
+
+
 def test_status_and_the_end_of_a_watch_keep_their_places_among_the_events():
     node = Node()
     node.watch(1000)
