@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import functools
 import os
 
 
 def monotonic_offset(proc: str = "/proc") -> float | None:
     """Return the seconds that this process's time namespace adds to CLOCK_MONOTONIC, or None if unknown."""
     try:
+        if _has_libfaketime(proc):
+            return None
         # The file describes the namespace of future children, which differs after unshare(2).
         if os.readlink(f"{proc}/self/ns/time") != os.readlink(f"{proc}/self/ns/time_for_children"):
             return None
@@ -20,3 +23,10 @@ def monotonic_offset(proc: str = "/proc") -> float | None:
         if error.errno is None:  # a signal handler's TimeoutError is an OSError, too
             raise
         return None
+
+
+@functools.cache
+def _has_libfaketime(proc: str) -> bool:
+    """Return True if that library is loaded. It gives each process a monotonic clock of its own."""
+    with open(f"{proc}/self/maps", "rb") as file:
+        return b"/libfaketime" in file.read()
