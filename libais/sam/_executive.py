@@ -6,20 +6,34 @@ import contextlib
 import time
 from enum import StrEnum
 
+from aisexec_ipc import deadline
+from aisexec_ipc._cleanup import Override
+from aisexec_ipc.waiting import ThreadWaiter, original
 from libais import cmap, quorum
 from libais._common.types import Dispatch
-from libais.errors import CsException, LibraryError, TimedOutError, TryAgainError
+from libais.errors import CsException, LibraryError, TryAgainError
 
-CONNECT_TIMEOUT = 1.0
-"""Seconds after which a daemon that does not accept a connection counts as paused."""
+ANSWER_TIMEOUT = 1.0
+"""Seconds after which a daemon that does not answer counts as paused."""
+
+
+class _BlockingWaiter(ThreadWaiter):
+    """Never enters gevent's hub, which would run the program's greenlets in the supervisor."""
+
+    def sleep(self, seconds: float) -> None:
+        original(time, "sleep")(seconds)
 
 
 def has_ring_stood_still(seconds: float) -> bool:
     """Return True if calls may have waited for the cluster during the last `seconds`."""
     try:
-        with cmap.Handle(cmap.Map.STATS, connect_timeout=CONNECT_TIMEOUT) as statistics:
+        with (
+            Override(deadline.current, None),  # the supervisor never leaves a `libais.timeout` block
+            deadline.Deadline(ANSWER_TIMEOUT),
+            cmap.Handle(cmap.Map.STATS, waiter=_BlockingWaiter()) as statistics,
+        ):
             return statistics.get_uint64("stats.srp.time_since_standstill") < seconds * 1000
-    except (TryAgainError, TimedOutError):  # the daemon is synchronising, or is paused
+    except (TryAgainError, deadline.Expired):  # the daemon is synchronising, or is paused
         return True
     except CsException:  # no daemon runs, or it is corosync or an older release, or this user has no access
         return False

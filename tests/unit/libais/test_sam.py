@@ -1,4 +1,4 @@
-"""Tests libais.sam without a daemon: restarts, warning signals, kills and exit statuses."""
+"""Tests libais.sam without a cluster: restarts, warning signals, kills, exit statuses and a hung daemon."""
 
 from __future__ import annotations
 
@@ -6,9 +6,16 @@ import os
 import subprocess
 import sys
 import textwrap
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+
+from aisexec_ipc.addresses import DIRECTORY_VARIABLE
+from aisexec_tools.testing import dev_node
+from libais import cmap
+from libais.sam._executive import has_ring_stood_still
+from tests.harness.shared.cluster.kv import frozen
 
 ROOT = Path(__file__).parents[3]
 TIMEOUT = 30.0
@@ -191,3 +198,35 @@ def test_restart_works_under_gevent() -> None:
         """
     )
     assert (status, lines) == (6, ["1", "2"])
+
+
+@pytest.mark.tier("ci")
+def test_supervisor_runs_no_greenlet_of_the_program_while_it_asks_the_daemon() -> None:
+    pytest.importorskip("gevent")
+    with dev_node() as node, frozen(node._daemon.pid):
+        status, lines = run(
+            f"""
+            from gevent import monkey, spawn_later
+            monkey.patch_all()
+            from libais.sam._executive import has_ring_stood_still
+            os.environ[{DIRECTORY_VARIABLE!r}] = {str(node.directory)!r}
+            spawn_later(0.01, say, "greenlet")
+            say(has_ring_stood_still(0.001))
+            """
+        )
+    assert (status, lines) == (0, ["True"])
+
+
+@pytest.mark.tier("ci")
+def test_supervisor_does_not_wait_for_a_daemon_that_hangs_after_the_connection(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    read = cmap.Handle.get_uint64
+    with dev_node() as node, node.selected(), ExitStack() as stack:
+
+        def read_from_frozen_daemon(handle: cmap.Handle, key: str) -> int:
+            stack.enter_context(frozen(node._daemon.pid))
+            return read(handle, key)
+
+        monkeypatch.setattr(cmap.Handle, "get_uint64", read_from_frozen_daemon)
+        assert has_ring_stood_still(0.001)
