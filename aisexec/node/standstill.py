@@ -16,6 +16,9 @@ from aisexec_ipc.limits import STANDSTILL_MAX
 TOKEN_WAIT: Final = 0.05
 """Seconds since the token's last visit after which a node that has something to send counts as waiting."""
 
+ROTATIONS_WAIT: Final = 2
+"""On a slow or busy ring, the node counts as waiting only after this many of its usual rotations."""
+
 
 class Standstill:
     """Reads the state of Totem and of the services. It sends nothing and has no timer."""
@@ -38,14 +41,16 @@ class Standstill:
         is_token_wanted = bool(core.send_queue) or core.token_callback_wanted
         # An idle ring holds its token for less than the retransmission timeout.
         idle_time = core.settings.token_retransmit
-        is_token_late = now - core.last_token_at > (TOKEN_WAIT if is_token_wanted else idle_time)
+        busy_time = max(TOKEN_WAIT, min(ROTATIONS_WAIT * core.expected_rotation, idle_time))
+        is_token_late = now - core.last_token_at > (busy_time if is_token_wanted else idle_time)
         is_blocked = core.state is not State.OPERATIONAL or self._totem.stalls.is_suspected
         if is_token_late or is_blocked or self.is_ring_unsettled:
             return now
         # Durable writes wait longer than the ring if a lost node has to be fenced first. They can also wait
-        # for an operator, and hung programs must not be safe for all that time.
+        # for an operator, and hung programs must not be safe for all that time. Without quorum, they are
+        # refused instead.
         durable = cast("Durable | None", self._services.get(Durable.id))
-        paused_until = 0.0 if durable is None else min(now, durable.paused_until)
+        paused_until = min(now, durable.paused_until) if durable and durable.context.quorate else 0.0
         if paused_until > self.synchronised_at + STANDSTILL_MAX:
             paused_until = 0.0
         return max(core.token_resumed_at, self.synchronised_at, paused_until)

@@ -10,9 +10,10 @@ from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
 from aisexec.node.standstill import Standstill
 from aisexec.services.failover.amf.api import healthchecks
+from aisexec.services.failover.amf.messages import Continue
 from aisexec_ipc.layouts.amf import Invoked
 from aisexec_tools.sim.cluster.history import Notified
-from aisexec_tools.sim.cluster.network import Network
+from aisexec_tools.sim.cluster.network import Fault, Network
 from aisexec_tools.sim.cluster.software import SA_AWARE_COMMAND
 from aisexec_tools.sim.services.amf.blocking_calls import BLOCKS
 from tests.harness.failover import Failover
@@ -45,10 +46,11 @@ class Blocking(Failover):
     connect = Network.connect  # The simulator's own components connect to the checkpoint service.
 
 
-def serving(nodes=3, keys=DURABLE, **options):
+def serving(nodes=3, keys=DURABLE, blocks=True, **options):
     cluster = Blocking(SERVER, nodes, keys, COROSYNC, **options).start()
     assert cluster.runs("server", "alpha")
-    cluster.node("alpha").guard.inject(BLOCKS, "server", 1000)
+    if blocks:
+        cluster.node("alpha").guard.inject(BLOCKS, "server", 1000)
     cluster.pass_time(3 * PERIOD)
     return cluster
 
@@ -168,3 +170,33 @@ def test_check_command_of_an_aware_service_counts_only_while_the_ring_moves(is_n
     cluster.node("alpha").guard.inject("ill", "server", 6.5)
     cluster.pass_time(30)
     assert (ends(cluster) == before) == is_node_lost
+
+
+def test_hung_component_gets_no_extra_time_on_a_slow_and_busy_ring():
+    cluster = serving(blocks=False)
+    cluster.faults.append(Fault(delay=0.05))
+    engine, standstills = cluster.engine(), []
+
+    def send_continually():
+        standstills.append(engine.context.standstill_at)
+        for _ in range(4):  # several frames for each rotation
+            engine._send(Continue())
+        engine.context.call_later(0.02, send_continually)
+
+    engine.context.call_later(0.02, send_continually)
+    cluster.pass_time(2 * PERIOD)
+    assert len(set(standstills[-50:])) == 1
+    asked_at = hang(cluster)
+    assert cluster.wait(lambda: engine._requests.healthchecks_late, 10)
+    assert cluster.now - asked_at == pytest.approx(DURATION, abs=0.001)
+
+
+def test_ring_without_quorum_does_not_stand_still():
+    """Durable writes are refused there instead of waiting, so a silent SAM child is hung."""
+    cluster = serving()
+    cluster.faults.append(Fault(loss=1.0, sides={1: 1}))
+    cluster.settle([1])
+    cluster.pass_time(5)
+    context = cluster.engine().context
+    assert not context.quorate
+    assert context.standstill_at < context.now - 1
