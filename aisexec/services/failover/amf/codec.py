@@ -118,6 +118,8 @@ _FOREIGN_COPY = struct.Struct("<??HH")
 # The entries of `LeftoverReport` and `WaitReport`. Each ends with the sizes of the two texts that follow it.
 _LEFTOVER = struct.Struct(f"<{KEY_SIZE}s??HH")
 _WAIT = struct.Struct("<IBIHH")
+# The sizes of a snapshot entry's named fields and of its text, which follow in this order.
+_ENTRY_SIZES = struct.Struct("<HH")
 # Flags of a `Hello` message, which are carried in the header field `unit`.
 _UNSURE = 2
 # Release 1.11.0 may also set 4, which no supported release reads.
@@ -501,7 +503,10 @@ def pack_entry(entry: SnapshotEntry, level: int) -> bytes:
     """Return the bytes of one snapshot entry, for a ring of this protocol level."""
     if level < LEVEL_1_12_0:
         return previous_release.pack_entry(entry)
-    return named_fields.pack(entry, ATTRIBUTE_BYTES_MAX) + b"\n"
+    # The text follows the fields, because JSON could make 40 MB of attributes six times as long.
+    text = pack_text(entry.text, ATTRIBUTE_BYTES_MAX)
+    fields = named_fields.pack(entry._replace(text="") if text else entry, TEXT_MAX)
+    return _ENTRY_SIZES.pack(len(fields), len(text)) + fields + text
 
 
 def unpack_entries(packed: bytes, level: int) -> list[SnapshotEntry]:
@@ -509,6 +514,19 @@ def unpack_entries(packed: bytes, level: int) -> list[SnapshotEntry]:
     if level < LEVEL_1_12_0:
         return list(previous_release.unpack_entries(packed))
     try:
-        return [named_fields.unpack(SnapshotEntry, line, ATTRIBUTE_BYTES_MAX) for line in packed.splitlines()]
-    except ValueError as error:
+        return list(_named_entries(packed))
+    except (ValueError, struct.error) as error:
         raise AnomalyError(f"AMF snapshot entry: {error}") from None
+
+
+def _named_entries(packed: bytes) -> Iterator[SnapshotEntry]:
+    end = 0
+    while end < len(packed):
+        fields_size, text_size = _ENTRY_SIZES.unpack_from(packed, end)
+        fields_at = end + _ENTRY_SIZES.size
+        text_at = fields_at + fields_size
+        end = text_at + text_size
+        if end > len(packed) or text_size > ATTRIBUTE_BYTES_MAX:
+            raise ValueError(f"it is truncated, or its text of {text_size} bytes is too long")
+        entry = named_fields.unpack(SnapshotEntry, packed[fields_at:text_at], TEXT_MAX)
+        yield entry._replace(text=packed[text_at:end].decode("utf-8", "ignore")) if text_size else entry

@@ -60,6 +60,7 @@ from aisexec.services.failover.amf.messages import (
     RunningUnit,
     SetAttribute,
     Shortfall,
+    SnapshotEntry,
     StepPending,
     StrayReport,
     SwitchoverRole,
@@ -266,10 +267,19 @@ def test_snapshot_round_trips_through_the_released_encoding():
 def test_snapshot_round_trips_through_named_fields():
     entries = unpack_entries(SNAPSHOT)
     packed = b"".join(codec.pack_entry(entry, LEVEL_1_12_0) for entry in entries)
-    assert packed.startswith(b'{"kind":"CLUSTER","detail":2,"number":1,"since":9}\n')
+    assert packed.startswith(b'\x32\0\0\0{"kind":"CLUSTER","detail":2,"number":1,"since":9}')
     assert codec.unpack_entries(packed, LEVEL_1_12_0) == entries
     with pytest.raises(AnomalyError):
         codec.unpack_entries(packed[:-2], LEVEL_1_12_0)
+
+
+@pytest.mark.parametrize("character", ["a", '"', "\n", "\x01", "é"])
+def test_no_character_makes_a_snapshot_longer(character):
+    """The ring serves nobody until the snapshot has been sent."""
+    entry = SnapshotEntry(EntryKind.ATTRIBUTE, text=character * 2000)
+    packed = codec.pack_entry(entry, LEVEL_1_12_0)
+    assert len(packed) < len(entry.text.encode()) + 50
+    assert codec.unpack_entries(packed, LEVEL_1_12_0) == [entry]
 
 
 def test_truncated_snapshot_is_an_anomaly():
