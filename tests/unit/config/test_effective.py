@@ -10,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from aisexec.config.effective import effective
+from aisexec.config.executive import is_authenticated, is_encrypted
 from aisexec.config.explain import check_report, explain
 from aisexec.config.load import load
 from aisexec.config.model import Destinations
@@ -356,7 +357,9 @@ def test_invalid_network_settings_are_reported(tmp_path: Path, totem: str, expec
 
 
 def test_cipher_and_hash_none_override_secauth(tmp_path: Path) -> None:
-    derived(configure(tmp_path, "transport: udpu\nsecauth: on\ncrypto_cipher: none\ncrypto_hash: none"))
+    totem = "transport: udpu\nsecauth: on\ncrypto_cipher: none\ncrypto_hash: none"
+    config = derived(configure(tmp_path, totem))
+    assert (is_encrypted(config), is_authenticated(config)) == (False, False)
 
 
 def test_interface_that_is_down_is_a_warning(tmp_path: Path) -> None:
