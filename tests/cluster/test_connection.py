@@ -324,6 +324,10 @@ def test_calls_without_quorum_time_out_and_say_so(patient):
         messages.send("plain", b"unread")
         nodes.isolate(3)
         wait_until(lambda: not cluster.has_quorum(), TIMEOUT, "the loss of quorum")
+        assert lock.wait_lost(TIMEOUT)
+        loss = losses.get(timeout=TIMEOUT)
+        assert (loss.kind, loss.name) == ("lock", "held")
+        lock.release()  # a change under a lost lock would cause a MisuseWarning
 
         def bounded(call):
             with libais.timeout(0.2):
@@ -350,9 +354,6 @@ def test_calls_without_quorum_time_out_and_say_so(patient):
             plain.get(0.2)
         assert not isinstance(raised.value, msg.EmptyError)
         other.close()
-        assert lock.wait_lost(TIMEOUT)
-        loss = losses.get(timeout=TIMEOUT)
-        assert (loss.kind, loss.name) == ("lock", "held")
 
         nodes.heal()
         handle.retry_for = TIMEOUT
