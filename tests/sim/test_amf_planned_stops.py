@@ -86,6 +86,16 @@ def test_planned_stop_kills_nothing(step, restarts_daemon):
     assert not any(service.in_transition for service in cluster.health().services)
 
 
+def test_daemon_restart_between_the_stop_and_the_start_of_a_change_moves_nothing():
+    cluster, unit = start(needs=1.0)
+    PLANNED["change"][0](cluster)
+    waits = cluster.engine().local.neighbours.waits
+    assert cluster.wait(lambda: unit.state == "inactive" and waits, MARGIN)
+    cluster.node("alpha").guard.restart("stop")
+    cluster.pass_time(MARGIN)
+    assert runs_on(cluster) == ["alpha"]
+
+
 def test_shutdown_waits_for_the_units_own_timeout():
     cluster, unit = start(needs=150.0)
     shut_down(cluster)

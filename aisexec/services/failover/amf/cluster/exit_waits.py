@@ -14,6 +14,7 @@ from aisexec.services.failover.amf.cluster.node_reports import NodeReports
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.successors import Successors
 from aisexec.services.failover.amf.drivers.environment import Mode
+from aisexec.services.failover.amf.messages import WaitReason
 from aisexec.services.failover.amf.runner.inventory import State
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
@@ -102,9 +103,12 @@ class ExitWaits:
 
 
 def _has_work_ahead(unit: LocalUnit) -> bool:
-    """Return True if a unit is within a task, or has been made active and has yet to confirm that."""
+    """Return True if a unit is within a task, is about to start a step, or has yet to confirm its role."""
     has_pending_role = any(has.role is ACTIVE and not has.done for has in unit.assignments.values())
-    return has_pending_role or bool(unit.env.waiter.awaited)
+    wait = unit.neighbours.waits.get(unit)
+    # A unit that restarts in place has a confirmed role. If it ran nothing at the exit, it would lose that.
+    is_about_to_start = unit.has_failed_without_leader or (wait and wait.reason is WaitReason.UNCHECKED)
+    return has_pending_role or bool(is_about_to_start or unit.env.waiter.awaited)
 
 
 def _is_acting(unit: LocalUnit) -> bool:
