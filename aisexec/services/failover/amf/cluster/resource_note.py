@@ -20,6 +20,8 @@ from aisexec.services.failover.amf.runner.local_units import LocalUnits
 
 _FORMAT: Final = 2
 """The initial value of the CRC, so that a release with another format ignores the note."""
+_FORMAT_OF_1_11_0: Final = 1
+"""That format lacks the switchovers."""
 
 
 class ResourceNote:
@@ -45,8 +47,10 @@ class ResourceNote:
 
     def _read(self) -> None:
         content = self._programs.read_note()
-        if content[:8] == _crc(content[8:]) and content[8:]:
-            steps, self._checksums, replacements, self.switchovers = json.loads(content[8:])
+        crc, body = content[:8], content[8:]
+        if body and crc in (_crc(body), _crc(body, _FORMAT_OF_1_11_0)):
+            steps, self._checksums, replacements, *switchovers = json.loads(body)
+            self.switchovers = dict(*switchovers)
             self.replacements = Replacements(*replacements)
             for name, (key, label) in steps.items():
                 self._steps[name] = key, label
@@ -99,5 +103,5 @@ class ResourceNote:
         self._programs.write_note(_crc(content) + content)
 
 
-def _crc(content: bytes) -> bytes:
-    return b"%08x" % zlib.crc32(content, _FORMAT)
+def _crc(content: bytes, form: int = _FORMAT) -> bytes:
+    return b"%08x" % zlib.crc32(content, form)
