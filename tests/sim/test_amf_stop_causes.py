@@ -8,6 +8,7 @@ from math import inf
 import pytest
 
 from aisexec.services.base.messages import LEVEL_1_11_0, LEVEL_1_12_0
+from aisexec.services.failover.amf.runner import waits
 from aisexec.services.failover.amf.table.records import StopCause
 from aisexec_ipc.layouts.amf import Operation
 from tests.conftest import variant
@@ -268,6 +269,23 @@ def test_follower_of_a_follower_waits_too():
     assert cluster.running("db", "unit") == cluster.running("web") == ["alpha"]
 
 
+def test_waiting_followers_cost_no_work(monkeypatch):
+    names = [f"web{number}" for number in range(10)]
+    followers = "".join(service(name, "run = /bin/web", "with = db") for name in names)
+    cluster, _ = start(db() + followers, needs=5.0)
+    assert cluster.order(Operation.RESTART, "db") == "OK"
+    for name in names:
+        cluster.node("alpha").guard.kill(name)
+    cluster.pass_time(1)
+    asked = []
+    may_start = waits.may_start
+    monkeypatch.setattr(waits, "may_start", lambda unit, step: asked.append(step) or may_start(unit, step))
+    cluster.pass_time(1)
+    assert len(asked) <= len(names)
+    assert not any(map(cluster.running, names))
+    assert cluster.wait(lambda: all(cluster.running(name) == ["alpha"] for name in names), 3 + MARGIN)
+
+
 def test_follower_that_still_fails_after_the_restart_moves_its_leader():
     cluster, _ = start(db() + follower("run = /bin/web"), needs=3.0)
     assert cluster.order(Operation.RESTART, "db") == "OK"
@@ -298,14 +316,14 @@ def test_follower_waits_for_no_leader_that_starts_after_it():
     assert cluster.wait(lambda: unit_on(cluster, "beta").state == "active", 10)
 
 
-@pytest.mark.parametrize(("previous", "waits"), [("", True), ("beta", False)])
-def test_move_for_a_follower_waits_for_the_end_of_a_restart(previous, waits):
+@pytest.mark.parametrize(("previous", "is_delayed"), [("", True), ("beta", False)])
+def test_move_for_a_follower_waits_for_the_end_of_a_restart(previous, is_delayed):
     cluster, _ = start(db() + follower("run = /bin/web"), needs=6.0, previous=previous)
     assert cluster.order(Operation.RESTART, "db") == "OK"
     cluster.pass_time(1)
     assert cluster.order(Operation.LOCK, "web/alpha") == "OK"
     cluster.pass_time(1)
-    assert (cluster.engine().table.actives(0) == [0]) is waits
+    assert (cluster.engine().table.actives(0) == [0]) is is_delayed
     assert cluster.wait(lambda: unit_on(cluster, "beta").state == "active", 20)
 
 

@@ -40,6 +40,7 @@ from aisexec.services.failover.amf.reports import Reports
 from aisexec.services.failover.amf.runner import following
 from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
 from aisexec.services.failover.amf.runner.inventory import Input, Inventory, UnitRecords
+from aisexec.services.failover.amf.runner.leader_watch import LeaderWatch
 from aisexec.services.failover.amf.runner.maintenance_end import MaintenanceEnd
 from aisexec.services.failover.amf.runner.notify_actions import run_notify_action
 from aisexec.services.failover.amf.runner.prober import Prober
@@ -97,7 +98,7 @@ class LocalUnits:
         self.host = Host(context, table, self.actions, dispatcher, registry, reports, notifier, slots)
         self._prober = Prober(self.host, self.report_troubles)
         self.inventory = Inventory(context)
-        self.neighbours = Neighbours(self.inventory)
+        self.neighbours = Neighbours(self.inventory, watch_leader=LeaderWatch(self.host.dispatcher).add)
         self.sweeper = Sweeper(self.host, self._prober, self.neighbours, self._recorder.on_copy_unmounted)
         self._maintenance_end = MaintenanceEnd(self.host, self.sweeper.look_up_all, self.reconcile_all)
         self.neighbours.has_maintenance_just_ended = self._maintenance_end.is_recent

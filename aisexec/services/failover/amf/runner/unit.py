@@ -35,8 +35,8 @@ from aisexec.services.failover.amf.runner.unit_tasks import (
 )
 from aisexec_ipc.layouts.amf import Presence
 
-_POLLED: Final = (WaitReason.APART, WaitReason.DEPENDENT, WaitReason.DEPENDENCY)
-"""The waits for other local units, whose stops and starts wake only their dependents."""
+_POLLED: Final = (WaitReason.APART, WaitReason.DEPENDENT)
+"""The waits for other local units, whose stops wake no runner."""
 
 
 class UnitRunner:
@@ -181,6 +181,8 @@ class UnitRunner:
 
     def _wait(self, wait: Wait) -> Task:
         self.unit.set_wait(wait)
+        if wait.reason is WaitReason.DEPENDENCY:
+            self.unit.neighbours.watch_leader(self.unit, wait, self.reconcile)
         if wait.reason in _POLLED and self._env.host.mode is not Mode.STOP:
             yield from self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)
         else:

@@ -78,6 +78,8 @@ class Neighbours:
     """True if other nodes may have taken this node's services over."""
     on_start: list[Callable[[Component], None]] = field(default_factory=list)
     """These functions are called with each component that is about to be started."""
+    watch_leader: Callable[[LocalUnit, Wait, Callable[[], None]], None] = lambda unit, wait, wake: None
+    """Has `wake` called when a unit's wait for its leader may have ended (see leader_watch.py)."""
     on_switchover: Callable[[], None] = lambda: None
     """Called when a unit's `Switchover` has changed (see cluster/replica_keeper.py)."""
 
