@@ -98,3 +98,12 @@ def test_unsent_answers_keep_their_order_and_give_their_memory_back():
     assert unsent.take(1) == b"a"
     unsent.clear()
     assert (bool(unsent), budget.used) == (False, 0)
+
+
+@pytest.mark.parametrize("size", [100, 300, 5000])
+def test_shared_events_never_count_for_more_than_their_encoded_size(size):
+    budget = Budget()
+    unsent, head = Unsent(budget), bytes(30)
+    for tail in (bytes(size), bytes(size)):
+        assert unsent.add_shared(head, tail)
+    assert budget.used == 2 * (len(head) + size)

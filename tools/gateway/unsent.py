@@ -48,8 +48,8 @@ class Unsent:
         """Like `add`, for an answer whose `tail` the next answers may have too. Its memory counts once."""
         if len(tail) <= REFERENCE_BYTES:
             return self.add(head + tail)
-        is_repeated = tail is self._last_tail
-        if not self.add_long(iter((head, tail)), REFERENCE_BYTES + (0 if is_repeated else len(tail))):
+        held = REFERENCE_BYTES if tail is self._last_tail else len(head) + len(tail)
+        if not self.add_long(iter((head, tail)), held):
             return False
         self._last_tail = tail
         return True
