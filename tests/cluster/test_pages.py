@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 import shutil
+import time
 
 import pytest
 
@@ -14,7 +15,8 @@ from tests.conftest import need
 from tests.failover.outlets import METADATA, NAME
 from tests.gateway.servers import need_program
 from tests.harness.installed import InstalledSite
-from tests.harness.reader import CONFIG, TIMEOUT, Page, init_cluster, with_fencing
+from tests.harness.reader import CONFIG, NUMBERS, TIMEOUT, Page, init_cluster, with_fencing
+from tests.harness.stalls import bound
 from tests.harness.wait import wait_until
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.timeout(600)]
@@ -151,6 +153,33 @@ def test_gateway(site):
     beta.shell("systemctl stop aisexec-gateway corosync; systemctl start aisexec-gateway corosync")
     see(beta, page.command("etcdctl endpoint health"), "is healthy")
     assert_secrets_are_private(site)
+
+
+def test_virtual_ip_on_three_servers_fails_over_without_a_fence_device(tmp_path):
+    """A program that only waits stands in for nginx."""
+    need("aa")
+    with InstalledSite(tmp_path, ["alpha", "beta", "gamma"]) as site:
+        alpha, beta, _ = site.machines.values()
+        page = Page("virtual-ip", site)
+        init_cluster(site.machines, page.command("aisctl init --name shop alpha=192.0.2.1 beta=192.0.2.2 g"))
+        page.type_at_once("systemctl enable --now corosync", "alpha beta gamma")
+        page.type("aisctl status --wait", "alpha")
+        alpha.write("/root/amf.conf", re.sub("/usr/sbin/nginx.*", "sleep 600", page.block("service web {")))
+        page.type_with("aisctl config apply", "alpha", {"apply": "apply --yes"})
+        see(beta, "aisctl status", "web      healthy  alpha")
+
+        def has_address(machine):
+            return "192.0.2.10/" in machine.host.ip("address")
+
+        assert has_address(alpha)
+        promised = int(re.search(r"takes over within (\d+) seconds", page.path.read_text())[1])
+        site.network.unplug(NUMBERS["alpha"])
+        unplugged = time.monotonic()
+        wait_until(lambda: has_address(beta), TIMEOUT / 4, lambda: beta.call("aisctl status")[1])
+        assert time.monotonic() - unplugged < bound(promised)
+        assert not has_address(alpha)
+        assert "sleep" not in alpha.shell("ps -e -o comm")
+        see(beta, "ps -e -o comm", "sleep")
 
 
 def test_backup(site):

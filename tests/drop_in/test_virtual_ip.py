@@ -43,6 +43,7 @@ def install(page, servers):
 
 def create_cluster(page, servers):
     page.type("aisctl init", "alpha")
+    page.skip("aisctl init", "tests/cluster/test_pages.py creates the cluster of three servers")
     page.type("install -m 700", "alpha")
     page.write("#!/bin/sh", PASSWORD_SCRIPT, "alpha")
     with servers["alpha"].path(CONFIG).open("a") as file:

@@ -87,9 +87,9 @@ class InstalledSite(ExitStack):
         super().__init__()
         self.machines: dict[str, InstalledMachine] = {}
         with ExitStack() as stack:
-            network = stack.enter_context(Network(prefix(), SUBNET))
+            self.network = stack.enter_context(Network(prefix(), SUBNET))
             for name in names:
-                host = network.add_host(NUMBERS[name])
+                host = self.network.add_host(NUMBERS[name])
                 self.machines[name] = InstalledMachine(host, directory / name, self)
                 stack.callback(self.machines[name].close)
             self.push(stack.pop_all())
