@@ -17,7 +17,7 @@ from tests.drop_in.deb import package_for
 from tests.drop_in.readers import Site
 from tests.drop_in.year.servers import ROUTER
 from tests.harness.pages import PAGES, ROOT, blocks
-from tests.harness.reader import CONFIG, TIMEOUT, Page, commands, init_cluster, with_fencing
+from tests.harness.reader import CONFIG, TIMEOUT, Page, commands, init_cluster
 
 pytestmark = [pytest.mark.timeout(3000)]
 """The timeout includes building the package."""
@@ -270,9 +270,8 @@ def test_two_servers(site: Site) -> None:
     page = Page("two-servers", site)
     on(site, "alpha beta", "systemctl disable --now corosync-qdevice; systemctl stop corosync")
     on(site, "alpha beta", f"rm {CONFIG} /etc/corosync/authkey")
-    agent = re.search("fence: (fence_.*)", Page("fencing", site).block("amf {"))
-    assert agent is not None
-    init_cluster(pair_of(site), page.command("aisctl init --name"), lambda text: with_fencing(text, agent[1]))
+    device = Page("fencing", site).block("amf {")
+    init_cluster(pair_of(site), page.command("aisctl init --name"), lambda text: text + device)
     page.write("service db {", "/etc/corosync/amf.conf", "alpha beta")
     found = site.machines["alpha"].call("aisexec -t")[1]
     assert "/dev/disk/by-id/scsi-data" in found
