@@ -155,6 +155,7 @@ def test_gateway(site):
     assert_secrets_are_private(site)
 
 
+@pytest.mark.tier("all")
 def test_virtual_ip_on_three_servers_fails_over_without_a_fence_device(tmp_path):
     """A program that only waits stands in for nginx."""
     need("aa")
