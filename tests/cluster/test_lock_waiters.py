@@ -34,10 +34,12 @@ def until_waiting(count):
         gevent.sleep(0.1)
 """
 IDLE = """
-before = len(os.listdir("/proc/self/fd"))
+def connections():  # The thread of the held lock opens other descriptors at any time.
+    return sum("socket:" in os.path.realpath(f"/proc/self/fd/{fd}") for fd in os.listdir("/proc/self/fd"))
+before = connections()
 waiters = [gevent.spawn(request, number) for number in range(COUNT)]
 until_waiting(COUNT)
-assert len(os.listdir("/proc/self/fd")) <= before + 2
+assert connections() <= before + 2
 woken = set()
 greenlet.settrace(lambda _, switch: woken.add(switch[1]))
 assert isinstance(request("late", 0.3), TimeoutError)
