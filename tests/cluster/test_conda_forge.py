@@ -24,9 +24,13 @@ SCRIPTS = {
     "serve": 'echo $$ >"$1.pid"; echo "$SA_AMF_NODE" >>"$1"; exec sleep 1000',
     "hook": 'echo ran >>"$1"',
     "alert": 'cat >>"$1"',
-    # A fence agent reads its options from standard input, and answers `status` with 2 for "off".
+    # A fence agent reads its options from standard input. `status` exits with 0 for "on" and 2 for "off".
     "fence_test": """options=$(cat); echo $options >>"$0.log"
-case $options in *action=status*) exit 2;; esac""",
+case $options in
+*action=status*) [ ! -e "$0.off" ] || exit 2;;
+*action=off*) touch "$0.off";;
+*action=on*) rm -f "$0.off";;
+esac""",
 }
 
 SERVICE = """
