@@ -93,6 +93,7 @@ def test_every_pair_of_planned_steps(row):
     assert not violations, "\n".join(violations)
 
 
+@pytest.mark.tier("all", after=12)
 @pytest.mark.parametrize("name", SAMPLE)
 def test_sampled_pair(name):
     cluster = Cluster(Pair.named(name))

@@ -115,6 +115,7 @@ def test_stale_replica_waits_while_the_primary_with_the_full_disk_cannot_start()
         assert cluster.wait_for_primary() is None
 
 
+@pytest.mark.tier("all", after=2)
 @pytest.mark.parametrize("seconds", [0.3, 0.05, 0.1, 0.6, 1.0, 1.1, 1.5, 3])
 @pytest.mark.parametrize("role", ["stale", "writer"])
 def test_power_fails_again_during_the_return(role, seconds):

@@ -11,6 +11,7 @@ from aisexec_tools.sim.plans.faults import PROFILES, make_plan
 from aisexec_tools.sim.plans.plan import parse
 from aisexec_tools.sim.plans.slow_fences import with_ideal_fence
 from aisexec_tools.sim.services.registry import SERVICES
+from tests.conftest import variant
 
 CHUNK = 5
 MIXED = 30
@@ -20,6 +21,9 @@ OF_SERVICES = 2
 
 FOUND = sorted(Path(__file__).with_name("found").glob("*.plan"))
 """Regression plans, each with a comment that describes the bug."""
+
+SAMPLE_OF_FAMILY = 3
+"""Tier ci plays this many of the plans whose names begin with the same word."""
 
 
 def check(seed: int, profile: str) -> None:
@@ -68,8 +72,13 @@ def test_seed_that_pauses_the_sender_of_an_alert() -> None:
     check(111394653, "snapshots")
 
 
+def tier_of(file: Path) -> str:
+    family = [other for other in FOUND if other.stem.split("-")[0] == file.stem.split("-")[0]]
+    return "ci" if file in family[:SAMPLE_OF_FAMILY] else "all"
+
+
 @pytest.mark.parametrize(
-    "file", FOUND, ids=lambda file: file.stem
+    "file", [variant(file, tier=tier_of(file)) for file in FOUND], ids=lambda file: file.stem
 )
 def test_plans_that_once_failed(file: Path) -> None:
     result = run(parse(file.read_text()))
