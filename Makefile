@@ -4,7 +4,7 @@
 # make test        tests of every service, as far as this machine allows; installs no server
 # make test-all    every test that needs no virtual machine, also with Pacemaker and the packages (root)
 # make test-vm     DRBD, GFS2, watchdogs, RDMA and power cuts in virtual machines (root; many minutes)
-# make release-check  the tests that gate a release (root; one to two hours)
+# make release-check  the tests that gate a release (root; some hours)
 # make lint        ruff and mypy --strict
 # make docs        build the manual as a site in build/docs
 # make coverage    line coverage, also as HTML in build/coverage/html

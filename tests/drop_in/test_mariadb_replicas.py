@@ -6,13 +6,15 @@ from contextlib import ExitStack
 
 import pytest
 
+from aisexec.version import VERSION
 from tests.drop_in import debian
-from tests.drop_in.deb import package_for
+from tests.drop_in.deb import package_for, released_package
 from tests.drop_in.year.cluster import other
 from tests.drop_in.year.recipe import apply
 from tests.drop_in.year.servers import PAIR, SPARE, TIMEOUT, Servers
 from tests.failover import outlets
 from tests.harness.reader import init_cluster, with_fencing
+from tests.harness.released import PREVIOUS
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.timeout(3600)
@@ -81,12 +83,12 @@ journalctl -n 150 --no-pager
 class Database:
     """The pair of servers. The third machine is the client."""
 
-    def __init__(self, servers):
+    def __init__(self, servers, package=None):
         self.servers = servers
         self.client = servers[SPARE]
         for number, name in enumerate(PAIR, 1):
             machine = servers[name]
-            servers.install(name)
+            servers.install(name, package)
             machine.path("/etc/mysql/mariadb.conf.d/90-cluster.cnf").write_text(SETTINGS.format(number=number))
             machine.path("/root/first.sql").write_text(FIRST)
             machine.run("systemctl restart mariadb; mariadb </root/first.sql", TIMEOUT)
@@ -159,11 +161,39 @@ class Database:
 
 
 @pytest.fixture
-def database(tmp_path):
+def servers(tmp_path):
     if reason := debian.missing():
         pytest.skip(reason)
     with ExitStack() as undo:
-        yield Database(Servers(tmp_path, package_for("12"), "mariadb", undo))
+        yield Servers(tmp_path, package_for("12"), "mariadb", undo)
+
+
+@pytest.fixture
+def database(servers):
+    return Database(servers)
+
+
+def test_upgrade_under_a_writer_restarts_no_server_and_loses_no_row(servers):
+    """This follows upgrading.md, which advises maintenance mode for the node of a primary."""
+    database = Database(servers, released_package(PREVIOUS))
+    database.await_replication()
+    primary = database.primary()
+    pids = {name: servers[name].run("cat /run/mysqld/mysqld.pid") for name in PAIR}
+    for name in (other(primary), primary):
+        if name == primary:
+            servers[name].run("aisctl maintenance on", TIMEOUT)
+        servers.install(name)
+        servers[name].run("aisctl config check --local", TIMEOUT)
+        if name == primary:
+            servers[name].run("aisctl maintenance off", TIMEOUT)
+        database.wait(lambda: all(servers[one].call("aisctl status")[0] == 0 for one in PAIR))
+        database.await_replication()
+        assert VERSION in servers[name].run("corosync-cmapctl runtime.aisexec.version")
+    assert {name: servers[name].run("cat /run/mysqld/mysqld.pid") for name in PAIR} == pids
+    rows = sorted(map(int, database.acknowledged()))
+    assert rows == list(range(rows[0], rows[-1] + 1)), "a write has failed"
+    assert not servers.fenced
+    database.play(1, servers.cut_power, servers.switch_on)
 
 
 def test_power_loss_loses_no_row(database):

@@ -20,7 +20,13 @@ PAIRS = (
     "tests/sim/test_replica_sequence.py",
 )
 
-UPGRADE = ("test_upgrades.py::test_rolling_upgrade_causes_no_outage",)
+SLOW_FOLDERS = ("tests/unit", "tests/golden", "tests/wire", "tests/sim", "tests/fuzz", "tests/model")
+"""The folders whose tests of tier `all` gate a release. A test that leaves tier `ci` must be in one."""
+
+UPGRADE = (
+    "test_upgrades.py::test_rolling_upgrade_causes_no_outage",
+    "test_mariadb_replicas.py::test_upgrade_under_a_writer_restarts_no_server_and_loses_no_row",
+)
 
 INTEGRATIONS = (
     "test_agents.py::test_server_is_started_restarted_and_stopped_by_its_agent[mysql]",
@@ -59,7 +65,7 @@ def parts_for(commit):
     # The seed is even, so that the year of the pgsql agent begins with an upgrade from the previous release.
     seed = 2 * int(commit[:7], 16)
     return {
-        "tests": Part(["make", "test", "TIER=ci", "TESTS=", "OPTIONS=--all-abilities"]),
+        "slow-tests": _slow_tests(),
         "images": Part(_module("tests.release_check.prepare", "images")),
         "package": Part(_module("tests.release_check.prepare", "package")),
         "upgrade": _drop_in(UPGRADE),
@@ -80,9 +86,15 @@ def _drop_in(cases):
     return Part(_module("pytest", "--tier=all", "-v", "--durations=0", *tests), PREPARED, is_pytest=True)
 
 
+def _slow_tests():
+    """Tier `ci` is not repeated, and the pairs have a part of their own."""
+    options = ["--tier=all", "--from-tier=all", "--all-abilities", "-n", 2, "--dist=loadgroup"]
+    return Part(_module("pytest", *options, *(f"--deselect={tests}" for tests in PAIRS), *SLOW_FOLDERS))
+
+
 def _pairs(number):
     """The seeds 4 and 5 put the primary on different nodes. A check has time for only one of them."""
-    command = _module("pytest", "--tier=all", "-n", 2, *PAIRS)
+    command = _module("pytest", "--tier=all", "--from-tier=all", "-n", 2, *PAIRS)
     return Part(["env", f"AISEXEC_PAIRS_SEED={4 + number % 2}", *command], is_pytest=True)
 
 

@@ -7,7 +7,7 @@ import pytest
 from aisexec_tools.sim.outcome import Outcome
 from aisexec_tools.sim.plans.faults import PROFILES
 from tests.release_check import seeds
-from tests.release_check.parts import INTEGRATIONS, UPGRADE, parts_for
+from tests.release_check.parts import INTEGRATIONS, SLOW_FOLDERS, UPGRADE, parts_for
 from tests.release_check.runner import ROOT, Part, run_parts
 
 pytestmark = pytest.mark.tier("ci")
@@ -49,6 +49,13 @@ def test_named_cases_exist():
     for case in (*UPGRADE, *INTEGRATIONS):
         file, _, function = case.partition("[")[0].partition("::")
         assert f"\ndef {function}(" in (ROOT / "tests/drop_in" / file).read_text(), case
+
+
+def test_each_folder_of_tests_has_a_gate_or_is_named_as_left_out():
+    folders = {f"tests/{path.relative_to(ROOT).parts[1]}" for path in ROOT.glob("tests/**/test_*.py")}
+    left_out = (ROOT / "docs/internals/contributing.md").read_text().partition("are in no gate")[2]
+    unnamed = {folder for folder in folders if f"`{folder}/`" not in left_out.partition("\n## ")[0]}
+    assert unnamed == set(SLOW_FOLDERS)
 
 
 def test_commit_decides_the_seeds():
