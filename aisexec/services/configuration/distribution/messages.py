@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.findings import Findings
 from aisexec.config.types.options import KeyFile
+from aisexec_ipc.structure import NamedTuple  # its classes take a third of the memory
 
 SERVICE: Final = 12
 SOCKET: Final = "files"

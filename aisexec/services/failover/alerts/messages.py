@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.cluster import EventKind
+from aisexec_ipc.structure import NamedTuple  # its classes take a third of the memory
 
 SERVICE: Final = 24
 

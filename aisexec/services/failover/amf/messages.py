@@ -9,13 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from enum import Enum, IntEnum, auto
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.config.types.mount_units import MountKind
 from aisexec.config.types.resources import ResourceKey
 from aisexec.services.failover.amf.names import EntityRef
 from aisexec_ipc.layout import I64, U8, U32, U64
 from aisexec_ipc.layouts.amf import Operation, Presence
+from aisexec_ipc.structure import NamedTuple  # its classes take a third of the memory
 
 SERVICE: Final = 23
 """The service id of AMF. corosync nodes drop messages with this id."""
