@@ -256,7 +256,8 @@ cdef class Clients:
         if requests.queue or self.called == CALLS_MAX or self.executive.sync.running:
             return before
         self.more = False
-        self.executive.now = self.executive.core.now = now
+        self.executive.core.now = now
+        self.executive.now = max(self.executive.now, now)
         self.admission.begin(self.server.queued_bytes == 0)
         for i in range(self.called):
             conn = by_fd.get(self.calls[i].fd)
@@ -304,9 +305,11 @@ cdef class Clients:
             some = 0
             if head is not None:
                 some = self.admission.take(self.totem, head, messages, 0)
-            if (not some and PyList_GET_SIZE(messages) == 1 and known is not None
-                    and self.dispatch.hand_in(known, messages[0])):
-                some = 1
+            if not some and PyList_GET_SIZE(messages) == 1 and known is not None:
+                # A service must not handle a request at a time before it was sent, or it misses an expired
+                # deadline. The daemon may have waited or been paused since the turn last read the clock.
+                self.executive.now = self.environment.now()
+                some = self.dispatch.hand_in(known, messages[0])
             taken += some
             if some < PyList_GET_SIZE(messages):
                 conn.held = messages[some:]

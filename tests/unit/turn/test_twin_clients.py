@@ -9,6 +9,7 @@ import re
 import shutil
 import socket
 import tempfile
+import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -571,3 +572,20 @@ def test_queries_are_answered_during_a_wait(sides: tuple[Side, Side]) -> None:
     program.write()
     assert clients.listen(0.001)
     assert clients.poll(side.now) == (2, False)
+
+
+@pytest.mark.parametrize("is_waiting", [False, True])
+def test_request_is_not_handled_at_a_time_before_it_was_sent(sides: tuple[Side, Side], is_waiting) -> None:
+    """The turn's time is old after a pause of the daemon. The store would then miss a write's deadline."""
+    side, _ = sides
+    side.step(Step("connect", 1, size=MESSAGE_SIZE))
+    program, clients = side.programs[1], side.clients
+    side.carry_out()
+    sent_at = time.monotonic()
+    program.waiting.append(LOCAL_GET)
+    program.write()
+    if is_waiting:
+        assert not clients.listen(0.001)
+    else:
+        assert clients.poll(side.now) == (1, False)
+    assert side.executive.now >= sent_at > side.now
