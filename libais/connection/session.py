@@ -110,7 +110,7 @@ class Link(Generic[H, R]):
         self._connect, self._prepare, self._losses, self._retry_for = connect, prepare, losses, retry_for
         self.finish: Callable[[R], object] | None = None
         """Called on closing, to hand over to the daemon what has not reached it yet."""
-        self.is_object_broken: Callable[[R], bool] = lambda _: False
+        self.is_object_broken: Callable[[R], bool] | None = None
         """For an object that has a connection of its own."""
         self.forget_received: Callable[[], object] = lambda: None
         """Drops the jobs or events that have arrived, in a forked child and when a test replaces the node."""
@@ -354,7 +354,9 @@ class Link(Generic[H, R]):
     # --- life cycle ----------------------------------------------------------------------------
 
     def _is_broken(self, ready: tuple[H, R]) -> bool:
-        return ready[0]._connection.is_broken or self.is_object_broken(ready[1])
+        if ready[0]._connection.is_broken:
+            return True
+        return self.is_object_broken is not None and self.is_object_broken(ready[1])
 
     @property
     def is_unused(self) -> bool:
