@@ -164,7 +164,7 @@ FAILOVER: Final = (
         "Further resources are not monitored.",
     ),
     Limit(
-        "Node attributes that agents set",
+        "Node attributes, of which a replicated service takes 2, and 3 more for each replica",
         f"{count(amf.ATTRIBUTES_MAX)}, of {size(amf.ATTRIBUTE_BYTES_MAX)} each",
         "The agent's command fails.",
     ),

@@ -5,11 +5,14 @@ The checker "relay log" judges both with a model of MariaDB's agent.
 
 import pytest
 
+from aisexec.config.limits import SERVICES_TESTED
 from aisexec.services.failover.amf.admin.status import status_rows
 from aisexec.services.failover.amf.drivers.owed_notifications import OwedNotifications
 from aisexec.services.failover.amf.engine import Amf
+from aisexec.services.failover.amf.limits import ATTRIBUTES_MAX
 from aisexec.services.failover.amf.runner import former_primaries
 from aisexec.services.failover.amf.runner.unit_tasks import UnitTasks
+from aisexec.services.failover.amf.table import attributes
 from aisexec_tools.sim.services.amf import relay_log
 from libais.ocf.command import resource_elements
 from tests.conftest import variant
@@ -274,3 +277,19 @@ def test_crm_mon_shows_no_primary_in_post_demote(world, cause, monkeypatch):
     assert not is_primary_shown()
     play(world, "settle")
     assert is_primary_shown()
+
+
+def test_attributes_of_the_most_services_fit(world):
+    """The limits page states this count. An attribute without room would not be stored."""
+    boot(world)
+    play(world, ENDS["move"], "settle", "settle")
+    count = len(world.node("node2").executive.services[Amf.id].table.attributes)
+    assert count == 2 + 3 * 3
+    assert count * SERVICES_TESTED <= ATTRIBUTES_MAX
+
+
+def test_replica_is_told_of_a_loss_although_the_attributes_are_full(world, monkeypatch):
+    monkeypatch.setattr(attributes, "ATTRIBUTES_MAX", 6)  # all but the owed notifications
+    boot(world, 2)
+    play(world, ENDS["loss"], "settle", "settle")
+    assert calls(world, "node2")[:6] == [*LOSS, "pre-promote", "promote"]

@@ -46,8 +46,8 @@ AMF_UNSENT_BYTES_MAX: Final = 16 * 1024 * 1024
 ATTRIBUTE_BYTES_MAX: Final = 4096
 """The maximum size in bytes of a request that sets a node attribute, including name and value."""
 
-ATTRIBUTES_MAX: Final = 10_000
-"""The maximum number of node attributes in the whole cluster."""
+ATTRIBUTES_MAX: Final = 15_000
+"""The maximum number of node attributes in the whole cluster, including those that describe replicas."""
 
 AGENT_ACTIONS_MAX: Final = 256
 """The maximum number of queued actions for one OCF resource. Further notify actions are skipped."""
