@@ -160,7 +160,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     },
     "aisexec.config.types": {"aisexec.totem", "aisexec_guard.protocol", *UNIT_DEFINITION, *SHARED, *BORDER},
     "aisexec.services.base": BELOW_SERVICES,
-    "aisexec.services": BELOW_SERVICES,
+    "aisexec.services": {"aisexec_ipc.structure", *BELOW_SERVICES},
     "aisexec.node": {"aisexec.services", *BELOW_SERVICES},
     "aisexec_tools.sim": {
         "aisexec_guard.codec",
