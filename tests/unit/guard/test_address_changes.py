@@ -208,7 +208,8 @@ def test_link_local_address_is_held_on_two_devices_independently(lab):
     assert lab.add(second, "eth1", on=2) == ""
     guard = lab.guard()
     numbers = [guard.request(AddAddress, one[0], *one) for one in ((first, "eth0"), (second, "eth1"))]
-    problems = dict(guard.expect(Addressed) for _ in numbers)
+    replies = [guard.expect(Addressed) for _ in numbers]
+    problems = {reply.number: reply.problem for reply in replies}
     assert problems[numbers[0]] == ""
     assert "answers for it on eth1" in problems[numbers[1]]
     lab.remove(second)  # the stop after the failed start

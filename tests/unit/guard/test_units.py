@@ -121,14 +121,14 @@ def test_systemctl_commands_over_dbus_report_their_results(guard, systemd, calle
     watch(guard, "other.service")  # makes the guard connect to systemd
     guard.expect(Ended)
     assert systemctl(guard, "is-active", "--quiet", "web").status == 3
-    assert systemctl(guard, "start", "web")[1:] == (0, False, "")
+    assert systemctl(guard, "start", "web")[1:4] == (0, False, "")
     assert systemctl(guard, "is-active", "--quiet", "web").status == 0
-    assert systemctl(guard, "stop", WEB)[1:] == (0, False, "")
+    assert systemctl(guard, "stop", WEB)[1:4] == (0, False, "")
     unit = systemd.units[WEB]
     unit.job_result, unit.starts_as, unit.result = "failed", "failed", "exit-code"
     why = "failed (exit-code); see journalctl -u web.service"
-    assert systemctl(guard, "start", WEB)[1:] == (1, False, why)
-    assert systemctl(guard, "start", "none.service")[1:] == (1, False, "Unit none.service not found.")
+    assert systemctl(guard, "start", WEB)[1:4] == (1, False, why)
+    assert systemctl(guard, "start", "none.service")[1:4] == (1, False, "Unit none.service not found.")
     unit.is_slow = True
     assert systemctl(guard, "start", WEB, timeout=0.1).timed_out
     assert not called.read_text()
