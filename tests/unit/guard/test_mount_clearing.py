@@ -247,6 +247,13 @@ LAYOUTS = {
     "overlay": ("", "mkdir -p l u w; mount -t overlay -o lowerdir=l,upperdir=u,workdir=w none a"),
 }
 """What an operator runs before the disk is mounted, and then in its directory."""
+WARNED_BINDS = {
+    "tmpfs on a bound directory": OTHER,
+    "cover of a bind mount": OTHER,
+    "bind on a file system": OTHER,
+    "bound file": "/mnt/file",
+}
+"""The layouts that bind a part of the disk elsewhere, and the directory that the warning names."""
 
 
 @REAL
@@ -257,7 +264,7 @@ def test_shared_mounts_are_as_before_once_the_disk_is_released(machine, layout):
     own = machine.mount_points()
     acquire(machine)
     machine.call("sh", "-ec", f"cd {PLACE}; mkdir -p a; {after}")
-    assert warning(machine) == ""
+    assert warning(machine) == (WARNED_BINDS[layout] + UNRESTORED_BIND if layout in WARNED_BINDS else "")
     assert stop(machine, NEVER) == ""
     machine.has()
     assert machine.mount_points() == own
