@@ -42,7 +42,8 @@ OWN_KEYS = {
     r"runtime\.services\.votequorum\.4\.[rt]x ": "a message that corosync's main branch has",
     rf"stats\.({'|'.join(COUNTED)})\.": "counters of our own",
     r"stats\.ipcs\.global\.(?!active |closed )": "counters of our own",
-    r"stats\.srp\.(dropped\.|broken_pairs_seen |exclu|surveys |time_since_standstill )": "counters of our own",
+    r"stats\.srp\.(dropped\.|broken_pairs_seen |exclu|surveys )": "counters of our own",
+    r"stats\.srp\.time_since_standstill ": "a time of our own, for SAM",
     r"stats\.srp\.token_hold_us_": "a histogram of our own",
 }
 """The lines that only aisexec has, each with its reason."""
