@@ -154,7 +154,7 @@ class Failover(Cluster):
 
         return read_pages(page)
 
-    def events(self, entity="", at="alpha"):
+    def read_events(self, entity="", at="alpha"):
         """Return the history as a client of this node reads it, oldest first."""
         layout = amf.AMF_LIST_REQUEST
 

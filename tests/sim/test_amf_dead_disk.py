@@ -32,7 +32,7 @@ class Site(Failover):
         return self.health("beta").services[0]
 
     def recorded(self):
-        return "\n".join(event.text for event in self.events("db", "beta"))
+        return "\n".join(event.text for event in self.read_events("db", "beta"))
 
     def await_reads(self, count):
         total = len(self.reads) + count

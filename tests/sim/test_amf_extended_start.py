@@ -55,7 +55,7 @@ def assert_first_start_succeeds(cluster, unit):
     assert cluster.wait(lambda: unit.state == "active", RECOVERY)
     cluster.pass_time(MARGIN)
     assert unit.main is main
-    assert not [event.text for event in cluster.events("db") if event.failed]
+    assert not [event.text for event in cluster.read_events("db") if event.failed]
     assert cluster.health().services[0].state.value == "healthy"
 
 
@@ -94,7 +94,7 @@ def test_start_that_is_not_extended_times_out(options, lines, limit):
     cluster.pass_time(limit - MARGIN)
     assert unit.state == "activating"
     cluster.pass_time(2 * MARGIN)
-    assert [event.action for event in cluster.events("db") if event.failed][:1] == ["start"]
+    assert [event.action for event in cluster.read_events("db") if event.failed][:1] == ["start"]
 
 
 def test_unit_that_hangs_is_killed_as_soon_as_one_that_cannot_extend():
@@ -136,7 +136,7 @@ def test_stop_ends_an_extended_start():
     assert cluster.order(Operation.LOCK, "db") == "OK"
     assert cluster.wait(lambda: unit.state == "inactive", 2.0 + MARGIN)
     cluster.pass_time(MARGIN)
-    assert not [event.text for event in cluster.events("db") if "kill" in event.text]
+    assert not [event.text for event in cluster.read_events("db") if "kill" in event.text]
     assert (unit.loaded_start_timeout, unit.kills, cluster.health().services[0].actions) == (0, 0, ())
 
 

@@ -79,7 +79,7 @@ def test_rebooted_standby_unmounts_the_disk_of_its_fstab():
     cluster.pass_time(1)
     assert own.is_attached
     assert health(cluster).state is not Health.FAILED
-    assert [event for event in cluster.events("db", "alpha") if "check the file system" in event.text]
+    assert [event for event in cluster.read_events("db", "alpha") if "check the file system" in event.text]
 
 
 @pytest.mark.parametrize(

@@ -35,7 +35,7 @@ def started(step, stop_time):
 def stops(cluster):
     """Return the stops in beta's history, as a command that waits there would find them."""
     assert cluster.wait(lambda: not any(cluster.engine("beta").table.assignments), 5 * TIMEOUT)
-    return [event for event in cluster.events(at="beta") if event.action == "stop"]
+    return [event for event in cluster.read_events(at="beta") if event.action == "stop"]
 
 
 def kills(events):
@@ -76,7 +76,7 @@ def test_kill_in_an_urgent_stop_is_recorded():
     cluster = started(STEPS["unit"] + "\ncheck = /bin/check\nevery = 1s", inf)
     cluster.node("alpha").guard.inject("ill", "db", 1.5)
     cluster.pass_time(TIMEOUT + 3)
-    assert kills(cluster.events(at="beta")) == ["stop of step unit needed a kill"]
+    assert kills(cluster.read_events(at="beta")) == ["stop of step unit needed a kill"]
 
 
 @pytest.mark.parametrize("kind", ["unit", variant("program")])
@@ -90,4 +90,4 @@ def test_kill_by_the_next_daemon_is_recorded(kind):
         cluster.node("beta").guard.restart("kill")
     cluster.node("alpha").guard.restart("kill")
     cluster.pass_time(5 * TIMEOUT)
-    assert len(kills(cluster.events(at="beta"))) == 1
+    assert len(kills(cluster.read_events(at="beta"))) == 1

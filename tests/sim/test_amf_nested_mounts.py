@@ -48,7 +48,7 @@ def test_status_warns_of_a_hand_made_bind_mount_and_the_history_names_its_unmoun
     assert cluster.order(operation, "files") == "OK"
     cluster.pass_time(3)
     assert cluster.running("files") == [node]
-    named = [(event.node, event.text) for event in cluster.events("files", at="beta") if event.output]
+    named = [(event.node, event.text) for event in cluster.read_events("files", at="beta") if event.output]
     assert named == [("alpha", "stop of step mount removed a mount that no step holds: /var/lib/mysql")]
 
 

@@ -58,7 +58,7 @@ def test_broken_follower_takes_the_whole_chain_along():
     assert cluster.runs("shop", "alpha")
     break_on(cluster, "shop", "alpha")
     assert all(cluster.runs(service, "beta", within=60) for service in ("db", "app", "shop"))
-    assert "active (was alpha: shop cannot run there)" in [one.text for one in cluster.events()]
+    assert "active (was alpha: shop cannot run there)" in [one.text for one in cluster.read_events()]
     assert any("It avoids alpha" in line for line in cluster.why("db"))
     assert [(row.label, row.note) for row in cluster.what_if("beta")] == [
         ("db", "gamma"), ("app", "gamma"), ("shop", "gamma"),

@@ -63,7 +63,7 @@ def test_crash_restarts_only_the_named_dependents_and_is_not_their_failure():
     assert (table.failures, table.failovers) == ({0: 1}, 0)
     assert {unit.presence.name for unit in table.units} == {"INSTANTIATED"}
     for name in ("near", "far"):
-        assert "with db" in str(cluster.events(name))
+        assert "with db" in str(cluster.read_events(name))
 
 
 @pytest.mark.parametrize("cause", ["command", "edit"])

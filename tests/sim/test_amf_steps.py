@@ -328,7 +328,7 @@ def test_copies_on_a_returning_node_start_in_order_and_are_active_only_once_they
         cluster.node("beta").leave()
     assert cluster.runs("app", "alpha", "gamma")
     cluster.pass_time(2)
-    log, known = EventLog(cluster), len(cluster.events())
+    log, known = EventLog(cluster), len(cluster.read_events())
     if how == "standby":
         assert cluster.order(Operation.UNLOCK, "beta") == "OK"
     else:
@@ -336,7 +336,7 @@ def test_copies_on_a_returning_node_start_in_order_and_are_active_only_once_they
     assert cluster.runs("app", "alpha", "beta", "gamma")
     cluster.pass_time(0.5)
     assert steps_on_beta(log) == [f"+{step}" for step in CHAIN_STEPS]
-    active = [one.service for one in cluster.events()[known:] if one.text.startswith("active")]
+    active = [one.service for one in cluster.read_events()[known:] if one.text.startswith("active")]
     assert active == ["base", "files", "app"]
 
 

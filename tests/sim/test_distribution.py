@@ -247,6 +247,6 @@ def test_applied_change_is_in_the_history_and_a_preview_is_not():
     assert apply(cluster, PG, is_check=True).result is Result.VALID
     assert apply(cluster, PG, "beta").result is Result.APPLIED
     cluster.pass_time(1)
-    commands = [(one.node, one.text) for one in cluster.events("pg") if one.uid == 0]
+    commands = [(one.node, one.text) for one in cluster.read_events("pg") if one.uid == 0]
     assert commands == [("beta", "config apply amf.conf")]
-    assert ("db", "alpha", "stop") in [(one.service, one.node, one.action) for one in cluster.events()]
+    assert ("db", "alpha", "stop") in [(one.service, one.node, one.action) for one in cluster.read_events()]

@@ -18,11 +18,11 @@ from tests.harness.shared.sim.event_history import commands as commands
 
 
 def texts(cluster, kind, entity="", at="alpha"):
-    return [f"{one.node}: {one.text}" for one in cluster.events(entity, at) if one.kind is kind]
+    return [f"{one.node}: {one.text}" for one in cluster.read_events(entity, at) if one.kind is kind]
 
 
 def failures(cluster, at="alpha"):
-    return [one for one in cluster.events(at=at) if one.failed]
+    return [one for one in cluster.read_events(at=at) if one.failed]
 
 
 def test_each_start_that_times_out_is_recorded_on_all_nodes(commands):
@@ -55,7 +55,7 @@ def test_no_entry_and_no_status_repeats_a_password_that_an_agent_has_printed(act
         shown += repr((cluster.health(), cluster.why("db")))
     states = texts(cluster, EventKind.STATE)
     assert any("(not shown) fails at" in one for one in states)
-    shown += repr(cluster.events())
+    shown += repr(cluster.read_events())
     assert "hunter22" not in shown
     assert "sesame" not in shown
 
@@ -74,10 +74,10 @@ def test_failed_primary_is_logged_before_its_slow_stop(commands):
 def test_planned_move_records_its_actions_and_no_failure():
     cluster = started(DB, 2)
     ((source,),) = (one.active for one in cluster.health().services)
-    target, known = "beta" if source == "alpha" else "alpha", len(cluster.events())
+    target, known = "beta" if source == "alpha" else "alpha", len(cluster.read_events())
     assert cluster.order(Operation.SI_SWAP, "db", target) == "OK"
     cluster.pass_time(3)
-    new = cluster.events()[known:]
+    new = cluster.read_events()[known:]
     assert (new[0].kind, new[0].text, new[0].uid) == (EventKind.COMMAND, f"service move db {target}", 0)
     assert [(one.node, one.action) for one in new if one.action] == [(source, "demote"), (target, "promote")]
     assert not failures(cluster)
@@ -89,7 +89,7 @@ def test_shipped_script_and_systemd_unit_are_recorded_under_the_names_of_their_a
     for node in cluster.nodes.values():
         node.machine.agent_environment = {"HA_SBIN_DIR": "/usr/lib/aisexec"}
     cluster.start().pass_time(SHARED)
-    assert {(one.service, one.action) for one in cluster.events() if one.action} == {
+    assert {(one.service, one.action) for one in cluster.read_events() if one.action} == {
         ("db", "prepare"), ("db", "start"), ("db", "promote"), ("web", "start"),
     }  # fmt: skip
 
@@ -100,7 +100,7 @@ def test_each_failed_check_is_recorded_and_passing_ones_are_not(commands):
     assert cluster.wait(lambda: cluster.engine().local.host.restarts, 10)
     del commands["/bin/ask"]
     cluster.pass_time(5)
-    found = [one.text for one in cluster.events() if "check" in one.action]
+    found = [one.text for one in cluster.read_events() if "check" in one.action]
     assert found == ["check of step program exited with status 2 after 0.0 s: no answer"] * 3
 
 
@@ -141,7 +141,7 @@ def test_lost_node_is_explained_by_each_survivor_and_by_itself_when_it_is_back()
         assert texts(cluster, EventKind.NODE, "web", name)[-1] == left
     cluster.node("alpha").start()
     cluster.pass_time(SHARED + 1)
-    assert set(cluster.events()) == set(cluster.events(at="gamma"))
+    assert set(cluster.read_events()) == set(cluster.read_events(at="gamma"))
     assert sum("alpha: the daemon has started" in one for one in texts(cluster, EventKind.NODE)) == 2
 
 
@@ -151,7 +151,7 @@ def test_merge_keeps_the_events_of_both_partitions():
     assert cluster.runs("web", "beta")
     cluster.heal()
     cluster.pass_time(SHARED + 2)
-    assert set(cluster.events()) == set(cluster.events(at="gamma"))
+    assert set(cluster.read_events()) == set(cluster.read_events(at="gamma"))
     assert "alpha: no quorum with alpha" in texts(cluster, EventKind.NODE, at="gamma")
     assert "beta: active (was alpha: node lost)" in texts(cluster, EventKind.STATE)
 
@@ -168,10 +168,10 @@ def test_event_is_listed_once_without_a_quorum_provider():
 
 def test_history_survives_the_restart_of_all_nodes():
     cluster = started(nodes=2)
-    before = cluster.events()
+    before = cluster.read_events()
     for node in cluster.nodes.values():
         node.power_off()
-    assert set(before) < set(cluster.start().events())
+    assert set(before) < set(cluster.start().read_events())
 
 
 def test_file_of_release_1_5_0_opens_whole_and_stays_as_it_is():
@@ -181,7 +181,7 @@ def test_file_of_release_1_5_0_opens_whole_and_stays_as_it_is():
     cluster, content = Failover(WEB, 2), json.dumps(stored).encode()
     cluster.node("alpha").disk.store("amf_history", content)
     cluster.start().pass_time(SHARED + 1)
-    found = [(one.service, one.node, one.text) for one in cluster.events(at="beta")[:100]]
+    found = [(one.service, one.node, one.text) for one in cluster.read_events(at="beta")[:100]]
     assert found == [("old", "omega", "active")] + [("web", "alpha", f"#{n}") for n in range(6, 105)]
     assert cluster.node("alpha").disk.load("amf_history") == content
 

@@ -112,7 +112,7 @@ def decisions(cluster):
     found["rows"] = [row._replace(note=bool(row.note), since=0) for row in cluster.rows()]
     found["history"] = sorted(
         (event.kind, event.service, event.node, event.step, event.action, event.failed)
-        for event in cluster.events()
+        for event in cluster.read_events()
     )
     return found
 

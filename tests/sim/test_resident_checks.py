@@ -60,7 +60,7 @@ class Site(Failover):
         return not self.wait(lambda: not self.db.is_alive, seconds)
 
     def check_events(self):
-        return [event for event in self.events() if event.action == "check"]
+        return [event for event in self.read_events() if event.action == "check"]
 
 
 @pytest.fixture

@@ -70,7 +70,7 @@ def test_log_and_rows_name_the_stalled_synchronisation_and_its_node(join):
         assert "quorum" not in " ".join(cluster.why("web", name))
     cluster.heal()
     assert cluster.wait(lambda: cluster.running("web"), 10)
-    assert not [event for event in cluster.events() if "without quorum" in str(event)]
+    assert not [event for event in cluster.read_events() if "without quorum" in str(event)]
 
 
 @pytest.mark.parametrize(
