@@ -205,9 +205,12 @@ def test_services(site: Site) -> None:
     page.type("aisctl service why web", "gamma", see="beta")
     page.end()
 
+    page = Page("health", site)
+    page.type_with("aisctl service history db", "gamma", {"db": "web"})
+    page.type("aisctl node what-if alpha", "gamma")
+
     page = Page("aisctl", site)
-    for command in ("aisctl service history web", "aisctl node what-if alpha", "aisctl report"):
-        page.type(command, "gamma")
+    page.type("aisctl report", "gamma")
     on(site, "gamma", "echo picture >/root/logo.png")
     while not page.left[0].startswith("aisctl kv del"):
         page.type(page.left[0], "gamma", never_exits=page.left[0].startswith("aisctl kv watch"))
@@ -286,7 +289,7 @@ def test_two_servers(site: Site) -> None:
     is_active = "aisctl service list | grep -Eq '(healthy|degraded) +(alpha|beta)'"
     on(site, "alpha", f"until {is_active}; do sleep 1; done")
     page.type("aisctl service move db beta", "alpha")
-    page.type("aisctl service why db", "alpha", see="beta")
+    Page("troubleshooting", site).type("aisctl service why db", "alpha", see="beta")
     Page("maintenance", site).type("systemctl restart corosync", "beta")
     Page("upgrading", site).type("aisctl maintenance on", "alpha")
     on(site, "alpha", "aisctl maintenance off")
@@ -294,7 +297,7 @@ def test_two_servers(site: Site) -> None:
     for name in ("alpha", "beta"):
         site.machines[name].cut_power()
     site.machines["beta"].boot()
-    page.type("aisctl service why db", "beta", see="alpha")
+    Page("troubleshooting", site).type("aisctl service why db", "beta", see="alpha")
     Page("fencing", site).type_with("aisctl node confirm-off alpha", "beta", {"alpha": "alpha --yes"})
     on(site, "beta", "until aisctl service list | grep -q 'degraded *beta'; do sleep 1; done")
     page.end()
