@@ -64,8 +64,7 @@ def test_durable_queue_expires_only_when_it_is_empty() -> None:
     assert left == [[("unread", 2)]] * 2
 
 
-@pytest.mark.parametrize("seed", [1, 5])
-def test_final_snapshots_agree_while_a_worker_has_a_backlog(seed: int) -> None:
+def backlog_in_the_final_snapshots(seed: int) -> int:
     cluster = "nodes 1 2 3\nquorum provider=1\nnetwork latency=0.004\n0 start 1\n0 start 2\n0 start 3\n"
     jobs = "2 use 1 11 msg\n2 msg.work 1 11 q 1 30 0\n" + 9 * "2.5 msg.put 1 11 100 20\n"
     result = run(parse(f"seed {seed}\n{cluster}{jobs}3 msg.loop 1 11 900 0.001\nheal 3\n"))
@@ -73,4 +72,10 @@ def test_final_snapshots_agree_while_a_worker_has_a_backlog(seed: int) -> None:
     ends = snapshots_of(result.history, "msg", "end")
     backlogs = [len(queue.messages) for end in ends for queue in end.content.queues.values()]
     assert backlogs == 3 * backlogs[:1]
-    assert 0 < backlogs[0] < 900
+    return backlogs[0]
+
+
+def test_final_snapshots_agree_while_a_worker_has_a_backlog() -> None:
+    """Whether a run ends before the worker has finished depends on its timing, so several seeds run."""
+    backlogs = [backlog_in_the_final_snapshots(seed) for seed in range(1, 9)]
+    assert any(0 < backlog < 900 for backlog in backlogs)
