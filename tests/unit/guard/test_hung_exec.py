@@ -49,6 +49,15 @@ def start(guard, component, *argv):
     return only_child(int(shims[-1]))
 
 
+def is_in_exec(pid):
+    """Return True if exec(2) has dropped the old program's code, and has not mapped the new one's yet.
+
+    The flush lies between the two. Newer kernels block a reader of `wchan` there, but not one of `statm`.
+    """
+    size, _, _, code, *_ = map(int, Path(f"/proc/{pid}/statm").read_text().split())
+    return size > 0 and code == 0
+
+
 def test_other_programs_end_with_the_lease(machine):
     guard, source = machine.guard, machine.place.with_name("source")
     machine.path(source).mkdir()
@@ -66,7 +75,7 @@ def test_other_programs_end_with_the_lease(machine):
     os.kill(server, signal.SIGSTOP)
     try:
         os.kill(hung, signal.SIGUSR1)
-        wait_until(lambda: "request" in waits_in(), TIMEOUT, "the program waits for the server")
+        wait_until(lambda: is_in_exec(hung), TIMEOUT, "the program waits for the server")
         guard.send(Lease(soon(0)))
         wait_until(lambda: not any(map(alive, others)), TIMEOUT, "the other programs have ended")
     finally:
@@ -89,7 +98,7 @@ def test_next_guard_does_not_wait_for_an_unkillable_check(machine):
     os.kill(server, signal.SIGSTOP)
     try:
         os.kill(hung, signal.SIGUSR1)
-        wait_until(lambda: "request" in waits_in(), TIMEOUT, "the check waits for the server")
+        wait_until(lambda: is_in_exec(hung), TIMEOUT, "the check waits for the server")
         machine.guard.close()
         machine.guard = machine.start()  # this expects Clean
         assert alive(hung)
