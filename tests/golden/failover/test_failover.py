@@ -1,11 +1,14 @@
 """Runs the failover scripts, and compares their output."""
 
 import difflib
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.golden.failover.script import HERE, play_into, scripts
+from tests.golden.failover.script import HERE, perform, play_into, scripts
 from tests.golden.failover.verbs import VERBS
+from tests.golden.failover.world import World
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -27,3 +30,17 @@ def test_every_verb_is_used_and_described():
     used = {line.split()[0] for path in scripts() for line in path.read_text().splitlines() if line.strip()}
     assert VERBS.keys() <= used
     assert [name for name in VERBS if f"`{name}" not in readme] == []
+
+
+def test_other_threads_do_not_advance_the_simulation():
+    """An earlier test may have left a thread that sleeps in a loop."""
+    world = World()
+    with world.recording():
+        perform(world, "service web: run = server")
+        perform(world, "nodes 2")
+        began = world.site.now
+        with world.terminal.clock(), ThreadPoolExecutor(1) as pool:
+            pool.submit(time.sleep, 0.001).result()
+            assert time.monotonic() == began
+            time.sleep(1)
+            assert time.monotonic() >= began + 1

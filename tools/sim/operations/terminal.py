@@ -9,13 +9,15 @@ from __future__ import annotations
 
 import errno
 import io
+import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, redirect_stderr, redirect_stdout
 from itertools import count
 from typing import Any, ClassVar, Final, NoReturn, cast
 from unittest.mock import patch
 
+from aisexec_ipc import client
 from aisexec_ipc.connection import IpcError
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.waiting import ThreadWaiter
@@ -37,6 +39,15 @@ ALLOWED: Final = (
 
 CALL_TIMEOUT: Final = 120.0
 """Seconds after which the operator interrupts a command whose request gets no response."""
+
+
+def _for_this_thread(simulated: Callable[..., Any], real: Callable[..., Any]) -> Callable[..., Any]:
+    """Return a function that is `simulated` for the calling thread, and `real` for all others.
+
+    A patch holds for the whole process, but only one thread may advance a simulation.
+    """
+    owner = threading.get_ident()
+    return lambda *args, **kwargs: (simulated if threading.get_ident() == owner else real)(*args, **kwargs)
 
 FIRST_PID: Final = 500_000
 
@@ -150,10 +161,11 @@ class Terminal:
         site = self._site
         with patch.multiple(
             time,
-            monotonic=lambda: site.now,
-            time=lambda: EPOCH + site.now,
-            time_ns=lambda: int((EPOCH + site.now) * 1e9),
-            sleep=lambda seconds: site.wait(seconds + 1e-6),  # rounding must not stop the clock
+            monotonic=_for_this_thread(lambda: site.now, time.monotonic),
+            time=_for_this_thread(lambda: EPOCH + site.now, time.time),
+            time_ns=_for_this_thread(lambda: int((EPOCH + site.now) * 1e9), time.time_ns),
+            # Rounding must not stop the clock.
+            sleep=_for_this_thread(lambda seconds: site.wait(seconds + 1e-6), time.sleep),
         ):
             yield
 
@@ -173,9 +185,10 @@ class Terminal:
                 {name: text for name, text in merged.items() if text is not None}, node.nodeid
             )
 
+        connect_here = _for_this_thread(connect, client.connect)
         replacements: dict[str, Any] = {
-            "libais._common.handle.connect": connect,
-            "libais._common.node_probe.connect": connect,
+            "libais._common.handle.connect": connect_here,
+            "libais._common.node_probe.connect": connect_here,
             "libais._common.node_probe._probes": {},  # each command is a new process
             "click.open_file": open_file,
             "aisexec.config.load.amf_path": lambda *_: None,
