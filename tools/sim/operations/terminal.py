@@ -17,7 +17,6 @@ from itertools import count
 from typing import Any, ClassVar, Final, NoReturn, cast
 from unittest.mock import patch
 
-from aisexec_ipc import client
 from aisexec_ipc.connection import IpcError
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.waiting import ThreadWaiter
@@ -41,13 +40,13 @@ CALL_TIMEOUT: Final = 120.0
 """Seconds after which the operator interrupts a command whose request gets no response."""
 
 
-def _for_this_thread(simulated: Callable[..., Any], real: Callable[..., Any]) -> Callable[..., Any]:
-    """Return a function that is `simulated` for the calling thread, and `real` for all others.
+def _for_this_thread(simulated: Callable[..., Any], other: Callable[..., Any]) -> Callable[..., Any]:
+    """Return a function that is `simulated` for the calling thread, and `other` for all others.
 
     A patch holds for the whole process, but only one thread may advance a simulation.
     """
     owner = threading.get_ident()
-    return lambda *args, **kwargs: (simulated if threading.get_ident() == owner else real)(*args, **kwargs)
+    return lambda *args, **kwargs: (simulated if threading.get_ident() == owner else other)(*args, **kwargs)
 
 FIRST_PID: Final = 500_000
 
@@ -174,6 +173,9 @@ class Terminal:
         def connect(service: str, **_: object) -> _Connection:
             return self._connect(node, service)
 
+        def refuse(service: str, **_: object) -> NoReturn:
+            raise IpcError(errno.ECONNREFUSED, "only the command's own thread reaches the simulated daemon")
+
         def open_file(path: str, mode: str) -> io.BytesIO:
             if path not in given:
                 raise FileNotFoundError(errno.ENOENT, "No such file or directory", path)
@@ -185,7 +187,7 @@ class Terminal:
                 {name: text for name, text in merged.items() if text is not None}, node.nodeid
             )
 
-        connect_here = _for_this_thread(connect, client.connect)
+        connect_here = _for_this_thread(connect, refuse)
         replacements: dict[str, Any] = {
             "libais._common.handle.connect": connect_here,
             "libais._common.node_probe.connect": connect_here,
