@@ -39,6 +39,8 @@ ALLOWED: Final = (
 CALL_TIMEOUT: Final = 120.0
 """Seconds after which the operator interrupts a command whose request gets no response."""
 
+FIRST_PID: Final = 500_000
+
 
 def _for_this_thread(simulated: Callable[..., Any], other: Callable[..., Any]) -> Callable[..., Any]:
     """Return a function that is `simulated` for the calling thread, and `other` for all others.
@@ -47,8 +49,6 @@ def _for_this_thread(simulated: Callable[..., Any], other: Callable[..., Any]) -
     """
     owner = threading.get_ident()
     return lambda *args, **kwargs: (simulated if threading.get_ident() == owner else other)(*args, **kwargs)
-
-FIRST_PID: Final = 500_000
 
 
 class Hung(BaseException):
