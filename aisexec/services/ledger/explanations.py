@@ -315,12 +315,14 @@ class Explanations:
         """Return the ways to end the wait for an absent node that only proof releases.
 
         A takeover waits for all absent nodes, so the advice includes others that need an operator as well.
+        Advice that replaces this node's fence also includes the others that wait for theirs.
         """
         fences = self._fences
         name = fences.name_of(nodeid)
         awaited = (node for node in fences.decision.awaited(Use.SERVICES) if node not in (nodeid, UNLISTED))
-        manual = (node for node in islice(awaited, EXAMINED_MAX) if self.release_of(node) is Release.OPERATOR)
-        nodes = [nodeid, *islice(manual, NAMED_MAX - 1)]
+        included = {Release.OPERATOR, self.release_of(nodeid)} - {Release.TIME}
+        others = (node for node in islice(awaited, EXAMINED_MAX) if self.release_of(node) in included)
+        nodes = [nodeid, *islice(others, NAMED_MAX - 1)]
         repair = Advice.of(act(Act.REPAIR_FENCE, name)) if fences.tests.is_failing(nodeid) else NO_ADVICE
         names = self._names(nodes)
         confirmation = power_off(*names) if any(map(self.is_removed, nodes)) else confirm_off(*names)
