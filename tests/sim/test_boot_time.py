@@ -20,16 +20,18 @@ SETTINGS = Settings(**{**TIMEOUTS, "seqno_unchanged_const": 3})
 BOOT_TIME = 40
 NEVER = 10_000
 FENCED = [("gamma", "off")]
+GAPS_MS = [0, *(half / 2 for half in range(20, 40)), *range(20, 100, 15)]
+"""These put a second shutdown before, into and after the membership change that the first one causes."""
 
 
-def new_cluster(boot_time=BOOT_TIME):
+def new_cluster(boot_time=BOOT_TIME, nodes=3):
     keys = {"amf.fence": text("fence_ipmilan username=admin")}
     if boot_time is not None:
         keys["amf.boot_time"] = u32(1000 * boot_time)
-    for place in range(3):
+    for place in range(nodes):
         keys[f"nodelist.node.{place}.nodeid"] = u32(place + 1)
         keys[f"nodelist.node.{place}.fence"] = text(f"ip=192.0.2.10{place}")
-    return Failover(WEB, 3, keys, SETTINGS)
+    return Failover(WEB, nodes, keys, SETTINGS)
 
 
 def running(boot_time=BOOT_TIME):
@@ -101,6 +103,40 @@ def test_slower_of_two_rebooted_standbys_is_not_fenced(first):
     cluster.pass_time(BOOT_TIME)
     reboot(cluster, **{first: 5, "gamma": BOOT_TIME - 5})
     assert_joins(cluster, BOOT_TIME + 5)
+
+
+def stop_together(first, second, *, gap_ms, nodes):
+    cluster = new_cluster(nodes=nodes)
+    cluster.profile = replace(cluster.profile, latency=0.001)
+    cluster.start()
+    assert cluster.runs("web", "alpha")
+    cluster.node(first).leave()
+    cluster.pass_time(gap_ms / 1000)
+    cluster.node(second).leave()
+    assert cluster.wait(lambda: not (cluster.node(first).up or cluster.node(second).up), 2)
+    return cluster
+
+
+@pytest.mark.tier("all", after=1)
+@pytest.mark.parametrize(("first", "second"), [("delta", "epsilon"), ("epsilon", "delta")])
+def test_majority_fences_neither_of_two_nodes_that_stop_together(first, second):
+    for gap_ms in GAPS_MS:
+        cluster = stop_together(first, second, gap_ms=gap_ms, nodes=5)
+        cluster.pass_time(TAKEOVER + 1)
+        assert cluster.fence_devices.switched == [], gap_ms
+        reasons = [node.reason for node in cluster.health().nodes if not node.is_member]
+        assert [reason.endswith("It has left cleanly.") for reason in reasons] == [True, True], gap_ms
+
+
+@pytest.mark.tier("all", after=1)
+@pytest.mark.parametrize(("first", "second"), [("beta", "gamma"), ("gamma", "beta")])
+def test_slower_of_two_nodes_that_stop_together_gets_its_time_to_boot(first, second):
+    for gap_ms in GAPS_MS:
+        cluster = stop_together(first, second, gap_ms=gap_ms, nodes=3)
+        boot(cluster.node(first), 1)
+        boot(cluster.node(second), BOOT_TIME)
+        cluster.pass_time(2 * TAKEOVER + 2)
+        assert cluster.fence_devices.switched == [], gap_ms
 
 
 def test_time_for_an_unseen_node_counts_from_the_start_of_the_longest_running_member():
@@ -206,6 +242,14 @@ def test_status_names_the_time_left_and_the_command_that_ends_the_wait(at):
     assert "gamma to boot" in " ".join(cluster.why("web", at))
     assert cluster.order(Operation.FENCE, "gamma", at=at) == "OK"
     assert_is_fenced_at(cluster, cluster.now)
+
+
+def test_advice_that_replaces_a_fence_covers_all_nodes_that_wait_for_one():
+    cluster = new_cluster(nodes=5)
+    reboot(cluster, alpha=0, beta=0, gamma=0, delta=NEVER, epsilon=NEVER)
+    cluster.pass_time(TAKEOVER + 5)
+    (web,) = cluster.health().services
+    assert "aisctl node confirm-off delta; aisctl node confirm-off epsilon" in web.advice.text
 
 
 @pytest.mark.parametrize("age", [-1, 10**400, "1"], ids=["negative", "huge", "text"])

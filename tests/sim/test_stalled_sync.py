@@ -4,6 +4,7 @@ import pytest
 
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text, u32
+from aisexec.services.failover.amf.cluster.exit_waits import SYNC_WAIT
 from aisexec.totem import wire
 from aisexec_ipc.status.advice import WAIT, Act
 from aisexec_tools.sim.cluster.network import Fault
@@ -103,6 +104,24 @@ def test_row_names_a_stall_between_the_synchronisation_and_the_members_reports()
     (web,) = cluster.health().services
     assert web.reason.startswith("Delivery is stalled: messages do not reach")
     assert web.reason.endswith("The service still runs here.")
+
+
+@pytest.mark.parametrize(("stalled_for", "exit_time"), [(0.0, SYNC_WAIT + 0.1), (SYNC_WAIT, 0.1)])
+def test_shutdown_waits_only_for_the_beginning_of_a_stalled_synchronisation(stalled_for, exit_time):
+    cluster = without_gamma()
+    gamma = cluster.node("gamma")
+    cluster.partition([1, 2], [3])
+    gamma.start()
+    assert cluster.wait(lambda: cluster.engine("gamma").status.synchronised, 5)
+    cluster.pass_time(1)
+    cluster.heal()
+    cluster.faults.append(Fault(delay=0.003))
+    cluster.drop = lambda source, target, frame: target == 3 and is_message(frame)
+    assert cluster.wait(lambda: cluster.totem(3).members == (1, 2, 3), 5)
+    cluster.pass_time(stalled_for)
+    gamma.leave()
+    assert cluster.wait(lambda: not gamma.up, exit_time)
+    assert not cluster.wait(lambda: not cluster.running("web"), 10)
 
 
 def test_normal_synchronisation_keeps_its_texts():

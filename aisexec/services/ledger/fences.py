@@ -72,6 +72,8 @@ class Fences:
         self._names: dict[int, str] = {}
         self._term: Term | None = None
         self._term_members = frozenset[int]()
+        self._left: tuple[int, ...] = ()
+        """The nodes that the last transitional configuration has left behind."""
 
     # Names.
 
@@ -117,8 +119,18 @@ class Fences:
         for nodeid in change.joined:
             self.absent.on_joined(nodeid)
             self.fencing.cancel(nodeid)  # this ring may break before it reaches `on_new_ring`
+        if change.transitional:
+            self._left = change.left
+        else:
+            self._note_departures(change._replace(left=self._left))
+
+    def _note_departures(self, change: Configuration) -> None:
+        """Record which nodes have shut down.
+
+        Only the regular configuration shows that, because a node's last messages can follow the transitional.
+        """
         ring = self._facts.ring
-        for nodeid in ring.statuses.keys() & change.left:
+        for nodeid in (ring.statuses.keys() & change.left).difference(change.joined):
             if Use.SERVICES in ring.left.get(nodeid, Use.NONE):
                 self.monitor.note_departure(nodeid, Departure.LEFT)
         restarting = self.absent.select(lambda node: node.has_announced_restart)

@@ -566,6 +566,8 @@ class Amf(Service):
         self._dlm_fencing.on_configuration(change)
         # From the transitional configuration on, members may deliver different messages. The local units
         # therefore stop following the table until the next ring is synchronised.
+        if self.status.synchronised:
+            self.status.synchronised_until = self.context.now
         self.status.synchronised = False
         # Only a term of the new ring can renew the lease.
         self._service_lease.lease.valid = False

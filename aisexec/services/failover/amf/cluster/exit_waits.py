@@ -28,6 +28,12 @@ GAP_MAX: Final = 5.0
 They count from the request to exit, and again from the end of each action.
 """
 
+SYNC_WAIT: Final = 1.0
+"""The seconds after a membership change for which the daemon waits for the ring, to announce its shutdown.
+
+They do not count from the request to exit, because this node may be what holds a long synchronisation up.
+"""
+
 
 class ExitWaits:
     """Answers the questions that `Leaving` repeats until the daemon exits."""
@@ -48,6 +54,12 @@ class ExitWaits:
         """Return True for GAP_MAX after the first question, and after each action."""
         self._asked_at = min(self._asked_at, self._context.now)
         return self._context.now < max(self._asked_at, self._worked_at) + GAP_MAX
+
+    @property
+    def can_announce_soon(self) -> bool:
+        """True if the ring is synchronised, or has only just changed, as when several nodes stop together."""
+        status = self._status
+        return status.synchronised or self._context.now < status.synchronised_until + SYNC_WAIT
 
     def awaits_successor(self) -> bool:
         """Return True while an exit that stops the services would leave one without a current replica."""

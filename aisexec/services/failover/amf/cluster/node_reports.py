@@ -122,14 +122,15 @@ class NodeReports:
             self._send(NodeIdle(status.ring_seq, self.idle_reason))
 
     @property
-    def _has_left(self) -> bool:
+    def has_left(self) -> bool:
+        """True if this node's `NodeLeaving` has been delivered in the current ring."""
         return self._left_in_ring == self._status.ring_seq
 
     @property
     def _is_due(self) -> bool:
         status = self._status
         is_delayed = self._delay is not None and self._delay.pending
-        if is_delayed or self.is_in_flight or self._has_left:
+        if is_delayed or self.is_in_flight or self.has_left:
             return False
         # During a handover, the scheduler is still moving this node's services one by one.
         has_to_leave = status.is_leaving and not self._handover.is_running
@@ -145,7 +146,7 @@ class NodeReports:
         if not self._local.runs_nothing:
             return
         self._mismatch.send_idle()
-        if status.is_leaving and not self.is_in_flight and not self._has_left:
+        if status.is_leaving and not self.is_in_flight and not self.has_left:
             self._reports.send(self, NodeLeaving(status.ring_seq, self.idle_reason))
 
     def _report_stuck_units(self) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
+from math import inf
 from typing import Final
 
 from aisexec.services.failover.amf.messages import Leftover, StrayReport, Wait
@@ -60,6 +61,8 @@ class NodeStatus:
     ring_seq: int = 0
     synchronised: bool = False
     """True from the end of synchronisation until the next membership change."""
+    synchronised_until: float = -inf
+    """The time at which `synchronised` last became False."""
     participates: bool = True
     """False while this node's amf.conf differs from the one that the ring has agreed on."""
     all_report: bool = False

@@ -492,12 +492,12 @@ class Supervisor:
     def is_stopping(self) -> bool:
         """True during shutdown while services still run, or while `NodeLeaving` is still to be delivered.
 
-        The daemon waits for that message only while the ring is synchronised, because this node may be what
-        holds a synchronisation up. Without the message, the members would take the node for lost.
+        Without that message, the members would take the node for lost.
         """
         status = self._status
+        can_announce = self.exit_waits.can_announce_soon
         if status.lifecycle is Lifecycle.STARTING_STOP_DEFERRED:
             is_awaited = self._takeover.ledger.has_provider and len(self._context.members) > 1
-            return is_awaited and status.synchronised and self.exit_waits.is_in_gap()
-        is_unfinished = status.is_leaving and status.lifecycle is not Lifecycle.LEFT
-        return is_unfinished and (self._local.is_busy or status.synchronised)
+            return is_awaited and can_announce and self.exit_waits.is_in_gap()
+        is_unfinished = status.is_leaving and not self.node_reports.has_left
+        return is_unfinished and (self._local.is_busy or can_announce)
