@@ -9,7 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from aisexec.services.disk import engine as disk_monitor
+from aisexec_tools.sim.cluster.history import Violation
 from aisexec_tools.sim.cluster.run import run, simulation_of
+from aisexec_tools.sim.durable import complete_state
 from aisexec_tools.sim.operations.logbook import Command, Recovery, Trial
 from aisexec_tools.sim.plans.faults import make_plan
 from aisexec_tools.sim.plans.plan import OPERATOR_VERBS, PlanError, parse
@@ -36,6 +39,34 @@ heal 20
 11 restore new
 16 remove 1 2
 19 expect 1
+"""
+
+LAST_NODE_REINSTALLED = """
+seed 700713
+nodes 1 2
+init
+heal 0
+0 remove 2 1
+6 use 2 118 kv
+6 kv.put 2 118 before 1
+6.5 reinstall 2
+12 use 2 124 kv
+12 kv.put 2 124 after 1
+13 unplug 2
+"""
+
+DISK_FILLS_BEFORE_ADVICE = """
+seed 700523
+nodes 1 2
+init tidy=1
+heal 0
+0 unplug 1
+0 boot 1 29.65
+65 use 1 104 kv
+65 kv.put 1 104 kept 1
+65.3 space 2 full
+67 maintenance 2 on
+68 space 1 full
 """
 
 AUDITED = """
@@ -139,6 +170,28 @@ def test_operator_reconnects_a_node_or_powers_it_off_before_confirming(habit, is
     offs = [one for one in result.history.records if getattr(one, "event", "") == "off"]
     assert ("confirm-off" in recovery.steps[0]) is is_powered_off
     assert any(one.at < recovery.until for one in offs) is is_powered_off
+
+
+def test_data_may_be_lost_with_the_disk_of_the_last_node() -> None:
+    result = run(parse(LAST_NODE_REINSTALLED))
+    assert not result.failed, result.what
+    # The same loss is a violation if the other node has not been removed.
+    result.history.disks_lost.remove(1)
+    with pytest.raises(Violation, match="a later view's state without"):
+        complete_state.check(result.history)
+
+
+@pytest.mark.parametrize("steps", ["4 destroy 1\n5 reinstall 2", "4 reinstall 2\n12 remove 2 1"])
+def test_data_of_a_node_counts_if_it_was_listed_at_the_reinstallation(steps) -> None:
+    result = run(parse(f"seed 1\nnodes 1 2\ninit\nheal 0\n{steps}"))
+    assert result.history.disks_lost == {2}
+
+
+def test_operator_gives_a_daemon_the_documented_time_to_notice_a_full_disk(monkeypatch) -> None:
+    result = run(parse(DISK_FILLS_BEFORE_ADVICE))
+    assert not result.failed, result.what
+    monkeypatch.setattr(disk_monitor, "PROBE_CHECKS", 1000)
+    assert "`aisctl maintenance off` has failed" in run(parse(DISK_FILLS_BEFORE_ADVICE)).what
 
 
 @pytest.mark.parametrize("file", PLANS, ids=lambda file: file.stem)

@@ -80,6 +80,9 @@ class Chores:
             self._site.do(node.replace_disk)
             self._site.wait(NOTICED_AFTER)  # its programs end only if they find the machine off
             self._site.do(node.start)
+            # The node can neither copy the data of a removed node, nor know that it should wait for it.
+            destroyed = {one.nodeid for one in self._site.machines.values() if one.is_destroyed}
+            self._site.history.disks_lost |= destroyed.difference(node.listed)
 
     # Commands.
 

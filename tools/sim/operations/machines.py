@@ -24,6 +24,8 @@ class ConfiguredNode(Node):
         self.texts: dict[str, str] = {}
         """The configuration files by name. They are on another disk than the state directory."""
         self.is_destroyed = self.is_isolated = self.is_full = False
+        self.filled_at = -inf
+        """The time at which the disk last became full."""
         self.powered, self.programs_end_timeout = False, None
         self.on_installed: Callable[[], None] = lambda: None
 
@@ -71,6 +73,8 @@ class ConfiguredNode(Node):
         self.world.history.disks_lost.add(self.nodeid)
 
     def set_full(self, is_full: bool) -> None:
+        if is_full and not self.is_full:
+            self.filled_at = self.world.now
         self.is_full = is_full
         self.disk.fill(inf if is_full else 0.0)
 

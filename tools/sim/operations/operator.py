@@ -33,6 +33,9 @@ STEADY_POLLS: Final = 3
 WATCH_TIMEOUT: Final = 45.0
 """Seconds for which the operator waits for a cluster that offers no step. Leases and fences take less."""
 
+FULL_DISK_NOTICED: Final = 11.5
+"""Seconds after which the status shows the full disk of an idle node. The manual says about 11."""
+
 FORMED_BY: Final = 3.0
 """The time by which a new cluster has stored its first term."""
 
@@ -102,7 +105,8 @@ class Operator:
             reading = self.read()
             seen = reading and (reading.node, reading.health.summary, list(advice_in(reading.health)))
             last, polls = seen, polls + 1 if seen == last else 1
-            yield reading, polls >= STEADY_POLLS and self._are_rings_formed()
+            is_informed = self._are_rings_formed() and self._are_disks_tested()
+            yield reading, polls >= STEADY_POLLS and is_informed
             site.wait(POLL_INTERVAL)
 
     def _are_rings_formed(self) -> bool:
@@ -114,6 +118,10 @@ class Operator:
             for member in node.executive.totem.core.memb
             if member != node.nodeid
         )
+
+    def _are_disks_tested(self) -> bool:
+        """Return False while a daemon may not have written to its disk since that became full."""
+        return all(self._site.now > node.filled_at + FULL_DISK_NOTICED for node in self._site.running)
 
     # Following it.
 
