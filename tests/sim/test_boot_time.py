@@ -11,6 +11,7 @@ from aisexec.services.fencing import messages
 from aisexec.services.fencing.boot_polls import BOOT_POLL_INTERVAL
 from aisexec.totem.settings import Settings
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_ipc.status.health import NodeState
 from aisexec_tools.sim.cluster.boots import boot
 from aisexec_tools.sim.plans.world import TAKEOVER, TIMEOUTS
 from tests.harness.failover import Failover
@@ -105,15 +106,15 @@ def test_slower_of_two_rebooted_standbys_is_not_fenced(first):
     assert_joins(cluster, BOOT_TIME + 5)
 
 
-def stop_together(first, second, *, gap_ms, nodes):
+def stop_together(first, second, *, gap_ms, nodes, latency=0.001):
     cluster = new_cluster(nodes=nodes)
-    cluster.profile = replace(cluster.profile, latency=0.001)
+    cluster.profile = replace(cluster.profile, latency=latency)
     cluster.start()
     assert cluster.runs("web", "alpha")
     cluster.node(first).leave()
     cluster.pass_time(gap_ms / 1000)
     cluster.node(second).leave()
-    assert cluster.wait(lambda: not (cluster.node(first).up or cluster.node(second).up), 2)
+    assert cluster.wait(lambda: not (cluster.node(first).up or cluster.node(second).up), 4)
     return cluster
 
 
@@ -124,8 +125,14 @@ def test_majority_fences_neither_of_two_nodes_that_stop_together(first, second):
         cluster = stop_together(first, second, gap_ms=gap_ms, nodes=5)
         cluster.pass_time(TAKEOVER + 1)
         assert cluster.fence_devices.switched == [], gap_ms
-        reasons = [node.reason for node in cluster.health().nodes if not node.is_member]
-        assert [reason.endswith("It has left cleanly.") for reason in reasons] == [True, True], gap_ms
+        states = [node.state for node in cluster.health().nodes if not node.is_member]
+        assert states == [NodeState.OFF, NodeState.OFF], gap_ms
+
+
+@pytest.mark.parametrize("gap_ms", [45, 60, 90])
+def test_announced_node_is_not_fenced_if_the_synchronisation_takes_a_second(gap_ms):
+    cluster = stop_together("epsilon", "delta", gap_ms=gap_ms, nodes=5, latency=0.015)
+    assert not cluster.wait(lambda: cluster.fence_devices.switched, TAKEOVER + 3)
 
 
 @pytest.mark.tier("all", after=1)

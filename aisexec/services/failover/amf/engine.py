@@ -40,7 +40,7 @@ from aisexec.services.failover.amf.cluster.old_guards import OldGuards
 from aisexec.services.failover.amf.cluster.replica_keeper import ReplicaKeeper
 from aisexec.services.failover.amf.cluster.restart_moves import RestartMoves
 from aisexec.services.failover.amf.cluster.self_fencing import SelfFencing
-from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.cluster.status import LifecycleEvent, NodeStatus
 from aisexec.services.failover.amf.cluster.supervisor import Supervisor
 from aisexec.services.failover.amf.cluster.sync import Agreement, TableSync
 from aisexec.services.failover.amf.cluster.takeover import Takeover
@@ -129,8 +129,6 @@ class Amf(Service):
         """True if the state may have changed since `settle` last acted on it."""
         self._changed_units: set[int] = set()
         """The units whose entries in the table have changed since then."""
-        self._awaits_ledger = False
-        """True from the end of synchronisation until the ledger knows whether the ring has a term."""
         self.on_units_changed: Callable[[Set[int] | None], None] = lambda units: None
         """Called after each message with the units whose assignments have changed, or with None for all."""
         self.on_unit_failed: Callable[[int], None] = lambda unit: None
@@ -266,7 +264,7 @@ class Amf(Service):
                 self._settle_holds = 0
 
     def _settle_once(self) -> None:
-        if self._awaits_ledger and not self._ledger.decision.is_deciding:
+        if self.status.awaits_ledger_since is not None and not self._ledger.decision.is_deciding:
             self._begin_ring()
         self._reports.send_due()
         self._replicas.update()
@@ -572,7 +570,7 @@ class Amf(Service):
         # Only a term of the new ring can renew the lease.
         self._service_lease.lease.valid = False
         # A ring that was still waiting for the ledger will never begin.
-        self._awaits_ledger = False
+        self.status.awaits_ledger_since = None
         self._reports.on_ring_ended()
         events.on_configuration(self.table, is_losing_members=change.transitional and bool(change.left))
         if change.joined:  # hosts in the other partition may have stale ARP entries for our addresses
@@ -654,12 +652,13 @@ class Amf(Service):
         self.local.on_table_replaced()
 
     def on_synchronised(self) -> None:
-        self._awaits_ledger = True
+        self.status.awaits_ledger_since = self.context.now
         self.settle()
 
     def _begin_ring(self) -> None:
         """Send the hello and the queued messages, now that the ledger knows whether the ring has a term."""
-        self._awaits_ledger = False
+        self.status.awaits_ledger_since = None
+        self.status.advance(LifecycleEvent.RING_BEGUN)
         # All members have the same table and the ledger has decided, so the parts may act on both.
         self.status.synchronised = True
         # Every member applies a message that is sent from now on to that same table.

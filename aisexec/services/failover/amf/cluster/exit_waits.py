@@ -11,7 +11,7 @@ from typing import Final
 
 from aisexec.services.failover.amf.cluster.handover import Handover
 from aisexec.services.failover.amf.cluster.node_reports import NodeReports
-from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.cluster.status import Lifecycle, NodeStatus
 from aisexec.services.failover.amf.cluster.successors import Successors
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import WaitReason
@@ -29,9 +29,9 @@ They count from the request to exit, and again from the end of each action.
 """
 
 SYNC_WAIT: Final = 1.0
-"""The seconds after a membership change for which the daemon waits for the ring, to announce its shutdown.
+"""The seconds that a synchronisation, and then the ledger's decision, may each delay a shutdown.
 
-They do not count from the request to exit, because this node may be what holds a long synchronisation up.
+They count from the beginning of each and not from the request to exit, because this node may hold them up.
 """
 
 
@@ -57,9 +57,15 @@ class ExitWaits:
 
     @property
     def can_announce_soon(self) -> bool:
-        """True if the ring is synchronised, or has only just changed, as when several nodes stop together."""
+        """True if `NodeLeaving` can be sent, or is worth the wait, as when several nodes stop together."""
         status = self._status
-        return status.synchronised or self._context.now < status.synchronised_until + SYNC_WAIT
+        if status.synchronised:
+            return True
+        if status.awaits_ledger_since is not None:
+            return self._context.now < status.awaits_ledger_since + SYNC_WAIT
+        # An earlier ring's announcement holds until this node is in a term again, so it is safe to leave now.
+        is_unannounced = status.lifecycle is not Lifecycle.LEFT
+        return is_unannounced and self._context.now < status.synchronised_until + SYNC_WAIT
 
     def awaits_successor(self) -> bool:
         """Return True while an exit that stops the services would leave one without a current replica."""

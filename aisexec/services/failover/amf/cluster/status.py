@@ -25,7 +25,7 @@ class Lifecycle(Enum):
     LEAVING = auto()
     """The services are being stopped, after which the node sends `NodeLeaving`."""
     LEFT = auto()
-    """`NodeLeaving` has been delivered."""
+    """`NodeLeaving` has been delivered, and no ring has begun since."""
 
 
 class LifecycleEvent(Enum):
@@ -35,6 +35,7 @@ class LifecycleEvent(Enum):
     STOP_WHILE_IDLE = auto()
     STOP_WHILE_COUNTED_ON = auto()
     LEAVE_DELIVERED = auto()
+    RING_BEGUN = auto()
 
 
 _STARTING: Final = (Lifecycle.STARTING, Lifecycle.STARTING_STOP_DEFERRED, Lifecycle.STARTING_LEAVING)
@@ -47,6 +48,7 @@ _TRANSITIONS: Final[Mapping[tuple[Lifecycle, LifecycleEvent], Lifecycle]] = {
     (Lifecycle.RUNNING, LifecycleEvent.STOP_WHILE_COUNTED_ON): Lifecycle.LEAVING,
     (Lifecycle.LEAVING, LifecycleEvent.LEAVE_DELIVERED): Lifecycle.LEFT,
     (Lifecycle.STARTING_LEAVING, LifecycleEvent.LEAVE_DELIVERED): Lifecycle.LEFT,
+    (Lifecycle.LEFT, LifecycleEvent.RING_BEGUN): Lifecycle.LEAVING,
 }
 """An event that is not listed, such as a second stop request or a guard restart, leaves the state as is."""
 
@@ -63,6 +65,8 @@ class NodeStatus:
     """True from the end of synchronisation until the next membership change."""
     synchronised_until: float = -inf
     """The time at which `synchronised` last became False."""
+    awaits_ledger_since: float | None = None
+    """The time at which synchronisation ended, until the ledger has decided whether the ring has a term."""
     participates: bool = True
     """False while this node's amf.conf differs from the one that the ring has agreed on."""
     all_report: bool = False

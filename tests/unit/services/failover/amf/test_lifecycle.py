@@ -6,7 +6,7 @@ from aisexec.config.types.cluster import NOTHING
 from aisexec.services.failover.amf.cluster.status import Lifecycle, LifecycleEvent, NodeStatus
 from aisexec.services.failover.amf.table.state import Table
 
-READY, STOP_IDLE, STOP_COUNTED_ON, DELIVERED = LifecycleEvent
+READY, STOP_IDLE, STOP_COUNTED_ON, DELIVERED, RING_BEGUN = LifecycleEvent
 
 
 @pytest.mark.parametrize(
@@ -19,6 +19,7 @@ READY, STOP_IDLE, STOP_COUNTED_ON, DELIVERED = LifecycleEvent
         ([READY, STOP_IDLE], Lifecycle.LEAVING, True, True),
         ([READY, STOP_COUNTED_ON, READY], Lifecycle.LEAVING, True, True),
         ([READY, STOP_COUNTED_ON, DELIVERED, STOP_IDLE], Lifecycle.LEFT, True, True),
+        ([READY, STOP_COUNTED_ON, DELIVERED, RING_BEGUN], Lifecycle.LEAVING, True, True),
         ([READY, DELIVERED], Lifecycle.RUNNING, True, False),
     ],
 )
