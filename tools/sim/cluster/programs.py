@@ -191,7 +191,8 @@ class SimulatedPrograms(GuardRequests):
         self._unread, self._is_attached, self._has_sent_lease = [], True, False
         self.driver.handle([Connected(), protocol.Recall()])
         answers = (event for event in self._unread if isinstance(event, protocol.Recalled))
-        recalled = next(answers, protocol.Recalled("", VERSION, is_busy=False))
+        # A guard that is executing another build answers later. The daemon keeps it, and gets no handover.
+        recalled = next(answers, protocol.Recalled("", VERSION, is_busy=self.driver.is_starting))
         machine.handed_over = recalled.text
         self._is_late = recalled.is_late and recalled.release != RELEASE_WITHOUT_HANDOVER
         record = self.driver.record.encode()

@@ -42,7 +42,9 @@ class GuardDriver:
         self.is_resuming = False
         """True while the effects of an upgraded guard's start are carried out."""
         self._events: deque[Event] = deque()
-        self._is_running = self._is_paused = self._is_starting = False
+        self._is_running = self._is_paused = False
+        self.is_starting = False
+        """True while the guard executes another build, and handles no event."""
         self._wake_at = inf
         kernel.post, kernel.owner_of = self.post, self._owner_of
         kernel.programs[GUARD_PROGRAM] = self._check_snapshot
@@ -72,7 +74,7 @@ class GuardDriver:
     def _forget(self) -> None:
         self.core = self.rules.core = None
         self._events.clear()
-        self._is_paused, self._is_starting, self._wake_at = False, False, inf
+        self._is_paused, self.is_starting, self._wake_at = False, False, inf
         self.rules.on_guard_exited()
 
     def pause(self) -> None:
@@ -104,7 +106,7 @@ class GuardDriver:
     def run(self) -> None:
         """Handle the events that wait and the ticks that are due."""
         core, events, now = self.core, self._events, self.kernel.clock.now
-        if core is None or self._is_running or self._is_paused or self._is_starting:
+        if core is None or self._is_running or self._is_paused or self.is_starting:
             return
         self._is_running = True
         for _ in range(EVENTS_MAX):
@@ -113,7 +115,7 @@ class GuardDriver:
             event = events.popleft() if events else _TICK
             self.rules.on_event(event)
             self._carry_out(core, core.handle(event, now))
-            if self.core is not core or self._is_starting:
+            if self.core is not core or self.is_starting:
                 self._is_running = False
                 return
         else:
@@ -165,7 +167,7 @@ class GuardDriver:
         if effect.argv[0] != GUARD_PROGRAM or self.kernel.fault_time("fail exec", ""):
             self.post(ReexecuteFailed("No such file or directory"))
             return
-        snapshot, self._is_starting = json.dumps(old.snapshot()), True
+        snapshot, self.is_starting = json.dumps(old.snapshot()), True
         self.kernel.on_guard_executed()
         self.rules.on_asleep()
 
@@ -174,7 +176,7 @@ class GuardDriver:
                 self.kernel.later(START_TIME, resume)
             elif self.core is old:
                 self.core = core = self.rules.core = Guard("", *effect.argv[1:2])
-                self._is_starting, self.upgrades = False, self.upgrades + 1
+                self.is_starting, self.upgrades = False, self.upgrades + 1
                 self.rules.on_awake()
                 self.is_resuming = True
                 self._carry_out(core, core.resume(json.loads(snapshot), self.kernel.clock.now))
