@@ -75,6 +75,8 @@ def _check_content(before: dict[tuple[Ring, int], Tenure], tenure: Tenure, follo
         other = before.get((follower.ring, nodeid))
         if other is None:
             continue  # the node never installed that ring
+        if other.ring is not None and other.ring != tenure.ring and other.ring.id == tenure.ring.id:
+            continue  # Totem cannot tell these rings apart, and "ring ids" judges the reuse
         if (other.ring == tenure.ring) != (nodeid in members):
             raise Violation(
                 PROPERTY,
