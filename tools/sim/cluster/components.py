@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Set
+from math import inf
 from typing import Final, Protocol
 
 from aisexec.services.failover.amf.drivers.planned_stop import STOPPING_KEY
@@ -75,6 +76,8 @@ class Components:
         """The time when maintenance began on this node, or None outside maintenance."""
         self._ending_since: dict[str, float] = {}
         """The time when each service or component began to stop, unless it has been asked to start since."""
+        self._stopping_all_since = inf
+        """The time since which the guard has been stopping everything, for which it gets no request."""
 
     def runs(self, component: str) -> bool:
         """Return True if a component runs, or its address or file system is in place."""
@@ -104,6 +107,8 @@ class Components:
             self._update(component)
 
     def _on_idle(self) -> None:
+        now = self._node.world.now
+        self._stopping_all_since = min(self._stopping_all_since, now) if self.is_stopping_all else inf
         if self._running and (self.is_stopping_all or True in self._running.values()):
             self.update_all()
 
@@ -159,6 +164,7 @@ class Components:
         self._driver.power_off()
         self.update_all()
         self.is_forced, self._maintained_since = False, None
+        self._stopping_all_since = inf
 
     # Maintenance.
 
@@ -191,4 +197,5 @@ class Components:
 
     def _stop_began_at(self, component: str) -> float:
         now = self._node.world.now
-        return min(self._ending_since.get(name, now) for name in (component, service_of(component)))
+        requested = (self._ending_since.get(name, now) for name in (component, service_of(component)))
+        return min(self._stopping_all_since, *requested)
