@@ -51,7 +51,7 @@ from aisexec_guard.kernel.priority import copy_priority, lock_memory
 from aisexec_guard.kernel.record_file import RecordFile
 from aisexec_guard.kernel.systemd import has_systemd_exited
 from aisexec_guard.launch import build
-from aisexec_guard.protocol import Lease, Notice
+from aisexec_guard.protocol import Lease, Notice, ProbeMounts
 from aisexec_guard.relocation import relocate
 
 RESUME_ARGUMENT: Final = "--resume"
@@ -158,6 +158,8 @@ class Driver:
 
     def _post(self, event: Event) -> None:
         """Queue an event after any change of the mount table, so that the core never acts on an old one."""
+        if isinstance(event, ProbeMounts):
+            self._kernel.mounts.compare_table()
         if not isinstance(event, MountsChanged | MountsSeen | MountResolved | MountReleased):
             self._kernel.mounts.report_change()
         self._events.append(event)

@@ -46,6 +46,8 @@ class Mounts:
         self._clearing: set[str] = set()
         """The directories of the foreign mounts that the running helpers may unmount."""
         self._table = -1
+        self._content = b""
+        """The text of the mount table when `table` last read it."""
         self._changes = select.poll()
         self._has_changed = self._has_timer = False
         self._second = self._changes_in_second = 0
@@ -53,9 +55,17 @@ class Mounts:
     def table(self) -> list[Entry]:
         """Read the mount table. Only the first call needs a free descriptor, so no answer fails for that."""
         self._watch_table()
+        self._content = self._read()
+        return parse(self._content)
+
+    def _read(self) -> bytes:
         with open(self._table, "rb", 0, closefd=False) as file:
             file.seek(0)
-            return parse(file.read())
+            return file.read()
+
+    def compare_table(self) -> None:
+        """Look for a change that the kernel does not signal, such as `mount --make-rslave`."""
+        self._has_changed |= self._table >= 0 and self._read() != self._content
 
     def _watch_table(self) -> None:
         """Report each change of the mount table from now on. Most guards never need that."""

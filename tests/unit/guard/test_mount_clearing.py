@@ -271,6 +271,17 @@ def test_shared_mounts_are_as_before_once_the_disk_is_released(machine, layout):
 
 
 @REAL
+def test_warning_follows_a_change_of_propagation(machine):
+    machine.mount("tmpfs", OTHER)
+    machine.mount("tmpfs", f"{OTHER}/b")
+    acquire(machine)
+    machine.rbind(OTHER, f"{PLACE}/a")
+    assert "run mount --make-rslave" in warning(machine)
+    machine.stop_propagation(f"{PLACE}/a")
+    assert warning(machine) == ""
+
+
+@REAL
 @pytest.mark.parametrize("receiver", ["slave", "another namespace"])
 def test_unmount_that_would_reach_a_slave_or_another_namespace_is_not_made(machine, receiver):
     machine.mount("tmpfs", OTHER)
