@@ -23,11 +23,11 @@ FIRST = "d3b7395"
 OLD_GUARD = "394ec47f"
 """Release 1.4.0, whose guard can still be running after several upgrades."""
 
-REFUSED = "a2e20650"
-"""Release 1.10.0, the newest one that cannot share a ring with this one."""
+REFUSED = "a0f34fee"
+"""Release 1.11.0, the newest one that cannot share a ring with this one."""
 
-PREVIOUS = "a0f34fee"
-"""Release 1.11.0, from which a rolling upgrade is supported."""
+PREVIOUS = "addf53d2"
+"""Release 1.12.0, from which a rolling upgrade is supported."""
 
 BUILD_TIMEOUT = 1500.0
 """The timeout in seconds for one build on a busy machine."""
