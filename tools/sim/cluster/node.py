@@ -57,6 +57,7 @@ from aisexec_tools.sim.cluster.releases import (
 )
 from aisexec_tools.sim.cluster.shutdowns import Exited, MayLeaveServices, only_copies
 from aisexec_tools.sim.cluster.sizes import sizes
+from aisexec_tools.sim.cluster.slow_sync import SlowSync
 from aisexec_tools.sim.cluster.sockets import JOURNAL
 from aisexec_tools.sim.cluster.token_watch import TokenWatch
 from aisexec_tools.sim.cluster.watchdog import BOOT_TIME, SimulatedWatchdog
@@ -139,6 +140,7 @@ class Node:
         self.disk = self._new_disk()
         self._watchdog = SimulatedWatchdog(lambda *timer: world.later(*timer), self._reset)
         self.has_watchdog = True
+        self.slow_sync = SlowSync(lambda: world.now)
         self._boots_at = -inf
         self.leaving = False
         """True while the node is shutting down cleanly."""
@@ -209,6 +211,7 @@ class Node:
         self.guard.on_executive_started()
         with corosync_services() if self.is_corosync else files:
             self.executive = kind(self, self.settings, self.disk.ring_seq, self.options)
+        self.slow_sync.watch(self.executive.services.values())
         self._token_watch = TokenWatch(self.world, self.incarnation, self.executive.totem.core)
         self.executive.map.track(FORCE_RESUME_KEY, self._on_go_on)
         self.world.sample_disks()
@@ -572,6 +575,7 @@ class Node:
         """Remove the injected faults of the node and its clients."""
         self.disk.heal()
         self.machine.pace = Pace()
+        self.slow_sync.heal()
         self.turn = 0.0
         self.clients.heal()
         self.resume()

@@ -89,6 +89,7 @@ VERBS: dict[str, tuple[int, str]] = {
     "stall": (2, "NODE SECONDS: block all disk syncs"),
     "full": (2, "NODE SECONDS: fill the disk, so that no file can be created"),
     "slow-data": (2, "NODE DELAY: load and copy durable data in small steps, each of which takes DELAY"),
+    "slow-sync": (3, "NODE SERVICE SECONDS: no synchronisation of the service on the node ends in SECONDS"),
     "confirm-off": (2, "NODE MEMBER: run `aisctl node confirm-off` on NODE, if MEMBER is powered off"),
     "go-on": (1, "NODE: run `aisctl state go-on`, if the node advises it and all absent nodes are down"),
     "rot": (1, "NODE: corrupt data that was already synced"),

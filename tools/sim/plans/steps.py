@@ -13,6 +13,7 @@ from aisexec_tools.sim.cluster.boots import boot
 from aisexec_tools.sim.cluster.history import NetworkFault
 from aisexec_tools.sim.cluster.knet import KnetNetwork
 from aisexec_tools.sim.cluster.network import Fault, Network
+from aisexec_tools.sim.cluster.slow_sync import SYNCHRONISED
 from aisexec_tools.sim.cluster.stall_sample import sample_while
 from aisexec_tools.sim.plans.plan import (
     EDIT_VERBS,
@@ -147,6 +148,18 @@ class StepRunner:
                 case "rot":
                     node.disk.rot()
                     self.network.history.disks_lost.add(node.nodeid)
+
+        return act
+
+    def _slow_sync(self, step: Step) -> Callable[[], None]:
+        node, service = self.network.nodes[self._node(step.arguments[0])], step.arguments[1]
+        seconds = float(step.arguments[2])
+        if service not in SYNCHRONISED:
+            raise ValueError(f"unknown service; choose from {', '.join(SYNCHRONISED)}")
+
+        def act() -> None:
+            if self.network.now < self.plan.heal:
+                node.slow_sync.hold(SYNCHRONISED[service], seconds)
 
         return act
 
@@ -412,6 +425,7 @@ _ACTIONS: dict[str, Callable[[StepRunner, Step], Callable[[], None]]] = {
     "rewind": StepRunner._rewind,
     "stall": StepRunner._disk,
     "slow-data": StepRunner._disk,
+    "slow-sync": StepRunner._slow_sync,
     "full": StepRunner._disk,
     "confirm-off": StepRunner._confirm_off,
     "go-on": StepRunner._go_on,
