@@ -260,7 +260,7 @@ def test_rolling_upgrade_keeps_services_locks_and_durable_state(
         workers[nodeid] = Worker(cluster[nodeid], jobs, incarnation)
         assert not jobs.wrong
         assert serves_work_queue(cluster[nodeid])
-        assert protocol_level(cluster[nodeid]) == (9 if nodeid == 3 else 8)
+        assert protocol_level(cluster[nodeid]) == (10 if nodeid == 3 else 9)
     check_total_order(cluster)
     check_checkpoint(cluster, b"end")
     for worker in workers.values():
@@ -401,7 +401,7 @@ def test_new_node_exits_and_leaves_an_outdated_cluster_running(new_cluster: NewC
     cluster = mixed_cluster(new_cluster, released(commit), [1, 2])
     cluster[3].launch()
     assert cluster[3].wait() == ExitCode.INIT_SERVICES
-    assert "upgrade through 1.11.0, or with all nodes stopped" in cluster[3].log.text()
+    assert "upgrade through 1.12.0, or with all nodes stopped" in cluster[3].log.text()
     cluster.wait_formed((1, 2))
     with inside(cluster[1]), lck.Handle(retry_for=TIMEOUT) as locks, locks.exclusive("l", TIMEOUT) as lock:
         assert lock.number > 0

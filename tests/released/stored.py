@@ -28,6 +28,7 @@ RELEASES = {
     "1.9.0": ("7938e3f2", "aisexec_tools.compat.state"),
     "1.10.0": ("a2e20650", "aisexec_tools.compat.state"),
     "1.11.0": ("a0f34fee", "aisexec_tools.compat.state"),
+    "1.12.0": ("addf53d2", "aisexec_tools.compat.state"),
 }
 """The commit of each release that has a journal, and the module of its aisexec-state."""
 BACKUP = "backup"

@@ -1,4 +1,4 @@
-"""Records the inputs and assignments of AMF's table under release 1.11.0, for `table_replay.py`.
+"""Records the inputs and assignments of AMF's table under release 1.12.0, for `table_replay.py`.
 
     python -m tests.released.table_inputs scenarios     the release's own scenario tests, and simulator seeds
     python -m tests.released.table_inputs placement     random placement rules, reloads and failures
@@ -17,7 +17,7 @@ from random import Random
 import pytest
 
 from aisexec.config.types.canonical import as_json
-from aisexec.services.base.messages import LEVEL_1_11_0
+from aisexec.services.base.messages import LEVEL_1_12_0
 from aisexec.services.failover.amf import codec, engine
 from aisexec.services.failover.amf.messages import RenewLease
 from aisexec_ipc.layouts.amf import Operation
@@ -75,8 +75,8 @@ class Recorder:
             except Exception:
                 self._ended.add(amf)
                 raise
-            # Beside a member of 1.10.0, the release follows rules that no later release needs.
-            if amf.table.protocol_level < LEVEL_1_11_0 or len(trace) == STEPS_MAX:
+            # Beside a member of 1.11.0, the release follows rules that no later release needs.
+            if amf.table.protocol_level < LEVEL_1_12_0 or len(trace) == STEPS_MAX:
                 self._ended.add(amf)
             if step and amf not in self._ended:
                 before, self._assignments[amf] = self._assignments.get(amf, {}), assignments_of(amf.table)
@@ -94,12 +94,13 @@ class Recorder:
         if isinstance(message, RenewLease) and not amf.table.dirty_groups:
             return None  # most messages are such renewals, which leave the scheduler nothing to do
         accepts_commands = bool(amf._ledger.decision.accepts_commands or not amf.table.all_have_ledger)
-        data = codec.encode(message, time, 0).hex()
+        data = codec.encode(message, time, 0, LEVEL_1_12_0).hex()
         return ["message", sender, data, amf.status.ring_seq, accepts_commands]
 
     def _ring(self, amf):
         winner, merged, present, mismatched, participates = amf.sync.agree()
         adopts = merged and participates and amf.context.nodeid not in winner.members
+        entries = [codec.pack_entry(entry, LEVEL_1_12_0) for entry in winner.entries] if adopts else []
         facts = {
             "present": sorted(present),
             "mismatched": sorted(mismatched),
@@ -108,7 +109,7 @@ class Recorder:
             "has_provider": amf._ledger.has_provider,
             "merged": merged,
             "participates": participates,
-            "snapshot": b"".join(map(codec.pack_entry, winner.entries)).hex() if adopts else None,
+            "snapshot": b"".join(entries).hex() if adopts else None,
             "time": amf.context.wall_time,
         }
         return ["ring", facts]
@@ -195,7 +196,7 @@ PARTS = {"scenarios": run_scenarios, "placement": run_placement}
 
 
 def path_of(part):
-    return Path(__file__).resolve().with_name(f"table-1.11.0-{part}.json.xz")
+    return Path(__file__).resolve().with_name(f"table-1.12.0-{part}.json.xz")
 
 
 def record(part):

@@ -4,7 +4,7 @@ import pytest
 
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import u8
-from aisexec.services.base.messages import LEVEL_1_11_0
+from aisexec.services.base.messages import OLDEST_LEVEL
 from aisexec.services.failover.amf.limits import PROBE_INTERVAL
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.status.advice import Act
@@ -169,7 +169,7 @@ def test_node_of_the_previous_release_rejoins_during_a_wait(owner):
     assert cluster.wait(lambda: not gamma.up, 10)
     gamma.is_previous_release = True
     gamma.start()
-    assert cluster.wait(lambda: cluster.engine().context.protocol_level == LEVEL_1_11_0, 10)
+    assert cluster.wait(lambda: cluster.engine().context.protocol_level == OLDEST_LEVEL, 10)
     assert cluster.wait(lambda: cluster.engine("gamma").table.may_assign, 10)
     if owner == "c":
         assert cluster.order(Operation.LOCK, "c/beta") == "OK"

@@ -1,7 +1,5 @@
 """A daemon restart must neither end a wait nor begin one. If the note is lost, it must still end none."""
 
-import json
-import zlib
 
 import pytest
 
@@ -19,18 +17,11 @@ def mounted_on(cluster):
     return [name for name in NAMES[:3] if cluster.node(name).guard.kernel.mounts.is_mounted("/srv")]
 
 
-def as_of_1_11_0(note):
-    content = json.dumps(json.loads(note[8:])[:3]).encode()
-    return b"%08x" % zlib.crc32(content, 1) + content
-
-
 NOTES = {
     "whole": lambda note: note,
-    "of 1.11.0": lambda note: note and as_of_1_11_0(note),
     "missing": lambda note: b"",
     "damaged": lambda note: note.replace(b'"01', b'"02'),  # the key of a disk becomes that of an address
 }
-READABLE = ("whole", "of 1.11.0")
 
 
 def restart(cluster, *names, how="upgrade", note="whole"):
@@ -53,7 +44,7 @@ def with_leftover_disk(added):
     return cluster, conf
 
 
-@pytest.mark.parametrize(("how", "note"), [("kill", "whole"), *(variant("upgrade", one) for one in READABLE)])
+@pytest.mark.parametrize(("how", "note"), [("kill", "whole"), variant("upgrade", "whole")])
 def test_unrelated_steps_start_after_all_daemons_have_restarted(how, note):
     cluster, conf = with_leftover_disk("")
     for _ in range(2):
@@ -72,7 +63,7 @@ def test_moved_disk_waits_after_all_daemons_have_restarted(note):
     for _ in range(2):
         restart(cluster, *NAMES[:3], how="kill", note=note)
         assert not cluster.wait(lambda: mounted_on(cluster) != ["alpha"], 10)
-    assert ("to stop /dev/sdb" if note in READABLE else "to stop mount") in str(cluster.why("b"))
+    assert ("to stop /dev/sdb" if note == "whole" else "to stop mount") in str(cluster.why("b"))
     assert cluster.order(Operation.MAINTENANCE_OFF, "alpha") == "OK"
     assert cluster.wait(lambda: mounted_on(cluster) == ["beta"], 10)
 

@@ -7,7 +7,7 @@ from math import inf
 
 import pytest
 
-from aisexec.services.base.messages import LEVEL_1_11_0, LEVEL_1_12_0
+from aisexec.services.base.messages import OLDEST_LEVEL, PROTOCOL_LEVEL
 from aisexec.services.failover.amf.runner import waits
 from aisexec.services.failover.amf.table.records import StopCause
 from aisexec_ipc.layouts.amf import Operation
@@ -80,7 +80,7 @@ def restart_as(cluster, name, *, is_previous):
     assert cluster.wait(lambda: not node.up, 10)
     node.is_previous_release = is_previous
     node.start()
-    level = LEVEL_1_11_0 if is_previous else LEVEL_1_12_0
+    level = OLDEST_LEVEL if is_previous else PROTOCOL_LEVEL
     assert cluster.wait(lambda: node.up and cluster.engine(name).table.may_assign, 15)
     assert cluster.engine().table.protocol_level == level
 

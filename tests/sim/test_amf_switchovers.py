@@ -6,9 +6,7 @@ from math import inf
 
 import pytest
 
-from aisexec.services.base.messages import LEVEL_1_11_0
 from aisexec.services.failover.amf.engine import Amf
-from aisexec.services.failover.amf.table import events as table_events
 from aisexec_tools.sim.cluster.agents import FAILED
 from tests.conftest import variant
 from tests.golden.failover import agent
@@ -127,22 +125,6 @@ def test_promotion_that_succeeds_without_a_daemon_does_not_go_back(crashes):
 def test_start_after_a_stop_goes_by_the_scores():
     with database() as db:
         db.do("aisctl service stop db", f"score {NEW} 100", "aisctl service start db")
-        assert db.promotions == [NEW]
-
-
-@pytest.mark.parametrize("since", ["the start", variant("the promotion")])
-def test_move_does_not_go_back_beside_the_previous_release(monkeypatch, since):
-    usual = table_events.on_protocol_level
-
-    def lower_level():
-        monkeypatch.setattr(table_events, "on_protocol_level", lambda table, _: usual(table, LEVEL_1_11_0))
-
-    if since == "the start":
-        lower_level()
-    with database() as db:
-        db.do(f"fail {NEW} promote", f"slow {NEW} promote 10", MOVE, f"until {NEW} promote")
-        lower_level()
-        db.do(f"restart-daemon {OLD}", "settle")
         assert db.promotions == [NEW]
 
 

@@ -75,18 +75,3 @@ def test_follower_pulls_nothing_but_failback_does_not_abandon_it():
     assert not cluster.wait(lambda: cluster.running("web") != ["beta"], 3)
     software(cluster, "alpha").failing_checks.clear()
     assert cluster.runs("app", "alpha")
-
-
-def test_checks_are_ignored_only_while_the_previous_release_is_a_member():
-    cluster = started(conf(web=f"{CHECKED};nodes = alpha"))
-    software(cluster, "alpha").failing_checks.add("gate")
-    assert cluster.runs("web")
-    old = cluster.node("gamma")
-    old.power_off()
-    cluster.settle([1, 2])
-    old.is_previous_release = True
-    old.start()
-    assert cluster.runs("web", "alpha")
-    assert "a member runs 1.11.0" in warnings(cluster)
-    old.power_off()
-    assert cluster.runs("web")

@@ -8,7 +8,6 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from aisexec.services.failover.amf import previous_release
 from aisexec.services.failover.amf.admin.restart_plan import restart_plan
 from aisexec_guard import older_reports, protocol
 from aisexec_guard.codec import decode_report, encode_without_causes
@@ -64,11 +63,22 @@ service wedged {{
 
 NEUTRAL = "some words"
 PHRASES = (
-    *previous_release.WHOLE_REASONS.values(),
-    *previous_release.PHRASES.values(),
-    *previous_release.FINDINGS.values(),
-    previous_release.PLANNED_RESTART,
-    previous_release.STUCK_NODE_FAULT,
+    "a failed stop holds all of the node's services",
+    "its replica may not follow the primary: the agent's notify action has not finished",
+    "its replica has been promoted outside cluster control",
+    " is still busy: ",
+    "its planned stop may take up to ",
+    "it has failed repeatedly",
+    "these of its systemd units are active: ",
+    " only groups units that the cluster does not supervise: ",
+    " starts processes, which are killed after each check",
+    " would fail to stop, because ",
+    " is a bind mount that a stop removes and no start restores: make it a mount step",
+    "its start may fail: ",
+    "a boot would start it outside cluster control: ",
+    "its start checks have no result: ",
+    "restarting ",
+    "it cannot stop a service",
     older_reports.SURVIVORS_KILLED,
     older_reports.NO_DEVICE,
     protocol.NOT_UNDERSTOOD,
@@ -117,12 +127,10 @@ def decisions(cluster):
     return found
 
 
-def run(output, nodes=1, *, has_previous_release=False):
+def run(output, nodes=1):
     """Return the decisions after the services have failed, and after a guard has failed to stop one."""
     with printing(output):
-        cluster = Failover(CONF, nodes)
-        cluster.node("alpha").is_previous_release = has_previous_release
-        cluster.start()
+        cluster = Failover(CONF, nodes).start()
         guards = [node.guard for node in cluster.nodes.values()]
         for guard in guards:
             guard.inject("ill", "addressed", 1000)
@@ -165,11 +173,6 @@ def test_output_changes_no_decision(output):
 @pytest.mark.tier("all")
 def test_output_changes_no_decision_with_a_standby():
     assert run("database is still busy: 3 locks", nodes=2) == run(NEUTRAL, nodes=2)
-
-
-def test_comparison_notices_the_searches_of_release_1_11():
-    busy = run("database is still busy: 3 locks", has_previous_release=True)
-    assert busy[0]["checked"] != run(NEUTRAL, has_previous_release=True)[0]["checked"]
 
 
 def test_comparison_notices_a_planted_search():

@@ -13,7 +13,7 @@ from aisexec.config.model import Node
 from aisexec.config.problems import Problems
 from aisexec.config.types.cluster import Cluster
 from aisexec.services.base.exchange import STATE_HEAD, Origin, State, pack_state
-from aisexec.services.base.messages import EXEC_HEADER, OLDEST_LEVEL, PROTOCOL_LEVEL, exec_id
+from aisexec.services.base.messages import EXEC_HEADER, exec_id
 from aisexec.services.base.programs import Clean, Ended, Ran, Started, Stopped
 from aisexec.services.failover.amf.codec import encode, pack_entry
 from aisexec.services.failover.amf.header import AMF_OP, Function
@@ -157,11 +157,10 @@ def _messages() -> list[bytes]:
         UnitPresence(0, amf.Presence.RESTARTING, "why", is_planned_restart=True),
         ReplicaReport(4, 2, (RecordStatus(0, 4, is_certain=True, remembers=False),)),
     ]
-    state = b"".join(pack_entry(entry, PROTOCOL_LEVEL) for entry in snapshot(Table(cluster())))
+    state = b"".join(pack_entry(entry) for entry in snapshot(Table(cluster())))
     ident = exec_id(SERVICE, Function.STATE)
     return [
-        *(encode(message, 5, digest, PROTOCOL_LEVEL) for message in (*sent, *named)),
-        *(encode(message, 5, digest, OLDEST_LEVEL) for message in named),
+        *(encode(message, 5, digest) for message in (*sent, *named)),
         pack_state(ident, State(8, 4, digest, Origin(4, 2)), state),
     ]
 

@@ -34,7 +34,6 @@ Each layer imports only layers that are listed before it:
     messages                             one type for each message between nodes
     table/                               the replicated table and the placement of services
     header, named_fields                 the two encodings of messages
-    previous_release                     the encodings for a ring with a member of release 1.11.0
     codec                                the wire format of messages and table snapshots
     reports                              sends this node's reports, also after a reload or a new ring
     drivers/                             how each kind of component is started, checked and stopped

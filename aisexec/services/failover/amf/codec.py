@@ -15,9 +15,9 @@ from typing import Any, Final, get_args
 
 from aisexec.config.types.mount_units import MountKind
 from aisexec.config.types.resources import KEY_SIZE, unpack_key
-from aisexec.services.base.messages import LEVEL_1_12_0, ExecHeader, exec_id
+from aisexec.services.base.messages import ExecHeader, exec_id
 from aisexec.services.base.service import AnomalyError
-from aisexec.services.failover.amf import named_fields, previous_release
+from aisexec.services.failover.amf import named_fields
 from aisexec.services.failover.amf.header import AMF_OP, AmfOp, Function, Slots, pack_text, unpack_text
 from aisexec.services.failover.amf.limits import ATTRIBUTE_BYTES_MAX, TEXT_MAX
 from aisexec.services.failover.amf.messages import (
@@ -106,7 +106,7 @@ class Kind(IntEnum):
     MOUNT_SOURCES = 81
     CHECKSUM = 90
     RELOAD_POSITION = 91
-    # previous_release.py uses 24 and 40.
+    # Earlier releases have used 24 and 40.
 
 
 _NAMED_REPORTS: Final = {kind.__name__.encode(): kind for kind in get_args(NamedReport)}
@@ -122,7 +122,6 @@ _WAIT = struct.Struct("<IBIHH")
 _ENTRY_SIZES = struct.Struct("<HH")
 # Flags of a `Hello` message, which are carried in the header field `unit`.
 _UNSURE = 2
-# Release 1.11.0 may also set 4, which no supported release reads.
 # Capability flags that all supported releases set. They are part of the wire format.
 _HELLO_CAPABILITIES = 1 | 16 | 32
 _TRACKS_CONFLICTS = 1
@@ -214,24 +213,27 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], Slots]]] = {
 }
 
 
-def encode(message: AmfMessage, time: int, digest: int, level: int) -> bytes:
-    """Return the bytes of a message, for a ring of this protocol level.
-
-    Its header carries the sender's clock and configuration digest.
-    """
+def encode(message: AmfMessage, time: int, digest: int) -> bytes:
+    """Return the bytes of a message. Its header carries the sender's clock and configuration digest."""
     named = b""
     is_plain_presence = isinstance(message, UnitPresence) and not message.note
     if is_plain_presence or not isinstance(message, NamedReport):
         slots = _ENCODERS[type(message)](message)
-    elif level < LEVEL_1_12_0:
-        slots = previous_release.encode(message)
     else:
-        slots = previous_release.carrier_of(message)
+        slots = _carrier_of(message)
         named = type(message).__name__.encode() + b" " + named_fields.pack(message, TEXT_MAX)
     function, number, detail, unit, instance, payload = slots
     header = ExecHeader(exec_id(SERVICE, function), AMF_OP.size + len(payload) + len(named))
     op = AmfOp(header, time, digest, number, detail, unit, instance, len(named))
     return AMF_OP.pack(op) + payload + named
+
+
+def _carrier_of(report: NamedReport) -> Slots:
+    """Return the message to which a report's named fields are appended. Receivers read only those fields."""
+    if not isinstance(report, UnitPresence):
+        return Slots(Function.CONTINUE)
+    # The padded copy of the note keeps the message equal to that of release 1.12.0.
+    return _ENCODERS[UnitPresence](report)._replace(payload=pack_text(report.note).ljust(TEXT_MAX))
 
 
 def decode_stamp(data: bytes) -> tuple[int, int]:
@@ -240,22 +242,21 @@ def decode_stamp(data: bytes) -> tuple[int, int]:
     return op.time, op.digest
 
 
-def decode(function: Function, data: bytes, level: int) -> AmfMessage:
+def decode(function: Function, data: bytes) -> AmfMessage:
     """Return the message in `data`. Raise AnomalyError if a field has an impossible value."""
     op = AMF_OP.unpack(data)
     payload = data[AMF_OP.size :]
     try:
-        if op.named_size and level >= LEVEL_1_12_0:
+        if op.named_size:
             return _decode_named(bytes(payload[-op.named_size :]))
-        report = previous_release.decode(function, op, payload)
-        return _DECODERS[function](op, payload) if report is None else report
+        return _DECODERS[function](op, payload)
     except ValueError as error:
         raise AnomalyError(f"{function.name}: {error}") from None
 
 
 def check_kind(function: Function, data: bytes) -> None:
     """Raise AnomalyError if `decode` returns `Continue` in place of a message that this release lacks."""
-    if function is Function.CONTINUE and (kind := AMF_OP.unpack(data).detail) not in _KNOWN_KINDS:
+    if function is Function.CONTINUE and (kind := AMF_OP.unpack(data).detail) not in _KIND_DECODERS:
         raise AnomalyError(f"the content of the unknown kind {kind}; the message counts as Continue")
     if function is Function.NOTIFY and (operation := AMF_OP.unpack(data).detail) >= len(NOTIFY_OPERATIONS):
         raise AnomalyError(f"the unknown agent operation {operation}; the message counts as Continue")
@@ -493,26 +494,21 @@ _KIND_DECODERS: Final[Mapping[int, Callable[[AmfOp, bytes], AmfMessage]]] = {
     Kind.CHECKSUM: lambda op, _: TableChecksum(op.unit, op.number, op.instance),
     Kind.RELOAD_POSITION: lambda op, _: ReloadPosition(op.number, op.unit),
 }
-_KNOWN_KINDS: Final = frozenset((*_KIND_DECODERS, *previous_release.KINDS))
 
 
 # Snapshots.
 
 
-def pack_entry(entry: SnapshotEntry, level: int) -> bytes:
-    """Return the bytes of one snapshot entry, for a ring of this protocol level."""
-    if level < LEVEL_1_12_0:
-        return previous_release.pack_entry(entry)
+def pack_entry(entry: SnapshotEntry) -> bytes:
+    """Return the bytes of one snapshot entry."""
     # The text follows the fields, because JSON could make 40 MB of attributes six times as long.
     text = pack_text(entry.text, ATTRIBUTE_BYTES_MAX)
     fields = named_fields.pack(entry._replace(text="") if text else entry, TEXT_MAX)
     return _ENTRY_SIZES.pack(len(fields), len(text)) + fields + text
 
 
-def unpack_entries(packed: bytes, level: int) -> list[SnapshotEntry]:
+def unpack_entries(packed: bytes) -> list[SnapshotEntry]:
     """Return the snapshot entries of a STATE message. Raise AnomalyError if it is malformed."""
-    if level < LEVEL_1_12_0:
-        return list(previous_release.unpack_entries(packed))
     try:
         return list(_named_entries(packed))
     except (ValueError, struct.error) as error:

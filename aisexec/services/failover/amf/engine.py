@@ -369,8 +369,7 @@ class Amf(Service):
 
     def _multicast(self, message: AmfMessage) -> bytes:
         """Queue a message for safe delivery, stamped with the time and this node's digest."""
-        table = self.table
-        data = codec.encode(message, self.context.wall_time, table.cluster.digest, table.protocol_level)
+        data = codec.encode(message, self.context.wall_time, self.table.cluster.digest)
         self._outbox.submit([data], safe=True)
         return data
 
@@ -401,11 +400,10 @@ class Amf(Service):
             self._reports.on_delivered(bytes(data))
         has_own_digest = self.sync.on_delivered(digest)
         sender_participates = sender in self.table.present
-        level = self.table.protocol_level
         if function is Function.CLEAN and not (self.status.participates and sender_participates):
-            self._on_report_across_mismatch(sender, codec.decode(function, data, level))
+            self._on_report_across_mismatch(sender, codec.decode(function, data))
         if self.status.participates and has_own_digest:
-            self._on_own_file_message(sender, codec.decode(function, data, level), time)
+            self._on_own_file_message(sender, codec.decode(function, data), time)
             return
         if not self.status.participates:
             if has_own_digest and sender_participates:
@@ -414,11 +412,11 @@ class Amf(Service):
                 self.sync.request_comparison()
         elif sender_participates:
             # A reload has overtaken the message, or this node has yet to make the sender's reload.
-            message = codec.decode(function, data, level)
+            message = codec.decode(function, data)
             if isinstance(message, ReloadPosition):
                 self.sync.on_reload_position(sender, message)
         else:
-            self._on_mismatched_sender(sender, codec.decode(function, data, level))
+            self._on_mismatched_sender(sender, codec.decode(function, data))
         self.settle()
 
     def _on_mismatched_sender(self, sender: int, message: AmfMessage) -> None:

@@ -503,7 +503,6 @@ class RecordStatus(NamedTuple):
     can_store: bool = True
     """False if a promotion on the node needs a write, and its state directory is full, fails or hangs."""
     switchover: SwitchoverRole = SwitchoverRole.NONE
-    """This is NONE beside a member of release 1.11.0, whose encoding lacks the field."""
 
 
 class ReplicaReport(NamedTuple):

@@ -493,10 +493,9 @@ def runs(at: float, service: str) -> Notified:
 
 def left_on_an_unfit_node(history: History) -> None:
     """Let a service stay on node 1 after its link has failed, although nothing keeps it from moving."""
-    free = known()._replace(follows_fitness=True)
     for place, record in enumerate(history.records):
         if isinstance(record, Snapshot) and (record.service, record.moment) == ("amf", "rest"):
-            history.records[place] = record._replace(content=free)
+            history.records[place] = record._replace(content=known())
     history.records += [runs(6.0, "two"), Notified(6.1, A, 0, "unfit", ("two",))]
 
 

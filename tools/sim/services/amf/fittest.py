@@ -74,7 +74,7 @@ def _place_of(record: Notified) -> Place:
 
 def _is_free_to_move(table: AmfSnapshot, service: str, *, is_takeover_due: bool) -> bool:
     """Return True if a node's table has no reason to leave a service on an unfit node."""
-    is_managed = bool(table.digest and table.follows_fitness and table.active.get(service))
+    is_managed = bool(table.digest and table.active.get(service))
     may_act = is_takeover_due or (table.may_assign and not table.is_gathering)
     if not (is_managed and may_act) or table.settings:
         return False
@@ -84,5 +84,5 @@ def _is_free_to_move(table: AmfSnapshot, service: str, *, is_takeover_due: bool)
 
 def _is_free_to_follow(table: AmfSnapshot) -> bool:
     """Return True if a node has the edition LED, and only the checks decide where FOLLOWER runs."""
-    may_act = table.follows_fitness and table.may_assign and not (table.is_gathering or table.settings)
+    may_act = table.may_assign and not (table.is_gathering or table.settings)
     return may_act and table.digest == 1 + EDITIONS.index(LED) and not table.failed[FOLLOWER]

@@ -49,8 +49,6 @@ class AmfSnapshot(NamedTuple):
     """The number of units of each service that would be usable if they or their nodes were not locked."""
     without_data: frozenset[str] = frozenset()
     """The replicated services for which the node claims to have no current replica. See promotable.py."""
-    follows_fitness: bool = False
-    """True if all members are of a release that moves services off unfit nodes."""
     quorate: bool = True
     """The quorum provider's verdict, or True without one. A ring can gain quorum after it has formed."""
     health: tuple[ServiceHealth, ...] = ()
@@ -93,7 +91,6 @@ def hold(engine: Amf, pids: Mapping[int, int]) -> AmfSnapshot:
             for group in cluster.groups
         },
         without_data=frozenset(group.label for group in cluster.groups if _lacks_data(table, group)),
-        follows_fitness=not table.has_basic_placement,
         quorate=engine.context.quorate or not engine.context.options.votequorum,
         health=tuple(service_health(view, instance) for instance in cluster.instances),
         history=tuple(engine.history.store.entries),

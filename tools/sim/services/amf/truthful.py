@@ -183,7 +183,7 @@ def _contradictions(history: History, record: Snapshot, service: ServiceHealth) 
             for active_node in active
             if (active_node, step) not in running
         )
-    if service.name == USED and record.content.follows_fitness and active & unfit:
+    if service.name == USED and active & unfit:
         yield "its virtual IP has no link"
     is_single_node = len(history.weights) == 1 and not history.votes.unlisted
     if service.name in ON_ONE and not is_single_node and not set(history.alive) - history.corosync - active:

@@ -11,7 +11,6 @@ from collections.abc import Callable
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.base.messages import LEVEL_1_12_0
 from aisexec.services.base.timers import Alarm
 from aisexec.services.disk.engine import DiskMonitor
 from aisexec.services.durable.voters import current_voters, voters
@@ -472,7 +471,7 @@ class ReplicaKeeper:
             self._update_soon()
             return False
         is_promoted = bool(self._local.runners[unit.number].unit.agent.promoted)
-        if is_promoted or table.protocol_level < LEVEL_1_12_0:
+        if is_promoted:
             advanced = record.advanced(here, self._followers(group))
         else:
             advanced = record.before_promotion(here, self._followers(group))
@@ -554,7 +553,7 @@ class ReplicaKeeper:
         # A current replica has LAG_MAX to learn of a new primary, but a stale one gets no data until it has.
         units = (table.cluster.units[number] for number in group.units)
         detached = {unit.nodeid for unit in units if lacks_primary(table, unit)}
-        if table.protocol_level >= LEVEL_1_12_0 and not promotions(table, group):
+        if not promotions(table, group):
             detached |= table.nodes_of(group)  # that also holds for an agent without notifications
         detached -= table.replica_record(group).current | {self._status.nodeid}
         return _assigned_followers(table, group) - stopped - detached

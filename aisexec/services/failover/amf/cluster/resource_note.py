@@ -1,7 +1,6 @@
 """The note that a daemon leaves with its guard, from which the next daemon learns each step's resource.
 
-leftover_tracker.py explains which steps are "old". The note also has the open switchovers of replicas, which
-no daemon of another release may pass on.
+leftover_tracker.py explains which steps are "old". The note also has the open switchovers of replicas.
 """
 
 from __future__ import annotations
@@ -20,8 +19,6 @@ from aisexec.services.failover.amf.runner.local_units import LocalUnits
 
 _FORMAT: Final = 2
 """The initial value of the CRC, so that a release with another format ignores the note."""
-_FORMAT_OF_1_11_0: Final = 1
-"""That format lacks the switchovers."""
 
 
 class ResourceNote:
@@ -48,9 +45,8 @@ class ResourceNote:
     def _read(self) -> None:
         content = self._programs.read_note()
         crc, body = content[:8], content[8:]
-        if body and crc in (_crc(body), _crc(body, _FORMAT_OF_1_11_0)):
-            steps, self._checksums, replacements, *switchovers = json.loads(body)
-            self.switchovers = dict(*switchovers)
+        if body and crc == _crc(body):
+            steps, self._checksums, replacements, self.switchovers = json.loads(body)
             self.replacements = Replacements(*replacements)
             for name, (key, label) in steps.items():
                 self._steps[name] = key, label
@@ -103,5 +99,5 @@ class ResourceNote:
         self._programs.write_note(_crc(content) + content)
 
 
-def _crc(content: bytes, form: int = _FORMAT) -> bytes:
-    return b"%08x" % zlib.crc32(content, form)
+def _crc(content: bytes) -> bytes:
+    return b"%08x" % zlib.crc32(content, _FORMAT)

@@ -14,7 +14,7 @@ from aisexec.services.failover.amf.runner.switchover import Attempt
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.records import QUIESCED
 from aisexec.services.failover.amf.table.replica_record import ReplicaRecord
-from aisexec.services.failover.amf.table.switchovers import has_other_primary, may_go_back
+from aisexec.services.failover.amf.table.switchovers import has_other_primary
 
 RETURN_WAIT_MAX: Final = 30.0
 """The most seconds that a failed successor waits for an old primary whose node is absent and not released."""
@@ -49,7 +49,7 @@ class LocalSwitchovers:
         """End a switchover that another node has completed, or that a member's release does not know."""
         table = self._host.table
         unit = self._open_unit(group)
-        if unit and (not may_go_back(table, group) or has_other_primary(table, group, self._nodeid)):
+        if unit and (not table.guards_replicas(group) or has_other_primary(table, group, self._nodeid)):
             unit.switchover.close()
 
     def role(self, group: Group, *, can_restore: bool, is_proposing: bool) -> SwitchoverRole:

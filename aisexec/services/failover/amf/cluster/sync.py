@@ -96,15 +96,12 @@ class TableSync:
 
     def _new_exchange(self, ring_seq: int, origin: Origin) -> Exchange[SnapshotEntry]:
         def entries() -> Iterator[bytes]:
-            return (pack_entry(entry, self._context.protocol_level) for entry in snapshot(self._status.table))
-
-        def unpack(packed: bytes) -> list[SnapshotEntry]:
-            return unpack_entries(packed, self._context.protocol_level)
+            return map(pack_entry, snapshot(self._status.table))
 
         self._sent_digest = self._digest  # lets `finish` notice a reload during the exchange
         announcement = State(ring_seq, self.quorate_ring, self._digest, origin)
         message_id = exec_id(SERVICE, Function.STATE)
-        return Exchange(self._context.nodeid, message_id, announcement, entries, unpack)
+        return Exchange(self._context.nodeid, message_id, announcement, entries, unpack_entries)
 
     # During synchronisation.
 

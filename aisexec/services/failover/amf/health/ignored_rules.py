@@ -14,13 +14,10 @@ def ignored_rules(table: Table, groups: Iterable[Group]) -> Iterator[str]:
     names = [one.label for one in groups if not table.heeds_checks(one.number) and _has_rules(table, one)]
     if not names:
         return
-    if table.has_basic_placement:
-        reason = "a member runs 1.11.0"
-    else:
-        reason = "they could cause the promotion of a stale replica"
     yield (
         f"Node checks, links, failback and prefer_apart are ignored for {abbreviate(names)},"
-        f" because {reason}. Configure a quorum provider on all nodes."
+        " because they could cause the promotion of a stale replica."
+        " Configure a quorum provider on all nodes."
     )
 
 

@@ -312,7 +312,4 @@ class Observer:
                 f"If {' or '.join(view.names[host] for host in manual)} crashes, its services fail over only"
                 " after `aisctl node confirm-off`. Configure fencing to make that automatic."
             )
-        if not table.has_basic_placement:
-            yield from ignored_rules(table, table.cluster.groups)
-        elif ledger.has_provider:
-            yield "A member has no quorum provider, so links and failing checks may go unreported."
+        yield from ignored_rules(table, table.cluster.groups)

@@ -6,7 +6,7 @@ from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.runner.switchover import Attempt
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.replica_record import DataState
-from aisexec.services.failover.amf.table.switchovers import is_in_switchover, may_go_back
+from aisexec.services.failover.amf.table.switchovers import is_in_switchover
 
 
 def update_switchover(unit: LocalUnit) -> None:
@@ -24,7 +24,7 @@ def update_switchover(unit: LocalUnit) -> None:
     elif switchover.was_primary and (unit.mode is Mode.RUN or not is_running):
         switchover.was_primary = False
         # A failed demotion has stopped the replica, and one that restarts in place keeps its assignment.
-        if is_running and not unit.is_assigned_active and may_go_back(unit.env.host.table, unit.group):
+        if is_running and not unit.is_assigned_active and unit.env.host.table.guards_replicas(unit.group):
             switchover.on_demoted()
     if unit.is_assigned_active and is_switching_over(unit):
         switchover.join()

@@ -118,9 +118,7 @@ class LocalUnits:
         host = self.host
         allowed = next((node.failovers for node in cluster.nodes if node.nodeid == self._nodeid), None)
         self.neighbours.failovers = None if allowed is None else Budget(allowed)
-        numbers = match_units(
-            host.table.cluster.units, cluster.units, by_nodeid=not table.has_basic_placement
-        )
+        numbers = match_units(host.table.cluster.units, cluster.units)
         # A unit without a new number gets a negative one, which no unit of the new amf.conf has.
         before = {numbers.get(number, ~number): runner for number, runner in self.runners.items()}
         staying = {unit.number for unit in cluster.units if unit.nodeid in (0, self._nodeid)}

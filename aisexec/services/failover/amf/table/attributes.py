@@ -79,13 +79,13 @@ class Attributes(dict[AttributeKey, Attribute]):
         for key in transient:
             del self[key]
 
-    def score(self, nodeid: int, resource: str, *, or_persistent: bool = True) -> int | None:
+    def score(self, nodeid: int, resource: str) -> int | None:
         """Return the promotion score of a resource on a node, or None if its agent has not set one.
 
         As in Pacemaker, a transient score hides a persistent one.
         """
         value = self.value(AttributeKey(nodeid, SCORE_PREFIX + resource))
-        if value is None and or_persistent:
+        if value is None:
             value = self.value(AttributeKey(nodeid, SCORE_PREFIX + resource, persistent=True))
         return None if value is None else parse_score(value)
 

@@ -22,7 +22,6 @@ from itertools import product
 from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.base.messages import LEVEL_1_12_0
 from aisexec.services.failover.amf.table.dependencies import with_dependencies
 from aisexec.services.failover.amf.table.failures import by_failures, is_exhausted, start_failure
 from aisexec.services.failover.amf.table.fitness import Choice, by_fitness, by_leader, by_state_disk
@@ -203,12 +202,12 @@ def _is_due(table: Table, group: Group, move: Move) -> bool:
     """Return True if a move may begin now. A move never interrupts a start, a stop or maintenance."""
     if group.number in with_dependencies(table.cluster, table.maintained):
         return False
-    spares_restarts = move.reason is Reason.FOLLOWER and table.protocol_level >= LEVEL_1_12_0
-    if spares_restarts and table.is_restarting(group.number) and table.recovering.isdisjoint(group.units):
+    is_for_follower = move.reason is Reason.FOLLOWER
+    if is_for_follower and table.is_restarting(group.number) and table.recovering.isdisjoint(group.units):
         return False  # the move would make the stop of a planned restart urgent
     # A move for a follower that cannot run where it is counts as a failover.
     doubt = start_failure(table, move.target) or doubt_about_move(table, table.cluster.units[move.target])
-    if doubt and move.reason is not Reason.FOLLOWER:
+    if doubt and not is_for_follower:
         return False
     has_delay = move.reason is Reason.FAILBACK and group.failback
     if has_delay and table.units[move.target].failback is not Failback.DUE:

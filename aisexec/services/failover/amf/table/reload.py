@@ -42,7 +42,7 @@ def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
     new.newcomers = (old.newcomers | (old.present - old.nodes.keys())).intersection(new.nodes)
     if cluster.any_node:
         new.nodes |= {nodeid: node for nodeid, node in old.nodes.items() if node.ready}
-    units = match_units(old.cluster.units, cluster.units, by_nodeid=not old.has_basic_placement)
+    units = match_units(old.cluster.units, cluster.units)
     instances = _renumbering(old.cluster.instances, cluster.instances)
     groups = _renumbering(old.cluster.groups, cluster.groups)
     _copy_states(old, new, units, instances, groups)

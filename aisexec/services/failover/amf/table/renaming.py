@@ -26,15 +26,11 @@ def is_named_after_node(unit: Unit) -> bool:
     return bool(unit.nodeid) and unit.name.startswith(f"safSu={unit.node},") and not unit.is_sa_aware
 
 
-def match_units(old: Sequence[Unit], new: Sequence[Unit], *, by_nodeid: bool) -> dict[int, int]:
-    """Map the unit numbers from before a reload to those after it.
-
-    With `by_nodeid`, a unit is recognised even if its node has been renamed. Otherwise only units with the
-    same name match.
-    """
+def match_units(old: Sequence[Unit], new: Sequence[Unit]) -> dict[int, int]:
+    """Map the unit numbers from before a reload to those after it, even if a node has been renamed."""
 
     def place(unit: Unit) -> tuple[int, str] | None:
-        is_placed = by_nodeid and is_named_after_node(unit)
+        is_placed = is_named_after_node(unit)
         return (unit.nodeid, unit.name.removeprefix(f"safSu={unit.node},")) if is_placed else None
 
     numbers = {(unit.name, unit.nodeid): unit.number for unit in new}

@@ -192,7 +192,7 @@ def _withdraw(table: Table, instance: int, unit: int, current: Assignment, plann
         # the generic "moved".
         reason = _handover_reason(table, config)
         known = table.handovers.get(instance, "")
-        if reason or table.has_basic_placement or not known.startswith(f"{config.label}: "):
+        if reason or not known.startswith(f"{config.label}: "):
             table.handovers[instance] = f"{config.label}: {reason or 'moved'}"
         table.previous_active[instance] = PreviousActive(unit, quiesced=True)
         table.switchovers += 1

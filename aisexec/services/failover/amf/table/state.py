@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from aisexec.config.types.cluster import Cluster, Group, Redundancy, Unit
-from aisexec.services.base.messages import LEVEL_1_12_0, PROTOCOL_LEVEL
+from aisexec.services.base.messages import PROTOCOL_LEVEL
 from aisexec.services.failover.amf.messages import FIT, Fitness, RecordStatus, ReplicaReport, TroubleReport
 from aisexec.services.failover.amf.names import in_words, resource_name
 from aisexec.services.failover.amf.table.attributes import AttributeKey, Attributes
@@ -198,8 +198,7 @@ class Table:
     def mark_related(self, group: int) -> None:
         """Queue for scheduling the groups that `with`, `after`, `apart` or `prefer_apart` ties to `group`."""
         self.dirty_groups.update(dict.fromkeys(self._related.get(group, ())))
-        if not self.has_basic_placement:
-            self.dirty_groups.update(dict.fromkeys(self.ties.affected[group]))
+        self.dirty_groups.update(dict.fromkeys(self.ties.affected[group]))
 
     def mark_all_groups(self) -> None:
         """Queue every group for scheduling."""
@@ -428,7 +427,7 @@ class Table:
         if unit.replica is None:
             return None
         resource = resource_name(unit.replica.name)
-        score = self.attributes.score(unit.nodeid, resource, or_persistent=not self.has_basic_placement)
+        score = self.attributes.score(unit.nodeid, resource)
         return score if score is not None and score >= 0 else None
 
     def scores(self, group: Group) -> Mapping[int, int] | None:
@@ -467,21 +466,12 @@ class Table:
         """Return True if a group's units run replicas, which keep running during a demotion."""
         return bool(group.units) and self.cluster.units[group.units[0]].replica is not None
 
-    @property
-    def has_basic_placement(self) -> bool:
-        """True if some member runs 1.11.0, and some member has no quorum provider.
-
-        That release then ignores fitness, preferences, persistent scores and the renaming of nodes. The other
-        members must do the same to keep the tables equal.
-        """
-        return not self.all_have_ledger and self.protocol_level < LEVEL_1_12_0
-
     def heeds_checks(self, group: int) -> bool:
         """Return True if node checks, links, `failback` and `prefer_apart` influence where a group runs.
 
         Without the ledger no replica is known to be stale, so none of these may cause a promotion.
         """
-        return self.all_have_ledger or not (self.has_basic_placement or group in self.ties.under_primaries)
+        return self.all_have_ledger or group not in self.ties.under_primaries
 
     def pulling(self, group: int) -> tuple[int, ...]:
         """Return the followers for whose sake a group moves. Without the ledger there are none."""

@@ -7,7 +7,6 @@ its part in it, as runner/switchover.py keeps it. See docs/internals/replicas.md
 from __future__ import annotations
 
 from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.base.messages import LEVEL_1_12_0
 from aisexec.services.failover.amf.messages import SwitchoverRole
 from aisexec.services.failover.amf.table.fitness import Choice
 from aisexec.services.failover.amf.table.promotions import promotions
@@ -16,14 +15,9 @@ from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
 
 
-def may_go_back(table: Table, group: Group) -> bool:
-    """Return True if the rule applies to a service. Release 1.11.0 lacks it."""
-    return table.protocol_level >= LEVEL_1_12_0 and table.guards_replicas(group)
-
-
 def _roles(table: Table, group: Group) -> dict[int, SwitchoverRole]:
     """Return the role of each member that reports one."""
-    statuses = table.reported_statuses(group) if may_go_back(table, group) else {}
+    statuses = table.reported_statuses(group) if table.guards_replicas(group) else {}
     return {nodeid: status.switchover for nodeid, status in statuses.items() if status.switchover}
 
 

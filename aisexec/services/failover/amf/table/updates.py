@@ -368,7 +368,7 @@ def put_attribute(table: Table, key: AttributeKey, value: str | None, time: int,
     """Set or delete a node attribute. If it may be a promotion score, reschedule the node's replicas."""
     if key.name.startswith(VIEW_PREFIX):
         table.mark_units(unit.number for unit in table.ties.replicas)
-    may_be_score = not key.persistent or (key.name.startswith(SCORE_PREFIX) and not table.has_basic_placement)
+    may_be_score = not key.persistent or key.name.startswith(SCORE_PREFIX)
     if table.attributes.put(key, value, time, if_newer=if_newer) and may_be_score:
         for unit in table.ties.replicas:
             if unit.nodeid == key.nodeid:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from aisexec.config.types.cluster import META
-from aisexec.services.base.messages import LEVEL_1_11_0
 from aisexec.services.failover.amf.drivers.replicas import Notification, notification_variables
 from aisexec.services.failover.amf.table.attributes import AttributeKey
 from aisexec.services.failover.amf.table.records import ACTIVE, QUIESCED, STANDBY, Assignment
@@ -26,14 +25,6 @@ def test_persistent_score_counts_unless_a_transient_one_hides_it(table):
     assert (table.score(unit), list(table.dirty_groups)) == (1000, [0])
     put_attribute(table, AttributeKey(unit.nodeid, "master-db.pgsqlms"), "-1", 2, if_newer=False)
     assert table.score(unit) is None
-
-
-def test_persistent_score_changes_nothing_while_a_member_would_ignore_it(table):
-    unit, table.all_have_ledger = table.cluster.units[0], False
-    table.protocol_level = LEVEL_1_11_0
-    table.dirty_groups.clear()
-    put_attribute(table, AttributeKey(unit.nodeid, "master-db.pgsqlms", True), "1000", 1, if_newer=False)
-    assert (table.score(unit), list(table.dirty_groups)) == (None, [])
 
 
 @pytest.mark.parametrize(

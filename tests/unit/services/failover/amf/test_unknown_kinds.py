@@ -2,7 +2,7 @@
 
 import pytest
 
-from aisexec.services.base.messages import GROUP_SERVICES, PROTOCOL_LEVEL
+from aisexec.services.base.messages import GROUP_SERVICES
 from aisexec.services.failover.amf import codec, engine
 from aisexec.services.failover.amf.codec import Kind
 from aisexec.services.failover.amf.header import AMF_OP, Function
@@ -18,7 +18,7 @@ NOTIFICATION = NotifyAgents(unit=0, operation="start", after=False, request=1)
 
 def with_detail(message, detail):
     """Return the bytes of a message, with another value in the header field `detail`."""
-    header = AMF_OP.unpack(codec.encode(message, time=5, digest=cluster().digest, level=PROTOCOL_LEVEL))
+    header = AMF_OP.unpack(codec.encode(message, time=5, digest=cluster().digest))
     return AMF_OP.pack(header._replace(detail=detail))
 
 
@@ -56,7 +56,7 @@ def test_continue_runs_the_scheduler_without_a_warning(monkeypatch):
 )
 def test_unknown_kind_is_logged_once_and_always_acts_as_continue(function, message, monkeypatch):
     data = with_detail(message, UNKNOWN) + b"a payload of a later release"
-    assert type(codec.decode(function, data, PROTOCOL_LEVEL)) is Continue
+    assert type(codec.decode(function, data)) is Continue
 
     (warning,), scheduler_runs = deliver(data, monkeypatch, times=3)
     assert f"node {SENDER}: message {function.value} of service {SERVICE}" in warning
