@@ -26,7 +26,7 @@ SCENARIOS = [
     "amf", "amf_admin_merge", "amf_changes", "amf_components", "amf_failures", "amf_fitness",
     "amf_maintenance", "amf_placement", "amf_promotion", "amf_renaming", "amf_restarts", "amf_stop_order",
     "amf_failed_starts", "amf_replica_order", "amf_shutdowns", "amf_stop_causes", "amf_told_replicas",
-    "service_maintenance",
+    "amf_former_primaries", "amf_switchovers", "amf_without_provider", "service_maintenance",
 ]  # fmt: skip
 SEEDS = range(1, 13)
 STEPS_MAX = 1500
