@@ -15,7 +15,7 @@ from libais import kv
 from tests.conftest import variant
 from tests.harness.config_file import Settings
 from tests.harness.node import python_of
-from tests.harness.released import BUILD_TIMEOUT, released
+from tests.harness.released import BUILD_TIMEOUT, WITHOUT_DEADLINES, released
 from tests.harness.shared.cluster.kv import frozen
 
 TIMEOUT = 60.0
@@ -173,15 +173,15 @@ def test_deadlines_hold_between_time_namespaces(new_cluster, monkeypatch, daemon
 
 @pytest.mark.tier("ci")
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
-def test_the_previous_library_writes_without_deadlines(new_cluster):
+def test_an_older_library_writes_without_deadlines(new_cluster):
     cluster = new_cluster("a", Settings("udpu", quorum=QUORUM))
     cluster.start()
-    assert value_after_a_late_write(cluster[1], [python_of(released())]) == "late"
+    assert value_after_a_late_write(cluster[1], [python_of(released(WITHOUT_DEADLINES))]) == "late"
 
 
 @pytest.mark.tier("ci")
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
-def test_the_previous_daemon_ignores_deadlines(new_cluster):
-    cluster = new_cluster("a", Settings("udpu", quorum=QUORUM, checkout=released()))
+def test_an_older_daemon_ignores_deadlines(new_cluster):
+    cluster = new_cluster("a", Settings("udpu", quorum=QUORUM, checkout=released(WITHOUT_DEADLINES)))
     cluster.start()
     assert value_after_a_late_write(cluster[1], [sys.executable]) == "late"

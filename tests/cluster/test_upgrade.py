@@ -390,7 +390,7 @@ def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster, commi
     cluster[3].launch()
     assert cluster[3].wait() != 0
     assert "this node is too old to join aisexec" in cluster[3].log.text()
-    cluster[1].log.wait_for(r"Node 3 runs an aisexec older than 1\.11\.0", TIMEOUT)
+    cluster[1].log.wait_for(r"Node 3 runs an aisexec older than 1\.12\.0", TIMEOUT)
     cluster.wait_formed((1, 2))
     check_old_program(cluster[1], old)
 

@@ -27,7 +27,7 @@ OUTPUTS = {"plain": "database is busy: 3 locks", "phrase": "database is still bu
 
 
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
-def test_both_releases_agree_until_the_upgrade_ends_the_search_for_phrases(new_cluster, tmp_path):
+def test_both_releases_agree_whatever_a_check_prints(new_cluster, tmp_path):
     flag = tmp_path / "busy"
     cluster = new_cluster("aa", Settings("knet", {"token": RESTART_TOKEN}, checkout=released()))
     text = "".join(
@@ -44,19 +44,19 @@ def test_both_releases_agree_until_the_upgrade_ends_the_search_for_phrases(new_c
             services = handle.health().services
         return {one.name: (one.state.value, one.reason, one.next_step) for one in services}
 
-    def await_status(phrase, text):
+    def await_status(text):
         def is_shown():
             found = status(1)
-            wanted = {"plain1": "degraded", "plain2": "degraded", "phrase1": phrase, "phrase2": phrase}
+            wanted = dict.fromkeys(("plain1", "plain2", "phrase1", "phrase2"), "degraded")
             states = {name: state for name, (state, reason, _) in found.items() if text in reason}
             return states == wanted and found == status(2)
 
         wait_until(is_shown, TIMEOUT, lambda: f"{status(1)}\n{status(2)}")
 
-    for nodeid, state_with_phrase in ((1, "failed"), (2, "degraded")):
+    for nodeid in cluster.nodes:
         upgrade_node(cluster, nodeid)
-        await_status("degraded", "no failover target")
+        await_status("no failover target")
         flag.touch()
-        await_status(state_with_phrase, "3 locks")
+        await_status("3 locks")
         flag.unlink()
     assert not any("Dropped" in node.log.text(0) for node in cluster.nodes.values())

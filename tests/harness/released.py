@@ -23,6 +23,9 @@ FIRST = "d3b7395"
 OLD_GUARD = "394ec47f"
 """Release 1.4.0, whose guard can still be running after several upgrades."""
 
+WITHOUT_DEADLINES = "a0f34fee"
+"""Release 1.11.0, the last one whose library and daemon know no deadline of a write to the store."""
+
 REFUSED = "a0f34fee"
 """Release 1.11.0, the newest one that cannot share a ring with this one."""
 
