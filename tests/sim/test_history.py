@@ -37,6 +37,36 @@ def test_each_start_that_times_out_is_recorded_on_all_nodes(commands):
         assert one.text == "prepare of step pgsql timed out after 2.0 s"
 
 
+CHECKED = "service web {\n run = /bin/web\n check = /bin/ask\n every = 1s\n OPTIONS\n}\n"
+
+
+def test_check_that_times_out_advises_its_options_on_all_nodes(commands):
+    cluster = started(CHECKED.replace("OPTIONS", ""), 2)
+    commands["/bin/ask"] = 1.5, 0, ""
+    cluster.pass_time(2.5)
+    first = failures(cluster, "beta")[0]
+    advice = "if the node was only busy, raise 'fall' or 'check_timeout' in amf.conf"
+    assert first.text == f"check of step program timed out after 1.0 s ({advice})"
+    assert any("restarting" in one for one in texts(cluster, EventKind.STATE))
+
+
+@pytest.mark.parametrize("option", ["fall = 3", "check_timeout = 2s"])
+def test_each_advised_option_keeps_the_step_running(commands, option):
+    cluster = started(CHECKED.replace("OPTIONS", option), 2)
+    commands["/bin/ask"] = 1.5, 0, ""
+    cluster.pass_time(2.5)
+    del commands["/bin/ask"]
+    cluster.pass_time(5)
+    assert not any("restarting" in one for one in texts(cluster, EventKind.STATE))
+
+
+def test_check_that_only_prints_a_timeout_gets_no_advice(commands):
+    cluster = started(CHECKED.replace("OPTIONS", ""), 2)
+    commands["/bin/ask"] = 0.1, 1, "timed out"
+    cluster.pass_time(2.5)
+    assert failures(cluster)[0].text == "check of step program exited with status 1 after 0.1 s: timed out"
+
+
 def test_failed_action_has_its_exit_status_and_reason_without_passwords(commands):
     commands["promote"] = 0.5, 1, "ocf-exit-reason:hunter22 fails at pg://me:sesame@db \x1b[2J\nnoise\n"
     first = failures(started(DB, 2))[0]

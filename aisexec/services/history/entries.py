@@ -73,11 +73,12 @@ class _EntryOfFormat1(NamedTuple):
     role: HaState
 
 
-def describe_action(entry: Entry) -> str:
-    """Return an action's entry in words, with its step, duration and output."""
+def describe_action(entry: Entry, advice: str = "") -> str:
+    """Return an action's entry in words, with its step, duration, any advice, and its output."""
     what = f"step {entry.step}" if entry.action == RUN else f"{entry.action} of step {entry.step}"
     duration = "" if entry.milliseconds is None else f" after {entry.milliseconds / 1000:.1f} s"
-    return f"{what} {entry.text}{duration}" + (f": {entry.output}" if entry.output else "")
+    remark = f" ({advice})" if advice else ""
+    return f"{what} {entry.text}{duration}{remark}" + (f": {entry.output}" if entry.output else "")
 
 
 _Record = TypeVar("_Record", Entry, Running)
