@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import zlib
+from collections.abc import Sequence
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
@@ -25,6 +26,14 @@ def launch(module: str, *arguments: object, package: str = "aisexec_guard") -> l
         path.append(str(Path(library.origin).parents[1]))
     start = START.format(path=path, package=package, module=module)
     return [sys.executable, "-I", "-S", "-c", start, *map(str, arguments)]
+
+
+def is_launch_of(module: str, argv: Sequence[str]) -> bool:
+    """Return True if `launch` has built a command for this module, in this installation or another."""
+    match argv:
+        case [_, "-I", "-S", "-c", start, *_]:
+            return f"from aisexec_guard.{module} import" in start
+    return False
 
 
 def build() -> str:

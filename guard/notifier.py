@@ -15,6 +15,7 @@ import time
 from typing import Final
 
 from aisexec_guard.core.effects import Identity
+from aisexec_guard.kernel.accounts import Accounts
 from aisexec_guard.kernel.child import describe_exec_error, input_file, set_parent_death_signal
 from aisexec_guard.kernel.identity import NotPreparedError, apply_identity
 from aisexec_guard.kernel.scripts import execute
@@ -31,7 +32,7 @@ def main() -> None:
     if notification.url:
         from aisexec_guard.webhook import post  # it is slow to import, and the user may be unable to read it
     try:
-        login = apply_identity(Identity(notification.user))
+        login = apply_identity(Identity(notification.user), Accounts.take_from_environment())
     except NotPreparedError as error:
         sys.exit(str(error))
     set_parent_death_signal(parent)

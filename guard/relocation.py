@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 
 from aisexec_guard.core.record import Json, member
-from aisexec_guard.launch import AGENTS_COMMANDS, launch
+from aisexec_guard.launch import AGENTS_COMMANDS, is_launch_of, launch
 
 
 def relocate(record: Json) -> None:
@@ -18,9 +18,9 @@ def relocate(record: Json) -> None:
 
 
 def _relocate_command(argv: list[str], env: dict[str, str]) -> None:
-    match argv:
-        case [_, "-I", "-S", "-c", start, *arguments] if "from aisexec_guard.stopper import" in start:
-            argv[:] = launch("stopper", *arguments)
+    if is_launch_of("stopper", argv):
+        interpreter = launch("stopper")
+        argv[: len(interpreter)] = interpreter
     old, new = env.get("HA_SBIN_DIR", ""), str(AGENTS_COMMANDS)
     if old.endswith("/libais/ocf/bin"):  # the command is an agent's, and amf.conf has not set the variable
         argv[:] = [word.replace(old, new) for word in argv]

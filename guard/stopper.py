@@ -13,6 +13,7 @@ import sys
 from typing import Final
 
 from aisexec_guard.core.effects import Identity
+from aisexec_guard.kernel.accounts import Accounts
 from aisexec_guard.kernel.identity import NotPreparedError, apply_identity
 from aisexec_guard.kernel.scripts import shell_command
 from aisexec_guard.protocol import DECLARED_TIMEOUT, STOP_SETTINGS, StopSettings
@@ -32,8 +33,9 @@ def main() -> None:
 
 def _run(argv: list[str], settings: StopSettings) -> int:
     directory = settings.directory if os.path.isdir(settings.directory) else "/"
+    accounts = Accounts.take_from_environment()
     try:
-        login = apply_identity(Identity(settings.user, directory, settings.limits))
+        login = apply_identity(Identity(settings.user, directory, settings.limits), accounts)
         status = _call(argv, {**os.environ, **login, **settings.env})
     except (NotPreparedError, OSError) as error:
         print(error, file=sys.stderr)

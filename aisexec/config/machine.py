@@ -227,13 +227,18 @@ def read_problem(path: str, user: str) -> str:
     """
     if (ids := user_ids(user)) is None:
         return ""
-    uid, groups = ids[0], os.getgrouplist(user, ids[1])
+    uid, gid = ids
     try:
         place, needed = os.path.realpath(path), os.R_OK
         while uid and place != "/":
             status = os.stat(place)
-            shift = 6 if status.st_uid == uid else 3 if status.st_gid in groups else 0
-            if not status.st_mode >> shift & needed and not _has_acl(place):
+            for_owner, for_group, is_allowed = (status.st_mode >> shift & needed for shift in (6, 3, 0))
+            if status.st_uid == uid:
+                is_allowed = for_owner
+            # The daemon's start comes here, so it asks for the groups only if they matter: LDAP may hang.
+            elif for_group != is_allowed and _is_in_group(user, gid, status.st_gid):
+                is_allowed = for_group
+            if not is_allowed and not _has_acl(place):
                 return f"{user} has no access to {place}"
             place, needed = os.path.dirname(place), os.X_OK
     except (FileNotFoundError, NotADirectoryError, ValueError):
@@ -241,6 +246,10 @@ def read_problem(path: str, user: str) -> str:
     except OSError:
         pass
     return ""
+
+
+def _is_in_group(user: str, primary: int, gid: int) -> bool:
+    return gid == primary or gid in os.getgrouplist(user, primary)
 
 
 def _has_acl(path: str) -> bool:
@@ -559,10 +568,10 @@ def command_problem(program: str) -> str:
 
 def account_problem(user: str) -> str:
     """Return why the guard could not run a process as this user, or ""."""
-    from aisexec_guard.kernel.identity import NotPreparedError, find_account  # most nodes have no amf.conf
+    from aisexec_guard.kernel.accounts import UnknownAccountError, find_account  # most nodes have no amf.conf
 
     try:
         find_account(user)
-    except NotPreparedError as error:
+    except UnknownAccountError as error:
         return str(error)
     return ""

@@ -49,6 +49,21 @@ class Identity(NamedTuple):
 AS_GUARD: Final = Identity()
 
 
+USER_LOOKUP_TIMEOUT: Final = 1.0
+"""The most seconds that a command waits for the name service if it can take an earlier answer instead."""
+
+
+class UserLookup(NamedTuple):
+    """Whether a command may run with an earlier answer of the name service about its user."""
+
+    is_start: bool = False
+    """True for a start. It always gets a new answer, because a program keeps its ids for a long time."""
+    reuses_start: bool = False
+    """True while processes of the component's start exist. A command of the same user gets their ids."""
+    timeout: float = USER_LOOKUP_TIMEOUT
+    """The seconds after which any other command takes the last answer, if there is one."""
+
+
 class Spawn(NamedTuple):
     """Start a program below a subreaper of its own. Executed, Exited and Emptied follow in this order."""
 
@@ -63,6 +78,7 @@ class Spawn(NamedTuple):
     """True for a lookup of a unit that overtakes the queued ones."""
     is_harmless: bool = False
     """True for a command that starts nothing. The next guard kills it, but does not wait for its end."""
+    lookup: UserLookup = UserLookup()
 
 
 class AdoptLeftovers(NamedTuple):

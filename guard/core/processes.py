@@ -10,6 +10,7 @@ from typing import ClassVar, Final
 
 from aisexec_guard.core.effects import (
     AS_GUARD,
+    USER_LOOKUP_TIMEOUT,
     Freeze,
     Identity,
     Kill,
@@ -17,6 +18,7 @@ from aisexec_guard.core.effects import (
     Spawn,
     Terminate,
     Thaw,
+    UserLookup,
 )
 from aisexec_guard.core.events import Emptied, Executed, Exited, ProcessesSeen, Queued
 from aisexec_guard.core.resource import (
@@ -59,6 +61,8 @@ STUCK_TIMEOUT: Final = 10.0
 """Seconds after SIGKILL at which the surviving processes are reported as stuck."""
 RELOAD_TIMEOUT: Final = 5.0
 """The seconds for which a systemctl command may wait for systemd to read the drop-ins."""
+USER_LOOKUP_SHARE: Final = 0.25
+"""The part of a short timeout that a command may spend waiting for the name service."""
 LEFTOVERS: Final = "what an earlier guard has started"
 """Stands for a component, because the processes of a crashed guard cannot be told apart."""
 
@@ -103,6 +107,10 @@ class Processes(Resource):
     def is_changing(self) -> bool:
         """True while the command may still start something."""
         return self.role in (Role.ACTION, Role.MOUNTER) and self.is_running
+
+    @property
+    def is_start(self) -> bool:
+        return self.role in (Role.SERVICE, Role.ACTION)
 
     @property
     def is_harmless(self) -> bool:
@@ -282,11 +290,21 @@ def spawn(
     context.add(processes).program = "".join(argv[:1])
     # A component's name ends in that of its service. The output of a command goes in the reply instead.
     log = processes.component.rpartition("=")[2] if processes.role == Role.SERVICE else ""
+    lookup = _user_lookup(context, processes)
     effect = Spawn(
-        processes.id, processes.component, argv, env, identity, log, is_urgent, processes.is_harmless
+        processes.id, processes.component, argv, env, identity, log, is_urgent, processes.is_harmless, lookup
     )
     context.deliver(processes, Acquire(effect))
     return processes.id
+
+
+def _user_lookup(context: Context, command: Processes) -> UserLookup:
+    if command.is_start:
+        return UserLookup(is_start=True)
+    resources = context.components.get(command.component, ())
+    has_started = any(isinstance(resource, Processes) and resource.is_start for resource in resources)
+    timeout = min(USER_LOOKUP_TIMEOUT, USER_LOOKUP_SHARE * command.timeout)
+    return UserLookup(reuses_start=has_started, timeout=timeout)
 
 
 def run_tool(

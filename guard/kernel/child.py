@@ -17,8 +17,10 @@ from aisexec_guard._linux import PR_SET_CHILD_SUBREAPER, PR_SET_PDEATHSIG, close
 from aisexec_guard.core.effects import Spawn
 from aisexec_guard.environment import inherited_by, is_agent
 from aisexec_guard.kernel import cgroups
+from aisexec_guard.kernel.accounts import Accounts
 from aisexec_guard.kernel.identity import NotPreparedError, apply_identity
 from aisexec_guard.kernel.scripts import execute
+from aisexec_guard.launch import is_launch_of
 
 LIMITS: Final = {
     resource.RLIMIT_NOFILE: (1024, 524288),
@@ -56,7 +58,9 @@ def open_shim() -> int:
     return os.open(SHIM, os.O_RDONLY)
 
 
-def start_child(effect: Spawn, cgroup: str, output: int, shim: int, lock: int) -> tuple[int, int, int]:
+def start_child(
+    effect: Spawn, accounts: Accounts, cgroup: str, output: int, shim: int, lock: int
+) -> tuple[int, int, int]:
     """Fork a shim, which forks the program and keeps `lock` open. Raises OSError.
 
     Return the shim's pid and two pipes. The first delivers an error text if the program cannot be executed,
@@ -68,7 +72,7 @@ def start_child(effect: Spawn, cgroup: str, output: int, shim: int, lock: int) -
     try:
         pipes += os.pipe()
         if not (pid := _fork()):
-            _exec_shim(effect, cgroup, guard, (output, pipes[1], pipes[3], shim, lock))
+            _exec_shim(effect, accounts, cgroup, guard, (output, pipes[1], pipes[3], shim, lock))
     except OSError:
         for fd in pipes:
             os.close(fd)
@@ -119,14 +123,16 @@ def _fork() -> int:
     return pid
 
 
-def _exec_shim(effect: Spawn, cgroup: str, guard: int, descriptors: Sequence[int]) -> NoReturn:
+def _exec_shim(
+    effect: Spawn, accounts: Accounts, cgroup: str, guard: int, descriptors: Sequence[int]
+) -> NoReturn:
     output, errors, statuses, shim, lock = descriptors
     try:
         close_descriptors(*descriptors)
         adopt_orphans()  # this survives the exec
         parent = os.getpid()
         if not (program := os.fork()):
-            _exec_program(effect, cgroup, output, errors, parent)
+            _exec_program(effect, accounts, cgroup, output, errors, parent)
         os.write(statuses, STATUS.pack(program, 0))
         null = os.open(os.devnull, os.O_RDWR)
         for target in (0, 1, 2):
@@ -142,7 +148,9 @@ def _exec_shim(effect: Spawn, cgroup: str, guard: int, descriptors: Sequence[int
         os._exit(127)
 
 
-def _exec_program(effect: Spawn, cgroup: str, output: int, report: int, shim: int) -> NoReturn:
+def _exec_program(
+    effect: Spawn, accounts: Accounts, cgroup: str, output: int, report: int, shim: int
+) -> NoReturn:
     argv, identity = effect.argv, effect.identity
     try:
         for target in (1, 2):
@@ -158,10 +166,12 @@ def _exec_program(effect: Spawn, cgroup: str, output: int, report: int, shim: in
         if "OCF_ROOT" in effect.env:
             with suppress(OSError):  # it exists, or the guard is unprivileged
                 os.mkdir(AGENT_DIRECTORY, 0o1755)
-        own = apply_identity(identity)
+        own = apply_identity(identity, accounts)
         set_parent_death_signal(shim)  # must follow the change of user, which clears the parent-death signal
         inherited = inherited_by(effect.component, effect.env)
         env = {**inherited, **own, **effect.env}
+        if is_launch_of("stopper", argv) or is_launch_of("notifier", argv):
+            env |= accounts.as_environment()
         if is_agent(effect.component, effect.env):
             # An agent's success proves a stop or a fence, so the guard does not guess its interpreter.
             os.execvpe(argv[0], list(argv), env)
@@ -220,6 +230,7 @@ def reset_scheduling() -> None:
     """Give this process the normal scheduling policy and priority."""
     with suppress(OSError):
         os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
+    with suppress(OSError):  # a sandbox may refuse only the first call
         os.setpriority(os.PRIO_PROCESS, 0, 0)
 
 

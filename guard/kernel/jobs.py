@@ -13,6 +13,7 @@ from aisexec_guard.core.events import Emptied, Event, Executed, Exited, Observed
 from aisexec_guard.core.processes import KILLED, NOT_EXECUTED
 from aisexec_guard.environment import inherited_by, proxy_secrets
 from aisexec_guard.kernel import cgroups
+from aisexec_guard.kernel.accounts import Accounts
 from aisexec_guard.kernel.child import STATUS, open_shim, start_child
 from aisexec_guard.kernel.loop import Loop, Timer, now
 from aisexec_guard.kernel.output import Output
@@ -137,13 +138,14 @@ class Jobs:
         suffix = HARMLESS_SUFFIX if effect.is_harmless else ""
         cgroup = self._cgroup and f"{self._cgroup}/{self._prefix}.{effect.resource}{suffix}"
         lock = -1 if effect.is_harmless else self._record.shim_lock
+        accounts = Accounts(self._record.accounts_prefix, effect.component, effect.lookup)
         secrets = secrets_in(effect.env) + proxy_secrets(inherited_by(effect.component, effect.env))
         try:
             output, writer = Output.open(self._loop, effect.log, secrets)
             output.limit = output_max
             output.is_resident = RESIDENT in effect.env
             try:
-                shim, errors, statuses = start_child(effect, cgroup, writer, self._shim, lock)
+                shim, errors, statuses = start_child(effect, accounts, cgroup, writer, self._shim, lock)
             finally:
                 os.close(writer)  # after a failure, the output closes itself at the end of the file
         except OSError as error:

@@ -27,6 +27,8 @@ class RecordFile:
     def __init__(self, path: Path, locks: list[int] | None = None) -> None:
         """Block until the previous guard has exited, unless an upgrade has passed on the `locks`."""
         self.path = path
+        self.accounts_prefix = str(path.with_suffix(".account-"))
+        """Begins the paths of the name service's answers. They stay for the next guard, until a reboot."""
         self.lock, self.shim_lock = locks or (-1, -1)
         with suppress(OSError):
             if locks is None:

@@ -147,7 +147,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.services.fencing.fence_topology",
         *UNIT_DEFINITION,
         "aisexec_guard.kernel.addresses",
-        "aisexec_guard.kernel.identity",
+        "aisexec_guard.kernel.accounts",
         "aisexec_guard.kernel.netlink",
         "aisexec_ipc.state_keys",
         "aisexec_ipc.votes",
