@@ -36,26 +36,34 @@ def main(argv: Sequence[str] | None = None) -> int:
     if options.version:
         print(version_text(sys.argv[0]))
         return ExitCode.OK
+    from aisexec.host.early_priority import raise_priority
+
+    starts = not (options.test or options.explain)
+    original_nice = raise_priority() if starts and not options.dev else None
     from aisexec.host.early_signals import take_early_signals
 
-    restore_signals = (lambda: None) if options.test or options.explain else take_early_signals()
+    restore_signals = take_early_signals() if starts else (lambda: None)
     if options.dev:
         from aisexec.dev import run_dev
 
         return run_dev(options, lambda node_options: _check_and_start(node_options, restore_signals))
-    return _check_and_start(options, restore_signals)
+    return _check_and_start(options, restore_signals, original_nice)
 
 
-def _check_and_start(options: Options, restore_signals: Callable[[], object]) -> int:
+def _check_and_start(
+    options: Options, restore_signals: Callable[[], object], original_nice: int | None = None
+) -> int:
     from aisexec.checking import configuration_to_start
 
     configuration = configuration_to_start(options)
     if isinstance(configuration, ExitCode):
         restore_signals()
+        if original_nice is not None:
+            os.setpriority(os.PRIO_PROCESS, 0, original_nice)
         return configuration
     from aisexec.start import start
 
-    return start(options, *configuration)
+    return start(options, *configuration, original_nice)
 
 
 if __name__ == "__main__":

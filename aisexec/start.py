@@ -52,13 +52,18 @@ from aisexec_ipc.addresses import socket_directory
 from aisexec_ipc.server.sweep import sweep
 
 
-def start(options: Options, loaded: Loaded, config: Effective) -> int:
-    """Run the daemon until it is shut down, and return the exit status."""
+def start(options: Options, loaded: Loaded, config: Effective, original_nice: int | None = None) -> int:
+    """Run the daemon until it is shut down, and return the exit status.
+
+    `original_nice` is the nice value from before `raise_priority`. It applies again unless another is wanted.
+    """
     try:
         scheduling = wanted_scheduling(options, config)
     except ValueError as error:
         print(f"aisexec: -P {options.priority}: {error}", file=sys.stderr)
         return ExitCode.FAILURE
+    if scheduling.nice is None:
+        scheduling = replace(scheduling, nice=original_nice)
     pid_file = PidFile(options.pidfile)
     return run(loaded, config, scheduling, pid_file, foreground=options.foreground)
 

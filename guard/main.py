@@ -24,6 +24,7 @@ from typing import Final, NoReturn
 from aisexec_guard.core.upgrade import CHECK_ARGUMENT
 from aisexec_guard.driver import RESUME_ARGUMENT, Driver, set_inheritable
 from aisexec_guard.kernel.child import adopt_orphans, set_parent_death_signal
+from aisexec_guard.kernel.priority import copy_priority
 from aisexec_guard.kernel.processes import read
 
 PROCESS_NAME: Final = "aisexec-guard"
@@ -75,6 +76,7 @@ def _tell_parent() -> None:
 
 def _serve(name: str, path: str, release: str, executive: socket.socket | None) -> None:
     adopt_orphans()
+    copy_priority(os.getpid())  # keeps the priority of the executive's start from shims and helpers
     signal.signal(signal.SIGQUIT, signal.SIG_IGN)
     _raise_descriptor_limit()
     Driver.start(name, Path(path), release, executive).run()

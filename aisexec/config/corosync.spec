@@ -402,7 +402,8 @@ ipc_semaphores = choice('posix', 'sysv', default='posix', change=start)
 # Use real-time round-robin scheduling at the highest priority.
 sched_rr = choice('yes', 'no', default='yes', change=start)
 # The daemon's scheduling priority: a nice value, max for the highest priority, or min for the lowest. The key
-# applies only if sched_rr is no.
+# applies only if sched_rr is no. Without it, the daemon keeps the nice value with which it was started, and
+# that is -20 under systemd. Services, checks, hooks and agents always run with nice 0.
 priority = nice(default=None, change=start)
 # Move the daemon to the root cgroup. With auto, the daemon moves only if the kernel refuses real-time
 # scheduling.

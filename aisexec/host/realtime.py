@@ -16,12 +16,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Literal
 
+from aisexec.host.early_priority import NICE_MAX_PRIORITY
 from aisexec.totem.types import LOG_DEBUG, LOG_WARNING
 from aisexec_guard._linux import MCL_CURRENT, MCL_FUTURE, MCL_ONFAULT
 
 Log = Callable[[int, str], None]
 
-NICE_MAX_PRIORITY: Final = -20
 NICE_MIN_PRIORITY: Final = 19
 
 OPEN_FILES_WANTED: Final = 16384

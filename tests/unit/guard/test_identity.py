@@ -44,6 +44,16 @@ def test_root_gets_the_login_variables_only_if_it_is_named(guard):
     assert run(guard, "echo $LOGNAME $HOME", "root") == f"root {pwd.getpwnam('root').pw_dir}"
 
 
+@pytest.mark.tier("ci")
+@pytest.mark.needs("priority")
+def test_program_and_shim_do_not_inherit_the_priority_with_which_the_guard_was_started(tmp_path):
+    guard = GuardClient(f"test-{uuid.uuid4()}", tmp_path / "record.json", ["nice", "--adjustment=-40"])
+    try:
+        assert run(guard, "cut -d' ' -f19 /proc/$$/stat /proc/$PPID/stat").split() == ["0", "0"]
+    finally:
+        guard.close()
+
+
 def test_unprivileged_program_can_open_dev_stderr(guard):
     assert run(guard, "echo here >/dev/stderr", "nobody") == "here"
 

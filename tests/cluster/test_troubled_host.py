@@ -1,0 +1,172 @@
+"""Two servers keep their service while the active one is busy, or while its name service does not answer."""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+import sys
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from aisexec_tools.aisctl.init import timing
+from tests.conftest import NewCluster
+from tests.harness.cluster import Cluster
+from tests.harness.config_file import Settings
+from tests.harness.fence import Fence
+from tests.harness.name_service import NameService
+from tests.harness.node import ROOT, Node
+from tests.harness.wait import wait_until
+
+pytestmark = [pytest.mark.tier("all"), pytest.mark.executed]
+
+AISCTL = Path(sys.executable).with_name("aisctl")
+TIMEOUT = 30.0
+HIGHEST = -20
+BUSY_LOOP = ("bash", "-c", "echo; while ((SECONDS < 30)); do :; done")
+
+RECORD = """#!/bin/sh
+echo "$1 $(cut -d' ' -f19,41 /proc/$$/stat)" >>/run/calls
+case $1 in
+run) echo $$ >/run/pid; exec sleep 1000 ;;
+stop) [ ! -s /run/pid ] || kill $(cat /run/pid); : >/run/pid ;;
+esac
+"""
+"""Appends its argument, its nice value and its scheduling policy to a file of its node."""
+
+SERVICE = """
+service db {
+    nodes = node1 node2
+    run = /run/record run
+    user = nobody
+    check = /run/record check
+    every = 300ms
+    check_timeout = 3s
+    stop = /run/record stop
+    on_active = /run/record active
+    on_stopped = /run/record stopped
+    hook_user = nobody
+}
+"""
+
+
+def new_pair(new_cluster: NewCluster, fence: Fence, **system: object) -> Cluster:
+    """Return two nodes with the timeouts of `aisctl init`."""
+    totem = dict(timing(2, has_device=False))
+    settings = Settings("knet", totem=totem, quorum={"two_node": 1}, system=system, extra=fence.section)
+    cluster = new_cluster("aa", settings)
+    for node in cluster.nodes.values():
+        (node.directory / "amf.conf").write_text(SERVICE)
+        for name, text, mode in (("record", RECORD, 0o755), ("calls", "", 0o666), ("pid", "", 0o666)):
+            (node.run_dir / name).write_text(text)
+            (node.run_dir / name).chmod(mode)
+    return cluster
+
+
+def calls(node: Node) -> list[str]:
+    return [line.split()[0] for line in (node.run_dir / "calls").read_text().splitlines()]
+
+
+def wait_for_calls(node: Node, name: str, count: int) -> None:
+    wanted = calls(node).count(name) + count
+    wait_until(lambda: calls(node).count(name) >= wanted, TIMEOUT, lambda: node.log.text(0))
+
+
+def start(cluster: Cluster) -> None:
+    cluster.start()
+    wait_until(lambda: "active" in calls(cluster[1]), TIMEOUT, lambda: cluster[1].log.text(0))
+
+
+def nice_of_unit() -> int:
+    found = re.search(r"^Nice=(.*)", (ROOT / "etc/corosync.service").read_text(), re.M)
+    return int(found[1]) if found else 0
+
+
+@pytest.fixture
+def with_nice() -> Iterator[Callable[[int], list[str]]]:
+    """Raise the test's own priority, and return a function for the prefix that gives a command another.
+
+    The harness and the other node stand for other machines, so the busy loops must not delay them.
+    """
+    before = os.getpriority(os.PRIO_PROCESS, 0)
+    os.setpriority(os.PRIO_PROCESS, 0, HIGHEST)
+    yield lambda nice: ["nice", f"--adjustment={nice - HIGHEST}"]
+    os.setpriority(os.PRIO_PROCESS, 0, before)
+
+
+@pytest.mark.alone
+@pytest.mark.needs("priority", "other users")
+@pytest.mark.parametrize(
+    ("has_unit", "sched_rr", "loop_count"),
+    # Without the unit, the interpreter itself starts with the normal priority.
+    [(True, True, 32), (True, False, 32), (False, True, 12)],
+)
+def test_daemon_restarts_within_its_lease_on_a_busy_node(
+    new_cluster: NewCluster,
+    tmp_path: Path,
+    with_nice: Callable[[int], list[str]],
+    has_unit: bool,
+    sched_rr: bool,
+    loop_count: int,
+) -> None:
+    fence = Fence(tmp_path)
+    cluster = new_pair(new_cluster, fence, sched_rr=sched_rr)
+    node = cluster[1]
+    pinned = ["taskset", "--cpu-list", str(max(os.sched_getaffinity(0)))]
+    node.wrap = lambda command: [*pinned, *with_nice(nice_of_unit() if has_unit else 0), *command]
+    start(cluster)
+    loops = [node.popen([*pinned, *with_nice(0), *BUSY_LOOP]) for _ in range(loop_count)]
+    assert all(loop.stdout is not None and loop.stdout.readline() for loop in loops)
+    began, mark = time.monotonic(), node.log.mark()
+    node.signal(signal.SIGRTMIN)
+    node.wait()
+    node.launch()
+    wait_until(lambda: "Members[2]" in node.log.text(node.started_at) or fence.off, TIMEOUT, node.output)
+    print(f"The restart took {time.monotonic() - began:.1f} s")
+    node.end_programs()
+    assert not fence.off, node.log.text(mark)
+    wait_for_calls(node, "check", 5)
+    assert not fence.off
+    assert [calls(one).count("run") for one in cluster.nodes.values()] == [1, 0], node.log.text(mark)
+    assert node.stop() == 0
+    assert {"stop", "stopped"} <= {*calls(node)}
+    recorded = (node.run_dir / "calls").read_text().splitlines()
+    assert {line.partition(" ")[2] for line in recorded} == {f"0 {os.SCHED_OTHER}"}
+
+
+@pytest.mark.needs("priority")
+@pytest.mark.parametrize(("priority", "expected"), [(None, 3), (7, 7)])
+def test_raised_priority_ends_with_the_start(
+    new_cluster: NewCluster, priority: int | None, expected: int
+) -> None:
+    cluster = new_cluster("a", Settings(system={"sched_rr": False, "priority": priority}))
+    node = cluster[1]
+    node.wrap = lambda command: ["nice", f"--adjustment={3 - os.nice(0)}", *command]
+    cluster.start()
+    threads = os.listdir(f"/proc/{node.pid}/task")
+    assert {os.getpriority(os.PRIO_PROCESS, int(thread)) for thread in threads} == {expected}
+
+
+@pytest.mark.needs("mounts", "other users")
+def test_service_keeps_running_and_stops_while_ldap_hangs(new_cluster: NewCluster, tmp_path: Path) -> None:
+    fence, ldap = Fence(tmp_path), NameService(tmp_path / "ldap")
+    cluster = new_pair(new_cluster, fence)
+    node = cluster[1]
+    node.wrap = lambda command: [*ldap.enter, *command]
+    start(cluster)
+    ldap.hang()
+    stops = calls(node).count("stop")
+    wait_for_calls(node, "check", 5)
+    node.signal(signal.SIGRTMIN)
+    node.wait()
+    node.start()
+    wait_for_calls(node, "check", 5)
+    assert (calls(node).count("run"), calls(node).count("stop")) == (1, stops)
+    node.run([AISCTL, "node", "standby", "node1"], TIMEOUT)
+    wait_until(lambda: "stopped" in calls(node), TIMEOUT, lambda: node.log.text(0))
+    assert calls(node).count("stop") > stops
+    assert "timed out" not in node.run([AISCTL, "service", "history"])
+    assert not fence.off
